@@ -1,11 +1,11 @@
 //! Operator actions: joining, rejoining after a wiped disk, draining and removing nodes.
 
-use crate::ask::{Ask, Owner, What};
 #[cfg(feature = "seeded-bugs")]
 use crate::bug::Bug;
 use crate::disk::Disk;
 use crate::event::HostId;
-use crate::host::Standing;
+use crate::host::Membership;
+use crate::requests::{Owner, Request, RequestKind};
 use crate::world::World;
 use jaco_model::command::{Command, NodeAction, Reply};
 use jaco_model::entity::Leaving;
@@ -38,7 +38,7 @@ impl World {
     /// Issues one token for all these hosts. At most one of them may succeed in joining.
     pub(crate) fn begin_join(&mut self, hosts: Vec<HostId>) {
         for host in &hosts {
-            self.host_mut(*host).standing = Standing::Joining;
+            self.host_mut(*host).membership = Membership::Joining;
         }
         let secret_hash = self.digest();
         self.admin.last += 1;
@@ -47,7 +47,7 @@ impl World {
         let time = self.ledger.newest.cluster_time().max(WallMs(self.true_time()));
         let expires_at = WallMs(time.0 + TOKEN_LIFE);
         let command = Command::IssueJoinToken { secret_hash, expires_at };
-        self.ask(Owner::Token(serial), What::Command(command), None);
+        self.start_request(Owner::Token(serial), RequestKind::Command(command), None);
     }
 
     pub(crate) fn token_ends(&mut self, serial: u64, answer: &Result<Reply, Fault>) {
@@ -58,36 +58,45 @@ impl World {
         for host in hosts {
             let (name, secret_hash) = (self.host(host).name.clone(), secret_hash.clone());
             let key_digest = self.digest();
-            self.ask(Owner::Joiner(host), What::Join { name, secret_hash, key_digest }, None);
+            self.start_request(
+                Owner::Joiner(host),
+                RequestKind::Join { name, secret_hash, key_digest },
+                None,
+            );
         }
     }
 
     /// Handles the final response to a join or rejoin.
-    pub(crate) fn join_ends(&mut self, host: HostId, ask: &Ask, answer: Result<Reply, Fault>) {
-        match (answer, &ask.what) {
+    pub(crate) fn join_ends(
+        &mut self,
+        host: HostId,
+        request: &Request,
+        answer: Result<Reply, Fault>,
+    ) {
+        match (answer, &request.kind) {
             (Ok(Reply::Joined { node, raft_id }), what) => {
-                if let What::Join { secret_hash, .. } = what {
+                if let RequestKind::Join { secret_hash, .. } = what {
                     self.check_token(secret_hash, &node);
                 }
                 let peers = self.peers_for(&node);
                 if peers.is_empty() {
                     // No running daemon can list the members, so treat the response as lost.
-                    return self.ask(Owner::Joiner(host), ask.what.clone(), None);
+                    return self.start_request(Owner::Joiner(host), request.kind.clone(), None);
                 }
                 let this = self.host_mut(host);
                 this.known_peers = peers;
                 this.node = Some(node);
                 this.disk = Some(Disk::new(raft_id));
-                this.standing = Standing::Member;
+                this.membership = Membership::Member;
                 self.boot_after(host, 0);
             }
             // The node is being removed. Retry until that has finished.
-            (Err(fault), What::Rejoin { .. }) if fault.code == ErrorCode::Conflict => {
-                self.ask(Owner::Joiner(host), ask.what.clone(), None);
+            (Err(fault), RequestKind::Rejoin { .. }) if fault.code == ErrorCode::Conflict => {
+                self.start_request(Owner::Joiner(host), request.kind.clone(), None);
             }
             (Err(_), _) => {
                 let this = self.host_mut(host);
-                this.standing = Standing::Spare;
+                this.membership = Membership::Spare;
                 this.node = None;
                 this.engine.clear();
             }
@@ -122,10 +131,10 @@ impl World {
             self.host_mut(host).disk = Some(Disk::new(old.raft_id));
             return self.boot_later(host);
         }
-        self.ledger.bury(old.raft_id, old.durable);
-        self.host_mut(host).standing = Standing::Joining;
-        let what = What::Rejoin { node, old_raft_id: old.raft_id };
-        self.ask(Owner::Joiner(host), what, None);
+        self.ledger.record_wiped_log(old.raft_id, old.durable);
+        self.host_mut(host).membership = Membership::Joining;
+        let what = RequestKind::Rejoin { node, old_raft_id: old.raft_id };
+        self.start_request(Owner::Joiner(host), what, None);
     }
 
     fn lose_disk(&mut self, host: HostId) -> Option<Disk> {
@@ -150,13 +159,17 @@ impl World {
     pub(crate) fn begin_removal(&mut self, host: HostId, leaving: Leaving) {
         if let Some(node) = self.host(host).node.clone() {
             let command = Command::RemoveNode { node, leaving };
-            self.ask(Owner::Operator, What::Command(command), None);
+            self.start_request(Owner::Operator, RequestKind::Command(command), None);
         }
     }
 
     /// Drains or uncordons a node.
     pub(crate) fn manage(&mut self, node: NodeId, action: NodeAction) {
-        self.ask(Owner::Operator, What::Command(Command::ManageNode { node, action }), None);
+        self.start_request(
+            Owner::Operator,
+            RequestKind::Command(Command::ManageNode { node, action }),
+            None,
+        );
     }
 
     /// Uncordons all drained nodes. Call only when no drain request is in flight.

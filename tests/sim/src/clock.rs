@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_past_is_now() {
+    fn a_past_deadline_is_due_immediately() {
         let clock = Clock::new(1_000_000, 0, -5);
         assert_eq!(clock.when(Mono(0), 77), 77);
         assert_eq!(clock.now(2_000_000).wall, Wall(START + 1_995));

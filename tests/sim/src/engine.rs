@@ -41,7 +41,7 @@ pub(crate) struct Engine {
 pub(crate) type Outcome<T> = Result<T, EngineFault>;
 
 /// Creates a retryable engine error.
-pub(crate) fn refusal(op: &'static str, reason: &str) -> EngineFault {
+pub(crate) fn transient_error(op: &'static str, reason: &str) -> EngineFault {
     EngineFault { op, reason: reason.to_owned(), retry: true }
 }
 
@@ -82,7 +82,7 @@ impl Engine {
         let hash = plan.labels.get("jaco.spec_hash").cloned().unwrap_or_default();
         if let Some(held) = self.by_instance(&plan.instance) {
             if !held.never_started || held.spec_hash != hash {
-                return Err(refusal("create", "the name is in use"));
+                return Err(transient_error("create", "the name is in use"));
             }
             let id = held.id.clone();
             if held.has_addresses_of(plan) {
@@ -94,7 +94,7 @@ impl Engine {
         let networks: Vec<_> = plan.endpoints.iter().map(endpoint).collect();
         let missing = networks.iter().find(|(name, _)| !self.networks.contains_key(name));
         if let Some((missing, _)) = missing {
-            return Err(refusal("create", &format!("network {missing} not found")));
+            return Err(transient_error("create", &format!("network {missing} not found")));
         }
         self.made += 1;
         let id = format!("ctr{}", self.made);
@@ -116,7 +116,7 @@ impl Engine {
     pub(crate) fn start(&mut self, id: &str, now: Micros) -> Outcome<Option<EngineEvent>> {
         let made = self.made;
         let Some(Container { facts, networks }) = self.containers.get_mut(id) else {
-            return Err(refusal("start", "no such container"));
+            return Err(transient_error("start", "no such container"));
         };
         if facts.running {
             return Ok(None);
@@ -149,7 +149,7 @@ impl Engine {
         match self.containers.get(id) {
             None => Ok(None),
             Some(container) if container.facts.running => {
-                Err(refusal("remove", "the container is running"))
+                Err(transient_error("remove", "the container is running"))
             }
             Some(_) => {
                 self.containers.remove(id);
@@ -171,7 +171,7 @@ impl Engine {
 
     pub(crate) fn remove_network(&mut self, name: &str) -> Outcome<()> {
         if self.containers.values().any(|c| c.networks.iter().any(|(n, _)| n == name)) {
-            return Err(refusal("remove network", "it has active endpoints"));
+            return Err(transient_error("remove network", "it has active endpoints"));
         }
         self.networks.remove(name);
         Ok(())

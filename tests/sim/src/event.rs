@@ -1,8 +1,8 @@
 //! The events of the simulation.
 
-use crate::host::Hearsay;
+use crate::host::ReportedMembers;
 use crate::queue::Key;
-use crate::world::Petition;
+use crate::world::AcmeRequest;
 use jaco_kit_core::OpId;
 use jaco_liveness_core::Word;
 use jaco_model::{Fault, NodeId};
@@ -28,19 +28,19 @@ impl HostId {
 
 /// One run of a daemon on one host, from start to exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Life {
+pub(crate) struct Incarnation {
     pub(crate) host: HostId,
     pub(crate) number: u64,
 }
 
 /// Identifies a request across all its attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct AskId(pub(crate) u64);
+pub(crate) struct RequestKey(pub(crate) u64);
 
 /// One attempt of a request. Responses to earlier attempts are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Attempt {
-    pub(crate) ask: AskId,
+    pub(crate) request: RequestKey,
     pub(crate) number: u32,
 }
 
@@ -62,15 +62,15 @@ pub(crate) enum Call {
 pub(crate) enum Return {
     Forwarded(Result<(u64, Answer), Fault>),
     Read(Result<u64, Fault>),
-    Members(Hearsay),
+    Members(ReportedMembers),
     Probed(Word),
     ProbeFailed,
 }
 
 /// An operation in flight to the engine.
 #[derive(Debug)]
-pub(crate) struct Order {
-    pub(crate) life: Life,
+pub(crate) struct EngineOp {
+    pub(crate) incarnation: Incarnation,
     /// The connection it was sent over.
     pub(crate) connection: u64,
     pub(crate) effect: Effect,
@@ -78,7 +78,7 @@ pub(crate) struct Order {
 
 /// A response to a client.
 #[derive(Clone, Debug)]
-pub(crate) enum Heard {
+pub(crate) enum Response {
     Command(Answer),
     /// Result of a linearizable read: revision and value, if the deployment exists.
     Read(Result<Option<(u64, u64)>, Fault>),
@@ -88,70 +88,70 @@ pub(crate) enum Heard {
 #[derive(Debug)]
 pub(crate) enum Event {
     /// A timer of a daemon.
-    Alarm(Life),
+    Alarm(Incarnation),
     /// A daemon starts, unless it was started meanwhile.
-    Boot(Life),
+    Boot(Incarnation),
     /// A paused daemon resumes, unless the pause was extended.
     Resume(HostId),
     /// The disk finishes its write in progress.
-    Durable(Life),
+    Durable(Incarnation),
     /// An input for a core.
-    Tell(Life, Box<Delivery>),
+    Deliver(Incarnation, Box<Delivery>),
     /// A message arrives.
     Raft { from: HostId, to: HostId, message: Box<Message> },
     /// A snapshot transfer to a peer completes or times out.
-    SnapshotEnd { life: Life, peer: u64, serial: u64, installed: bool },
+    SnapshotEnd { incarnation: Incarnation, peer: u64, serial: u64, installed: bool },
     /// A call arrives.
-    Call { from: Life, to: HostId, op: OpId, call: Call },
+    Call { from: Incarnation, to: HostId, op: OpId, call: Call },
     /// The reply to a call arrives.
-    Return { from: HostId, life: Life, op: OpId, answer: Box<Return> },
+    Return { from: HostId, incarnation: Incarnation, op: OpId, answer: Box<Return> },
     /// A call times out.
-    Expire { life: Life, op: OpId },
+    Expire { incarnation: Incarnation, op: OpId },
     /// An engine executes an operation.
-    Engine(Box<Order>),
+    Engine(Box<EngineOp>),
     /// A kernel executes a firewall operation.
-    Kernel(Life, Box<jaco_firewall_core::Effect>),
+    Kernel(Incarnation, Box<jaco_firewall_core::Effect>),
     /// A kernel executes a mesh operation.
-    Tunnel(Life, Box<jaco_netmesh_core::Effect>),
+    Tunnel(Incarnation, Box<jaco_netmesh_core::Effect>),
     /// A daemon has reached its engine.
-    EngineReached { life: Life, connection: u64 },
+    EngineReached { incarnation: Incarnation, connection: u64 },
     /// An engine recovers, or its hang is detected.
-    EngineTurn { host: HostId, serial: u64, turn: Turn },
+    EngineTransition { host: HostId, serial: u64, transition: EngineTransition },
     /// A node receives notice of its removal.
-    Removed { life: Life, by: HostId },
+    Removed { incarnation: Incarnation, by: HostId },
     /// A leader's removal notice was delivered or timed out.
-    Told(Life, NodeId),
+    RemovalNotified(Incarnation, NodeId),
     /// A daemon without a leader requests the member list from its peers.
-    Seek(Life),
+    DiscoverMembers(Incarnation),
     /// A client or operator sends an attempt.
-    Ask(Attempt),
+    Request(Attempt),
     /// An attempt arrives.
-    AskArrives { attempt: Attempt, host: HostId },
+    RequestArrives { attempt: Attempt, host: HostId },
     /// The response to an attempt arrives.
-    AskHears { attempt: Attempt, heard: Box<Heard> },
+    ResponseArrives { attempt: Attempt, response: Box<Response> },
     /// An attempt times out.
-    AskExpires(Attempt),
+    RequestExpires(Attempt),
     /// A client starts its next request.
     Client(usize),
     /// A daemon's request arrives at the ACME CA.
-    Petition(Life, Box<Petition>),
+    AcmeRequest(Incarnation, Box<AcmeRequest>),
     /// The next fault.
     Fault,
     /// A temporary fault of a host ends.
     Recover(HostId, Recovery),
     /// The end of a planned stop.
-    Stopped(Life),
+    Stopped(Incarnation),
     /// The periodic tick that advances the phases.
-    Look,
+    Tick,
 }
 
 /// A timed change of an engine's availability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum EngineTransition {
     /// The engine recovers from a hang or restart.
     Up,
     /// The daemon detects that the engine hangs.
-    Noticed,
+    HangDetected,
 }
 
 /// The end of a temporary fault.
@@ -169,53 +169,53 @@ impl Event {
     /// Returns the target host if the event must wait while that host's daemon is paused.
     pub(crate) fn daemon(&self) -> Option<HostId> {
         match self {
-            Event::Alarm(life)
-            | Event::Tell(life, _)
-            | Event::EngineReached { life, .. }
-            | Event::SnapshotEnd { life, .. }
-            | Event::Return { life, .. }
-            | Event::Expire { life, .. }
-            | Event::Told(life, _)
-            | Event::Seek(life)
-            | Event::Removed { life, .. } => Some(life.host),
+            Event::Alarm(incarnation)
+            | Event::Deliver(incarnation, _)
+            | Event::EngineReached { incarnation, .. }
+            | Event::SnapshotEnd { incarnation, .. }
+            | Event::Return { incarnation, .. }
+            | Event::Expire { incarnation, .. }
+            | Event::RemovalNotified(incarnation, _)
+            | Event::DiscoverMembers(incarnation)
+            | Event::Removed { incarnation, .. } => Some(incarnation.host),
             Event::Raft { to, .. } | Event::Call { to, .. } => Some(*to),
-            Event::AskArrives { host, .. } => Some(*host),
+            Event::RequestArrives { host, .. } => Some(*host),
             Event::Boot(_)
             | Event::Resume(_)
             | Event::Durable(_)
             | Event::Engine(_)
             | Event::Kernel(..)
             | Event::Tunnel(..)
-            | Event::EngineTurn { .. }
-            | Event::Ask(_)
-            | Event::AskHears { .. }
-            | Event::AskExpires(_)
+            | Event::EngineTransition { .. }
+            | Event::Request(_)
+            | Event::ResponseArrives { .. }
+            | Event::RequestExpires(_)
             | Event::Client(_)
-            | Event::Petition(..)
+            | Event::AcmeRequest(..)
             | Event::Fault
             | Event::Recover(..)
             | Event::Stopped(_)
-            | Event::Look => None,
+            | Event::Tick => None,
         }
     }
 
     /// Returns the incarnation that the event is bound to. It is dropped if that one has exited.
-    pub(crate) fn life(&self) -> Option<Life> {
+    pub(crate) fn incarnation(&self) -> Option<Incarnation> {
         match self {
-            Event::Alarm(life)
-            | Event::Boot(life)
-            | Event::Durable(life)
-            | Event::Tell(life, _)
-            | Event::Kernel(life, _)
-            | Event::Tunnel(life, _)
-            | Event::EngineReached { life, .. }
-            | Event::SnapshotEnd { life, .. }
-            | Event::Return { life, .. }
-            | Event::Expire { life, .. }
-            | Event::Stopped(life)
-            | Event::Told(life, _)
-            | Event::Seek(life)
-            | Event::Removed { life, .. } => Some(*life),
+            Event::Alarm(incarnation)
+            | Event::Boot(incarnation)
+            | Event::Durable(incarnation)
+            | Event::Deliver(incarnation, _)
+            | Event::Kernel(incarnation, _)
+            | Event::Tunnel(incarnation, _)
+            | Event::EngineReached { incarnation, .. }
+            | Event::SnapshotEnd { incarnation, .. }
+            | Event::Return { incarnation, .. }
+            | Event::Expire { incarnation, .. }
+            | Event::Stopped(incarnation)
+            | Event::RemovalNotified(incarnation, _)
+            | Event::DiscoverMembers(incarnation)
+            | Event::Removed { incarnation, .. } => Some(*incarnation),
             _ => None,
         }
     }

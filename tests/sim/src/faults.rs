@@ -1,8 +1,8 @@
 //! Injects faults according to the plan's weights.
 
-use crate::check::table;
+use crate::check::voter_count;
 use crate::event::{Event, HostId, Recovery};
-use crate::host::{Host, Standing};
+use crate::host::{Host, Membership};
 use crate::phase::Phase;
 use crate::plan::{FAULTS, Fault};
 use crate::queue::{MILLI, SECOND};
@@ -28,7 +28,7 @@ impl World {
             format!("--- {fault:?} {}", victim.map_or(String::new(), |host| host.to_string()))
         });
         if let Some(host) = victim {
-            self.inflict(fault, host);
+            self.inject(fault, host);
         }
         // Other faults of the network do not end an outage.
         if let Some(lost) = self.outage {
@@ -46,12 +46,12 @@ impl World {
         if leader.is_some() && self.random.chance(350) {
             return leader;
         }
-        let members = self.hosts.iter().filter(|host| host.standing == Standing::Member);
+        let members = self.hosts.iter().filter(|host| host.membership == Membership::Member);
         let members: Vec<HostId> = members.map(|host| host.id).collect();
         self.random.pick(&members)
     }
 
-    fn inflict(&mut self, fault: Fault, host: HostId) {
+    fn inject(&mut self, fault: Fault, host: HostId) {
         match fault {
             Fault::Crash => self.crash(host),
             Fault::CrashAll => {
@@ -75,8 +75,10 @@ impl World {
             Fault::OneWay => self.cut_groups(false),
             Fault::Isolate => self.isolate(host),
             Fault::Bridge => self.bridge(host),
-            Fault::Mend => self.cuts.clear(),
-            Fault::DiskFull | Fault::SyncFails | Fault::SlowDisk => self.spoil_disk(fault, host),
+            Fault::HealNetwork => self.cuts.clear(),
+            Fault::DiskFull | Fault::SyncFails | Fault::SlowDisk => {
+                self.inject_disk_fault(fault, host)
+            }
             Fault::ClockJump => self.jump_clock(host),
             Fault::Wipe => {
                 if self.may_lose_disk(host) {
@@ -94,7 +96,7 @@ impl World {
                 self.hang_engine(host, time);
             }
             Fault::ContainerEnds => self.end_container(host),
-            Fault::FlushFilter => self.flush_filter(host),
+            Fault::FlushFirewall => self.flush_firewall(host),
             Fault::DropTunnel => self.drop_tunnel(host),
             Fault::Outage => self.begin_outage(host),
             Fault::Drain => self.toggle_drain(host),
@@ -137,13 +139,13 @@ impl World {
 
     /// Simulates SIGTERM: transfers leadership, notifies the peers, then exits.
     fn stop(&mut self, host: HostId) {
-        let life = self.host(host).alive();
+        let incarnation = self.host(host).current_incarnation();
         let leave = Delivery::Raft(Input::TransferLeadership);
-        self.after(0, Event::Tell(life, Box::new(leave)));
+        self.after(0, Event::Deliver(incarnation, Box::new(leave)));
         let pause = Delivery::Liveness(jaco_liveness_core::Input::Pausing);
-        self.after(0, Event::Tell(life, Box::new(pause)));
+        self.after(0, Event::Deliver(incarnation, Box::new(pause)));
         let time = self.random.between(100 * MILLI, 2 * SECOND);
-        self.after(time, Event::Stopped(life));
+        self.after(time, Event::Stopped(incarnation));
     }
 
     /// Partitions the hosts into two random groups, in one or both directions.
@@ -181,7 +183,7 @@ impl World {
         self.cuts.retain(|(a, b)| *a != host && *b != host);
     }
 
-    fn spoil_disk(&mut self, fault: Fault, host: HostId) {
+    fn inject_disk_fault(&mut self, fault: Fault, host: HostId) {
         let time = self.random.between(SECOND, 10 * SECOND);
         let this = self.host_mut(host);
         match (fault, &mut this.disk) {
@@ -208,7 +210,7 @@ impl World {
             return false;
         };
         let is_quiet = state.nodes.values().all(|node| node.leaving.is_none())
-            && members.voters.len() == table(state.nodes.len())
+            && members.voters.len() == voter_count(state.nodes.len())
             && members.voters.len() + members.learners.len() == state.nodes.len();
         let voters_are_there = members.voters.iter().all(|voter| {
             let mut disks = self.hosts.iter().filter_map(|host| host.disk.as_ref());
@@ -229,7 +231,8 @@ impl World {
     }
 
     fn remove(&mut self, host: HostId) {
-        let members = self.hosts.iter().filter(|host| host.standing == Standing::Member).count();
+        let members =
+            self.hosts.iter().filter(|host| host.membership == Membership::Member).count();
         let leaving = self.ledger.newest.nodes.values().filter(|n| n.leaving.is_some()).count();
         // A removal could leave too few members to outvote a wrong clock.
         if members > leaving + 2 && !self.has_wrong_clock() {

@@ -3,7 +3,7 @@
 use crate::clock::Clock;
 use crate::disk::Disk;
 use crate::engine::Engine;
-use crate::event::{Attempt, Event, HostId, Life, OpenCall, Order};
+use crate::event::{Attempt, EngineOp, Event, HostId, Incarnation, OpenCall};
 use crate::kernel::Kernel;
 use crate::queue::{Key, Micros};
 use crate::random::Random;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 /// A host's relation to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum Membership {
     /// In no cluster.
     Spare,
     /// Joining, or rejoining after a wiped disk.
@@ -40,14 +40,14 @@ pub(crate) struct Host {
     pub(crate) id: HostId,
     pub(crate) name: NodeName,
     pub(crate) clock: Clock,
-    pub(crate) standing: Standing,
+    pub(crate) membership: Membership,
     /// The node ID in the host's certificate.
     pub(crate) node: Option<NodeId>,
     pub(crate) disk: Option<Disk>,
     /// Stored member list as (node, raft ID), from the last run or the join response.
     pub(crate) known_peers: Vec<(NodeId, u64)>,
     /// Incremented each time the daemon exits.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     pub(crate) process: Option<Box<Process>>,
     /// End of a pause, which models SIGSTOP or CPU starvation.
     pub(crate) paused_until: Option<Micros>,
@@ -65,7 +65,7 @@ pub(crate) struct Host {
     /// True if the daemon considers its engine down.
     pub(crate) is_disconnected: bool,
     /// Operations queued in a hung engine.
-    pub(crate) hung: Vec<Order>,
+    pub(crate) hung: Vec<EngineOp>,
     /// The lease watchdog's deadlines by container, in true time.
     pub(crate) kill_list: BTreeMap<String, Micros>,
     /// The number of processes that will end right after their start.
@@ -78,11 +78,11 @@ impl Host {
             id,
             name: NodeName::new(format!("host-{}", id.0)),
             clock,
-            standing: Standing::Spare,
+            membership: Membership::Spare,
             node: None,
             disk: None,
             known_peers: Vec::new(),
-            life: 0,
+            incarnation: 0,
             process: None,
             paused_until: None,
             parked: VecDeque::new(),
@@ -100,8 +100,8 @@ impl Host {
     }
 
     /// Returns the daemon's current incarnation.
-    pub(crate) fn alive(&self) -> Life {
-        Life { host: self.id, number: self.life }
+    pub(crate) fn current_incarnation(&self) -> Incarnation {
+        Incarnation { host: self.id, number: self.incarnation }
     }
 
     /// The running daemon.
@@ -114,7 +114,7 @@ impl Host {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Caller {
     Client(Attempt),
-    Peer { life: Life, op: OpId },
+    Peer { incarnation: Incarnation, op: OpId },
 }
 
 /// One running daemon.
@@ -137,14 +137,14 @@ pub(crate) struct Process {
     pub(crate) mesh: Arc<MeshView>,
     /// The DNS responder's current tables.
     pub(crate) zones: Arc<Zones>,
-    pub(crate) mail: Mail,
+    pub(crate) mailboxes: Mailboxes,
     /// The state visible to readers; `None` until the daemon has caught up.
     pub(crate) published: Option<Arc<State>>,
     pub(crate) leader: Option<NodeId>,
     /// The members according to the local log.
     pub(crate) roster: Vec<Peer>,
     /// The members according to peers or the stored list.
-    pub(crate) hearsay: Hearsay,
+    pub(crate) reported: ReportedMembers,
     /// The peers that the transport accepts, with their raft IDs.
     pub(crate) peers: BTreeMap<NodeId, u64>,
     pub(crate) callers: BTreeMap<Ticket, Caller>,
@@ -155,7 +155,7 @@ pub(crate) struct Process {
     pub(crate) snapshots_out: BTreeMap<u64, u64>,
     pub(crate) snapshot_serial: u64,
     /// The snapshot being installed, as (sender, own raft ID, index).
-    pub(crate) snapshot_in: Option<(Life, u64, u64)>,
+    pub(crate) snapshot_in: Option<(Incarnation, u64, u64)>,
     /// Inputs so far.
     pub(crate) steps: u64,
 }
@@ -171,7 +171,7 @@ impl Process {
 
 /// A member list from a peer or from the stored file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hearsay {
+pub(crate) struct ReportedMembers {
     /// The reporter's applied index; 0 for the stored file.
     pub(crate) applied_index: u64,
     /// Pairs of node ID and raft ID.
@@ -181,11 +181,11 @@ pub(crate) struct Hearsay {
 /// One FIFO mailbox per core. The next mailbox is chosen at random, to model actors that share a
 /// thread.
 #[derive(Debug, Default)]
-pub(crate) struct Mail {
+pub(crate) struct Mailboxes {
     boxes: [VecDeque<Delivery>; 9],
 }
 
-impl Mail {
+impl Mailboxes {
     pub(crate) fn push(&mut self, delivery: Delivery) {
         let at = match delivery {
             Delivery::Raft(_) => 0,

@@ -54,10 +54,10 @@ impl Kernel {
         Found { ruleset: self.table.clone(), generation: self.generation }
     }
 
-    /// Deletes the table. The daemon can detect this from `told` on.
-    pub(crate) fn flush(&mut self, told: Micros) {
+    /// Deletes the table. The daemon can detect this from `detectable_at` on.
+    pub(crate) fn flush(&mut self, detectable_at: Micros) {
         if self.table.take().is_some() {
-            self.missing_since = told;
+            self.missing_since = detectable_at;
         }
         self.generation += 1;
     }
@@ -68,7 +68,7 @@ impl Kernel {
     }
 
     /// Returns true if the table exists or the grace period has not ended.
-    pub(crate) fn guards(&self, now: Micros) -> bool {
+    pub(crate) fn allows_starts(&self, now: Micros) -> bool {
         self.table.is_some() || now < self.missing_since + NOTICED_WITHIN
     }
 }

@@ -10,9 +10,9 @@
 mod queue;
 mod random;
 mod trace;
-mod words;
+mod trace_format;
 
-mod authority;
+mod acme_ca;
 mod clock;
 mod disk;
 mod engine;
@@ -22,12 +22,12 @@ mod kernel;
 mod world;
 
 mod admin;
-mod ask;
+mod bootstrap;
 mod client;
 mod faults;
-mod found;
 mod phase;
 mod plan;
+mod requests;
 
 mod check;
 

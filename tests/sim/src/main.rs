@@ -93,7 +93,7 @@ struct Sums {
 }
 
 fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     let sums = Mutex::new(Sums::default());
     let each = |outcome: &Outcome| {
         let Ok(mut sums) = sums.lock() else { return };
@@ -106,9 +106,9 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         if let Some(failure) = &outcome.failure {
             println!("seed {}: {}", outcome.seed, failure.what);
         }
-        if watch.passed() >= sums.shown + Duration::from_secs(5) {
-            sums.shown = watch.passed();
-            println!("{} seeds, {:.1} a second", sums.seeds, rate(&sums, watch.passed()));
+        if watch.elapsed() >= sums.shown + Duration::from_secs(5) {
+            sums.shown = watch.elapsed();
+            println!("{} seeds, {:.1} a second", sums.seeds, rate(&sums, watch.elapsed()));
         }
     };
     let of = Sweep {
@@ -132,26 +132,26 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         sums.operations,
         sums.virtual_ms / 3_600_000,
         sums.stranded,
-        watch.passed().as_secs_f64(),
-        rate(&sums, watch.passed())
+        watch.elapsed().as_secs_f64(),
+        rate(&sums, watch.elapsed())
     );
     if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn rate(sums: &Sums, passed: Duration) -> f64 {
-    sums.seeds as f64 / passed.as_secs_f64().max(0.001)
+fn rate(sums: &Sums, elapsed: Duration) -> f64 {
+    sums.seeds as f64 / elapsed.as_secs_f64().max(0.001)
 }
 
 /// Measures real time for progress output.
-struct Watch(std::time::Instant);
+struct Stopwatch(std::time::Instant);
 
-impl Watch {
+impl Stopwatch {
     #[expect(clippy::disallowed_methods, reason = "how fast the simulator is, not what it does")]
-    fn start() -> Watch {
-        Watch(std::time::Instant::now())
+    fn start() -> Stopwatch {
+        Stopwatch(std::time::Instant::now())
     }
 
-    fn passed(&self) -> Duration {
+    fn elapsed(&self) -> Duration {
         self.0.elapsed()
     }
 }

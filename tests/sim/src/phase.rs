@@ -1,17 +1,17 @@
 //! The phases of a run: setup, fault injection, and healing until the cluster converges.
 
-use crate::ask::{Owner, What};
 use crate::client::touch;
 use crate::disk::Disk;
 use crate::engine::Mode;
-use crate::event::{Event, HostId, Turn};
-use crate::host::{Host, Process, Standing};
-use crate::plan::Weather;
+use crate::event::{EngineTransition, Event, HostId};
+use crate::host::{Host, Membership, Process};
+use crate::plan::NetworkConditions;
 use crate::queue::{MILLI, Micros, SECOND};
+use crate::requests::{Owner, RequestKind};
 use crate::world::World;
 use jaco_raft_core::Role;
 
-const LOOK_EVERY: Micros = 250 * MILLI;
+const TICK_INTERVAL: Micros = 250 * MILLI;
 /// Maximum duration of the setup phase.
 const SETUP_MAX: Micros = 40 * SECOND;
 /// Clients keep sending for this long after the faults end.
@@ -62,35 +62,35 @@ impl World {
         } else {
             self.begin_chaos();
         }
-        self.after(LOOK_EVERY, Event::Look);
+        self.after(TICK_INTERVAL, Event::Tick);
     }
 
     /// Hosts in no cluster.
     pub(crate) fn spares(&self) -> Vec<HostId> {
-        let spare = self.hosts.iter().filter(|host| host.standing == Standing::Spare);
+        let spare = self.hosts.iter().filter(|host| host.membership == Membership::Spare);
         spare.map(|host| host.id).collect()
     }
 
     fn begin_chaos(&mut self) {
         self.phase = Phase::Chaos;
-        self.weather = self.plan.weather.clone();
+        self.network = self.plan.network.clone();
         let chaos = self.plan.chaos;
         self.chaos_ends = self.now + chaos;
         self.after(SECOND, Event::Fault);
     }
 
-    pub(crate) fn look(&mut self) {
-        self.after(LOOK_EVERY, Event::Look);
+    pub(crate) fn tick(&mut self) {
+        self.after(TICK_INTERVAL, Event::Tick);
         self.run_watchdogs();
         match self.phase {
             Phase::Setup => {
-                let all_in = self.hosts.iter().all(|host| host.standing == Standing::Member);
+                let all_in = self.hosts.iter().all(|host| host.membership == Membership::Member);
                 if (all_in && self.check_voters().is_ok()) || self.now > SETUP_MAX {
                     self.begin_chaos();
                 }
             }
             Phase::Chaos if self.now >= self.chaos_ends => self.heal(),
-            Phase::Heal { since, clients, probed } => self.look_at_healing(since, clients, probed),
+            Phase::Heal { since, clients, probed } => self.tick_healing(since, clients, probed),
             Phase::Chaos | Phase::Over => {}
         }
     }
@@ -101,7 +101,7 @@ impl World {
         let history = self.check_history();
         self.require(history);
         self.phase = Phase::Heal { since: self.now, clients: true, probed: false };
-        self.weather = Weather::fair();
+        self.network = NetworkConditions::healthy();
         self.cuts.clear();
         self.outage = None;
         self.plan.engine_faults = 0;
@@ -119,16 +119,19 @@ impl World {
             }
             if self.host(host).engine.mode != Mode::Up {
                 let serial = self.host(host).engine_serial;
-                self.after(0, Event::EngineTurn { host, serial, turn: Turn::Up });
+                self.after(
+                    0,
+                    Event::EngineTransition { host, serial, transition: EngineTransition::Up },
+                );
             }
         }
     }
 
-    fn look_at_healing(&mut self, since: Micros, clients: bool, probed: bool) {
+    fn tick_healing(&mut self, since: Micros, clients: bool, probed: bool) {
         let time = self.now - since;
-        for host in self.strangers() {
-            let life = self.host(host).alive();
-            self.removed(life);
+        for host in self.stale_members() {
+            let incarnation = self.host(host).current_incarnation();
+            self.removed(incarnation);
         }
         if time > STRANDED_AFTER {
             self.rescue_stranded();
@@ -141,7 +144,7 @@ impl World {
         if clients && time > CLIENTS_LINGER {
             self.phase = Phase::Heal { since, clients: false, probed };
         }
-        let waits = self.asks.open().next().map(|ask| format!("{:?} waits", ask.owner));
+        let waits = self.requests.open().next().map(|request| format!("{:?} waits", request.owner));
         let state = match waits {
             Some(waits) => Err(waits),
             None if clients => Err("clients go on".to_owned()),
@@ -155,8 +158,8 @@ impl World {
         };
         match state {
             Ok(()) => {
-                let promises = self.check_promises();
-                self.require(promises);
+                let writes = self.check_acknowledged_writes();
+                self.require(writes);
                 self.phase = Phase::Over;
             }
             Err(what) if time > HEAL_MAX => {
@@ -189,10 +192,10 @@ impl World {
 
     /// A write from every node must succeed.
     fn probe(&mut self) {
-        let members = self.hosts.iter().filter(|host| host.standing == Standing::Member);
+        let members = self.hosts.iter().filter(|host| host.membership == Membership::Member);
         let members: Vec<HostId> = members.map(|host| host.id).collect();
         for host in members {
-            self.ask(Owner::Probe(host), What::Command(touch()), Some(host));
+            self.start_request(Owner::Probe(host), RequestKind::Command(touch()), Some(host));
         }
     }
 

@@ -31,7 +31,7 @@ pub(crate) enum Fault {
     /// Two groups that share one host.
     Bridge,
     /// All partitions end.
-    Mend,
+    HealNetwork,
     /// One disk is full for a while.
     DiskFull,
     /// One sync fails.
@@ -53,7 +53,7 @@ pub(crate) enum Fault {
     /// A container exits.
     ContainerEnds,
     /// Another process deletes the firewall table.
-    FlushFilter,
+    FlushFirewall,
     /// Another process deletes the WireGuard interface.
     DropTunnel,
     /// One host is cut off for longer than a lease lasts.
@@ -75,7 +75,7 @@ pub(crate) const FAULTS: [(Fault, u64); 25] = [
     (Fault::Isolate, 7),
     (Fault::OneWay, 4),
     (Fault::Bridge, 3),
-    (Fault::Mend, 8),
+    (Fault::HealNetwork, 8),
     (Fault::DiskFull, 2),
     (Fault::SyncFails, 2),
     (Fault::SlowDisk, 3),
@@ -86,7 +86,7 @@ pub(crate) const FAULTS: [(Fault, u64); 25] = [
     (Fault::EngineRestart, 2),
     (Fault::EngineHang, 2),
     (Fault::ContainerEnds, 3),
-    (Fault::FlushFilter, 4),
+    (Fault::FlushFirewall, 4),
     (Fault::DropTunnel, 2),
     (Fault::Outage, 6),
     (Fault::Drain, 3),
@@ -95,7 +95,7 @@ pub(crate) const FAULTS: [(Fault, u64); 25] = [
 
 /// Delay, loss and duplication of messages.
 #[derive(Clone, Debug)]
-pub(crate) struct Weather {
+pub(crate) struct NetworkConditions {
     pub(crate) delay: (Micros, Micros),
     /// Per mille of messages delayed by up to `slow_delay`.
     pub(crate) slow: u64,
@@ -106,26 +106,26 @@ pub(crate) struct Weather {
     pub(crate) twice: u64,
 }
 
-impl Weather {
+impl NetworkConditions {
     /// Returns the conditions outside the chaos phase.
-    pub(crate) fn fair() -> Weather {
-        Weather { delay: (200, 2 * MILLI), slow: 0, slow_delay: 0, loss: 0, twice: 0 }
+    pub(crate) fn healthy() -> NetworkConditions {
+        NetworkConditions { delay: (200, 2 * MILLI), slow: 0, slow_delay: 0, loss: 0, twice: 0 }
     }
 
-    fn draw(random: &mut Random) -> Weather {
-        let mut weather = Weather::fair();
+    fn draw(random: &mut Random) -> NetworkConditions {
+        let mut network = NetworkConditions::healthy();
         match random.below(4) {
             0 => {}
-            1 => weather.delay = (200, 20 * MILLI),
-            2 => (weather.slow, weather.slow_delay) = (30, 300 * MILLI),
+            1 => network.delay = (200, 20 * MILLI),
+            2 => (network.slow, network.slow_delay) = (30, 300 * MILLI),
             _ => {
-                weather.delay = (MILLI, 60 * MILLI);
-                (weather.slow, weather.slow_delay) = (10, 2 * SECOND);
+                network.delay = (MILLI, 60 * MILLI);
+                (network.slow, network.slow_delay) = (10, 2 * SECOND);
             }
         }
-        weather.loss = [0, 0, 5, 30, 120][random.weighted(&[2, 1, 2, 2, 1])];
-        weather.twice = [0, 10, 80][random.weighted(&[1, 1, 1])];
-        weather
+        network.loss = [0, 0, 5, 30, 120][random.weighted(&[2, 1, 2, 2, 1])];
+        network.twice = [0, 10, 80][random.weighted(&[1, 1, 1])];
+        network
     }
 }
 
@@ -147,7 +147,7 @@ pub(crate) struct Plan {
     pub(crate) fault_every: Micros,
     /// Weights of [`FAULTS`].
     pub(crate) faults: Vec<u64>,
-    pub(crate) weather: Weather,
+    pub(crate) network: NetworkConditions,
     /// Range of the write latency.
     pub(crate) disk: (Micros, Micros),
     pub(crate) clients: usize,
@@ -191,7 +191,7 @@ impl Plan {
             chaos: random.between(15, 40) * SECOND,
             fault_every: random.between(400, 4_000) * MILLI,
             faults: FAULTS.map(|(_, weight)| if random.chance(600) { weight } else { 0 }).into(),
-            weather: Weather::draw(random),
+            network: NetworkConditions::draw(random),
             disk: [(100, MILLI), (500, 12 * MILLI), (MILLI, 60 * MILLI)]
                 [random.weighted(&[2, 2, 1])],
             has_readers: random.chance(500),

@@ -1,16 +1,16 @@
 //! Runs one seed.
 
+use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
-use crate::ask::Asks;
-use crate::authority::Authority;
+use crate::bootstrap;
 use crate::bug::Bug;
 use crate::check::Ledger;
 use crate::client::Clients;
-use crate::found;
 use crate::phase::Phase;
-use crate::plan::{Plan, Weather};
+use crate::plan::{NetworkConditions, Plan};
 use crate::queue::Queue;
 use crate::random::Random;
+use crate::requests::Requests;
 use crate::trace::{Detail, Trace};
 use crate::world::World;
 use jaco_model::ClusterId;
@@ -63,8 +63,8 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
     };
     let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
     if let Err(panic) = ended {
-        let told = PANIC.with(|told| told.borrow_mut().take());
-        let what = told.unwrap_or_else(|| words(panic.as_ref()));
+        let message = PANIC.with(|message| message.borrow_mut().take());
+        let what = message.unwrap_or_else(|| panic_message(panic.as_ref()));
         world.violate(format!("panic: {what}"));
     }
     let World { trace, violation, now, ledger, clients, stranded, .. } = world;
@@ -112,16 +112,16 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let mut world = World {
         now: 0,
         queue: Queue::new(),
-        hosts: found::hosts(&plan, &mut random),
+        hosts: bootstrap::hosts(&plan, &mut random),
         trace: Trace::new(detail),
         cluster: ClusterId::from("00112233-4455-4677-8899-aabbccddeeff"),
-        weather: Weather::fair(),
+        network: NetworkConditions::healthy(),
         cuts: BTreeSet::new(),
         ledger: Ledger::default(),
-        asks: Asks::default(),
+        requests: Requests::default(),
         clients: Clients::new(random.fork()),
         admin: Admin::default(),
-        authority: Authority::default(),
+        acme_ca: AcmeCa::default(),
         phase: Phase::Setup,
         chaos_ends: 0,
         outage: None,
@@ -134,7 +134,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         plan,
     };
     world.trace.note(0, &[seed], || format!("{:?}", world.plan));
-    world.found()?;
+    world.bootstrap()?;
     world.begin();
     Ok(world)
 }
@@ -158,7 +158,7 @@ fn keep_panics_quiet() {
         let usual = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             let is_ours = info.location().is_some_and(|at| !at.file().contains("/tests/"));
-            PANIC.with(|told| *told.borrow_mut() = Some(info.to_string()));
+            PANIC.with(|message| *message.borrow_mut() = Some(info.to_string()));
             if !is_ours {
                 usual(info);
             }
@@ -166,7 +166,7 @@ fn keep_panics_quiet() {
     });
 }
 
-fn words(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned()
 }

@@ -11,7 +11,7 @@ const SEEDS_MAX: u64 = 600;
 
 /// One line per bug, with a seed that found it. Other seeds are tried only if that one no longer
 /// does, for example after a change to the simulator.
-const KNOWN: &str = include_str!("../mistakes.txt");
+const KNOWN: &str = include_str!("../injected_bugs.txt");
 
 #[test]
 fn finds_every_seeded_bug() {

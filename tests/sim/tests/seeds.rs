@@ -8,56 +8,56 @@ const SHARD: u64 = 8;
 /// Runs single-threaded, because lab tests run at the same time.
 fn run_shard(shard: u64) {
     let first = 1 + shard * SHARD;
-    (first..first + SHARD).for_each(ends_well);
+    (first..first + SHARD).for_each(assert_passes);
 }
 
-fn ends_well(seed: u64) {
+fn assert_passes(seed: u64) {
     assert!(run_twice(seed, None).failure.is_none(), "{}", replay(seed, None));
 }
 
 #[test]
-fn seeds_1_to_8_end_well_and_replay() {
+fn seeds_1_to_8_pass_and_replay() {
     run_shard(0);
 }
 
 #[test]
-fn seeds_9_to_16_end_well_and_replay() {
+fn seeds_9_to_16_pass_and_replay() {
     run_shard(1);
 }
 
 #[test]
-fn seeds_17_to_24_end_well_and_replay() {
+fn seeds_17_to_24_pass_and_replay() {
     run_shard(2);
 }
 
 #[test]
-fn seeds_25_to_32_end_well_and_replay() {
+fn seeds_25_to_32_pass_and_replay() {
     run_shard(3);
 }
 
 #[test]
-fn seeds_33_to_40_end_well_and_replay() {
+fn seeds_33_to_40_pass_and_replay() {
     run_shard(4);
 }
 
 #[test]
-fn seeds_41_to_48_end_well_and_replay() {
+fn seeds_41_to_48_pass_and_replay() {
     run_shard(5);
 }
 
 #[test]
-fn seeds_49_to_56_end_well_and_replay() {
+fn seeds_49_to_56_pass_and_replay() {
     run_shard(6);
 }
 
 #[test]
-fn seeds_57_to_64_end_well_and_replay() {
+fn seeds_57_to_64_pass_and_replay() {
     run_shard(7);
 }
 
 /// Each line of the file has a seed and, as a comment, the bug that it found.
 #[test]
-fn seeds_that_found_something_end_well() {
+fn seeds_that_found_something_pass() {
     let mut count = 0;
     for line in include_str!("../regressions.txt").lines() {
         let words = line.split('#').next().unwrap_or("").trim();
@@ -65,7 +65,7 @@ fn seeds_that_found_something_end_well() {
             continue;
         }
         let seed = words.parse().expect("a seed");
-        ends_well(seed);
+        assert_passes(seed);
         count += 1;
     }
     assert!(count > 0, "no seed is kept");

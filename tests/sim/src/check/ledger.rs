@@ -20,13 +20,13 @@ pub(crate) struct Ledger {
     /// For each committed index: the entry's term, and the earliest term in which it was committed.
     committed: BTreeMap<u64, (u64, u64)>,
     /// Highest committed index known to be durable on a majority.
-    secured: u64,
+    durable_index: u64,
     /// State hash and cluster time by index.
     states: BTreeMap<u64, ([u8; 32], u64)>,
     /// Raft configurations by the index of their entry.
     configurations: BTreeMap<u64, Members>,
     /// Logs of disks that were lost, by raft id.
-    graves: BTreeMap<u64, DurableLog>,
+    wiped_logs: BTreeMap<u64, DurableLog>,
     /// Set once cluster time is correct. It must then stay correct.
     pub(crate) is_time_right: bool,
     /// The newest state that any member has reached.
@@ -35,20 +35,20 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     /// Records the initial state and configuration.
-    pub(crate) fn found(&mut self, state: &State, members: Members) {
+    pub(crate) fn bootstrap(&mut self, state: &State, members: Members) {
         self.newest = Arc::new(state.clone());
-        self.secured = state.applied_index;
+        self.durable_index = state.applied_index;
         self.configurations.insert(state.applied_index, members);
     }
 
     /// Keeps the log of a lost disk.
-    pub(crate) fn bury(&mut self, raft_id: u64, log: DurableLog) {
-        self.graves.insert(raft_id, log);
+    pub(crate) fn record_wiped_log(&mut self, raft_id: u64, log: DurableLog) {
+        self.wiped_logs.insert(raft_id, log);
     }
 
     /// The log of a disk that was lost.
-    pub(crate) fn grave(&self, raft_id: u64) -> Option<&DurableLog> {
-        self.graves.get(&raft_id)
+    pub(crate) fn wiped_log(&self, raft_id: u64) -> Option<&DurableLog> {
+        self.wiped_logs.get(&raft_id)
     }
 
     /// Returns the newest configuration applied on any member.
@@ -57,12 +57,12 @@ impl Ledger {
     }
 
     /// Returns the highest index that a response may depend on.
-    pub(crate) fn secured(&self) -> u64 {
-        self.secured
+    pub(crate) fn durable_index(&self) -> u64 {
+        self.durable_index
     }
 
     /// Invariant 1: at most one leader per term.
-    pub(crate) fn leads(&mut self, term: u64, raft_id: u64) -> Result<(), String> {
+    pub(crate) fn record_leader(&mut self, term: u64, raft_id: u64) -> Result<(), String> {
         let known = *self.leaders.entry(term).or_insert(raft_id);
         if known == raft_id {
             return Ok(());
@@ -112,8 +112,8 @@ impl Ledger {
     }
 
     /// Records that all entries up to `index` are durable on a majority.
-    pub(crate) fn secure(&mut self, index: u64) {
-        self.secured = self.secured.max(index);
+    pub(crate) fn mark_durable(&mut self, index: u64) {
+        self.durable_index = self.durable_index.max(index);
     }
 
     /// Records new configurations, and checks that each changes at most one voter.
@@ -143,7 +143,7 @@ impl Ledger {
 
     /// Checks that states at the same index are equal (invariant 6) and that cluster time is
     /// monotonic and accurate (invariant 25).
-    pub(crate) fn reached(&mut self, state: &State, now: u64) -> Result<(), String> {
+    pub(crate) fn record_state(&mut self, state: &State, now: u64) -> Result<(), String> {
         let Some(cluster) = &state.cluster else { return Ok(()) };
         let (index, time) = (state.applied_index, cluster.cluster_time.0);
         let here = (state.hash(), time);

@@ -1,23 +1,23 @@
 //! Checks of `docs/invariants.md`, during the run (here and in `ledger`) and after all faults have
 //! ended (`convergence`).
 
-mod end;
+mod cluster_network;
+mod convergence;
 mod ledger;
-mod overlay;
 mod stateful;
 
-use crate::event::{HostId, Order};
+use crate::event::{EngineOp, HostId};
 use crate::world::World;
 use jaco_raft_core::eraftpb::{Message, MessageType};
 use jaco_raft_core::{Batch, Committed, DurableLog, Effect, Members, Role};
 use jaco_runtime_core::Effect as RuntimeEffect;
 use jaco_state::State;
 
-pub(crate) use end::table;
+pub(crate) use convergence::voter_count;
 pub(crate) use ledger::Ledger;
 
 /// Log entries between two full consistency checks of a daemon's state.
-const LOOK_EVERY: u64 = 100;
+const CHECK_EVERY: u64 = 100;
 
 impl World {
     /// Checks a raft effect before it is executed.
@@ -37,20 +37,20 @@ impl World {
 
     fn check_leader(&mut self, host: HostId, term: u64) -> Result<(), String> {
         let Some(process) = self.hosts[host.0].process.as_deref() else { return Ok(()) };
-        self.ledger.leads(term, process.raft_id)?;
+        self.ledger.record_leader(term, process.raft_id)?;
         self.ledger.is_complete(term, process.raft.durable())
     }
 
     /// Returns false for injected durability bugs. These must be detected by their visible result,
     /// a lost acknowledged write, instead of by the internal checks.
     #[cfg(feature = "seeded-bugs")]
-    fn looks_inside(&self) -> bool {
+    fn checks_internals(&self) -> bool {
         use crate::bug::Bug;
         !matches!(self.plan.bug, Some(Bug::AckBeforeFsync | Bug::MessagesEarly))
     }
 
     #[cfg(not(feature = "seeded-bugs"))]
-    fn looks_inside(&self) -> bool {
+    fn checks_internals(&self) -> bool {
         self.plan.bug.is_none()
     }
 
@@ -60,15 +60,16 @@ impl World {
             self.ledger.commit(entry.index, entry.term, in_term)?;
         }
         self.ledger.reconfigure(entries)?;
-        let Some(last) = entries.last().filter(|last| last.index > self.ledger.secured()) else {
+        let Some(last) = entries.last().filter(|last| last.index > self.ledger.durable_index())
+        else {
             return Ok(());
         };
-        let is_secure = self.ledger.lists_at(last.index).any(|list| self.is_majority(list, last));
-        if !is_secure && self.looks_inside() {
+        let is_durable = self.ledger.lists_at(last.index).any(|list| self.is_majority(list, last));
+        if !is_durable && self.checks_internals() {
             let (index, term) = (last.index, last.term);
             return Err(format!("invariants 3, 4, 9: ({index}, {term}) is applied too early"));
         }
-        self.ledger.secure(last.index);
+        self.ledger.mark_durable(last.index);
         Ok(())
     }
 
@@ -86,7 +87,7 @@ impl World {
     fn log_of(&self, raft_id: u64) -> Option<&DurableLog> {
         let disks = self.hosts.iter().filter_map(|host| host.disk.as_ref());
         let mut disks = disks.filter(|disk| disk.raft_id == raft_id);
-        disks.next().map(|disk| &disk.durable).or_else(|| self.ledger.grave(raft_id))
+        disks.next().map(|disk| &disk.durable).or_else(|| self.ledger.wiped_log(raft_id))
     }
 
     /// Checks a batch that has just become durable.
@@ -110,8 +111,8 @@ impl World {
             }
             _ => true,
         };
-        if !holds && self.looks_inside() {
-            let words = crate::words::describe_message(message);
+        if !holds && self.checks_internals() {
+            let words = crate::trace_format::describe_message(message);
             self.violate(format!("invariant 4: {host} sends before it is durable: {words}"));
         }
     }
@@ -122,8 +123,8 @@ impl World {
         let World { hosts, ledger, trace, .. } = self;
         let Some(process) = hosts[host.0].process.as_deref() else { return };
         let state = process.member.state();
-        let mut check = ledger.reached(state, now);
-        if state.applied_index % LOOK_EVERY == 0 && check.is_ok() {
+        let mut check = ledger.record_state(state, now);
+        if state.applied_index % CHECK_EVERY == 0 && check.is_ok() {
             check = state.check().map_err(|violation| format!("{host}: {violation:?}"));
         }
         let hash = state.hash();
@@ -151,21 +152,23 @@ impl World {
         if index > shown {
             self.violate(format!("{host} answers from index {index} and shows {shown}"));
         }
-        if index > self.ledger.secured() {
+        if index > self.ledger.durable_index() {
             self.violate(format!("invariant 4: {host} answers from {index}, which can be lost"));
         }
     }
 
     /// Invariant 17: an instance never has containers on two hosts.
-    pub(crate) fn check_order(&mut self, order: &Order) {
-        let RuntimeEffect::Create { plan, .. } = &order.effect else { return };
+    pub(crate) fn check_engine_op(&mut self, operation: &EngineOp) {
+        let RuntimeEffect::Create { plan, .. } = &operation.effect else { return };
         let id = &plan.instance;
-        let elsewhere = self
-            .hosts
-            .iter()
-            .find(|host| host.id != order.life.host && host.engine.by_instance(id).is_some());
+        let elsewhere = self.hosts.iter().find(|host| {
+            host.id != operation.incarnation.host && host.engine.by_instance(id).is_some()
+        });
         if let Some(host) = elsewhere {
-            let what = format!("invariant 17: {id} is made on {} and {}", order.life.host, host.id);
+            let what = format!(
+                "invariant 17: {id} is made on {} and {}",
+                operation.incarnation.host, host.id
+            );
             self.violate(what);
         }
     }
@@ -175,7 +178,7 @@ impl World {
         let other = self.hosts.iter().find(|other| {
             other.id != host && other.disk.as_ref().is_some_and(|disk| disk.raft_id == raft_id)
         });
-        if other.is_some() || self.ledger.grave(raft_id).is_some() {
+        if other.is_some() || self.ledger.wiped_log(raft_id).is_some() {
             return Err(format!("invariant 7: raft id {raft_id:x} has two data directories"));
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! The history of client operations, as input for the linearizability checker.
 
-use super::linear;
+use super::linearizability;
 use crate::queue::Micros;
 use jaco_model::DeploymentName;
 use std::collections::BTreeMap;
@@ -61,7 +61,7 @@ impl History {
     /// not.
     pub(crate) fn check(&self) -> Result<(), String> {
         for (name, operations) in &self.operations {
-            linear::check(operations)
+            linearizability::check(operations)
                 .map_err(|what| format!("invariant 10: {name} is not linearizable: {what}"))?;
         }
         Ok(())

@@ -1,21 +1,21 @@
 //! Simulated clients. Each sends one request at a time to any node and records the result.
 
 pub(crate) mod history;
-pub(crate) mod linear;
+pub(crate) mod linearizability;
 mod spec;
 
-use crate::ask::{Ask, Owner, What};
 use crate::event::Event;
 use crate::phase::Phase;
 use crate::queue::MILLI;
 use crate::random::Random;
+use crate::requests::{Owner, Request, RequestKind};
 use crate::world::World;
 use history::{History, Operation, Outcome};
 use jaco_model::command::{Command, Reply, RestartTarget};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use std::collections::BTreeMap;
 
-pub(crate) use spec::{door, stateful, touch, value_of};
+pub(crate) use spec::{routes, stateful, touch, value_of};
 
 /// Deployments checked for linearizability. Only clients change their revision.
 const REGISTERS: [&str; 2] = ["alpha", "beta"];
@@ -54,11 +54,11 @@ impl World {
         let kinds =
             if self.plan.has_readers && is_reader(client) { [1, 0, 0] } else { [40, 40, 20] };
         let what = match random.weighted(&kinds) {
-            0 => What::Read(register),
-            1 => What::Command(self.write(client, register)),
-            _ => What::Command(self.churn()),
+            0 => RequestKind::Read(register),
+            1 => RequestKind::Command(self.write(client, register)),
+            _ => RequestKind::Command(self.churn()),
         };
-        self.ask(Owner::Client(client), what, None);
+        self.start_request(Owner::Client(client), what, None);
     }
 
     fn write(&mut self, client: usize, name: DeploymentName) -> Command {
@@ -91,15 +91,20 @@ impl World {
         }
     }
 
-    pub(crate) fn write_ends(&mut self, client: usize, ask: &Ask, answer: Result<Reply, Fault>) {
+    pub(crate) fn write_ends(
+        &mut self,
+        client: usize,
+        request: &Request,
+        answer: Result<Reply, Fault>,
+    ) {
         self.think(client);
-        let What::Command(Command::Apply(wish)) = &ask.what else { return };
-        let name = wish.spec.name.clone();
+        let RequestKind::Command(Command::Apply(deployment)) = &request.kind else { return };
+        let name = deployment.spec.name.clone();
         if !REGISTERS.contains(&name.as_str()) {
             return;
         }
-        let value = value_of(&wish.documents);
-        let expected = wish.expected_revision.map(|revision| revision.0);
+        let value = value_of(&deployment.documents);
+        let expected = deployment.expected_revision.map(|revision| revision.0);
         let outcome = match answer {
             Ok(Reply::Revised { revision, .. }) => {
                 self.clients.seen.insert((client, name.clone()), revision.0);
@@ -111,18 +116,18 @@ impl World {
                 return self.violate(what);
             }
         };
-        let (begin, end) = (ask.since, self.now);
+        let (begin, end) = (request.since, self.now);
         let operation = Operation { begin, end: Some(end), value, expected, outcome };
         self.clients.history.add(name, operation);
     }
 
-    pub(crate) fn read_seen(&mut self, client: usize, ask: &Ask, seen: Option<(u64, u64)>) {
+    pub(crate) fn read_seen(&mut self, client: usize, request: &Request, seen: Option<(u64, u64)>) {
         self.think(client);
-        let What::Read(name) = &ask.what else { return };
+        let RequestKind::Read(name) = &request.kind else { return };
         if let Some((revision, _)) = seen {
             self.clients.seen.insert((client, name.clone()), revision);
         }
-        let (begin, end) = (ask.since, Some(self.now));
+        let (begin, end) = (request.since, Some(self.now));
         let outcome = Outcome::Seen(seen);
         let operation = Operation { begin, end, value: 0, expected: None, outcome };
         self.clients.history.add(name.clone(), operation);
@@ -130,12 +135,14 @@ impl World {
 
     /// Checks the history so far, treating writes in flight as having an unknown outcome.
     pub(crate) fn check_history(&self) -> Result<(), String> {
-        let open = self.asks.open().filter_map(|ask| {
-            let What::Command(Command::Apply(wish)) = &ask.what else { return None };
-            let name = wish.spec.name.clone();
-            let expected = wish.expected_revision.map(|revision| revision.0);
-            let (value, outcome) = (value_of(&wish.documents), Outcome::Unknown);
-            let operation = Operation { begin: ask.since, end: None, value, expected, outcome };
+        let open = self.requests.open().filter_map(|request| {
+            let RequestKind::Command(Command::Apply(deployment)) = &request.kind else {
+                return None;
+            };
+            let name = deployment.spec.name.clone();
+            let expected = deployment.expected_revision.map(|revision| revision.0);
+            let (value, outcome) = (value_of(&deployment.documents), Outcome::Unknown);
+            let operation = Operation { begin: request.since, end: None, value, expected, outcome };
             REGISTERS.contains(&name.as_str()).then_some((name, operation))
         });
         self.clients.history.check_with(open)

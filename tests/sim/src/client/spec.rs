@@ -1,6 +1,6 @@
 //! Small deployments for clients to apply.
 
-use crate::authority::DOMAINS;
+use crate::acme_ca::DOMAINS;
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::entity::{Documents, ImagePin, Origin};
 use jaco_model::spec::{
@@ -53,7 +53,7 @@ pub(crate) fn touch() -> Command {
 }
 
 /// A deployment that has only routes, each of which needs a certificate.
-pub(crate) fn door() -> Command {
+pub(crate) fn routes() -> Command {
     let redirect =
         Redirect { to: "/".to_owned(), status: 308, keep_path: false, keep_query: false };
     let route = |domain: &str| RouteSpec {
@@ -65,17 +65,17 @@ pub(crate) fn door() -> Command {
         shared_with: BTreeSet::new(),
         options: RouteOptions { redirect: Some(redirect.clone()), ..RouteOptions::default() },
     };
-    let mut wish = apply(&DeploymentName::from("door"), 0, 0, 0, None);
-    wish.images.clear();
-    wish.spec.services.clear();
-    wish.spec.networks.clear();
-    wish.spec.routes = DOMAINS.map(route).into();
-    Command::Apply(Box::new(wish))
+    let mut deployment = apply(&DeploymentName::from("door"), 0, 0, 0, None);
+    deployment.images.clear();
+    deployment.spec.services.clear();
+    deployment.spec.networks.clear();
+    deployment.spec.routes = DOMAINS.map(route).into();
+    Command::Apply(Box::new(deployment))
 }
 
 /// A deployment with a singleton, and a database with a local volume.
 pub(crate) fn stateful() -> Command {
-    let mut wish = apply(&DeploymentName::from("stateful"), 0, 0, 1, None);
+    let mut deployment = apply(&DeploymentName::from("stateful"), 0, 0, 1, None);
     let update = UpdatePolicy { order: UpdateOrder::StopFirst, max_unavailable: 1, ..policy() };
     let named = |name| ServiceSpec {
         name: ServiceName::from(name),
@@ -88,13 +88,20 @@ pub(crate) fn stateful() -> Command {
     let kind = MountKind::Volume { volume: "data".to_owned(), no_copy: false, subpath: None };
     db.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only: false });
     let (name, driver) = ("jaco_stateful_data".to_owned(), "local".to_owned());
-    wish.spec
+    deployment
+        .spec
         .volumes
         .insert("data".to_owned(), VolumeSpec { name, driver, ..VolumeSpec::default() });
-    wish.spec.services = [singleton, db].map(|service| (service.name.clone(), service)).into();
-    wish.images =
-        wish.spec.services.keys().cloned().zip(wish.images.values().cycle().cloned()).collect();
-    Command::Apply(Box::new(wish))
+    deployment.spec.services =
+        [singleton, db].map(|service| (service.name.clone(), service)).into();
+    deployment.images = deployment
+        .spec
+        .services
+        .keys()
+        .cloned()
+        .zip(deployment.images.values().cycle().cloned())
+        .collect();
+    Command::Apply(Box::new(deployment))
 }
 
 /// The value in the documents of a revision.

@@ -1,7 +1,7 @@
 //! RPCs between daemons: forwarded commands, read index requests, member lists and probes.
 
 use super::World;
-use crate::event::{Call, Event, HostId, Life, OpenCall, Return};
+use crate::event::{Call, Event, HostId, Incarnation, OpenCall, Return};
 use crate::host::Caller;
 use crate::queue::{MILLI, Micros, SECOND};
 use jaco_kit_core::{Core, OpId};
@@ -9,7 +9,7 @@ use jaco_liveness_core::Word;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_wiring::Delivery;
 
-const PATIENCE: Micros = 2 * SECOND;
+const CALL_TIMEOUT: Micros = 2 * SECOND;
 
 /// The error of a call whose outcome is unknown.
 fn unknown() -> Fault {
@@ -18,23 +18,23 @@ fn unknown() -> Fault {
 
 impl World {
     /// Sends a call to the host of a node.
-    pub(crate) fn call(&mut self, life: Life, op: OpId, to: &NodeId, call: Call) {
+    pub(crate) fn call(&mut self, incarnation: Incarnation, op: OpId, to: &NodeId, call: Call) {
         if !matches!(call, Call::Probe(_) | Call::Members) {
-            let expires = self.after(PATIENCE, Event::Expire { life, op });
+            let expires = self.after(CALL_TIMEOUT, Event::Expire { incarnation, op });
             let is_read = matches!(call, Call::Read);
-            if let Some(process) = self.process_mut(life.host) {
+            if let Some(process) = self.process_mut(incarnation.host) {
                 process.calls.insert(op, OpenCall { expires, is_read });
             }
         }
         let Some(to) = self.host_of(to) else { return };
-        if self.passes(life.host, to) {
+        if self.passes(incarnation.host, to) {
             let delay = self.delay();
-            self.after(delay, Event::Call { from: life, to, op, call });
+            self.after(delay, Event::Call { from: incarnation, to, op, call });
         }
     }
 
     /// Handles an incoming call. Calls from non-members are rejected.
-    pub(crate) fn call_arrives(&mut self, from: Life, to: HostId, op: OpId, call: Call) {
+    pub(crate) fn call_arrives(&mut self, from: Incarnation, to: HostId, op: OpId, call: Call) {
         let sender = self.host(from.host).node.clone();
         let now = self.clock(to);
         let known = self
@@ -46,36 +46,36 @@ impl World {
         let Some(process) = self.process_mut(to) else { return };
         match call {
             Call::Forward(data) => {
-                let ticket = process.ticket(Caller::Peer { life: from, op });
+                let ticket = process.ticket(Caller::Peer { incarnation: from, op });
                 let steps = process.member.forwarded(now, &sender, ticket, &data);
-                self.take(to, now, steps);
-                self.work(to);
+                self.run_steps(to, now, steps);
+                self.run_daemon(to);
             }
             Call::Read => {
-                let ticket = process.ticket(Caller::Peer { life: from, op });
+                let ticket = process.ticket(Caller::Peer { incarnation: from, op });
                 let steps = process.member.read_forwarded(ticket);
-                self.take(to, now, steps);
-                self.work(to);
+                self.run_steps(to, now, steps);
+                self.run_daemon(to);
             }
             Call::Members => {
-                let members = process.tell_members();
+                let members = process.report_members();
                 self.reply(to, from, op, Return::Members(members));
             }
             Call::Probe(word) => {
                 let steps = process.member.heard(now, &sender, &word);
                 let input = jaco_liveness_core::Input::Heard { from: sender, word };
                 let effects = process.liveness.step(now, input);
-                let word = process.speak(now, process.liveness.word());
-                self.take(to, now, steps);
-                self.liveness_wants(to, now, effects);
+                let word = process.outgoing_heartbeat(now, process.liveness.word());
+                self.run_steps(to, now, steps);
+                self.handle_liveness_effects(to, now, effects);
                 self.reply(to, from, op, Return::Probed(word));
-                self.work(to);
+                self.run_daemon(to);
             }
         }
     }
 
     /// Simulates a refused connection, which the caller detects without a timeout.
-    fn refuse_call(&mut self, by: HostId, caller: Life, op: OpId, call: &Call) {
+    fn refuse_call(&mut self, by: HostId, caller: Incarnation, op: OpId, call: &Call) {
         let answer = match call {
             Call::Forward(_) => Return::Forwarded(Err(unknown())),
             Call::Read => Return::Read(Err(unknown())),
@@ -85,11 +85,11 @@ impl World {
         self.reply(by, caller, op, answer);
     }
 
-    pub(crate) fn reply(&mut self, from: HostId, to: Life, op: OpId, answer: Return) {
+    pub(crate) fn reply(&mut self, from: HostId, to: Incarnation, op: OpId, answer: Return) {
         if self.passes(from, to.host) {
             let delay = self.delay();
             let answer = Box::new(answer);
-            self.after(delay, Event::Return { from, life: to, op, answer });
+            self.after(delay, Event::Return { from, incarnation: to, op, answer });
         }
     }
 
@@ -98,26 +98,32 @@ impl World {
         let Some(process) = self.process_mut(host) else { return };
         let callers: Vec<Caller> = std::mem::take(&mut process.callers).into_values().collect();
         for caller in callers {
-            if let Caller::Peer { life, op } = caller
+            if let Caller::Peer { incarnation, op } = caller
                 && self.random.chance(500)
             {
                 let delay = self.random.between(MILLI, 20 * MILLI);
                 let answer = Box::new(Return::Forwarded(Err(unknown())));
-                self.after(delay, Event::Return { from: host, life, op, answer });
+                self.after(delay, Event::Return { from: host, incarnation, op, answer });
             }
         }
     }
 
-    pub(crate) fn call_returns(&mut self, from: HostId, life: Life, op: OpId, answer: Return) {
-        let host = life.host;
+    pub(crate) fn call_returns(
+        &mut self,
+        from: HostId,
+        incarnation: Incarnation,
+        op: OpId,
+        answer: Return,
+    ) {
+        let host = incarnation.host;
         let now = self.clock(host);
         match answer {
             Return::Probed(word) => return self.probe_answered(from, host, op, word),
             Return::ProbeFailed => {
                 let input = jaco_liveness_core::Input::Failed { op };
-                return self.tell(host, Delivery::Liveness(input));
+                return self.deliver(host, Delivery::Liveness(input));
             }
-            Return::Members(heard) => return self.hear_of(host, heard),
+            Return::Members(heard) => return self.receive_members(host, heard),
             Return::Forwarded(_) | Return::Read(_) => {}
         }
         let Some(process) = self.process_mut(host) else { return };
@@ -135,8 +141,8 @@ impl World {
             Return::Probed(_) | Return::ProbeFailed | Return::Members(_) => Vec::new(),
         };
         self.queue.cancel(open.expires);
-        self.take(host, now, steps);
-        self.work(host);
+        self.run_steps(host, now, steps);
+        self.run_daemon(host);
     }
 
     fn probe_answered(&mut self, from: HostId, host: HostId, op: OpId, word: Word) {
@@ -144,22 +150,22 @@ impl World {
         let peer = self.host(from).node.clone();
         if let (Some(peer), Some(process)) = (peer, self.process_mut(host)) {
             let steps = process.member.heard(now, &peer, &word);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         }
-        self.tell(host, Delivery::Liveness(jaco_liveness_core::Input::Answered { op, word }));
+        self.deliver(host, Delivery::Liveness(jaco_liveness_core::Input::Answered { op, word }));
     }
 
     /// Reports to the leader that its removal notice was delivered or timed out.
-    pub(crate) fn told(&mut self, host: HostId, node: NodeId) {
+    pub(crate) fn removal_notified(&mut self, host: HostId, node: NodeId) {
         let now = self.clock(host);
         let Some(process) = self.process_mut(host) else { return };
         let steps = process.member.told_removed(now, node);
-        self.take(host, now, steps);
-        self.work(host);
+        self.run_steps(host, now, steps);
+        self.run_daemon(host);
     }
 
-    pub(crate) fn call_expires(&mut self, life: Life, op: OpId) {
-        let host = life.host;
+    pub(crate) fn call_expires(&mut self, incarnation: Incarnation, op: OpId) {
+        let host = incarnation.host;
         let now = self.clock(host);
         let Some(process) = self.process_mut(host) else { return };
         let Some(open) = process.calls.remove(&op) else { return };
@@ -168,7 +174,7 @@ impl World {
         } else {
             process.member.forward_answered(op, Err(unknown()))
         };
-        self.take(host, now, steps);
-        self.work(host);
+        self.run_steps(host, now, steps);
+        self.run_daemon(host);
     }
 }

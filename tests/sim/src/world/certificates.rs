@@ -2,9 +2,9 @@
 //! the sending daemon may exit while its request is in flight.
 
 use super::World;
-use crate::authority::Arrived;
+use crate::acme_ca::Arrived;
 use crate::clock::START;
-use crate::event::{Event, Life};
+use crate::event::{Event, Incarnation};
 use crate::host::Host;
 use crate::phase::Phase;
 use crate::queue::{MILLI, Micros, SECOND};
@@ -17,23 +17,23 @@ use std::time::Duration;
 
 /// A request in flight.
 #[derive(Debug)]
-pub(crate) struct Petition {
+pub(crate) struct AcmeRequest {
     op: OpId,
     /// The sender's cluster time.
     at: WallMs,
     term: u64,
     call: Call,
-    fate: Fate,
+    fault: AcmeFault,
 }
 
 /// The fault injected into a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    Fine,
+enum AcmeFault {
+    None,
     /// The request is lost.
     Lost,
     /// The request is executed, but the response is lost.
-    Unheard,
+    ResponseLost,
     /// 503.
     Busy,
     /// `badNonce`.
@@ -44,59 +44,72 @@ enum Fate {
 
 impl World {
     /// Sends a daemon's request to the CA.
-    pub(crate) fn petition(&mut self, life: Life, op: OpId, at: WallMs, call: Call) {
-        let fates = [Fate::Fine, Fate::Lost, Fate::Unheard, Fate::Busy, Fate::Nonce, Fate::Limited];
-        let fate = match self.phase {
-            Phase::Chaos => fates[self.random.weighted(&[70, 5, 10, 5, 8, 2])],
-            _ => Fate::Fine,
+    pub(crate) fn send_acme_request(
+        &mut self,
+        incarnation: Incarnation,
+        op: OpId,
+        at: WallMs,
+        call: Call,
+    ) {
+        let faults = [
+            AcmeFault::None,
+            AcmeFault::Lost,
+            AcmeFault::ResponseLost,
+            AcmeFault::Busy,
+            AcmeFault::Nonce,
+            AcmeFault::Limited,
+        ];
+        let fault = match self.phase {
+            Phase::Chaos => faults[self.random.weighted(&[70, 5, 10, 5, 8, 2])],
+            _ => AcmeFault::None,
         };
-        let term = self.host(life.host).running().map_or(0, |p| p.raft.status().term);
-        let delay = self.way();
-        let petition = Petition { op, at, term, call, fate };
-        self.after(delay, Event::Petition(life, Box::new(petition)));
+        let term = self.host(incarnation.host).running().map_or(0, |p| p.raft.status().term);
+        let delay = self.acme_delay();
+        let request = AcmeRequest { op, at, term, call, fault };
+        self.after(delay, Event::AcmeRequest(incarnation, Box::new(request)));
     }
 
     /// Handles a request at the CA, even if its sender has exited.
-    pub(crate) fn petition_arrives(&mut self, life: Life, petition: Petition) {
-        let Petition { op, at, term, call, fate } = petition;
+    pub(crate) fn acme_request_arrives(&mut self, incarnation: Incarnation, request: AcmeRequest) {
+        let AcmeRequest { op, at, term, call, fault } = request;
         let now = WallMs(START + self.now / MILLI);
         let result = if is_skewed(at, now) {
             Err(CallFailure::Clock { authority: now })
-        } else if let Some(failure) = refusal(fate) {
+        } else if let Some(failure) = injected_failure(fault) {
             Err(failure)
         } else {
             let is_answered = self.is_answered(&call);
-            match self.authority.serve(Arrived { call: &call, term, is_answered, now }) {
+            match self.acme_ca.serve(Arrived { call: &call, term, is_answered, now }) {
                 Err(what) => return self.violate(format!("certificates: {what}")),
-                Ok(_) if fate == Fate::Unheard => Err(silence()),
+                Ok(_) if fault == AcmeFault::ResponseLost => Err(silence()),
                 Ok(result) => result,
             }
         };
         let number = u64::from(result.is_ok());
-        self.trace.note(self.now, &[13, life.host.number(), op.0, number], || {
-            format!("{}   CA ({fate:?}): {call:?}: {result:?}", life.host)
+        self.trace.note(self.now, &[13, incarnation.host.number(), op.0, number], || {
+            format!("{}   CA ({fault:?}): {call:?}: {result:?}", incarnation.host)
         });
         let delay = match &result {
             Err(CallFailure::Transport { detail, .. }) if *detail == SILENCE => 10 * SECOND,
-            _ => self.way(),
+            _ => self.acme_delay(),
         };
         let input = Input::Answered { op, result };
-        self.after(delay, Event::Tell(life, Box::new(Delivery::Acme(input))));
+        self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Acme(input))));
     }
 
     /// Draws the one-way latency to the CA.
-    fn way(&mut self) -> Micros {
+    fn acme_delay(&mut self) -> Micros {
         let is_slow = self.phase == Phase::Chaos && self.random.chance(400);
         self.random.between(MILLI, if is_slow { 4 * SECOND } else { 400 * MILLI })
     }
 
     /// Returns true if a randomly chosen node serves the challenge token.
     fn is_answered(&mut self, call: &Call) -> bool {
-        let Some(key) = self.authority.token_of(call) else { return false };
+        let Some(key) = self.acme_ca.token_of(call) else { return false };
         let shown = |host: &Host| Some((host.id, host.running()?.published.clone()?));
         let nodes: Vec<_> = self.hosts.iter().filter_map(shown).collect();
-        let looked_at = self.random.pick(&nodes);
-        looked_at.is_some_and(|(_, state)| state.challenge_tokens.contains_key(&key))
+        let validated = self.random.pick(&nodes);
+        validated.is_some_and(|(_, state)| state.challenge_tokens.contains_key(&key))
     }
 
     /// Checks that each domain has a certificate, or a recorded reason for the delay.
@@ -123,18 +136,20 @@ fn silence() -> CallFailure {
     CallFailure::Transport { detail: SILENCE.to_owned(), retry_after: None }
 }
 
-fn refusal(fate: Fate) -> Option<CallFailure> {
+fn injected_failure(fault: AcmeFault) -> Option<CallFailure> {
     let problem = |kind: &str, status, retry_after| CallFailure::Problem {
         kind: kind.to_owned(),
         detail: String::new(),
         status,
         retry_after,
     };
-    match fate {
-        Fate::Fine | Fate::Unheard => None,
-        Fate::Lost => Some(silence()),
-        Fate::Busy => Some(CallFailure::Transport { detail: "503".to_owned(), retry_after: None }),
-        Fate::Nonce => Some(problem("badNonce", 400, None)),
-        Fate::Limited => Some(problem("rateLimited", 429, Some(Duration::from_secs(5)))),
+    match fault {
+        AcmeFault::None | AcmeFault::ResponseLost => None,
+        AcmeFault::Lost => Some(silence()),
+        AcmeFault::Busy => {
+            Some(CallFailure::Transport { detail: "503".to_owned(), retry_after: None })
+        }
+        AcmeFault::Nonce => Some(problem("badNonce", 400, None)),
+        AcmeFault::Limited => Some(problem("rateLimited", 429, Some(Duration::from_secs(5)))),
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Maximum skew that many clocks may have at once, in milliseconds. If cluster time followed them
 /// further, records that are kept for minutes would expire early.
-const NEAR: i64 = 90_000;
+const SKEW_MAX: i64 = 90_000;
 
 const HOUR: i64 = 3_600_000;
 const YEAR: i64 = 365 * 24 * HOUR;
@@ -24,22 +24,22 @@ pub(crate) const SETTINGS: ClockSettings =
     ClockSettings { synchronised: Duration::from_secs(2), other: Duration::from_secs(20) };
 
 impl World {
-    /// Steps a wall clock by up to [`NEAR`], or by an hour or ten years.
+    /// Steps a wall clock by up to [`SKEW_MAX`], or by an hour or ten years.
     pub(crate) fn jump_clock(&mut self, host: HostId) {
         let is_synchronised = self.random.chance(500);
-        if self.may_run_off(host) && self.random.chance(700) {
+        if self.may_jump_far(host) && self.random.chance(700) {
             let off = self.random.pick(&[HOUR, -HOUR, 10 * YEAR, -10 * YEAR]).unwrap_or(0);
             let time = self.random.between(SECOND, 20 * SECOND);
             self.after(time, Event::Recover(host, Recovery::Clock));
             return self.set_wall(host, off, is_synchronised);
         }
-        let off = self.random.between(0, 2 * NEAR.unsigned_abs());
-        self.set_wall(host, i64::try_from(off).unwrap_or(0) - NEAR, is_synchronised);
+        let off = self.random.between(0, 2 * SKEW_MAX.unsigned_abs());
+        self.set_wall(host, i64::try_from(off).unwrap_or(0) - SKEW_MAX, is_synchronised);
     }
 
     /// Allows a large jump for only one clock among three or more voters. Excludes hosts of the
     /// first release, which stamp entries with their own clock.
-    fn may_run_off(&self, host: HostId) -> bool {
+    fn may_jump_far(&self, host: HostId) -> bool {
         let is_quiet = self.ledger.newest.nodes.values().all(|node| node.leaving.is_none());
         is_quiet
             && !self.host(host).is_old
@@ -47,16 +47,16 @@ impl World {
             && self.ledger.members().voters.len() >= 3
     }
 
-    /// Returns true if any wall clock is off by more than [`NEAR`].
+    /// Returns true if any wall clock is off by more than [`SKEW_MAX`].
     pub(crate) fn has_wrong_clock(&self) -> bool {
-        self.hosts.iter().any(|host| host.clock.wall_offset().abs() > NEAR)
+        self.hosts.iter().any(|host| host.clock.wall_offset().abs() > SKEW_MAX)
     }
 
-    /// Corrects all clocks that are off by more than [`NEAR`].
+    /// Corrects all clocks that are off by more than [`SKEW_MAX`].
     pub(crate) fn set_clocks_right(&mut self) {
         for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
             let off = self.host(host).clock.wall_offset();
-            self.set_wall(host, if off.abs() > NEAR { 0 } else { off }, true);
+            self.set_wall(host, if off.abs() > SKEW_MAX { 0 } else { off }, true);
         }
     }
 
@@ -66,11 +66,11 @@ impl World {
             format!("{host}   is {off} ms ahead, synchronised: {is_synchronised}")
         });
         self.host_mut(host).clock.set_wall(off, is_synchronised);
-        self.tell_clock(host);
+        self.update_clock(host);
     }
 
     /// Passes the host's current clock to its daemon.
-    pub(crate) fn tell_clock(&mut self, host: HostId) {
+    pub(crate) fn update_clock(&mut self, host: HostId) {
         let now = self.clock(host);
         let Host { clock, process, .. } = self.host_mut(host);
         if let Some(process) = process {
@@ -90,9 +90,9 @@ impl Process {
         if self.is_old { now } else { self.member.cluster_now(now) }
     }
 
-    pub(crate) fn speak(&self, now: Now, word: Word) -> Word {
-        let word = self.member.complete(now, word);
-        if self.is_old { Word { clock: None, ..word } } else { word }
+    pub(crate) fn outgoing_heartbeat(&self, now: Now, heartbeat: Word) -> Word {
+        let heartbeat = self.member.complete(now, heartbeat);
+        if self.is_old { Word { clock: None, ..heartbeat } } else { heartbeat }
     }
 
     /// Restamps a proposal with the local clock if this daemon runs the first release.

@@ -3,7 +3,7 @@
 use super::World;
 use crate::event::{Event, HostId};
 use crate::queue::MILLI;
-use crate::words;
+use crate::trace_format;
 use jaco_kit_core::{Core, Now};
 use jaco_raft_core::Effect;
 use jaco_wiring::{Delivery, Step};
@@ -16,15 +16,15 @@ const WAKES_MAX: u32 = 100;
 
 impl World {
     /// Queues an input for a core and runs the daemon.
-    pub(crate) fn tell(&mut self, host: HostId, delivery: Delivery) {
+    pub(crate) fn deliver(&mut self, host: HostId, delivery: Delivery) {
         if let Some(process) = self.process_mut(host) {
-            process.mail.push(delivery);
+            process.mailboxes.push(delivery);
         }
-        self.work(host);
+        self.run_daemon(host);
     }
 
     /// Runs a daemon until its mailboxes are empty and no timer is due.
-    pub(crate) fn work(&mut self, host: HostId) {
+    pub(crate) fn run_daemon(&mut self, host: HostId) {
         let mut wakes = 0;
         while self.violation.is_none() && self.host(host).paused_until.is_none() {
             // Occasionally simulate preemption by another process.
@@ -35,14 +35,14 @@ impl World {
             }
             let World { hosts, random, .. } = self;
             let Some(process) = hosts[host.0].process.as_deref_mut() else { return };
-            if let Some(delivery) = process.mail.pop(random) {
+            if let Some(delivery) = process.mailboxes.pop(random) {
                 self.step(host, delivery);
             } else if !self.wake(host) {
                 break;
             } else {
                 wakes += 1;
                 if wakes > WAKES_MAX {
-                    self.blame_timer(host);
+                    self.report_stuck_timer(host);
                 }
             }
         }
@@ -51,49 +51,49 @@ impl World {
 
     fn step(&mut self, host: HostId, delivery: Delivery) {
         let now = self.clock(host);
-        let number = words::delivery_number(&delivery);
+        let number = trace_format::delivery_number(&delivery);
         let at = self.now;
         self.trace.note(at, &[1, host.number(), number], || {
-            format!("{host} {}", words::describe(&delivery))
+            format!("{host} {}", trace_format::describe(&delivery))
         });
         let Some(process) = self.process_mut(host) else { return };
         process.steps += 1;
         match delivery {
             Delivery::Raft(input) => {
                 let effects = process.raft.step(now, input);
-                self.raft_wants(host, now, effects);
+                self.handle_raft_effects(host, now, effects);
             }
             Delivery::Scheduler(input) => {
                 let effects = process.scheduler.step(process.cluster_now(now), input);
-                self.scheduler_wants(host, now, effects);
+                self.handle_scheduler_effects(host, now, effects);
             }
             Delivery::Runtime(input) => {
                 let effects = process.runtime.step(now, input);
-                self.runtime_wants(host, now, effects);
+                self.handle_runtime_effects(host, now, effects);
             }
             Delivery::Liveness(input) => {
                 let effects = process.liveness.step(now, input);
-                self.liveness_wants(host, now, effects);
+                self.handle_liveness_effects(host, now, effects);
             }
             Delivery::Firewall(input) => {
                 let effects = process.firewall.step(now, input);
-                self.firewall_wants(host, now, effects);
+                self.handle_firewall_effects(host, now, effects);
             }
             Delivery::Dns(input) => {
                 let effects = process.dns.step(now, input);
-                self.dns_wants(host, now, effects);
+                self.handle_dns_effects(host, now, effects);
             }
             Delivery::Acme(input) => {
                 let effects = process.acme.step(process.cluster_now(now), input);
-                self.acme_wants(host, now, effects);
+                self.handle_acme_effects(host, now, effects);
             }
             Delivery::Ingress(input) => {
                 let effects = process.ingress.step(now, input);
-                self.ingress_wants(host, now, effects);
+                self.handle_ingress_effects(host, now, effects);
             }
             Delivery::Netmesh(input) => {
                 let effects = process.netmesh.step(now, input);
-                self.netmesh_wants(host, now, effects);
+                self.handle_netmesh_effects(host, now, effects);
             }
         }
     }
@@ -105,34 +105,34 @@ impl World {
         let is_due = |at: Option<jaco_kit_core::Mono>| at.is_some_and(|at| at <= now.mono);
         if is_due(process.raft.deadline()) {
             let effects = process.raft.wake(now);
-            self.raft_wants(host, now, effects);
+            self.handle_raft_effects(host, now, effects);
         } else if is_due(process.scheduler.deadline()) {
             let effects = process.scheduler.wake(process.cluster_now(now));
-            self.scheduler_wants(host, now, effects);
+            self.handle_scheduler_effects(host, now, effects);
         } else if is_due(process.runtime.deadline()) {
             let effects = process.runtime.wake(now);
-            self.runtime_wants(host, now, effects);
+            self.handle_runtime_effects(host, now, effects);
         } else if is_due(process.liveness.deadline()) {
             let effects = process.liveness.wake(now);
-            self.liveness_wants(host, now, effects);
+            self.handle_liveness_effects(host, now, effects);
         } else if is_due(process.firewall.deadline()) {
             let effects = process.firewall.wake(now);
-            self.firewall_wants(host, now, effects);
+            self.handle_firewall_effects(host, now, effects);
         } else if is_due(process.dns.deadline()) {
             let effects = process.dns.wake(now);
-            self.dns_wants(host, now, effects);
+            self.handle_dns_effects(host, now, effects);
         } else if is_due(process.ingress.deadline()) {
             let effects = process.ingress.wake(now);
-            self.ingress_wants(host, now, effects);
+            self.handle_ingress_effects(host, now, effects);
         } else if is_due(process.acme.deadline()) {
             let effects = process.acme.wake(process.cluster_now(now));
-            self.acme_wants(host, now, effects);
+            self.handle_acme_effects(host, now, effects);
         } else if is_due(process.netmesh.deadline()) {
             let effects = process.netmesh.wake(now);
-            self.netmesh_wants(host, now, effects);
+            self.handle_netmesh_effects(host, now, effects);
         } else if is_due(process.member.deadline()) {
             let steps = process.member.wake(now);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         } else {
             return false;
         }
@@ -140,7 +140,7 @@ impl World {
     }
 
     /// Reports a timer that is still due after its wakeup, which would make a real daemon spin.
-    fn blame_timer(&mut self, host: HostId) {
+    fn report_stuck_timer(&mut self, host: HostId) {
         let now = self.clock(host).mono;
         let Some(process) = self.process_mut(host) else { return };
         let timers = [
@@ -183,25 +183,25 @@ impl World {
             return;
         }
         process.alarm = None;
-        let life = this.alive();
+        let incarnation = this.current_incarnation();
         if let Some(old) = old {
             self.queue.cancel(old);
         }
         if let Some(at) = at {
-            let key = self.queue.push(at, Event::Alarm(life));
+            let key = self.queue.push(at, Event::Alarm(incarnation));
             if let Some(process) = self.process_mut(host) {
                 process.alarm = Some(key);
             }
         }
     }
 
-    fn raft_wants(&mut self, host: HostId, now: Now, effects: Vec<Effect>) {
-        let life = self.host(host).alive();
+    fn handle_raft_effects(&mut self, host: HostId, now: Now, effects: Vec<Effect>) {
+        let incarnation = self.host(host).current_incarnation();
         for effect in effects {
             let at = self.now;
-            let number = words::effect_number(&effect);
+            let number = trace_format::effect_number(&effect);
             self.trace.note(at, &[2, host.number(), number], || {
-                format!("{host}   raft: {}", words::effect(&effect))
+                format!("{host}   raft: {}", trace_format::effect(&effect))
             });
             self.before_raft_effect(host, &effect);
             let changes_state = matches!(effect, Effect::Apply(_) | Effect::Restore { .. });
@@ -209,12 +209,12 @@ impl World {
                 Effect::Restore { at, .. } => Some(at.index),
                 _ => None,
             };
-            let Some(process) = self.alive_mut(life) else { return };
+            let Some(process) = self.alive_mut(incarnation) else { return };
             let steps = process.member.from_raft(now, effect);
             if changes_state {
                 self.state_changed(host);
             }
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
             if let Some(index) = restored {
                 self.snapshot_installed(host, index);
             }
@@ -222,29 +222,39 @@ impl World {
         self.check_process(host);
     }
 
-    fn scheduler_wants(&mut self, host: HostId, now: Now, effects: Vec<jaco_scheduler::Effect>) {
+    fn handle_scheduler_effects(
+        &mut self,
+        host: HostId,
+        now: Now,
+        effects: Vec<jaco_scheduler::Effect>,
+    ) {
         for effect in effects {
             let Some(process) = self.process_mut(host) else { return };
             let steps = process.member.from_scheduler(now, effect);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         }
         if let Some(process) = self.process_mut(host) {
             process.scheduler.check_invariants();
         }
     }
 
-    fn runtime_wants(&mut self, host: HostId, now: Now, effects: Vec<jaco_runtime_core::Effect>) {
+    fn handle_runtime_effects(
+        &mut self,
+        host: HostId,
+        now: Now,
+        effects: Vec<jaco_runtime_core::Effect>,
+    ) {
         for effect in effects {
             let Some(process) = self.process_mut(host) else { return };
             let steps = process.member.from_runtime(now, effect);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         }
         if let Some(process) = self.process_mut(host) {
             process.runtime.check_invariants();
         }
     }
 
-    pub(crate) fn liveness_wants(
+    pub(crate) fn handle_liveness_effects(
         &mut self,
         host: HostId,
         now: Now,
@@ -253,47 +263,57 @@ impl World {
         for effect in effects {
             let Some(process) = self.process_mut(host) else { return };
             let steps = process.member.from_liveness(now, effect);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         }
         if let Some(process) = self.process_mut(host) {
             process.liveness.check_invariants();
         }
     }
 
-    fn firewall_wants(&mut self, host: HostId, now: Now, effects: Vec<jaco_firewall_core::Effect>) {
+    fn handle_firewall_effects(
+        &mut self,
+        host: HostId,
+        now: Now,
+        effects: Vec<jaco_firewall_core::Effect>,
+    ) {
         for effect in effects {
             let Some(process) = self.process_mut(host) else { return };
             let steps = process.member.from_firewall(now, effect);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         }
         if let Some(process) = self.process_mut(host) {
             process.firewall.check_invariants();
         }
     }
 
-    fn dns_wants(&mut self, host: HostId, now: Now, effects: Vec<jaco_dns_core::Effect>) {
+    fn handle_dns_effects(&mut self, host: HostId, now: Now, effects: Vec<jaco_dns_core::Effect>) {
         for effect in effects {
             let Some(process) = self.process_mut(host) else { return };
             let steps = process.member.from_dns(effect);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         }
         if let Some(process) = self.process_mut(host) {
             process.dns.check_invariants();
         }
     }
 
-    fn ingress_wants(&mut self, host: HostId, now: Now, effects: Vec<jaco_ingress_core::Effect>) {
+    fn handle_ingress_effects(
+        &mut self,
+        host: HostId,
+        now: Now,
+        effects: Vec<jaco_ingress_core::Effect>,
+    ) {
         for effect in effects {
             let Some(process) = self.process_mut(host) else { return };
             let steps = process.member.from_ingress(effect);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         }
         if let Some(process) = self.process_mut(host) {
             process.ingress.check_invariants();
         }
     }
 
-    fn acme_wants(
+    fn handle_acme_effects(
         &mut self,
         host: HostId,
         now: Now,
@@ -302,15 +322,20 @@ impl World {
         for effect in effects {
             let Some(process) = self.process_mut(host) else { return };
             let steps = process.member.from_acme(now, effect);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         }
     }
 
-    fn netmesh_wants(&mut self, host: HostId, now: Now, effects: Vec<jaco_netmesh_core::Effect>) {
+    fn handle_netmesh_effects(
+        &mut self,
+        host: HostId,
+        now: Now,
+        effects: Vec<jaco_netmesh_core::Effect>,
+    ) {
         for effect in effects {
             let Some(process) = self.process_mut(host) else { return };
             let steps = process.member.from_netmesh(effect);
-            self.take(host, now, steps);
+            self.run_steps(host, now, steps);
         }
         if let Some(process) = self.process_mut(host) {
             process.netmesh.check_invariants();
@@ -318,15 +343,15 @@ impl World {
     }
 
     /// Executes the wiring's steps in order. A delivery is only queued.
-    pub(crate) fn take(&mut self, host: HostId, now: Now, steps: Vec<Step>) {
-        let life = self.host(host).alive();
+    pub(crate) fn run_steps(&mut self, host: HostId, now: Now, steps: Vec<Step>) {
+        let incarnation = self.host(host).current_incarnation();
         for step in steps {
             // An earlier step may have stopped the daemon.
-            let Some(process) = self.alive_mut(life) else { return };
+            let Some(process) = self.alive_mut(incarnation) else { return };
             match step {
                 Step::Deliver(delivery) => {
                     let delivery = process.stamp(now, *delivery);
-                    process.mail.push(delivery);
+                    process.mailboxes.push(delivery);
                 }
                 Step::Io(io) => self.io(host, now, io),
             }

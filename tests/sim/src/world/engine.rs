@@ -2,8 +2,8 @@
 //! lost.
 
 use super::World;
-use crate::engine::{Mode, refusal};
-use crate::event::{Event, HostId, Life, Order, Turn};
+use crate::engine::{Mode, transient_error};
+use crate::event::{EngineOp, EngineTransition, Event, HostId, Incarnation};
 use crate::queue::{MILLI, Micros, SECOND};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Capacity, Platform};
@@ -24,11 +24,11 @@ struct Done {
 
 impl World {
     /// Sends an operation to the engine.
-    pub(crate) fn order(&mut self, life: Life, effect: Effect) {
-        self.check_guarded(life.host, &effect);
+    pub(crate) fn send_engine_op(&mut self, incarnation: Incarnation, effect: Effect) {
+        self.check_firewall_before_start(incarnation.host, &effect);
         let delay = self.engine_delay(&effect);
-        let connection = self.host(life.host).connection;
-        self.after(delay, Event::Engine(Box::new(Order { life, connection, effect })));
+        let connection = self.host(incarnation.host).connection;
+        self.after(delay, Event::Engine(Box::new(EngineOp { incarnation, connection, effect })));
     }
 
     fn engine_delay(&mut self, effect: &Effect) -> Micros {
@@ -49,28 +49,28 @@ impl World {
     }
 
     /// Executes an operation, even if the daemon that sent it has exited.
-    pub(crate) fn carry_out(&mut self, order: Box<Order>) {
-        let host = order.life.host;
+    pub(crate) fn engine_op_arrives(&mut self, operation: Box<EngineOp>) {
+        let host = operation.incarnation.host;
         match self.host(host).engine.mode {
-            Mode::Hung => self.host_mut(host).hung.push(*order),
-            Mode::Down => self.answer_order(&order, true),
-            Mode::Up if order.connection != self.host(host).connection => {
+            Mode::Hung => self.host_mut(host).hung.push(*operation),
+            Mode::Down => self.complete_engine_op(&operation, true),
+            Mode::Up if operation.connection != self.host(host).connection => {
                 // The connection is gone. The operation still runs if it was the daemon that
                 // exited.
-                if self.host(host).life != order.life.number {
-                    self.answer_order(&order, false);
+                if self.host(host).incarnation != operation.incarnation.number {
+                    self.complete_engine_op(&operation, false);
                 }
             }
-            Mode::Up => self.answer_order(&order, false),
+            Mode::Up => self.complete_engine_op(&operation, false),
         }
     }
 
-    fn answer_order(&mut self, order: &Order, is_down: bool) {
-        let host = order.life.host;
+    fn complete_engine_op(&mut self, operation: &EngineOp, is_down: bool) {
+        let host = operation.incarnation.host;
         let fails = is_down || self.random.chance(self.plan.engine_faults);
-        self.check_order(order);
-        let Done { input, event } = self.execute(host, &order.effect, fails);
-        let is_heard = self.host(host).connection == order.connection;
+        self.check_engine_op(operation);
+        let Done { input, event } = self.execute(host, &operation.effect, fails);
+        let is_connected = self.host(host).connection == operation.connection;
         if let Some((container, event)) = event {
             let has_started = event == EngineEvent::Started;
             self.announce(host, container.clone(), event);
@@ -78,8 +78,11 @@ impl World {
                 self.started(host, container);
             }
         }
-        if is_heard {
-            self.after(0, Event::Tell(order.life, Box::new(Delivery::Runtime(input))));
+        if is_connected {
+            self.after(
+                0,
+                Event::Deliver(operation.incarnation, Box::new(Delivery::Runtime(input))),
+            );
         }
     }
 
@@ -126,15 +129,16 @@ impl World {
         if self.host(host).engine.mode != Mode::Up {
             return;
         }
-        let (delay, life) = (self.random.between(100, 20 * MILLI), self.host(host).alive());
+        let (delay, incarnation) =
+            (self.random.between(100, 20 * MILLI), self.host(host).current_incarnation());
         let input = Input::Event { container, event };
-        self.after(delay, Event::Tell(life, Box::new(Delivery::Runtime(input))));
+        self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Runtime(input))));
     }
 
     fn execute(&mut self, host: HostId, effect: &Effect, fails: bool) -> Done {
         let engine = &mut self.host_mut(host).engine;
         let quiet = |input| Done { input, event: None };
-        let failed = |op| refusal(op, "the engine does not answer");
+        let failed = |op| transient_error(op, "the engine does not answer");
         match effect {
             Effect::Observe { op } => {
                 let result = if fails { Err(failed("observe")) } else { Ok(engine.observe()) };
@@ -172,19 +176,19 @@ impl World {
         let now = self.now;
         let engine = &mut self.host_mut(host).engine;
         let mut event = None;
-        let mut of = |container: &String, said: Option<EngineEvent>| {
-            event = said.map(|said| (container.clone(), said));
+        let mut of = |container: &String, emitted: Option<EngineEvent>| {
+            event = emitted.map(|emitted| (container.clone(), emitted));
         };
         let result = match effect {
             Effect::Start { container, .. } => {
-                engine.start(container, now).map(|said| of(container, said))
+                engine.start(container, now).map(|emitted| of(container, emitted))
             }
             Effect::Stop { container, .. } => {
                 of(container, engine.end(container, 143));
                 Ok(())
             }
             Effect::Remove { container, .. } => {
-                engine.remove(container).map(|said| of(container, said))
+                engine.remove(container).map(|emitted| of(container, emitted))
             }
             Effect::EnsureNetwork { plan, .. } => {
                 engine.ensure_network(plan);
@@ -208,23 +212,23 @@ impl World {
     pub(crate) fn connect_engine(&mut self, host: HostId) {
         let this = self.host_mut(host);
         this.connection += 1;
-        let (connection, life) = (this.connection, this.alive());
+        let (connection, incarnation) = (this.connection, this.current_incarnation());
         let is_up = this.engine.mode == Mode::Up;
         this.is_disconnected = !is_up;
         let delay = self.random.between(MILLI, 50 * MILLI);
         if is_up {
-            self.after(delay, Event::EngineReached { life, connection });
+            self.after(delay, Event::EngineReached { incarnation, connection });
         } else {
             // No delay, so that this cannot arrive after a later `EngineUp`.
             let input = Input::EngineDown { reason: "no answer".to_owned() };
-            self.after(0, Event::Tell(life, Box::new(Delivery::Runtime(input))));
+            self.after(0, Event::Deliver(incarnation, Box::new(Delivery::Runtime(input))));
         }
     }
 
     /// Completes a connection attempt, unless the connection was lost in the meantime.
     pub(crate) fn engine_reached(&mut self, host: HostId, connection: u64) {
         if self.host(host).connection == connection {
-            self.tell(host, Delivery::Runtime(Input::EngineUp(facts())));
+            self.deliver(host, Delivery::Runtime(Input::EngineUp(facts())));
         }
     }
 
@@ -240,10 +244,13 @@ impl World {
         this.connection += 1;
         this.is_disconnected = true;
         this.hung.clear();
-        let (serial, life) = (this.engine_serial, this.alive());
+        let (serial, incarnation) = (this.engine_serial, this.current_incarnation());
         let input = Input::EngineDown { reason: "connection reset".to_owned() };
-        self.after(MILLI, Event::Tell(life, Box::new(Delivery::Runtime(input))));
-        self.after(time, Event::EngineTurn { host, serial, turn: Turn::Up });
+        self.after(MILLI, Event::Deliver(incarnation, Box::new(Delivery::Runtime(input))));
+        self.after(
+            time,
+            Event::EngineTransition { host, serial, transition: EngineTransition::Up },
+        );
     }
 
     /// Makes the engine queue operations without responding for `time`.
@@ -253,28 +260,43 @@ impl World {
         this.engine_serial += 1;
         let serial = this.engine_serial;
         if time > PING_LIMIT {
-            self.after(PING_LIMIT, Event::EngineTurn { host, serial, turn: Turn::Noticed });
+            self.after(
+                PING_LIMIT,
+                Event::EngineTransition {
+                    host,
+                    serial,
+                    transition: EngineTransition::HangDetected,
+                },
+            );
         }
-        self.after(time, Event::EngineTurn { host, serial, turn: Turn::Up });
+        self.after(
+            time,
+            Event::EngineTransition { host, serial, transition: EngineTransition::Up },
+        );
     }
 
-    pub(crate) fn engine_turns(&mut self, host: HostId, serial: u64, turn: Turn) {
+    pub(crate) fn transition_engine(
+        &mut self,
+        host: HostId,
+        serial: u64,
+        transition: EngineTransition,
+    ) {
         let this = self.host_mut(host);
         if this.engine_serial != serial {
             return;
         }
-        let life = this.alive();
-        match turn {
-            Turn::Noticed => {
+        let incarnation = this.current_incarnation();
+        match transition {
+            EngineTransition::HangDetected => {
                 this.connection += 1;
                 this.is_disconnected = true;
                 let input = Input::EngineDown { reason: "no answer for 10 s".to_owned() };
-                self.after(0, Event::Tell(life, Box::new(Delivery::Runtime(input))));
+                self.after(0, Event::Deliver(incarnation, Box::new(Delivery::Runtime(input))));
             }
-            Turn::Up => {
+            EngineTransition::Up => {
                 this.engine.mode = Mode::Up;
-                for order in std::mem::take(&mut this.hung) {
-                    self.answer_order(&order, false);
+                for operation in std::mem::take(&mut this.hung) {
+                    self.complete_engine_op(&operation, false);
                 }
                 if self.host(host).is_disconnected {
                     self.connect_engine(host);

@@ -1,7 +1,7 @@
 //! Executes the I/O requested by a daemon's wiring.
 
 use super::World;
-use crate::event::{Attempt, Call, Event, Heard, HostId, Life, Return};
+use crate::event::{Attempt, Call, Event, HostId, Incarnation, Response, Return};
 use crate::host::Caller;
 use crate::queue::{MILLI, Micros, SECOND};
 use jaco_kit_core::Now;
@@ -13,13 +13,13 @@ use std::sync::Arc;
 
 impl World {
     pub(crate) fn io(&mut self, host: HostId, now: Now, io: Io) {
-        let life = self.host(host).alive();
+        let incarnation = self.host(host).current_incarnation();
         match io {
             Io::Persist(batch) => {
                 let begun = self.host_mut(host).disk.as_mut().map(|disk| disk.begin(batch));
                 self.require(begun.unwrap_or_else(|| Err("a daemon without a disk".to_owned())));
                 let delay = self.disk_delay(host);
-                self.after(delay, Event::Durable(life));
+                self.after(delay, Event::Durable(incarnation));
             }
             Io::Send(messages) => self.send(host, messages),
             Io::EncodeSnapshot { at, members, state } => {
@@ -28,31 +28,32 @@ impl World {
                     Err(_) => Input::SnapshotFailed { at },
                 };
                 let delay = self.random.between(MILLI, 200 * MILLI);
-                self.after(delay, Event::Tell(life, Box::new(Delivery::Raft(input))));
+                self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
             }
             Io::LoadSnapshot(at) => {
                 let data = self.host(host).disk.as_ref().and_then(|disk| disk.snapshot(at));
                 let input = Input::SnapshotLoaded { at, data };
                 let delay = self.random.between(100, 50 * MILLI);
-                self.after(delay, Event::Tell(life, Box::new(Delivery::Raft(input))));
+                self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
             }
-            Io::Runtime(effect) => self.order(life, effect),
+            Io::Runtime(effect) => self.send_engine_op(incarnation, effect),
             Io::SetKillList(list) => self.set_kill_list(host, now, list),
             Io::Answer { ticket, index, answer } => self.answer(host, ticket, index, answer),
             Io::AnswerRead { ticket, result } => self.answer_read(host, ticket, result),
-            Io::Forward { op, to, data } => self.call(life, op, &to, Call::Forward(data)),
-            Io::AskRead { op, to } => self.call(life, op, &to, Call::Read),
+            Io::Forward { op, to, data } => self.call(incarnation, op, &to, Call::Forward(data)),
+            Io::AskRead { op, to } => self.call(incarnation, op, &to, Call::Read),
             Io::Probe { op, to, word } => {
-                let word =
-                    self.process_mut(host).map_or_else(Word::default, |p| p.speak(now, word));
-                self.call(life, op, &to, Call::Probe(word));
+                let word = self
+                    .process_mut(host)
+                    .map_or_else(Word::default, |p| p.outgoing_heartbeat(now, word));
+                self.call(incarnation, op, &to, Call::Probe(word));
             }
-            Io::TellRemoved(node) => self.tell_removed(host, node),
-            Io::Firewall(effect) => self.filter_order(life, effect),
-            Io::Dns(effect) => self.names_order(life, effect),
-            Io::Acme { op, at, call } => self.petition(life, op, at, call),
-            Io::Ingress(effect) => self.door_order(life, effect),
-            Io::Netmesh(effect) => self.mesh_order(life, effect),
+            Io::TellRemoved(node) => self.send_removal_notice(host, node),
+            Io::Firewall(effect) => self.firewall_effect(incarnation, effect),
+            Io::Dns(effect) => self.dns_effect(incarnation, effect),
+            Io::Acme { op, at, call } => self.send_acme_request(incarnation, op, at, call),
+            Io::Ingress(effect) => self.ingress_effect(incarnation, effect),
+            Io::Netmesh(effect) => self.mesh_effect(incarnation, effect),
             Io::PublishSuspects(_) | Io::ProbeWitness => {}
             Io::Peers(peers) => self.set_roster(host, peers),
             Io::Publish { state, .. } => {
@@ -60,9 +61,9 @@ impl World {
                 self.check_publication(host, &state);
                 if let Some(process) = self.process_mut(host) {
                     process.published = Some(state);
-                    process.forget_hearsay();
+                    process.drop_stale_report();
                     let input = jaco_liveness_core::Input::Applied(index);
-                    process.mail.push(Delivery::Liveness(input));
+                    process.mailboxes.push(Delivery::Liveness(input));
                 }
             }
             Io::PublishLeader(leader) => {
@@ -80,17 +81,17 @@ impl World {
         }
     }
 
-    fn tell_removed(&mut self, host: HostId, node: NodeId) {
-        let life = self.host(host).alive();
-        let mut patience = SECOND;
+    fn send_removal_notice(&mut self, host: HostId, node: NodeId) {
+        let incarnation = self.host(host).current_incarnation();
+        let mut timeout = SECOND;
         if let Some(to) = self.host_of(&node)
             && self.passes(host, to)
         {
-            let (delay, life) = (self.delay(), self.host(to).alive());
-            self.after(delay, Event::Removed { life, by: host });
-            patience = 2 * delay;
+            let (delay, incarnation) = (self.delay(), self.host(to).current_incarnation());
+            self.after(delay, Event::Removed { incarnation, by: host });
+            timeout = 2 * delay;
         }
-        self.after(patience, Event::Told(life, node));
+        self.after(timeout, Event::RemovalNotified(incarnation, node));
     }
 
     /// Restarts a daemon after a fatal error. Any cause other than a failed write is a violation.
@@ -103,16 +104,16 @@ impl World {
     }
 
     /// Completes a disk write and reports the result to the raft core after a short delay.
-    pub(crate) fn batch_done(&mut self, life: Life) {
+    pub(crate) fn batch_done(&mut self, incarnation: Incarnation) {
         let World { hosts, random, .. } = self;
-        let disk = hosts[life.host.0].disk.as_mut();
+        let disk = hosts[incarnation.host.0].disk.as_mut();
         let Some((batch, result)) = disk.and_then(|disk| disk.finish(random)) else { return };
         if result.is_ok() {
-            self.became_durable(life.host, &batch);
+            self.became_durable(incarnation.host, &batch);
         }
         let input = Input::Persisted { seq: batch.seq, result };
         let delay = self.random.between(1, 300);
-        self.after(delay, Event::Tell(life, Box::new(Delivery::Raft(input))));
+        self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
     }
 
     fn disk_delay(&mut self, host: HostId) -> Micros {
@@ -127,13 +128,13 @@ impl World {
             return self.violate(format!("{host} answers {ticket:?} a second time"));
         };
         match caller {
-            Caller::Peer { life, op } => {
+            Caller::Peer { incarnation, op } => {
                 let outcome = Return::Forwarded(Ok((index, answer)));
-                self.reply(host, life, op, outcome);
+                self.reply(host, incarnation, op, outcome);
             }
             Caller::Client(attempt) => {
                 self.check_answer(host, index);
-                self.tell_client(attempt, Heard::Command(answer));
+                self.respond(attempt, Response::Command(answer));
             }
         }
     }
@@ -144,19 +145,21 @@ impl World {
             return self.violate(format!("{host} answers {ticket:?} a second time"));
         };
         match caller {
-            Caller::Peer { life, op } => self.reply(host, life, op, Return::Read(result)),
+            Caller::Peer { incarnation, op } => {
+                self.reply(host, incarnation, op, Return::Read(result))
+            }
             Caller::Client(attempt) => {
                 if let Ok(index) = result {
                     self.check_answer(host, index);
                 }
                 let seen = result.map(|_| self.look_up(host, attempt));
-                self.tell_client(attempt, Heard::Read(seen));
+                self.respond(attempt, Response::Read(seen));
             }
         }
     }
 
-    pub(crate) fn tell_client(&mut self, attempt: Attempt, heard: Heard) {
+    pub(crate) fn respond(&mut self, attempt: Attempt, response: Response) {
         let delay = self.random.between(100, 3 * MILLI);
-        self.after(delay, Event::AskHears { attempt, heard: Box::new(heard) });
+        self.after(delay, Event::ResponseArrives { attempt, response: Box::new(response) });
     }
 }

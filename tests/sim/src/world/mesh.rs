@@ -1,7 +1,7 @@
 //! The simulated mesh driver. Probes are delivered only if both WireGuard configurations match.
 
 use super::World;
-use crate::event::{Event, HostId, Life};
+use crate::event::{Event, HostId, Incarnation};
 use crate::queue::MILLI;
 use jaco_model::entity::{MeshFacts, MeshKind};
 use jaco_netmesh_core::{Effect, Input, MeshFault, Probe, PublicKey};
@@ -16,29 +16,32 @@ const UNDERLAY: u32 = 1500;
 
 impl World {
     /// Handles an effect of the mesh core.
-    pub(crate) fn mesh_order(&mut self, life: Life, effect: Effect) {
+    pub(crate) fn mesh_effect(&mut self, incarnation: Incarnation, effect: Effect) {
         match effect {
             Effect::Observe { .. } | Effect::Apply { .. } | Effect::Listen { .. } => {
                 let delay = match self.random.weighted(&[90, 10]) {
                     0 => self.random.between(100, 5 * MILLI),
                     _ => self.random.between(5 * MILLI, 500 * MILLI),
                 };
-                self.after(delay, Event::Tunnel(life, Box::new(effect)));
+                self.after(delay, Event::Tunnel(incarnation, Box::new(effect)));
             }
-            Effect::SendProbe { to, probe, .. } => self.send_probe(life.host, to, probe),
+            Effect::SendProbe { to, probe, .. } => self.send_probe(incarnation.host, to, probe),
             Effect::Notify(_) => {}
             Effect::Show(view) => {
-                let facts =
-                    view.path_mtu.zip(self.mesh_key(life.host)).map(|(mtu, key)| MeshFacts {
+                let facts = view.path_mtu.zip(self.mesh_key(incarnation.host)).map(|(mtu, key)| {
+                    MeshFacts {
                         public_key: key.to_string(),
                         port: WIREGUARD_PORT,
                         kind: MeshKind::Userspace,
                         mtu,
-                    });
-                let Some(process) = self.process_mut(life.host) else { return };
+                    }
+                });
+                let Some(process) = self.process_mut(incarnation.host) else { return };
                 process.mesh = view;
                 let input = facts.map(jaco_runtime_core::Input::Mesh);
-                input.into_iter().for_each(|input| process.mail.push(Delivery::Runtime(input)));
+                input
+                    .into_iter()
+                    .for_each(|input| process.mailboxes.push(Delivery::Runtime(input)));
             }
         }
     }
@@ -54,10 +57,10 @@ impl World {
     }
 
     /// Executes a mesh operation in the kernel.
-    pub(crate) fn tunnel_works(&mut self, life: Life, effect: &Effect) {
+    pub(crate) fn execute_mesh_op(&mut self, incarnation: Incarnation, effect: &Effect) {
         let refuses = self.random.chance(self.plan.engine_faults);
         let fault = || MeshFault { op: "order", reason: "no memory".to_owned() };
-        let tunnel = &mut self.host_mut(life.host).kernel.tunnel;
+        let tunnel = &mut self.host_mut(incarnation.host).kernel.tunnel;
         let input = match effect {
             Effect::Observe { op, .. } => {
                 tunnel.underlay_mtu = Some(UNDERLAY);
@@ -82,7 +85,7 @@ impl World {
             Effect::SendProbe { .. } | Effect::Notify(_) | Effect::Show(_) => return,
         };
         let delay = self.random.between(10, MILLI);
-        self.after(delay, Event::Tell(life, Box::new(Delivery::Netmesh(input))));
+        self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Netmesh(input))));
     }
 
     /// Delivers a probe if the sender has a peer for the target, the network does not drop it, and
@@ -110,17 +113,17 @@ impl World {
         if !is_known || !self.passes(from, there) {
             return;
         }
-        let (delay, life) = (self.delay(), self.host(there).alive());
+        let (delay, incarnation) = (self.delay(), self.host(there).current_incarnation());
         let input = Delivery::Netmesh(Input::Probed { from: source, probe });
-        self.after(delay, Event::Tell(life, Box::new(input)));
+        self.after(delay, Event::Deliver(incarnation, Box::new(input)));
     }
 
     /// Simulates another process deleting the WireGuard interface.
     pub(crate) fn drop_tunnel(&mut self, host: HostId) {
-        let life = self.host(host).alive();
+        let incarnation = self.host(host).current_incarnation();
         self.host_mut(host).kernel.tunnel.lose_device();
         let delay = self.random.between(100, 100 * MILLI);
         let changed = Delivery::Netmesh(Input::KernelChanged);
-        self.after(delay, Event::Tell(life, Box::new(changed)));
+        self.after(delay, Event::Deliver(incarnation, Box::new(changed)));
     }
 }

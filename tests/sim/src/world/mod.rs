@@ -3,31 +3,31 @@
 //! `lifecycle` starts and stops daemons, `cores` steps them, and `io` dispatches their I/O to the
 //! simulated drivers in the other modules.
 
-mod boot;
 mod calls;
 mod certificates;
 mod clocks;
 mod cores;
+mod discovery;
 mod engine;
 mod io;
+mod lifecycle;
 mod mesh;
-mod network;
-mod overlay;
-mod seek;
+mod network_drivers;
+mod raft_transport;
 
-pub(crate) use certificates::Petition;
+pub(crate) use certificates::AcmeRequest;
 
+use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
-use crate::ask::Asks;
-use crate::authority::Authority;
 use crate::check::Ledger;
 use crate::client::Clients;
-use crate::event::{Event, HostId, Life, Recovery};
+use crate::event::{Event, HostId, Incarnation, Recovery};
 use crate::host::{Host, Process};
 use crate::phase::Phase;
-use crate::plan::{Plan, Weather};
+use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{Key, Micros, Queue};
 use crate::random::Random;
+use crate::requests::Requests;
 use crate::trace::Trace;
 use jaco_kit_core::Now;
 use jaco_model::{ClusterId, NodeId};
@@ -43,14 +43,14 @@ pub(crate) struct World {
     pub(crate) trace: Trace,
     pub(crate) cluster: ClusterId,
     pub(crate) hosts: Vec<Host>,
-    pub(crate) weather: Weather,
+    pub(crate) network: NetworkConditions,
     /// Blocked directions, as (from, to).
     pub(crate) cuts: BTreeSet<(HostId, HostId)>,
     pub(crate) ledger: Ledger,
-    pub(crate) asks: Asks,
+    pub(crate) requests: Requests,
     pub(crate) clients: Clients,
     pub(crate) admin: Admin,
-    pub(crate) authority: Authority,
+    pub(crate) acme_ca: AcmeCa,
     pub(crate) phase: Phase,
     /// End of the chaos phase.
     pub(crate) chaos_ends: Micros,
@@ -76,13 +76,13 @@ impl World {
                 return;
             };
             self.now = at.max(self.now);
-            self.happen(event);
+            self.dispatch(event);
         }
     }
 
-    fn happen(&mut self, event: Event) {
-        if let Some(life) = event.life()
-            && self.host(life.host).life != life.number
+    fn dispatch(&mut self, event: Event) {
+        if let Some(incarnation) = event.incarnation()
+            && self.host(incarnation.host).incarnation != incarnation.number
         {
             return;
         }
@@ -93,42 +93,50 @@ impl World {
             return;
         }
         match event {
-            Event::Alarm(life) => self.work(life.host),
-            Event::Boot(life) => self.boot(life.host),
+            Event::Alarm(incarnation) => self.run_daemon(incarnation.host),
+            Event::Boot(incarnation) => self.boot(incarnation.host),
             Event::Resume(host) => self.resume(host),
-            Event::Durable(life) => self.batch_done(life),
-            Event::Tell(life, delivery) => self.tell(life.host, *delivery),
+            Event::Durable(incarnation) => self.batch_done(incarnation),
+            Event::Deliver(incarnation, delivery) => self.deliver(incarnation.host, *delivery),
             Event::Raft { from, to, message } => self.message_arrives(from, to, message),
-            Event::SnapshotEnd { life, peer, serial, installed } => {
-                self.snapshot_ends(life, peer, serial, installed);
+            Event::SnapshotEnd { incarnation, peer, serial, installed } => {
+                self.snapshot_ends(incarnation, peer, serial, installed);
             }
             Event::Call { from, to, op, call } => self.call_arrives(from, to, op, call),
-            Event::Return { from, life, op, answer } => {
-                self.call_returns(from, life, op, *answer);
+            Event::Return { from, incarnation, op, answer } => {
+                self.call_returns(from, incarnation, op, *answer);
             }
-            Event::Expire { life, op } => self.call_expires(life, op),
-            Event::Engine(order) => self.carry_out(order),
-            Event::Tunnel(life, effect) => self.tunnel_works(life, &effect),
-            Event::Kernel(life, effect) => self.kernel_works(life, &effect),
-            Event::EngineReached { life, connection } => {
-                self.engine_reached(life.host, connection);
+            Event::Expire { incarnation, op } => self.call_expires(incarnation, op),
+            Event::Engine(operation) => self.engine_op_arrives(operation),
+            Event::Tunnel(incarnation, effect) => self.execute_mesh_op(incarnation, &effect),
+            Event::Kernel(incarnation, effect) => self.execute_firewall_op(incarnation, &effect),
+            Event::EngineReached { incarnation, connection } => {
+                self.engine_reached(incarnation.host, connection);
             }
-            Event::EngineTurn { host, serial, turn } => self.engine_turns(host, serial, turn),
-            Event::Removed { life, by } => self.hears_removal(life, by),
-            Event::Seek(life) => self.seek(life),
-            Event::Told(life, node) => self.told(life.host, node),
-            Event::Ask(attempt) => self.send_ask(attempt),
-            Event::AskArrives { attempt, host } => self.ask_arrives(attempt, host),
-            Event::AskHears { attempt, heard } => self.ask_hears(attempt, *heard),
-            Event::AskExpires(attempt) => self.ask_expires(attempt),
+            Event::EngineTransition { host, serial, transition } => {
+                self.transition_engine(host, serial, transition)
+            }
+            Event::Removed { incarnation, by } => self.receive_removal_notice(incarnation, by),
+            Event::DiscoverMembers(incarnation) => self.discover_members(incarnation),
+            Event::RemovalNotified(incarnation, node) => {
+                self.removal_notified(incarnation.host, node)
+            }
+            Event::Request(attempt) => self.send_attempt(attempt),
+            Event::RequestArrives { attempt, host } => self.request_arrives(attempt, host),
+            Event::ResponseArrives { attempt, response } => {
+                self.response_arrives(attempt, *response)
+            }
+            Event::RequestExpires(attempt) => self.request_expires(attempt),
             Event::Client(client) => self.client_acts(client),
-            Event::Petition(life, petition) => self.petition_arrives(life, *petition),
+            Event::AcmeRequest(incarnation, request) => {
+                self.acme_request_arrives(incarnation, *request)
+            }
             Event::Fault => self.next_fault(),
             Event::Recover(host, Recovery::Space) => self.free_space(host),
             Event::Recover(host, Recovery::Speed) => self.host_mut(host).is_slow = false,
             Event::Recover(host, Recovery::Clock) => self.set_wall(host, 0, true),
-            Event::Stopped(life) => self.stopped(life),
-            Event::Look => self.look(),
+            Event::Stopped(incarnation) => self.stopped(incarnation),
+            Event::Tick => self.tick(),
         }
     }
 
@@ -149,9 +157,9 @@ impl World {
     }
 
     /// Returns the daemon if this incarnation is still running.
-    pub(crate) fn alive_mut(&mut self, life: Life) -> Option<&mut Process> {
-        let is_same = self.host(life.host).life == life.number;
-        self.process_mut(life.host).filter(|_| is_same)
+    pub(crate) fn alive_mut(&mut self, incarnation: Incarnation) -> Option<&mut Process> {
+        let is_same = self.host(incarnation.host).incarnation == incarnation.number;
+        self.process_mut(incarnation.host).filter(|_| is_same)
     }
 
     /// The host with the certificate of a node.

@@ -2,8 +2,8 @@
 //! known peers, and uses the newest reply until its own log has caught up.
 
 use super::World;
-use crate::event::{Call, Event, HostId, Life};
-use crate::host::{Hearsay, Process};
+use crate::event::{Call, Event, HostId, Incarnation};
+use crate::host::{Process, ReportedMembers};
 use crate::queue::{Micros, SECOND};
 use jaco_kit_core::OpId;
 use jaco_model::NodeId;
@@ -24,72 +24,72 @@ impl World {
         }
         if let Some(process) = this.process.as_deref_mut() {
             process.roster = roster;
-            process.show_transport();
+            process.update_peers();
         }
     }
 
     /// Loads the stored member list at startup and schedules discovery.
-    pub(crate) fn introduce(&mut self, host: HostId) {
+    pub(crate) fn start_discovery(&mut self, host: HostId) {
         let known = self.host(host).known_peers.clone();
-        let life = self.host(host).alive();
+        let incarnation = self.host(host).current_incarnation();
         if let Some(process) = self.process_mut(host) {
-            process.hearsay = Hearsay { applied_index: 0, peers: known };
-            process.show_transport();
+            process.reported = ReportedMembers { applied_index: 0, peers: known };
+            process.update_peers();
         }
         let delay = self.random.between(SECOND, PAUSE);
-        self.after(delay, Event::Seek(life));
+        self.after(delay, Event::DiscoverMembers(incarnation));
     }
 
     /// Queries all peers if there is no leader or the daemon has not caught up.
-    pub(crate) fn seek(&mut self, life: Life) {
-        self.after(PAUSE, Event::Seek(life));
-        let Some(process) = self.process_mut(life.host) else { return };
+    pub(crate) fn discover_members(&mut self, incarnation: Incarnation) {
+        self.after(PAUSE, Event::DiscoverMembers(incarnation));
+        let Some(process) = self.process_mut(incarnation.host) else { return };
         if process.leader.is_some() && process.member.has_caught_up() {
             return;
         }
         let others: Vec<NodeId> =
             process.peers.keys().filter(|node| **node != process.me).cloned().collect();
         for node in others {
-            self.call(life, OpId(0), &node, Call::Members);
+            self.call(incarnation, OpId(0), &node, Call::Members);
         }
     }
 
     /// Adopts a peer's member list if it is newer than anything known locally.
-    pub(crate) fn hear_of(&mut self, host: HostId, heard: Hearsay) {
+    pub(crate) fn receive_members(&mut self, host: HostId, reported: ReportedMembers) {
         let Some(process) = self.process_mut(host) else { return };
         let applied = process.member.state().applied_index;
-        if heard.applied_index > process.hearsay.applied_index.max(applied) {
-            process.hearsay = heard;
-            process.show_transport();
+        if reported.applied_index > process.reported.applied_index.max(applied) {
+            process.reported = reported;
+            process.update_peers();
         }
     }
 }
 
 impl Process {
     /// Returns the members in the published state.
-    pub(crate) fn tell_members(&self) -> Hearsay {
-        let Some(state) = &self.published else { return Hearsay::default() };
+    pub(crate) fn report_members(&self) -> ReportedMembers {
+        let Some(state) = &self.published else { return ReportedMembers::default() };
         let peers = state.nodes.values().map(|node| (node.id.clone(), node.raft_id)).collect();
-        Hearsay { applied_index: state.applied_index, peers }
+        ReportedMembers { applied_index: state.applied_index, peers }
     }
 
     /// Drops the reported list once the local log has caught up with it.
-    pub(crate) fn forget_hearsay(&mut self) {
-        let is_known = self.hearsay.applied_index <= self.member.state().applied_index;
-        if is_known && !self.hearsay.peers.is_empty() {
-            self.hearsay = Hearsay::default();
-            self.show_transport();
+    pub(crate) fn drop_stale_report(&mut self) {
+        let is_known = self.reported.applied_index <= self.member.state().applied_index;
+        if is_known && !self.reported.peers.is_empty() {
+            self.reported = ReportedMembers::default();
+            self.update_peers();
         }
     }
 
     /// Recomputes the transport's peers from the local log and any newer reported list.
-    fn show_transport(&mut self) {
+    fn update_peers(&mut self) {
         let own = self.roster.iter().map(|peer| (peer.node.clone(), peer.raft_id));
         let mut entries: BTreeMap<NodeId, u64> = own.collect();
         let is_old = self.roster.iter().all(|peer| !peer.is_current);
-        let is_newer = self.hearsay.applied_index > self.member.state().applied_index;
+        let is_newer = self.reported.applied_index > self.member.state().applied_index;
         let state = self.member.state();
-        let others = self.hearsay.peers.iter();
+        let others = self.reported.peers.iter();
         for (node, raft_id) in others.filter(|(_, id)| !state.tombstones.contains_key(id)) {
             if is_newer || (is_old && !entries.contains_key(node)) {
                 entries.insert(node.clone(), *raft_id);

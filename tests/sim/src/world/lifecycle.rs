@@ -2,10 +2,10 @@
 
 use super::World;
 use super::mesh::WIREGUARD_PORT;
-use crate::authority::DIRECTORY;
+use crate::acme_ca::DIRECTORY;
 use crate::disk::Disk;
-use crate::event::{Event, HostId, Life};
-use crate::host::{Hearsay, Host, Mail, Process, Standing};
+use crate::event::{Event, HostId, Incarnation};
+use crate::host::{Host, Mailboxes, Membership, Process, ReportedMembers};
 use crate::kernel::Kernel;
 use crate::queue::{Micros, SECOND};
 use jaco_dns_core::DnsCore;
@@ -34,8 +34,8 @@ impl World {
     }
 
     pub(crate) fn boot_after(&mut self, host: HostId, delay: Micros) {
-        let life = self.host(host).alive();
-        self.after(delay, Event::Boot(life));
+        let incarnation = self.host(host).current_incarnation();
+        self.after(delay, Event::Boot(incarnation));
     }
 
     /// Starts the daemon from what its disk holds.
@@ -56,15 +56,15 @@ impl World {
             Ok(process) => self.host_mut(host).process = Some(Box::new(process)),
             Err(what) => return self.violate(format!("{host} cannot start: {what}")),
         }
-        self.tell_clock(host);
-        self.introduce(host);
+        self.update_clock(host);
+        self.start_discovery(host);
         self.state_changed(host);
         let Some(process) = self.process_mut(host) else { return };
         process.member.expect_mesh();
         let steps = process.member.show();
-        self.take(host, now, steps);
+        self.run_steps(host, now, steps);
         self.connect_engine(host);
-        self.work(host);
+        self.run_daemon(host);
     }
 
     fn process(&mut self, now: Now, disk: &Disk, node: NodeId) -> Result<Process, String> {
@@ -120,11 +120,11 @@ impl World {
             mesh: Arc::default(),
             zones: Arc::default(),
             me: node,
-            mail: Mail::default(),
+            mailboxes: Mailboxes::default(),
             published: None,
             leader: None,
             roster: Vec::new(),
-            hearsay: Hearsay::default(),
+            reported: ReportedMembers::default(),
             peers: BTreeMap::new(),
             callers: BTreeMap::new(),
             last_ticket: 0,
@@ -215,7 +215,7 @@ impl World {
         let this: &mut Host = &mut hosts[host.0];
         let survivor = this.disk.as_mut().and_then(|disk| disk.crash(random));
         let alarm = this.process.take().and_then(|process| process.alarm);
-        this.life += 1;
+        this.incarnation += 1;
         this.paused_until = None;
         // The senders of these events will time out.
         this.parked.clear();
@@ -255,46 +255,46 @@ impl World {
         let overtakes = self.random.chance(500);
         let (first, second): (Vec<Event>, Vec<Event>) = parked
             .into_iter()
-            .partition(|event| overtakes && matches!(event, Event::AskArrives { .. }));
+            .partition(|event| overtakes && matches!(event, Event::RequestArrives { .. }));
         self.trace.note(now, &[11, host.number()], || format!("{host} resumes, {count} deferred"));
         for event in first.into_iter().chain(second) {
             self.queue.push(now, event);
         }
-        self.work(host);
+        self.run_daemon(host);
     }
 
     /// Accepts a removal notice if the local log shows the node leaving, or its leader sent it.
-    pub(crate) fn hears_removal(&mut self, life: Life, by: HostId) {
+    pub(crate) fn receive_removal_notice(&mut self, incarnation: Incarnation, by: HostId) {
         let leader = self.host(by).node.clone();
-        let Some(process) = self.process_mut(life.host) else { return };
+        let Some(process) = self.process_mut(incarnation.host) else { return };
         let own = process.member.state().nodes.get(&process.me);
         let leaves = own.is_some_and(|own| own.leaving.is_some());
         if leaves || (leader.is_some() && process.leader == leader) {
-            self.removed(life);
+            self.removed(incarnation);
         }
     }
 
     /// Stops a removed node and resets its host to a spare.
-    pub(crate) fn removed(&mut self, life: Life) {
-        let host = life.host;
+    pub(crate) fn removed(&mut self, incarnation: Incarnation) {
+        let host = incarnation.host;
         self.kill(host);
         let this = self.host_mut(host);
-        this.standing = Standing::Spare;
+        this.membership = Membership::Spare;
         this.disk = None;
         this.node = None;
         this.engine.clear();
         this.kernel = Kernel::new();
         this.known_peers.clear();
-        self.drop_asks_for(host);
+        self.cancel_requests_of(host);
         self.admin.forget(host);
         let at = self.now;
         self.trace.note(at, &[5, host.number()], || format!("{host} was removed"));
     }
 
     /// Completes a graceful stop, whether or not leadership has been transferred.
-    pub(crate) fn stopped(&mut self, life: Life) {
-        self.kill(life.host);
-        self.boot_later(life.host);
+    pub(crate) fn stopped(&mut self, incarnation: Incarnation) {
+        self.kill(incarnation.host);
+        self.boot_later(incarnation.host);
     }
 }
 

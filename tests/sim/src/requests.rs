@@ -1,8 +1,8 @@
 //! API requests of clients and operators. Each is retried with the same request ID until it gets a
 //! final response.
 
-use crate::event::{AskId, Attempt, Event, Heard, HostId};
-use crate::host::{Caller, Standing};
+use crate::event::{Attempt, Event, HostId, RequestKey, Response};
+use crate::host::{Caller, Membership};
 use crate::queue::{Key, MILLI, Micros, SECOND};
 use crate::world::World;
 use jaco_model::command::{Command, Envelope, JoinNode, Reply};
@@ -11,7 +11,7 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, Identity, NodeId, NodeName, R
 use std::collections::BTreeMap;
 
 /// Timeout of one attempt.
-const PATIENCE: Micros = 3 * SECOND;
+const ATTEMPT_TIMEOUT: Micros = 3 * SECOND;
 
 /// The originator of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,20 +29,27 @@ pub(crate) enum Owner {
 
 /// The content of a request.
 #[derive(Clone, Debug)]
-pub(crate) enum What {
+pub(crate) enum RequestKind {
     Command(Command),
     /// A linearizable read.
     Read(DeploymentName),
-    Join { name: NodeName, secret_hash: String, key_digest: String },
+    Join {
+        name: NodeName,
+        secret_hash: String,
+        key_digest: String,
+    },
     /// A rejoin under a new raft ID.
-    Rejoin { node: NodeId, old_raft_id: u64 },
+    Rejoin {
+        node: NodeId,
+        old_raft_id: u64,
+    },
 }
 
 /// A request in flight.
 #[derive(Clone, Debug)]
-pub(crate) struct Ask {
+pub(crate) struct Request {
     pub(crate) owner: Owner,
-    pub(crate) what: What,
+    pub(crate) kind: RequestKind,
     pub(crate) since: Micros,
     request_id: RequestId,
     attempt: u32,
@@ -53,47 +60,49 @@ pub(crate) struct Ask {
 
 /// All requests in flight.
 #[derive(Debug, Default)]
-pub(crate) struct Asks {
-    open: BTreeMap<AskId, Ask>,
+pub(crate) struct Requests {
+    open: BTreeMap<RequestKey, Request>,
     last: u64,
 }
 
-impl Asks {
-    pub(crate) fn open(&self) -> impl Iterator<Item = &Ask> {
+impl Requests {
+    pub(crate) fn open(&self) -> impl Iterator<Item = &Request> {
         self.open.values()
     }
 
-    fn current(&mut self, attempt: Attempt) -> Option<&mut Ask> {
-        self.open.get_mut(&attempt.ask).filter(|ask| ask.attempt == attempt.number)
+    fn current(&mut self, attempt: Attempt) -> Option<&mut Request> {
+        self.open.get_mut(&attempt.request).filter(|request| request.attempt == attempt.number)
     }
 }
 
 impl World {
     /// Starts a request. If `pin` is set, all attempts go to that host.
-    pub(crate) fn ask(&mut self, owner: Owner, what: What, pin: Option<HostId>) {
-        self.asks.last += 1;
-        let id = AskId(self.asks.last);
+    pub(crate) fn start_request(&mut self, owner: Owner, kind: RequestKind, pin: Option<HostId>) {
+        self.requests.last += 1;
+        let id = RequestKey(self.requests.last);
         let request_id = RequestId(self.random.id());
         let since = self.now;
-        let ask = Ask { owner, what, since, request_id, attempt: 1, pin, timer: None };
-        self.asks.open.insert(id, ask);
-        self.send_ask(Attempt { ask: id, number: 1 });
+        let request = Request { owner, kind, since, request_id, attempt: 1, pin, timer: None };
+        self.requests.open.insert(id, request);
+        self.send_attempt(Attempt { request: id, number: 1 });
     }
 
-    pub(crate) fn send_ask(&mut self, attempt: Attempt) {
-        let Some(ask) = self.asks.current(attempt) else { return };
-        let (owner, pin, what) = (ask.owner, ask.pin, ask.what.clone());
-        let host = pin.or_else(|| match what {
-            What::Join { .. } | What::Rejoin { .. } => self.supposed_leader(),
-            What::Command(_) | What::Read(_) => self.home(owner).or_else(|| self.some_member()),
+    pub(crate) fn send_attempt(&mut self, attempt: Attempt) {
+        let Some(request) = self.requests.current(attempt) else { return };
+        let (owner, pin, kind) = (request.owner, request.pin, request.kind.clone());
+        let host = pin.or_else(|| match kind {
+            RequestKind::Join { .. } | RequestKind::Rejoin { .. } => self.supposed_leader(),
+            RequestKind::Command(_) | RequestKind::Read(_) => {
+                self.home(owner).or_else(|| self.some_member())
+            }
         });
-        let timer = self.after(PATIENCE, Event::AskExpires(attempt));
-        if let Some(ask) = self.asks.current(attempt) {
-            ask.timer = Some(timer);
+        let timer = self.after(ATTEMPT_TIMEOUT, Event::RequestExpires(attempt));
+        if let Some(request) = self.requests.current(attempt) {
+            request.timer = Some(timer);
         }
         if let Some(host) = host {
             let delay = self.random.between(100, 3 * MILLI);
-            self.after(delay, Event::AskArrives { attempt, host });
+            self.after(delay, Event::RequestArrives { attempt, host });
         }
     }
 
@@ -102,14 +111,14 @@ impl World {
         let Owner::Client(client) = owner else { return None };
         let home = HostId(client % self.hosts.len());
         let is_usual = self.random.chance(700);
-        (is_usual && self.host(home).standing == Standing::Member).then_some(home)
+        (is_usual && self.host(home).membership == Membership::Member).then_some(home)
     }
 
     fn some_member(&mut self) -> Option<HostId> {
         let members: Vec<HostId> = self
             .hosts
             .iter()
-            .filter(|host| host.standing == Standing::Member)
+            .filter(|host| host.membership == Membership::Member)
             .map(|host| host.id)
             .collect();
         self.random.pick(&members)
@@ -123,35 +132,35 @@ impl World {
     }
 
     /// Handles an attempt at a daemon's API.
-    pub(crate) fn ask_arrives(&mut self, attempt: Attempt, host: HostId) {
-        let Some(ask) = self.asks.current(attempt) else { return };
-        let (request_id, what) = (ask.request_id, ask.what.clone());
+    pub(crate) fn request_arrives(&mut self, attempt: Attempt, host: HostId) {
+        let Some(request) = self.requests.current(attempt) else { return };
+        let (request_id, kind) = (request.request_id, request.kind.clone());
         let now = self.clock(host);
-        let refuse = |code, message: &str| Heard::Command(Err(Fault::new(code, message)));
+        let reject = |code, message: &str| Response::Command(Err(Fault::new(code, message)));
         let Some(process) = self.process_mut(host) else {
-            return self.tell_client(attempt, refuse(ErrorCode::Unreachable, "connection refused"));
+            return self.respond(attempt, reject(ErrorCode::Unreachable, "connection refused"));
         };
         if process.published.is_none() {
-            return self.tell_client(attempt, refuse(ErrorCode::NoLeader, "catching up"));
+            return self.respond(attempt, reject(ErrorCode::NoLeader, "catching up"));
         }
         let leads = process.leader.as_ref() == Some(&process.me);
         let ticket = process.ticket(Caller::Client(attempt));
-        let command = match what {
-            What::Read(_) => {
+        let command = match kind {
+            RequestKind::Read(_) => {
                 let steps = process.member.read(now, ticket);
-                self.take(host, now, steps);
-                return self.work(host);
+                self.run_steps(host, now, steps);
+                return self.run_daemon(host);
             }
-            What::Command(command) => command,
-            What::Join { .. } | What::Rejoin { .. } if !leads => {
+            RequestKind::Command(command) => command,
+            RequestKind::Join { .. } | RequestKind::Rejoin { .. } if !leads => {
                 process.callers.remove(&ticket);
-                return self.tell_client(attempt, refuse(ErrorCode::NoLeader, "not the leader"));
+                return self.respond(attempt, reject(ErrorCode::NoLeader, "not the leader"));
             }
-            What::Join { name, secret_hash, key_digest } => {
-                let node = self.newcomer(name);
+            RequestKind::Join { name, secret_hash, key_digest } => {
+                let node = self.new_node(name);
                 Command::JoinNode(Box::new(JoinNode { secret_hash, key_digest, node }))
             }
-            What::Rejoin { node, old_raft_id } => {
+            RequestKind::Rejoin { node, old_raft_id } => {
                 let raft_id = self.random.next().max(1);
                 Command::RejoinNode { node, old_raft_id, raft_id }
             }
@@ -166,12 +175,12 @@ impl World {
         };
         let Some(process) = self.process_mut(host) else { return };
         let steps = process.member.submit(now, ticket, &envelope);
-        self.take(host, now, steps);
-        self.work(host);
+        self.run_steps(host, now, steps);
+        self.run_daemon(host);
     }
 
     /// Builds the record of a joining node with random IDs, as the leader does.
-    pub(crate) fn newcomer(&mut self, name: NodeName) -> Node {
+    pub(crate) fn new_node(&mut self, name: NodeName) -> Node {
         let address = format!("{name}:7001");
         Node {
             facts: NodeFacts { address, ..NodeFacts::default() },
@@ -184,63 +193,63 @@ impl World {
         }
     }
 
-    pub(crate) fn ask_hears(&mut self, attempt: Attempt, heard: Heard) {
-        let Some(ask) = self.asks.current(attempt) else { return };
-        let timer = ask.timer.take();
+    pub(crate) fn response_arrives(&mut self, attempt: Attempt, response: Response) {
+        let Some(request) = self.requests.current(attempt) else { return };
+        let timer = request.timer.take();
         let number = u64::from(attempt.number);
-        let (owner, at) = (ask.owner, self.now);
-        self.trace.note(at, &[6, attempt.ask.0, number], || {
-            format!("{owner:?} hears {heard:?} for {attempt:?}")
+        let (owner, at) = (request.owner, self.now);
+        self.trace.note(at, &[6, attempt.request.0, number], || {
+            format!("{owner:?} receives {response:?} for {attempt:?}")
         });
         if let Some(timer) = timer {
             self.queue.cancel(timer);
         }
-        match &heard {
-            Heard::Command(Err(fault)) | Heard::Read(Err(fault)) if is_open(fault) => {
-                self.ask_again(attempt);
+        match &response {
+            Response::Command(Err(fault)) | Response::Read(Err(fault)) if is_retryable(fault) => {
+                self.retry_request(attempt);
             }
-            Heard::Command(answer) => {
+            Response::Command(answer) => {
                 let answer = answer.clone();
-                self.ask_ends(attempt, |world, ask| world.command_ends(ask, answer));
+                self.finish_request(attempt, |world, request| world.command_ends(request, answer));
             }
-            Heard::Read(seen) => {
+            Response::Read(seen) => {
                 let seen = seen.clone();
-                self.ask_ends(attempt, |world, ask| world.read_ends(ask, seen));
+                self.finish_request(attempt, |world, request| world.read_ends(request, seen));
             }
         }
     }
 
-    pub(crate) fn ask_expires(&mut self, attempt: Attempt) {
-        if self.asks.current(attempt).is_some() {
-            self.ask_again(attempt);
+    pub(crate) fn request_expires(&mut self, attempt: Attempt) {
+        if self.requests.current(attempt).is_some() {
+            self.retry_request(attempt);
         }
     }
 
-    fn ask_again(&mut self, attempt: Attempt) {
+    fn retry_request(&mut self, attempt: Attempt) {
         let next = Attempt { number: attempt.number + 1, ..attempt };
-        if let Some(ask) = self.asks.current(attempt) {
-            ask.attempt = next.number;
+        if let Some(request) = self.requests.current(attempt) {
+            request.attempt = next.number;
             let delay = self.random.between(10, 400) * MILLI;
-            self.after(delay, Event::Ask(next));
+            self.after(delay, Event::Request(next));
         }
     }
 
-    fn ask_ends(&mut self, attempt: Attempt, end: impl FnOnce(&mut World, Ask)) {
-        if let Some(ask) = self.asks.open.remove(&attempt.ask) {
-            end(self, ask);
+    fn finish_request(&mut self, attempt: Attempt, end: impl FnOnce(&mut World, Request)) {
+        if let Some(request) = self.requests.open.remove(&attempt.request) {
+            end(self, request);
         }
     }
 
     /// Cancels the requests of a removed host.
-    pub(crate) fn drop_asks_for(&mut self, host: HostId) {
+    pub(crate) fn cancel_requests_of(&mut self, host: HostId) {
         let owners = [Owner::Probe(host), Owner::Joiner(host)];
-        self.asks.open.retain(|_, ask| !owners.contains(&ask.owner));
+        self.requests.open.retain(|_, request| !owners.contains(&request.owner));
     }
 
-    fn command_ends(&mut self, ask: Ask, answer: Result<Reply, Fault>) {
-        match ask.owner {
-            Owner::Client(client) => self.write_ends(client, &ask, answer),
-            Owner::Joiner(host) => self.join_ends(host, &ask, answer),
+    fn command_ends(&mut self, request: Request, answer: Result<Reply, Fault>) {
+        match request.owner {
+            Owner::Client(client) => self.write_ends(client, &request, answer),
+            Owner::Joiner(host) => self.join_ends(host, &request, answer),
             Owner::Token(serial) => self.token_ends(serial, &answer),
             Owner::Probe(_) => {
                 let refused = |fault: Fault| self.violate(format!("a probing write: {fault}"));
@@ -250,16 +259,17 @@ impl World {
         }
     }
 
-    fn read_ends(&mut self, ask: Ask, seen: Result<Option<(u64, u64)>, Fault>) {
-        match (ask.owner, seen) {
-            (Owner::Client(client), Ok(seen)) => self.read_seen(client, &ask, seen),
+    fn read_ends(&mut self, request: Request, seen: Result<Option<(u64, u64)>, Fault>) {
+        match (request.owner, seen) {
+            (Owner::Client(client), Ok(seen)) => self.read_seen(client, &request, seen),
             (owner, seen) => self.violate(format!("{owner:?} reads {seen:?}")),
         }
     }
 
     /// Reads the revision and value of the requested deployment from a daemon's published state.
     pub(crate) fn look_up(&mut self, host: HostId, attempt: Attempt) -> Option<(u64, u64)> {
-        let Some(Ask { what: What::Read(name), .. }) = self.asks.current(attempt) else {
+        let Some(Request { kind: RequestKind::Read(name), .. }) = self.requests.current(attempt)
+        else {
             return None;
         };
         let name = name.clone();
@@ -270,7 +280,7 @@ impl World {
 }
 
 /// Returns true if a retry may have a different outcome.
-fn is_open(fault: &Fault) -> bool {
+fn is_retryable(fault: &Fault) -> bool {
     matches!(
         fault.code,
         ErrorCode::NoLeader

@@ -1,10 +1,10 @@
 //! Builds a cluster's initial members, state and snapshot, in the newest or the oldest format.
 
-use crate::client::door;
+use crate::client::routes;
 use crate::clock::{Clock, START};
 use crate::disk::Disk;
 use crate::event::HostId;
-use crate::host::{Host, Standing};
+use crate::host::{Host, Membership};
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::world::World;
@@ -50,18 +50,18 @@ pub(crate) fn hosts(plan: &Plan, random: &mut Random) -> Vec<Host> {
 
 impl World {
     /// Creates the initial members. Fails only if the state machine rejects a bootstrap command.
-    pub(crate) fn found(&mut self) -> Result<(), String> {
+    pub(crate) fn bootstrap(&mut self) -> Result<(), String> {
         let founders = self.plan.founders;
         let nodes: Vec<Node> = (0..founders)
             .map(|at| {
                 let name = self.hosts[at].name.clone();
-                self.newcomer(name)
+                self.new_node(name)
             })
             .collect();
         let mut state = State::default();
         let mut index = 0;
         let at = WallMs(if self.plan.runs_ahead { START + YEAR } else { START });
-        for command in self.founding(&nodes) {
+        for command in self.bootstrap_commands(&nodes) {
             index += 1;
             let envelope = Envelope {
                 request_id: RequestId(self.random.id()),
@@ -74,7 +74,7 @@ impl World {
             applied.result.map_err(|fault| fault.to_string())?;
         }
         let ids = nodes.iter().map(|node| node.raft_id);
-        let mut voters: Vec<u64> = ids.clone().take(crate::check::table(founders)).collect();
+        let mut voters: Vec<u64> = ids.clone().take(crate::check::voter_count(founders)).collect();
         let mut learners: Vec<u64> = ids.skip(voters.len()).collect();
         voters.sort_unstable();
         learners.sort_unstable();
@@ -88,13 +88,13 @@ impl World {
             let log = first_log(at, &members);
             host.disk = Some(Disk::with_snapshot(node.raft_id, log, file.clone()));
             host.node = Some(node.id);
-            host.standing = Standing::Member;
+            host.membership = Membership::Member;
         }
-        self.ledger.found(&state, members);
+        self.ledger.bootstrap(&state, members);
         Ok(())
     }
 
-    fn founding(&mut self, nodes: &[Node]) -> Vec<Command> {
+    fn bootstrap_commands(&mut self, nodes: &[Node]) -> Vec<Command> {
         let mut commands = Vec::new();
         for node in nodes {
             if commands.is_empty() {
@@ -118,7 +118,7 @@ impl World {
             commands.push(Command::JoinNode(Box::new(join)));
         }
         // The oldest format has no routes.
-        commands.extend((!self.plan.is_old_format).then(door));
+        commands.extend((!self.plan.is_old_format).then(routes));
         commands.extend((self.plan.level > 1).then(crate::client::stateful));
         commands
     }

@@ -17,7 +17,7 @@ impl fmt::Display for HostId {
 
 /// Returns the number that represents an input in the trace hash.
 pub(crate) fn delivery_number(delivery: &Delivery) -> u64 {
-match delivery {
+    match delivery {
         Delivery::Raft(Input::PeerMessage(message)) => message_number(message),
         Delivery::Raft(Input::Persisted { seq, result }) => seq << 8 | u64::from(result.is_ok()),
         Delivery::Raft(Input::Propose { op, data }) => op.0 << 20 | data.len() as u64,

@@ -1,27 +1,27 @@
 //! The simulated raft transport, with loss, delay, duplication, reordering and partitions.
 
 use super::World;
-use crate::event::{Event, HostId, Life};
+use crate::event::{Event, HostId, Incarnation};
 use crate::queue::{MILLI, Micros, SECOND};
 use jaco_raft_core::Input;
 use jaco_raft_core::eraftpb::{Message, MessageType};
 use jaco_wiring::Delivery;
 
 /// Maximum time after a transfer until the sender treats a snapshot as failed.
-const SNAPSHOT_PATIENCE: Micros = 4 * SECOND;
+const SNAPSHOT_TIMEOUT: Micros = 4 * SECOND;
 
 impl World {
     /// Decides whether a message survives partitions and random loss.
     pub(crate) fn passes(&mut self, from: HostId, to: HostId) -> bool {
-        let loss = self.weather.loss;
+        let loss = self.network.loss;
         !self.cuts.contains(&(from, to)) && !self.random.chance(loss)
     }
 
     /// Draws a message's latency.
     pub(crate) fn delay(&mut self) -> Micros {
-        let (low, high) = self.weather.delay;
-        if self.random.chance(self.weather.slow) {
-            return self.random.between(low, self.weather.slow_delay.max(low));
+        let (low, high) = self.network.delay;
+        if self.random.chance(self.network.slow) {
+            return self.random.between(low, self.network.slow_delay.max(low));
         }
         self.random.between(low, high)
     }
@@ -50,13 +50,13 @@ impl World {
             // Sometimes the transport notices.
             if self.random.chance(200) {
                 let input = Input::PeerUnreachable { peer: message.to };
-                let (delay, life) = (self.delay(), self.host(from).alive());
-                self.after(delay, Event::Tell(life, Box::new(Delivery::Raft(input))));
+                let (delay, incarnation) = (self.delay(), self.host(from).current_incarnation());
+                self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
             }
             return;
         }
         let delay = self.delay();
-        if self.random.chance(self.weather.twice) {
+        if self.random.chance(self.network.twice) {
             let message = Box::new(message.clone());
             let again = delay + self.delay();
             self.after(again, Event::Raft { from, to, message });
@@ -66,7 +66,7 @@ impl World {
 
     /// Starts a snapshot transfer. The sender gets a confirmation or, later, a timeout.
     fn send_snapshot(&mut self, from: HostId, to: HostId, message: Message) {
-        let (life, peer) = (self.host(from).alive(), message.to);
+        let (incarnation, peer) = (self.host(from).current_incarnation(), message.to);
         let Some(process) = self.process_mut(from) else { return };
         process.snapshot_serial += 1;
         let serial = process.snapshot_serial;
@@ -75,24 +75,30 @@ impl World {
         if self.passes(from, to) {
             self.after(transfer, Event::Raft { from, to, message: Box::new(message) });
         }
-        let patience = transfer + self.random.between(SECOND, SNAPSHOT_PATIENCE);
-        self.after(patience, Event::SnapshotEnd { life, peer, serial, installed: false });
+        let timeout = transfer + self.random.between(SECOND, SNAPSHOT_TIMEOUT);
+        self.after(timeout, Event::SnapshotEnd { incarnation, peer, serial, installed: false });
     }
 
-    pub(crate) fn snapshot_ends(&mut self, life: Life, peer: u64, serial: u64, installed: bool) {
-        let Some(process) = self.alive_mut(life) else { return };
+    pub(crate) fn snapshot_ends(
+        &mut self,
+        incarnation: Incarnation,
+        peer: u64,
+        serial: u64,
+        installed: bool,
+    ) {
+        let Some(process) = self.alive_mut(incarnation) else { return };
         if process.snapshots_out.get(&peer) != Some(&serial) {
             return;
         }
         process.snapshots_out.remove(&peer);
         let input = Input::SnapshotReported { peer, installed };
-        self.tell(life.host, Delivery::Raft(input));
+        self.deliver(incarnation.host, Delivery::Raft(input));
     }
 
     /// Delivers a message if its sender is a member and uses its own raft ID.
     pub(crate) fn message_arrives(&mut self, from: HostId, to: HostId, message: Box<Message>) {
         let sender = self.host(from).node.clone();
-        let alive = self.host(from).alive();
+        let alive = self.host(from).current_incarnation();
         let Some(process) = self.process_mut(to) else { return };
         let raft_id = sender.as_ref().and_then(|node| process.peers.get(node));
         if raft_id != Some(&message.from) || message.to != process.raft_id {
@@ -106,24 +112,24 @@ impl World {
             }
         }
         let Some(process) = self.process_mut(to) else { return };
-        let is_buried = process.member.state().tombstones.contains_key(&message.from);
-        if is_buried {
+        let is_tombstoned = process.member.state().tombstones.contains_key(&message.from);
+        if is_tombstoned {
             let text = format!("invariant 7: {to} accepts the tombstoned raft id {}", message.from);
             return self.violate(text);
         }
-        self.tell(to, Delivery::Raft(Input::PeerMessage(message)));
+        self.deliver(to, Delivery::Raft(Input::PeerMessage(message)));
     }
 
     /// Confirms an installed snapshot to its sender. The confirmation may be lost.
     pub(crate) fn snapshot_installed(&mut self, host: HostId, index: u64) {
         let Some(process) = self.process_mut(host) else { return };
-        let Some((life, peer, of)) = process.snapshot_in.take() else { return };
-        if of != index || !self.passes(host, life.host) {
+        let Some((incarnation, peer, of)) = process.snapshot_in.take() else { return };
+        if of != index || !self.passes(host, incarnation.host) {
             return;
         }
         let delay = self.delay();
-        let Some(sender) = self.alive_mut(life) else { return };
+        let Some(sender) = self.alive_mut(incarnation) else { return };
         let Some(serial) = sender.snapshots_out.get(&peer).copied() else { return };
-        self.after(delay, Event::SnapshotEnd { life, peer, serial, installed: true });
+        self.after(delay, Event::SnapshotEnd { incarnation, peer, serial, installed: true });
     }
 }

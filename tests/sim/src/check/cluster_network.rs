@@ -13,17 +13,17 @@ use std::net::Ipv4Addr;
 /// and that each running container resolves its deployment's services to exactly their ready
 /// replicas.
 pub(super) fn check(host: &Host, process: &Process, state: &State) -> Result<(), String> {
-    check_filter(host, process)?;
+    check_firewall(host, process)?;
     check_mesh(host, process, state)?;
-    for asker in state.instances_on(&process.me).filter(|instance| runs(instance)) {
-        for source in addresses(asker) {
-            check_names(host, process, state, asker, source)?;
+    for client in state.instances_on(&process.me).filter(|instance| runs(instance)) {
+        for source in addresses(client) {
+            check_names(host, process, state, client, source)?;
         }
     }
     Ok(())
 }
 
-fn check_filter(host: &Host, process: &Process) -> Result<(), String> {
+fn check_firewall(host: &Host, process: &Process) -> Result<(), String> {
     if !process.firewall.is_settled() {
         return Err(format!("{}: the firewall is {:?}", host.id, process.firewall.isolation()));
     }
@@ -68,10 +68,10 @@ fn check_names(
     host: &Host,
     process: &Process,
     state: &State,
-    asker: &Instance,
+    client: &Instance,
     source: Ipv4Addr,
 ) -> Result<(), String> {
-    let spec = state.revision(&asker.deployment, asker.revision).map(|record| &record.spec);
+    let spec = state.revision(&client.deployment, client.revision).map(|record| &record.spec);
     let Some(spec) = spec else { return Ok(()) };
     for service in spec.services.keys() {
         let Some(name) = QueryName::from_text(service.as_str()) else { continue };
@@ -79,26 +79,26 @@ fn check_names(
             let all = state
                 .instances
                 .values()
-                .filter(|it| it.deployment == asker.deployment && it.service == *service);
+                .filter(|it| it.deployment == client.deployment && it.service == *service);
             all.filter(|it| holds(it.status.state)).flat_map(|it| addresses(it)).collect()
         };
         let ready = those(InstanceState::is_ready);
         let expected = if ready.is_empty() { those(InstanceState::has_process) } else { ready };
         let question = Question { name: &name, kind: kind::A };
-        let told: BTreeSet<Ipv4Addr> = match answer(&process.zones, source, question) {
+        let resolved: BTreeSet<Ipv4Addr> = match answer(&process.zones, source, question) {
             Answer::Addresses(addresses) => addresses.iter().copied().collect(),
             Answer::Empty { .. } => BTreeSet::new(),
-            other => return Err(format!("{} resolves {service} to {other:?}", asker.id)),
+            other => return Err(format!("{} resolves {service} to {other:?}", client.id)),
         };
         // DNS may return slot addresses, which the firewall translates to container addresses.
         let targets = process.firewall.policy().map(|policy| &policy.slot_targets);
         let reached =
             |address| targets.and_then(|all| all.get(&address)).copied().unwrap_or(address);
-        let told: BTreeSet<Ipv4Addr> = told.into_iter().map(reached).collect();
-        if told != expected {
+        let resolved: BTreeSet<Ipv4Addr> = resolved.into_iter().map(reached).collect();
+        if resolved != expected {
             return Err(format!(
-                "{} on {} resolves {service} to {told:?}, expected {expected:?}",
-                asker.id, host.id
+                "{} on {} resolves {service} to {resolved:?}, expected {expected:?}",
+                client.id, host.id
             ));
         }
     }

@@ -14,7 +14,7 @@ const LIFE: u64 = 90 * 86_400_000;
 
 /// Accounts and orders of the CA.
 #[derive(Debug, Default)]
-pub(crate) struct Authority {
+pub(crate) struct AcmeCa {
     n_accounts: u64,
     orders: Vec<Order>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Arrived<'a> {
     pub(crate) now: WallMs,
 }
 
-impl Authority {
+impl AcmeCa {
     /// Handles a request. The outer error is an invariant violation, such as a duplicate order.
     pub(crate) fn serve(
         &mut self,

@@ -1,9 +1,9 @@
 //! Checks after all faults have ended: members agree, acknowledged writes exist, and no work is
 //! pending.
 
-use super::overlay;
+use super::cluster_network;
 use crate::event::HostId;
-use crate::host::{Host, Process, Standing};
+use crate::host::{Host, Membership, Process};
 use crate::world::World;
 use jaco_model::entity::{AuditEvent, Node, NodeStatus, Replica};
 use jaco_model::{DeploymentName, ErrorCode};
@@ -12,7 +12,7 @@ use jaco_state::{DeploymentStatus, State, StatusOfDeployment, deployment_status}
 use std::collections::BTreeSet;
 
 /// Returns the expected number of voters in a cluster of this size.
-pub(crate) fn table(members: usize) -> usize {
+pub(crate) fn voter_count(members: usize) -> usize {
     match members {
         0 => 0,
         1 | 2 => 1,
@@ -26,7 +26,7 @@ impl World {
     /// Checks that the cluster has converged. The error describes the first unmet condition.
     pub(crate) fn settled(&self) -> Result<(), String> {
         let members: Vec<&Host> =
-            self.hosts.iter().filter(|host| host.standing == Standing::Member).collect();
+            self.hosts.iter().filter(|host| host.membership == Membership::Member).collect();
         let running: Vec<(&Host, &Process)> =
             members.iter().filter_map(|host| Some((*host, host.running()?))).collect();
         if running.len() < members.len() {
@@ -50,21 +50,21 @@ impl World {
         check_deployments(state)?;
         self.check_certificates(state)?;
         members.iter().try_for_each(|host| check_containers(host, state))?;
-        running.iter().try_for_each(|(host, process)| overlay::check(host, process, state))
+        running.iter().try_for_each(|(host, process)| cluster_network::check(host, process, state))
     }
 
     /// Invariant 8: the number of voters matches the cluster's size.
     pub(crate) fn check_voters(&self) -> Result<(), String> {
         let voters = self.ledger.members().voters.len();
         let members = self.ledger.newest.nodes.len();
-        if voters == table(members) {
+        if voters == voter_count(members) {
             return Ok(());
         }
         Err(format!("{voters} of {members} members vote"))
     }
 
     /// Checks that every acknowledged write took effect exactly once.
-    pub(crate) fn check_promises(&self) -> Result<(), String> {
+    pub(crate) fn check_acknowledged_writes(&self) -> Result<(), String> {
         self.clients.history.check()?;
         let state = &self.ledger.newest;
         state.check().map_err(|violation| format!("{violation:?}"))?;
@@ -186,11 +186,11 @@ fn check_containers(host: &Host, state: &State) -> Result<(), String> {
 
 impl World {
     /// Returns the hosts that act as members although they were removed from the state.
-    pub(crate) fn strangers(&self) -> Vec<HostId> {
+    pub(crate) fn stale_members(&self) -> Vec<HostId> {
         let known = &self.ledger.newest.nodes;
         self.hosts
             .iter()
-            .filter(|host| host.standing == Standing::Member)
+            .filter(|host| host.membership == Membership::Member)
             .filter(|host| host.node.as_ref().is_some_and(|node| !known.contains_key(node)))
             .map(|host| host.id)
             .collect()

@@ -1,7 +1,7 @@
 //! Simulated drivers of the firewall, DNS and ingress cores.
 
 use super::World;
-use crate::event::{Event, HostId, Life};
+use crate::event::{Event, HostId, Incarnation};
 use crate::queue::{MILLI, Micros, SECOND};
 use jaco_firewall_core::{Effect, Fault, FaultKind, Input};
 use jaco_runtime_core::Effect as RuntimeEffect;
@@ -12,7 +12,7 @@ const READ_EVERY: Micros = 31 * SECOND;
 
 impl World {
     /// Sends a firewall operation to the kernel.
-    pub(crate) fn filter_order(&mut self, life: Life, effect: Effect) {
+    pub(crate) fn firewall_effect(&mut self, incarnation: Incarnation, effect: Effect) {
         if matches!(effect, Effect::Report(_)) {
             return;
         }
@@ -20,14 +20,14 @@ impl World {
             0 => self.random.between(100, 5 * MILLI),
             _ => self.random.between(5 * MILLI, 300 * MILLI),
         };
-        self.after(delay, Event::Kernel(life, Box::new(effect)));
+        self.after(delay, Event::Kernel(incarnation, Box::new(effect)));
     }
 
     /// Executes a firewall operation in the kernel.
-    pub(crate) fn kernel_works(&mut self, life: Life, effect: &Effect) {
+    pub(crate) fn execute_firewall_op(&mut self, incarnation: Incarnation, effect: &Effect) {
         let refuses = self.random.chance(self.plan.engine_faults);
         let refused = || Fault { kind: FaultKind::Refused, message: "no memory".to_owned() };
-        let kernel = &mut self.host_mut(life.host).kernel;
+        let kernel = &mut self.host_mut(incarnation.host).kernel;
         let input = match effect {
             Effect::Write { op, ruleset } => {
                 let result = if refuses { Err(refused()) } else { Ok(kernel.write(ruleset)) };
@@ -48,27 +48,27 @@ impl World {
             Effect::Report(_) => return,
         };
         let delay = self.random.between(10, MILLI);
-        self.after(delay, Event::Tell(life, Box::new(Delivery::Firewall(input))));
+        self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Firewall(input))));
     }
 
     /// Simulates another process deleting the firewall table. If the notification is lost, the next
     /// periodic read detects it.
-    pub(crate) fn flush_filter(&mut self, host: HostId) {
-        let is_told = self.random.chance(900);
-        let told = self.now + if is_told { 0 } else { READ_EVERY };
-        let life = self.host(host).alive();
-        self.host_mut(host).kernel.flush(told);
-        if is_told {
+    pub(crate) fn flush_firewall(&mut self, host: HostId) {
+        let is_notified = self.random.chance(900);
+        let detectable_at = self.now + if is_notified { 0 } else { READ_EVERY };
+        let incarnation = self.host(host).current_incarnation();
+        self.host_mut(host).kernel.flush(detectable_at);
+        if is_notified {
             let delay = self.random.between(100, 100 * MILLI);
             let drifted = Delivery::Firewall(Input::Drifted { by: None });
-            self.after(delay, Event::Tell(life, Box::new(drifted)));
+            self.after(delay, Event::Deliver(incarnation, Box::new(drifted)));
         }
     }
 
     /// Invariant 114: no container starts without the firewall.
-    pub(crate) fn check_guarded(&mut self, host: HostId, effect: &RuntimeEffect) {
+    pub(crate) fn check_firewall_before_start(&mut self, host: HostId, effect: &RuntimeEffect) {
         let RuntimeEffect::Start { container, .. } = effect else { return };
-        if !self.host(host).kernel.guards(self.now) {
+        if !self.host(host).kernel.allows_starts(self.now) {
             self.violate(format!("invariant 114: {host} starts {container} without its firewall"));
         }
     }
@@ -84,7 +84,11 @@ impl World {
     }
 
     /// Handles an effect of the ingress core.
-    pub(crate) fn door_order(&mut self, life: Life, effect: jaco_ingress_core::Effect) {
+    pub(crate) fn ingress_effect(
+        &mut self,
+        incarnation: Incarnation,
+        effect: jaco_ingress_core::Effect,
+    ) {
         let jaco_ingress_core::Effect::Listen { op, .. } = effect else { return };
         let is_open = !self.random.chance(self.plan.engine_faults);
         let result = is_open.then_some(()).ok_or_else(|| jaco_ingress_core::SocketFault {
@@ -93,15 +97,15 @@ impl World {
         });
         let input = jaco_ingress_core::Input::Listening { op, result };
         let delay = self.random.between(100, 5 * MILLI);
-        self.after(delay, Event::Tell(life, Box::new(Delivery::Ingress(input))));
+        self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Ingress(input))));
     }
 
     /// Handles an effect of the DNS core.
-    pub(crate) fn names_order(&mut self, life: Life, effect: jaco_dns_core::Effect) {
+    pub(crate) fn dns_effect(&mut self, incarnation: Incarnation, effect: jaco_dns_core::Effect) {
         match effect {
             jaco_dns_core::Effect::Serve(_) if self.loses_tables() => {}
             jaco_dns_core::Effect::Serve(zones) => {
-                if let Some(process) = self.process_mut(life.host) {
+                if let Some(process) = self.process_mut(incarnation.host) {
                     process.zones = zones;
                 }
             }
@@ -110,7 +114,7 @@ impl World {
                 let result = is_open.then_some(()).ok_or_else(|| "no such bridge".to_owned());
                 let input = jaco_dns_core::Input::Listening { op, result };
                 let delay = self.random.between(100, 5 * MILLI);
-                self.after(delay, Event::Tell(life, Box::new(Delivery::Dns(input))));
+                self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Dns(input))));
             }
             jaco_dns_core::Effect::Unlisten { .. } => {}
         }
