@@ -1,6 +1,6 @@
-//! One call of the product's API on a unix socket, under a key of the caller's choice.
+//! A minimal API client that sends an idempotency key.
 //!
-//! The lab's client sends no key, and a write that is tried again elsewhere must keep its own.
+//! The lab's client sends none, but a write that is retried on another node must keep its key.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -10,43 +10,39 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-/// Longest time until an answer: longer than a member waits for the leader.
-const LIMIT: Duration = Duration::from_secs(20);
+/// Longer than a member waits for the leader.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What a daemon answered.
+/// An API response.
 #[derive(Debug, Clone)]
-pub(crate) struct Answer {
-    /// HTTP status.
+pub(crate) struct Response {
     pub(crate) status: u16,
     /// The body; null when it is empty.
     pub(crate) body: Value,
 }
 
-impl Answer {
-    /// The error code of a refusal; empty when there is none.
+impl Response {
+    /// Returns the error code, or an empty string.
     pub(crate) fn code(&self) -> &str {
         self.body["error"]["code"].as_str().unwrap_or_default()
     }
 }
 
-/// A request's parts.
+/// An API request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Call<'a> {
+pub(crate) struct Request<'a> {
     pub(crate) method: &'a str,
     pub(crate) path: &'a str,
-    /// Under the same key nothing is done twice.
+    /// Idempotency key.
     pub(crate) key: Option<u128>,
     pub(crate) body: &'a str,
 }
 
-/// Calls the daemon behind a socket.
-///
-/// # Errors
-/// When it is away, or goes before it has answered.
-pub(crate) fn call(socket: &Path, call: Call<'_>) -> Result<Answer> {
+/// Sends one request. Fails if the daemon is down or exits before it responds.
+pub(crate) fn call(socket: &Path, call: Request<'_>) -> Result<Response> {
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(LIMIT))?;
-    let Call { method, path, key, body } = call;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    let Request { method, path, key, body } = call;
     let key = key.map(|key| format!("Idempotency-Key: {key:032x}\r\n")).unwrap_or_default();
     write!(
         stream,
@@ -59,12 +55,12 @@ pub(crate) fn call(socket: &Path, call: Call<'_>) -> Result<Answer> {
     read(&text).with_context(|| format!("answer to {method} {path}: {text:?}"))
 }
 
-fn read(text: &str) -> Result<Answer> {
+fn read(text: &str) -> Result<Response> {
     let (head, body) = text.split_once("\r\n\r\n").context("no head")?;
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     let status = status.context("no status")?;
     let body = if body.is_empty() { Value::Null } else { serde_json::from_str(body)? };
-    Ok(Answer { status, body })
+    Ok(Response { status, body })
 }
 
 #[cfg(test)]
@@ -72,10 +68,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_cut_off_is_no_answer() {
+    fn a_truncated_response_is_an_error() {
         let whole = "HTTP/1.1 503 X\r\nA: b\r\n\r\n{\"error\":{\"code\":\"no_leader\"}}";
-        let answer = read(whole).unwrap();
-        assert_eq!((answer.status, answer.code()), (503, "no_leader"));
+        let response = read(whole).unwrap();
+        assert_eq!((response.status, response.code()), (503, "no_leader"));
         assert_eq!(read("HTTP/1.1 204 X\r\n\r\n").unwrap().body, Value::Null);
         for end in [0, 8, whole.len() - 1] {
             assert!(read(&whole[..end]).is_err(), "{end}");

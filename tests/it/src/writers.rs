@@ -1,9 +1,8 @@
-//! Users who write through any member all the time, and a book of what they were told.
+//! Concurrent writers, and a log that verifies that each write took effect exactly once.
 //!
-//! A write gives a deployment without replicas another mark, so each one that took effect is a
-//! revision of its own: one that is lost is missing, one that took effect twice is there twice. A
-//! write that fails is tried again at another member under the same key. A deployment takes fewer
-//! writes than its history keeps.
+//! A write sets a new mark on a deployment without replicas, so each successful write is one
+//! revision. A lost write is then a missing revision, and a duplicated write appears twice. Failed
+//! writes are retried on a random member with the same idempotency key.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ use jaco_lab::{Engine, until};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::http::{Answer, Call, call};
+use crate::http::{Request, Response, call};
 use crate::node::IMAGE;
 use crate::pause::pause;
 use crate::random::Random;
@@ -24,14 +23,13 @@ use crate::random::Random;
 /// Writes to one deployment, fewer than the ten revisions that a history keeps.
 const BATCH: u32 = 8;
 
-/// How long a write is tried.
 const TRY_FOR: Duration = Duration::from_secs(20);
 
-/// Pause after a refusal, and after a write.
+/// Pause after each attempt.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Refusals of a member that cannot write now; any other is a breach.
-const PASSING: [&str; 8] = [
+/// Error codes of a member that temporarily cannot write. Any other code fails the test.
+const TRANSIENT_CODES: [&str; 8] = [
     "no_leader",
     "quorum_lost",
     "node_unreachable",
@@ -43,9 +41,9 @@ const PASSING: [&str; 8] = [
     "docker_error",
 ];
 
-/// What users have written and were told.
+/// All writes and their outcomes.
 #[derive(Debug, Clone, Default)]
-pub struct Ledger {
+pub struct WriteLog {
     batches: Vec<Batch>,
 }
 
@@ -56,25 +54,23 @@ struct Batch {
     writes: Vec<Write>,
 }
 
-/// One write.
 #[derive(Debug, Clone)]
 struct Write {
     mark: String,
-    /// The revision that was acknowledged; `None` when it is not known what came of it.
+    /// The acknowledged revision; `None` if the outcome is unknown.
     revision: Option<u64>,
 }
 
-/// Lets so many users write through these daemons while `work` runs. Equal seeds give equal
-/// choices.
+/// Runs `work` while `users` threads write through `sockets`. The seed determines their choices.
 ///
 /// # Errors
-/// Those of `work`, or a refusal that no lost node explains.
-pub fn while_written<T>(
+/// Fails if `work` fails or a write gets a non-transient error.
+pub fn with_writers<T>(
     sockets: &[PathBuf],
     users: u64,
     seed: u64,
     work: impl FnOnce() -> Result<T>,
-) -> Result<(Ledger, T)> {
+) -> Result<(WriteLog, T)> {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         let user = |user| User {
@@ -90,11 +86,11 @@ pub fn while_written<T>(
         let users: Vec<_> = (0..users).map(start).collect();
         let worked = work();
         done.store(true, Ordering::Relaxed);
-        let mut ledger = Ledger::default();
+        let mut writes = WriteLog::default();
         for user in users {
-            ledger.batches.extend(user.join().map_err(|_| anyhow!("a user panicked"))??);
+            writes.batches.extend(user.join().map_err(|_| anyhow!("a user panicked"))??);
         }
-        Ok((ledger, worked?))
+        Ok((writes, worked?))
     })
 }
 
@@ -126,7 +122,7 @@ impl User<'_> {
         Ok(batches)
     }
 
-    /// One write, until some member accepts it; gives its revision.
+    /// Retries one write until a member accepts it. Returns the revision, or `None` on timeout.
     #[expect(clippy::disallowed_methods, reason = "users give up in real time")]
     fn write(&mut self, deployment: &str, mark: &str) -> Result<Option<u64>> {
         let web = json!({ "image": IMAGE, "pull_policy": "never", "scale": 0,
@@ -140,15 +136,16 @@ impl User<'_> {
         let start = Instant::now();
         while start.elapsed() < TRY_FOR {
             let socket = self.socket();
-            let request = Call { method: "POST", path: "/v1/deployments", key, body: &body };
-            // A daemon that is away, or ends meanwhile, says nothing.
-            if let Ok(answer) = call(socket, request) {
-                match answer.status {
+            let request = Request { method: "POST", path: "/v1/deployments", key, body: &body };
+            // A connection error means that the daemon is down, so retry.
+            if let Ok(response) = call(socket, request) {
+                match response.status {
                     200 => {
-                        let revision = answer.body["revision"].as_u64();
+                        let revision = response.body["revision"].as_u64();
                         return revision.context("no revision").map(Some);
                     }
-                    _ => may_pass(&answer).with_context(|| format!("{deployment} {mark}"))?,
+                    _ => ensure_transient(&response)
+                        .with_context(|| format!("{deployment} {mark}"))?,
                 }
             }
             pause(PAUSE);
@@ -163,20 +160,20 @@ impl User<'_> {
     }
 }
 
-/// A refusal may come of a lost node or a missing leader, and of nothing else.
-fn may_pass(answer: &Answer) -> Result<()> {
-    ensure!(PASSING.contains(&answer.code()), "{} {}", answer.status, answer.body);
+/// Accepts only the errors that a lost node or a missing leader explains.
+fn ensure_transient(response: &Response) -> Result<()> {
+    ensure!(TRANSIENT_CODES.contains(&response.code()), "{} {}", response.status, response.body);
     Ok(())
 }
 
-impl Ledger {
-    /// Acknowledged writes.
+impl WriteLog {
+    /// Counts the acknowledged writes.
     #[must_use]
     pub fn acknowledged(&self) -> usize {
         self.writes().filter(|write| write.revision.is_some()).count()
     }
 
-    /// Writes of which it is not known what came of them.
+    /// Counts the writes with an unknown outcome.
     #[must_use]
     pub fn unknown(&self) -> usize {
         self.writes().filter(|write| write.revision.is_none()).count()
@@ -186,16 +183,13 @@ impl Ledger {
         self.batches.iter().flat_map(|batch| &batch.writes)
     }
 
-    /// Checks that each acknowledged write is there exactly once and where it was said to be, and
-    /// that no other is there twice; then removes what was written.
-    ///
-    /// # Errors
-    /// The first breach.
-    pub fn settle(&self, cluster: &Cluster, member: usize) -> Result<()> {
+    /// Checks that each acknowledged write exists at its reported revision and that no write exists
+    /// twice. Then deletes the deployments.
+    pub fn verify(&self, cluster: &Cluster, member: usize) -> Result<()> {
         let node = cluster.node(member);
         let api = node.api();
-        // From here on this member shows everything that was acknowledged. The command line tries
-        // again when a connection ends that was cut before.
+        // After a consistent read, this member has every acknowledged write. The CLI is used
+        // because it retries if a connection was broken by an earlier partition.
         node.ok(&["status", "--consistent"])?;
         for batch in &self.batches {
             batch
@@ -229,13 +223,13 @@ impl Batch {
     /// Deletes the deployment, which may not be there when no write was acknowledged.
     fn remove(&self, socket: &Path) -> Result<()> {
         let path = format!("/v1/deployments/{}", self.deployment);
-        let request = Call { method: "DELETE", path: &path, key: None, body: "" };
+        let request = Request { method: "DELETE", path: &path, key: None, body: "" };
         until("a deployment to be deleted", TRY_FOR, || {
-            let answer = call(socket, request)?;
-            if answer.status < 300 || answer.code() == "deployment_not_found" {
+            let response = call(socket, request)?;
+            if response.status < 300 || response.code() == "deployment_not_found" {
                 return Ok(Some(()));
             }
-            may_pass(&answer)?;
+            ensure_transient(&response)?;
             pause(PAUSE);
             Ok(None)
         })
@@ -302,12 +296,12 @@ mod tests {
     }
 
     #[test]
-    fn only_lost_nodes_excuse_a_refusal() {
-        let answer =
-            |code: &str| Answer { status: 503, body: json!({ "error": { "code": code } }) };
-        assert!(may_pass(&answer("no_leader")).is_ok());
-        assert!(may_pass(&answer("internal")).is_err());
-        assert!(may_pass(&answer("request_id_conflict")).is_err());
+    fn only_transient_errors_are_tolerated() {
+        let response =
+            |code: &str| Response { status: 503, body: json!({ "error": { "code": code } }) };
+        assert!(ensure_transient(&response("no_leader")).is_ok());
+        assert!(ensure_transient(&response("internal")).is_err());
+        assert!(ensure_transient(&response("request_id_conflict")).is_err());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use jaco_lab::until;
 use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
-const SOON: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 
 #[test]
 fn lost_nodes_are_handled_by_policy() -> Result<()> {
@@ -22,7 +22,7 @@ fn lost_nodes_are_handled_by_policy() -> Result<()> {
     })
 }
 
-/// Applies a deployment while only node 1 takes work.
+/// Applies a deployment while only node 1 is schedulable.
 fn apply_on_second(c: &Cluster, others: &[usize], name: &str, compose: Value) -> Result<()> {
     let each = |verb| {
         others
@@ -39,7 +39,7 @@ fn service(options: &Value) -> Value {
 }
 
 fn wait(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    until(what, SOON, || {
+    until(what, TIMEOUT, || {
         pause(Duration::from_millis(100));
         Ok(holds()?.then_some(()))
     })
@@ -53,7 +53,7 @@ fn restart_with(c: &mut Cluster, node: usize, reserved_memory: &str) -> Result<(
     daemon.start_again()
 }
 
-/// The third host of the lab, no member yet, is the gateway.
+/// The third lab host, which has not joined yet, acts as the gateway.
 fn the_leader_of_two_asks_its_gateway(c: &mut Cluster) -> Result<()> {
     let row = |c: &Cluster, node: usize| {
         anyhow::Ok(row_of(&c.node(0).view()?, c.node(node).name()).clone())
@@ -80,7 +80,7 @@ fn the_leader_of_two_asks_its_gateway(c: &mut Cluster) -> Result<()> {
 
 /// All memory of the first node is reserved, and the replica declares none.
 fn lost_replicas_wait_for_measured_memory(c: &mut Cluster) -> Result<()> {
-    c.node(0).replica_until("heavy-web-0", SOON, |replica| {
+    c.node(0).replica_until("heavy-web-0", TIMEOUT, |replica| {
         replica["details"].to_string().contains("insufficient_memory: it used")
     })?;
     c.node(1).host().link_up()?;
@@ -109,7 +109,7 @@ fn a_singleton_never_runs_twice(c: &mut Cluster) -> Result<()> {
     c.lab().heal()?;
     c.healthy(&ALL)?;
 
-    // With the daemon frozen, only the watchdog is left to end it.
+    // With the daemon frozen, only the lease watchdog can stop the singleton.
     c.node_mut(home).daemon().pause()?;
     let next = fail_over(c, home);
     c.node_mut(home).daemon().resume()?;
@@ -118,7 +118,7 @@ fn a_singleton_never_runs_twice(c: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the singleton runs on another node, and returns that.
+/// Waits until the singleton runs on another node, and returns that node.
 fn fail_over(c: &Cluster, from: usize) -> Result<usize> {
     wait("the singleton elsewhere", || {
         let nodes = c.nodes_running("shop", "one")?;
@@ -138,6 +138,6 @@ fn settings_hold_on_all_nodes(c: &Cluster) -> Result<()> {
     let lost = *c.nodes_running("shop", "one")?.first().context("no singleton")?;
     c.lab().isolate(c.node(lost).name())?;
     let is_held = |replica: &Value| replica["details"]["held_by"] == "grace";
-    c.node((lost + 1) % 3).replica_until("shop-one-0", SOON, is_held)?;
+    c.node((lost + 1) % 3).replica_until("shop-one-0", TIMEOUT, is_held)?;
     c.lab().heal()
 }

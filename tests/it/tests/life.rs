@@ -1,4 +1,4 @@
-//! The whole life of a stack through the command line: exit codes, and the keys of the answers.
+//! The lifecycle of a deployment through the CLI, checking exit codes and JSON keys.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn shop(color: &str, replicas: u32) -> Value {
     })
 }
 
-/// The containers of a service once there are so many; replaced ones take a moment to leave.
+/// Waits until a service has exactly `count` containers. Replaced ones take a moment to drain.
 fn of_service(c: &Node, service: &str, count: usize) -> Result<Vec<Container>> {
     let mut found = Vec::new();
     until("exactly the wanted containers", Duration::from_secs(30), || {
@@ -42,7 +42,7 @@ fn a_stack_lives_from_validate_to_delete() -> Result<()> {
         let stack = Stack::new("shop", shop("blue", 2))?;
         before_the_first_apply(c, &stack)?;
         the_first_apply(c, &stack)?;
-        looking(c)?;
+        inspecting(c)?;
         scaling(c)?;
         restarting(c)?;
         the_second_apply(c, &stack)?;
@@ -103,7 +103,7 @@ fn the_first_apply(c: &Node, stack: &Stack) -> Result<()> {
     Ok(())
 }
 
-fn looking(c: &Node) -> Result<()> {
+fn inspecting(c: &Node) -> Result<()> {
     let status = c.ok(&["status"])?;
     has_keys(&status, "deployments replicas routes")?;
     let row = only(&status["deployments"])?;

@@ -9,9 +9,9 @@ use jaco_it::{Container, Node, Stack, probe, with_cluster};
 use jaco_lab::until;
 use serde_json::json;
 
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// `jaco up` in the foreground of somebody.
+/// A running `jaco up` process.
 struct Up {
     child: Child,
     out: BufReader<ChildStdout>,
@@ -29,35 +29,35 @@ impl Up {
         Ok(Up { child, out, err })
     }
 
-    /// Reads what it says of itself until it follows the logs.
+    /// Reads stderr until the command starts following logs, and returns the text.
     fn follows(&mut self) -> Result<String> {
-        let mut said = String::new();
-        while !said.contains("Following the logs") {
-            let n = self.err.read_line(&mut said)?;
-            ensure!(n > 0, "jaco up ended: {said}");
+        let mut text = String::new();
+        while !text.contains("Following the logs") {
+            let n = self.err.read_line(&mut text)?;
+            ensure!(n > 0, "jaco up ended: {text}");
         }
-        Ok(said)
+        Ok(text)
     }
 
-    /// The next line of the containers.
+    /// Reads the next container log line.
     fn line(&mut self) -> Result<String> {
         let mut line = String::new();
         self.out.read_line(&mut line)?;
         Ok(line)
     }
 
-    /// Ctrl-C, and the exit code.
+    /// Sends SIGINT and returns the exit code.
     fn interrupt(mut self) -> Result<Option<i32>> {
         let pid = self.child.id().to_string();
         ensure!(Command::new("kill").args(["-INT", &pid]).status()?.success());
-        let status = until("jaco up to end", SOON, || Ok(self.child.try_wait()?))?;
+        let status = until("jaco up to end", TIMEOUT, || Ok(self.child.try_wait()?))?;
         Ok(status.code())
     }
 }
 
 impl Drop for Up {
     fn drop(&mut self) {
-        // It may have ended; the lab removes what it leaves.
+        // The process may have exited already. The lab cleans up after it.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -70,15 +70,15 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
             "services": { "web": probe(json!({ "volumes": ["data:/data"] })) },
             "volumes": { "data": {} },
         });
-        // One host is a cluster, the other in none.
-        for (index, said_first) in [(0, "Runs in this host's cluster"), (1, "Socket: ")] {
+        // Host 0 is in a cluster; host 1 is not.
+        for (index, first_line) in [(0, "Runs in this host's cluster"), (1, "Socket: ")] {
             let c = cluster.node(index);
             let stack = Stack::new("play", compose.clone())?;
             let containers = || Container::of_deployment(&c.engine(), "play");
 
             let mut up = Up::start(c, &stack, &[])?;
-            let said = up.follows()?;
-            ensure!(said.contains(said_first) && said.contains("Applied revision: 1"), "{said}");
+            let text = up.follows()?;
+            ensure!(text.contains(first_line) && text.contains("Applied revision: 1"), "{text}");
             ensure!(up.line()?.starts_with("[play-web-0"), "no log line");
             ensure!(containers()?.len() == 1);
             ensure!(up.interrupt()? == Some(0), "an ended session is no error");
@@ -106,7 +106,7 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
             ensure!(up.interrupt()? == Some(0));
             ensure!(containers()?.is_empty(), "adopted containers stay");
         }
-        // What others applied is not taken down at the end of a session.
+        // `jaco up` must not take over an applied deployment, which it would remove on exit.
         let c = cluster.node(0);
         let stack = Stack::new("play", compose)?;
         c.ok(&["apply", &stack.path()])?;

@@ -1,4 +1,4 @@
-//! Updates of programs that are hard to update, and what an apply says when one fails.
+//! Updates of databases, workers and clustered services, and the report of a failed apply.
 
 use std::net::TcpStream;
 use std::process::Stdio;
@@ -9,7 +9,7 @@ use jaco_it::{Node, Run, Stack, probe, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn databases_workers_and_members_are_updated() -> Result<()> {
@@ -19,7 +19,7 @@ fn databases_workers_and_members_are_updated() -> Result<()> {
         requests_are_held_while_the_only_replica_is_replaced(node)?;
         a_late_starter_with_data_is_left_running(node)?;
         a_worker_is_signalled_once_although_the_daemon_restarts(node)?;
-        a_failed_revision_keeps_its_reason_and_its_last_words(node)
+        a_failed_revision_keeps_its_reason_and_log_tail(node)
     })
 }
 
@@ -31,7 +31,7 @@ fn compose(more: Value) -> Value {
     json!({ "services": { "app": app }, "volumes": { "data": {} } })
 }
 
-/// Each is healthy only if it reaches the other, and the engine would first check in an hour.
+/// Each service is healthy only if it reaches the other. The engine's first check is in an hour.
 fn members_find_each_other_before_they_are_healthy(node: &Node) -> Result<()> {
     let member = |other: &str| {
         let test = ["CMD", "/probe", "check", &format!("http://{other}:8080/")];
@@ -59,7 +59,7 @@ fn a_database_serves_until_its_successor_is_prepared(node: &Node) -> Result<()> 
         "it was stopped for a successor that cannot start"
     );
 
-    // The cause is mended, the file is the same, and an idle client does not hold the change up.
+    // With the cause fixed, the same file applies. An idle client must not delay the update.
     Run::of(&mut node.host().docker(["volume", "create", "later"]))?.exits(0)?;
     let _idle = TcpStream::connect((node.host().address(), 5432))?;
     node.ok(&apply)?;
@@ -80,7 +80,7 @@ fn requests_are_held_while_the_only_replica_is_replaced(node: &Node) -> Result<(
     Ok(())
 }
 
-/// It may be migrating its data: the rollout pauses, and completes by itself.
+/// The replica may be migrating its data, so the rollout pauses and later resumes automatically.
 fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
     let stack = Stack::new("late", compose(json!({})))?;
     node.ok(&["apply", &stack.path()])?;
@@ -89,9 +89,9 @@ fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
         "environment": { "PROBE_READY_AFTER_MS": "5000" },
         "x-jaco": { "probe": ready, "start_limit": "2s" },
     })))?;
-    let said = node.jaco(&["apply", &stack.path()])?.exits(1)?.stderr;
-    ensure!(said.contains("left running"), "{said}");
-    let status = until("the end of the pause", SOON, || {
+    let text = node.jaco(&["apply", &stack.path()])?.exits(1)?.stderr;
+    ensure!(text.contains("left running"), "{text}");
+    let status = until("the end of the pause", TIMEOUT, || {
         Ok(Some(node.ok(&["status", "late"])?)
             .filter(|it| it["deployments"][0]["state"] == "active"))
     })?;
@@ -102,7 +102,7 @@ fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// The apply that waits meanwhile outlives the restart too.
+/// The waiting `jaco apply` also survives the restart.
 fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> Result<()> {
     let worker = |on_signal: &str| {
         compose(
@@ -122,7 +122,7 @@ fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> R
             node.jaco(&["logs", "jobs-app-0.g1"])?.exits(0)?.stdout.matches("probe: got").count(),
         )
     };
-    until("the stop signal", SOON, || Ok((signals(node)? > 0).then_some(())))?;
+    until("the stop signal", TIMEOUT, || Ok((signals(node)? > 0).then_some(())))?;
     let running = node.containers("jobs")?.iter().filter(|one| one.state == "running").count();
     ensure!(running == 1, "{running} writers on one volume");
     node.daemon().kill()?;
@@ -133,12 +133,12 @@ fn a_worker_is_signalled_once_although_the_daemon_restarts(node: &mut Node) -> R
     Ok(())
 }
 
-fn a_failed_revision_keeps_its_reason_and_its_last_words(node: &Node) -> Result<()> {
+fn a_failed_revision_keeps_its_reason_and_log_tail(node: &Node) -> Result<()> {
     let stack = Stack::new("crash", compose(json!({})))?;
     node.ok(&["apply", &stack.path()])?;
     stack.write(compose(json!({ "command": ["job", "0", "3"] })))?;
-    let said = node.jaco(&["apply", &stack.path()])?.exits(4)?.stderr;
-    let mut texts = vec![said];
+    let text = node.jaco(&["apply", &stack.path()])?.exits(4)?.stderr;
+    let mut texts = vec![text];
     for (words, path) in [
         (["history", "crash"], "/1/failure"),
         (["status", "crash"], "/deployments/0/failure"),

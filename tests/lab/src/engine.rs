@@ -1,4 +1,4 @@
-//! The Docker Engine of a host: a containerd and a dockerd that share nothing with any other.
+//! Starts and stops a host's private containerd and dockerd.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -10,27 +10,25 @@ use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::api::Engine;
+use crate::engine_api::Engine;
+use crate::engine_release::version_of;
 use crate::host::enter;
-use crate::plan::HostPlan;
+use crate::layout::HostLayout;
 use crate::process::{self, Namespace, Process};
-use crate::release::version_of;
 use crate::run::run;
 use crate::wait::until;
 
-/// A cold dockerd takes under a second; a machine busy with builds takes many.
-const READY_LIMIT: Duration = Duration::from_secs(60);
+/// dockerd starts in under a second, but takes much longer on a machine busy with builds.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long dockerd may take to stop its containers.
-const STOP_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout for dockerd to stop its containers.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Bytes of a daemon's log that an error shows.
 const LOG_TAIL_BYTES: usize = 2000;
 
-/// Starts a containerd for the host.
-///
-/// A dockerd that finds a containerd of the machine would use that one, so each gets its own.
-pub(crate) fn start_containerd(host: &HostPlan) -> Result<()> {
+/// Starts a private containerd. Otherwise dockerd would use the machine's.
+pub(crate) fn start_containerd(host: &HostLayout) -> Result<()> {
     let config = host.run_dir.join("containerd.toml");
     let text = format!(
         "version = 2\n\
@@ -50,9 +48,9 @@ pub(crate) fn start_containerd(host: &HostPlan) -> Result<()> {
     start_daemon(host, "containerd", &["--config".into(), config.display().to_string()])
 }
 
-/// Starts the host's dockerd; it answers some time later.
-pub(crate) fn start(host: &HostPlan) -> Result<()> {
-    // Without a file of its own it would read the machine's /etc/docker/daemon.json.
+/// Starts the host's dockerd without waiting for it.
+pub(crate) fn start(host: &HostLayout) -> Result<()> {
+    // Otherwise dockerd would read the machine's /etc/docker/daemon.json.
     let config = host.run_dir.join("docker.json");
     fs::write(&config, configuration(host)?)?;
     remove_stale_pid_file(host)?;
@@ -71,20 +69,19 @@ pub(crate) fn start(host: &HostPlan) -> Result<()> {
     start_daemon(host, "dockerd", &flags)
 }
 
-/// A killed dockerd leaves its file, and the next one refuses to start while the process with that
-/// id has not been collected by its parent.
-fn remove_stale_pid_file(host: &HostPlan) -> Result<()> {
+/// A killed dockerd leaves its PID file, which blocks the next start until the zombie is reaped.
+fn remove_stale_pid_file(host: &HostLayout) -> Result<()> {
     match fs::remove_file(host.docker_pid_file()) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error).context("docker.pid"),
         _ => Ok(()),
     }
 }
 
-/// What the engine is told in its file and could not be told by a flag of every version.
+/// Returns the `daemon.json`, for settings that have no flag in some releases.
 ///
-/// Up to release 20.10 an engine's id is that of a key in /etc/docker, so that all engines of a
-/// machine share it; later releases keep an id with the data, and refuse this setting.
-fn configuration(host: &HostPlan) -> Result<String> {
+/// Up to 20.10 the engine ID derives from a key in /etc/docker, which all engines on a machine
+/// would share. Later releases store the ID with their data and reject the key setting.
+fn configuration(host: &HostLayout) -> Result<String> {
     let version = version_of(&mut enter(host, "dockerd"))?;
     let old = major(&version).is_some_and(|major| major <= 20);
     let key = host.data_dir.join("key.json");
@@ -100,13 +97,13 @@ fn configuration(host: &HostPlan) -> Result<String> {
     Ok(settings.to_string())
 }
 
-/// First number of `20.10.24+dfsg1`.
+/// Parses the major number of a version such as `20.10.24+dfsg1`.
 fn major(version: &str) -> Option<u32> {
     version.split('.').next()?.parse().ok()
 }
 
-/// Starts a daemon that outlives this process and is collected by process 1, not by us.
-fn start_daemon(host: &HostPlan, program: &str, args: &[String]) -> Result<()> {
+/// Starts a detached daemon, which outlives this process and is reaped by init.
+fn start_daemon(host: &HostLayout, program: &str, args: &[String]) -> Result<()> {
     let log = File::options().create(true).append(true).open(host.log(program))?;
     let inner = enter(host, program);
     let status = Command::new("setsid")
@@ -126,7 +123,7 @@ fn start_daemon(host: &HostPlan, program: &str, args: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// overlay2 where the file system can carry it; vfs, which copies, elsewhere.
+/// Returns `overlay2` if a trial mount succeeds on this file system, and `vfs` otherwise.
 fn storage_driver(data_dir: &Path) -> Result<&'static str> {
     let trial = data_dir.join("overlay-trial");
     for directory in ["lower", "upper", "work", "merged"] {
@@ -144,11 +141,11 @@ fn storage_driver(data_dir: &Path) -> Result<&'static str> {
     Ok(if mounted.is_ok() { "overlay2" } else { "vfs" })
 }
 
-/// Waits until the engine answers; gives up early when its process has ended.
-pub(crate) fn wait_until_ready(host: &HostPlan) -> Result<()> {
+/// Waits until the engine responds. Fails early if its process exits.
+pub(crate) fn wait_until_ready(host: &HostLayout) -> Result<()> {
     let engine = Engine::new(host.docker_socket());
     let mut seen = false;
-    until("Docker Engine to answer", READY_LIMIT, || {
+    until("Docker Engine to answer", READY_TIMEOUT, || {
         if engine.ping().is_ok() {
             return Ok(Some(()));
         }
@@ -163,44 +160,44 @@ pub(crate) fn wait_until_ready(host: &HostPlan) -> Result<()> {
 }
 
 /// Process id of the host's dockerd.
-pub(crate) fn pid(host: &HostPlan) -> Result<i32> {
+pub(crate) fn pid(host: &HostLayout) -> Result<i32> {
     Ok(running(host, "dockerd")?.pid)
 }
 
-/// Stops the dockerd with SIGTERM and waits for its end.
-pub(crate) fn stop(host: &HostPlan) -> Result<()> {
+/// Sends SIGTERM to dockerd and waits for it to exit.
+pub(crate) fn stop(host: &HostLayout) -> Result<()> {
     stop_program(host, "dockerd")
 }
 
 /// Stops the containerd of a dockerd that was stopped.
-pub(crate) fn stop_containerd(host: &HostPlan) -> Result<()> {
+pub(crate) fn stop_containerd(host: &HostLayout) -> Result<()> {
     stop_program(host, "containerd")
 }
 
-fn stop_program(host: &HostPlan, program: &str) -> Result<()> {
+fn stop_program(host: &HostLayout, program: &str) -> Result<()> {
     process::signal(&running(host, program)?, Signal::TERM);
-    until(&format!("{program} to stop"), STOP_LIMIT, || {
+    until(&format!("{program} to stop"), STOP_TIMEOUT, || {
         Ok(find(host, program).is_none().then_some(()))
     })
 }
 
-/// Kills the dockerd and waits for its end; its containers stay.
-pub(crate) fn kill(host: &HostPlan) -> Result<()> {
+/// Kills dockerd and waits for it to exit. Its containers keep running.
+pub(crate) fn kill(host: &HostLayout) -> Result<()> {
     signal(host, Signal::KILL)?;
-    until("dockerd to die", STOP_LIMIT, || Ok(find(host, "dockerd").is_none().then_some(())))
+    until("dockerd to die", STOP_TIMEOUT, || Ok(find(host, "dockerd").is_none().then_some(())))
 }
 
 /// Sends the host's dockerd a signal.
-pub(crate) fn signal(host: &HostPlan, signal: Signal) -> Result<()> {
+pub(crate) fn signal(host: &HostLayout, signal: Signal) -> Result<()> {
     process::signal(&running(host, "dockerd")?, signal);
     Ok(())
 }
 
-fn running(host: &HostPlan, program: &str) -> Result<Process> {
+fn running(host: &HostLayout, program: &str) -> Result<Process> {
     find(host, program).with_context(|| format!("{}: {program} does not run", host.name))
 }
 
-fn find(host: &HostPlan, program: &str) -> Option<Process> {
+fn find(host: &HostLayout, program: &str) -> Option<Process> {
     let namespace = Namespace::mounted_on(&host.net_namespace())?;
     namespace.processes().into_iter().find(|process| process.program == program)
 }
@@ -215,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_number_tells_old_engines() {
+    fn the_major_version_is_parsed() {
         assert_eq!(major("20.10.24+dfsg1"), Some(20));
         assert_eq!(major("28.5.2"), Some(28));
         assert_eq!(major("something else"), None);

@@ -1,4 +1,4 @@
-//! A running lab and its life: up, attach, keep, down.
+//! The lifecycle of a lab: up, attach, keep, down.
 
 use std::iter;
 use std::path::PathBuf;
@@ -7,36 +7,35 @@ use std::thread;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::engine;
+use crate::engine_release::{self, EngineRelease};
 use crate::host::Host;
+use crate::inventory::{self, Owner, Record};
+use crate::layout::{DATA_ROOT, HOSTS_MAX, LabLayout};
 use crate::network;
-use crate::plan::{DATA_ROOT, HOSTS_MAX, LabPlan};
-use crate::registry::{self, Owner, Record};
-use crate::release::{self, EngineRelease};
 use crate::report::report;
 use crate::teardown;
 
-/// What a lab shall be.
+/// Configuration of a new lab.
 #[derive(Debug, Clone)]
 pub struct LabOptions {
-    /// What it is called in `lab status`; tests may share a name.
+    /// Name shown by `lab status`. It need not be unique.
     pub name: String,
     /// Number of hosts, 1 to 99.
     pub hosts: u8,
     /// Parent of the directory for images and containers; a disk, not a tmpfs.
     pub data_root: PathBuf,
-    /// The engines of the first hosts, which then have a mount namespace: what is mounted outside
-    /// later, such as a small disk, is not there inside. All others have what is installed.
+    /// Engine releases of the first hosts; the rest use the installed engine. These hosts get a
+    /// mount namespace, so they do not see later mounts such as a small disk.
     pub engines: Vec<EngineRelease>,
 }
 
 impl LabOptions {
-    /// Options of a lab with `hosts` hosts and its data in the usual place.
+    /// Returns options with the default data directory and the installed engine.
     #[must_use]
     pub fn new(name: &str, hosts: u8) -> Self {
         Self { name: name.to_owned(), hosts, data_root: DATA_ROOT.into(), engines: Vec::new() }
     }
 
-    /// The same with these engines, one for each of the first hosts.
     #[must_use]
     pub fn with_engines(self, engines: &[EngineRelease]) -> Self {
         Self { engines: engines.to_vec(), ..self }
@@ -52,10 +51,11 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Removes the labs of dead owners, then brings up a new one and waits for its engines.
+    /// Removes the labs of dead owners, then starts a new lab and waits for its engines.
     ///
     /// # Errors
-    /// When not root, a tool is missing, or an engine does not start; nothing is left then.
+    /// Fails, leaving nothing behind, if the caller is not root, a tool is missing, or an engine
+    /// does not start.
     pub fn up(options: LabOptions) -> Result<Self> {
         ensure!(rustix::process::geteuid().is_root(), "a lab needs root: it makes namespaces");
         ensure!((1..=HOSTS_MAX).contains(&options.hosts), "a lab has 1 to {HOSTS_MAX} hosts");
@@ -64,43 +64,40 @@ impl Lab {
             "more engines than hosts: {:?}",
             options.engines
         );
-        release::prepare(&options.engines)?;
-        let record = registry::register(&options.name, options.hosts, &options.data_root)?;
-        // From here on an early return drops the lab, and that removes what exists.
+        engine_release::prepare(&options.engines)?;
+        let record = inventory::register(&options.name, options.hosts, &options.data_root)?;
+        // From here on, an early return drops the lab, which cleans up.
         let lab = Self::from_record(record, true);
         lab.build(&options.engines).with_context(|| format!("lab {}", options.name))?;
         Ok(lab)
     }
 
-    /// Finds a running lab by name; dropping the result leaves it as it is.
-    ///
-    /// # Errors
-    /// When no live lab has that name.
+    /// Finds a running lab by name. Dropping the result does not remove the lab.
     pub fn attach(name: &str) -> Result<Self> {
-        let found = registry::list().into_iter().find(|lab| lab.name == name);
+        let found = inventory::list().into_iter().find(|lab| lab.name == name);
         match found.filter(|lab| lab.owner.is_alive()) {
             Some(record) => Ok(Self::of(&record)),
             None => bail!("no lab is called {name}; start one with `cargo xtask lab up`"),
         }
     }
 
-    /// The lab of a record; dropping the result leaves it as it is.
+    /// Returns the lab of a record. Dropping the result does not remove the lab.
     #[must_use]
     pub fn of(record: &Record) -> Self {
         Self::from_record(record.clone(), false)
     }
 
     fn from_record(record: Record, removes_on_drop: bool) -> Self {
-        let hosts = (1..=record.hosts).map(|index| Host { plan: record.plan.host(index) });
+        let hosts = (1..=record.hosts).map(|index| Host { layout: record.layout.host(index) });
         let hosts = hosts.collect();
         Self { record, hosts, removes_on_drop }
     }
 
     fn build(&self, engines: &[EngineRelease]) -> Result<()> {
-        // What an earlier boot may have left under the same number.
-        teardown::remove_data(self.plan())?;
+        // A lab with the same number may have left data before a reboot.
+        teardown::remove_data(self.layout())?;
         network::open_bridge_filter()?;
-        network::create_bridge(self.plan())?;
+        network::create_bridge(self.layout())?;
         thread::scope(|scope| {
             let releases = engines.iter().map(Some).chain(iter::repeat(None));
             let starts: Vec<_> = self
@@ -117,17 +114,17 @@ impl Lab {
     }
 
     fn build_host(&self, host: &Host, release: Option<&EngineRelease>) -> Result<()> {
-        network::create_host(self.plan(), &host.plan)?;
+        network::create_host(self.layout(), &host.layout)?;
         if let Some(release) = release {
-            release::install(&host.plan, *release)?;
+            engine_release::install(&host.layout, *release)?;
         }
-        engine::start_containerd(&host.plan)?;
-        engine::start(&host.plan)?;
-        engine::wait_until_ready(&host.plan)
+        engine::start_containerd(&host.layout)?;
+        engine::start(&host.layout)?;
+        engine::wait_until_ready(&host.layout)
     }
 
-    fn plan(&self) -> &LabPlan {
-        &self.record.plan
+    fn layout(&self) -> &LabLayout {
+        &self.record.layout
     }
 
     /// The lab's number: its subnet is 10.213.N.0/24, its bridge `jacolabN`.
@@ -142,19 +139,12 @@ impl Lab {
         &self.hosts
     }
 
-    /// A host by its name.
-    ///
-    /// # Errors
-    /// When the lab has no such host.
     pub fn host(&self, name: &str) -> Result<&Host> {
         let found = self.hosts.iter().find(|host| host.name() == name);
         found.with_context(|| format!("lab {} has no host {name}", self.record.name))
     }
 
-    /// Lets the lab outlive this process, until [`Lab::down`].
-    ///
-    /// # Errors
-    /// When the state file cannot be written; the lab is removed then.
+    /// Lets the lab outlive this process, until [`Lab::down`]. On error the lab is removed.
     pub fn keep(mut self) -> Result<()> {
         self.record.owner = Owner::Nobody;
         self.record.write()?;
@@ -162,13 +152,10 @@ impl Lab {
         Ok(())
     }
 
-    /// Removes the lab, and tells what could not be removed.
-    ///
-    /// # Errors
-    /// When a process, mount, link or file stays.
+    /// Removes the lab. Fails if a process, mount, link or file remains.
     pub fn down(mut self) -> Result<()> {
         self.removes_on_drop = false;
-        registry::remove(self.plan())
+        inventory::remove(self.layout())
     }
 }
 
@@ -177,7 +164,7 @@ impl Drop for Lab {
         if !self.removes_on_drop {
             return;
         }
-        if let Err(error) = registry::remove(self.plan()) {
+        if let Err(error) = inventory::remove(self.layout()) {
             report(&format!("lab {}: {error:#}", self.record.name));
         }
     }

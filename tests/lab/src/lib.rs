@@ -1,44 +1,45 @@
-//! A lab: real hosts on one machine, for tests, the demo and benchmarks.
+//! Labs: multiple hosts on one machine, for tests, the demo and benchmarks.
 //!
-//! Each host is a network namespace and a host name with a containerd and a dockerd of its own; a
-//! veth pair joins it to the lab's bridge. Nothing outside the lab is used or changed: no other
-//! engine, no other bridge. A lab whose owner died is removed by the next one that starts.
-//! There is no process namespace, and a mount namespace only for a host with another release of
-//! Docker Engine, in which `/usr` alone differs: paths and process ids mean the same everywhere.
+//! Each host has its own network namespace, hostname, containerd and dockerd, and a veth pair to
+//! the lab's bridge. No other engine or bridge is used or changed. A lab whose owner died is
+//! removed when the next lab starts.
+//!
+//! Paths and PIDs are the same on all hosts. There is no PID namespace, and only hosts with another
+//! engine release get a mount namespace, in which just `/usr` differs.
 
 #![forbid(unsafe_code)]
 
 // A lab and its parts.
 mod host;
+mod inventory;
 mod lab;
-mod plan;
-mod registry;
+mod layout;
 
-// What goes wrong in it.
+// Fault injection.
 mod disk;
 mod faults;
 mod first_release;
 mod reboot;
 
-// How it comes and goes.
+// Setup and teardown.
+mod debian_suite;
 mod engine;
+mod engine_release;
 mod network;
-mod release;
-mod suite;
 mod teardown;
 
-// What it runs.
-mod api;
+// Programs that run in a lab.
 mod apt;
 mod artifacts;
 mod daemon;
 mod debian;
+mod engine_api;
+mod fd_store;
 mod image;
-mod names;
+mod mock_dns;
 mod pebble;
 mod server;
 pub mod site;
-mod store;
 mod tar;
 mod tools;
 
@@ -47,23 +48,23 @@ mod report;
 mod run;
 mod wait;
 
-pub use api::{Engine, Response};
 pub use artifacts::{
     Artifact, STATIC_TARGET, build_binary, build_jaco_and_tests, cargo, probe_binary, static_flags,
 };
 pub use daemon::Daemon;
 pub use debian::Program;
 pub use disk::SmallDisk;
+pub use engine_api::{Engine, Response};
+pub use engine_release::EngineRelease;
 pub use faults::Traffic;
+pub use fd_store::FdStore;
 pub use first_release::first_release;
 pub use host::Host;
+pub use inventory::{Owner, Record, list};
 pub use lab::{Lab, LabOptions};
-pub use names::{Names, loopback};
+pub use layout::NUMBERS;
+pub use mock_dns::{Names, loopback};
 pub use pebble::{Pebble, PebbleOptions};
-pub use plan::NUMBERS;
-pub use registry::{Owner, Record, list};
-pub use release::EngineRelease;
 pub use server::Server;
-pub use store::Store;
 pub use tools::{ensure_test_tools, ensure_tools};
 pub use wait::until;

@@ -1,5 +1,4 @@
-//! A host that loses its power and comes back: what is only in memory is gone, what is on disk
-//! stays.
+//! Simulates a power cycle of a host: in-memory state is lost, and the disk is kept.
 
 use std::time::Duration;
 
@@ -15,45 +14,39 @@ use crate::run::{run, run_with_input};
 use crate::teardown::{remove_directory, unmount_below};
 use crate::wait::until;
 
-/// How long killed processes may take to disappear.
-const KILL_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout for killed processes to disappear.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Host {
-    /// Ends everything that runs on the host at once and removes what a reboot would: links,
-    /// addresses, routes, packet filters, the engine's runtime state. The caller's own children on
-    /// the host stay: it has ended its daemon before.
-    ///
-    /// # Errors
-    /// When a process does not die, or something cannot be removed.
+    /// Kills the host's processes and removes the state that a reboot clears: links, addresses,
+    /// routes, firewall rules and the engine's runtime state. The caller's own children are spared,
+    /// so it must stop the daemon first.
     pub fn power_off(&self) -> Result<()> {
         let containers = self.container_processes();
         let mine = std::process::id();
-        until("the host's processes to die", KILL_LIMIT, || {
-            let namespace = Namespace::mounted_on(&self.plan.net_namespace());
+        until("the host's processes to die", KILL_TIMEOUT, || {
+            let namespace = Namespace::mounted_on(&self.layout.net_namespace());
             let mut left = namespace.map(Namespace::processes).unwrap_or_default();
             left.retain(|process| process::parent(process.pid) != Some(mine));
             left.extend(containers.iter().filter(|one| is_alive(one)).cloned());
             left.iter().for_each(|process| process::signal(process, Signal::KILL));
             Ok(left.is_empty().then_some(()))
         })?;
-        for directory in ["exec", "containerd"].map(|name| self.plan.run_dir.join(name)) {
+        for directory in ["exec", "containerd"].map(|name| self.layout.run_dir.join(name)) {
             unmount_below(&directory)?;
             remove_directory(&directory)?;
         }
-        unmount_below(&self.plan.data_dir.join("docker"))?;
-        self.forget_network()
+        unmount_below(&self.layout.data_dir.join("docker"))?;
+        self.reset_network()
     }
 
-    /// Starts the engine after [`Host::power_off`] and waits until it answers.
-    ///
-    /// # Errors
-    /// When it does not.
+    /// Starts the engine after [`Host::power_off`] and waits until it responds.
     pub fn power_on(&self) -> Result<()> {
-        engine::start_containerd(&self.plan)?;
+        engine::start_containerd(&self.layout)?;
         self.start_engine()
     }
 
-    /// First processes of the containers that run; none when the engine does not answer.
+    /// Returns the init processes of running containers, or nothing if the engine is down.
     fn container_processes(&self) -> Vec<Process> {
         let engine = self.engine();
         let ids = engine.containers().unwrap_or_default();
@@ -65,31 +58,27 @@ impl Host {
         ids.filter_map(process).collect()
     }
 
-    /// Flushes every packet filter of the host; the lab's own, which refuses name servers outside,
-    /// is set again.
-    ///
-    /// # Errors
-    /// When nft fails.
+    /// Flushes the host's nftables ruleset, then restores the lab's DNS reject rules.
     pub fn flush_ruleset(&self) -> Result<()> {
-        run(enter(&self.plan, "nft").args(["flush", "ruleset"]))?;
-        network::refuse_name_servers(&self.plan)
+        run(enter(&self.layout, "nft").args(["flush", "ruleset"]))?;
+        network::refuse_name_servers(&self.layout)
     }
 
-    fn forget_network(&self) -> Result<()> {
+    fn reset_network(&self) -> Result<()> {
         for link in self.links()? {
-            // The other end of a pair goes with the first.
-            let _gone = run(enter(&self.plan, "ip").args(["link", "delete", &link]));
+            // Fails for a veth end whose other end was already deleted.
+            let _gone = run(enter(&self.layout, "ip").args(["link", "delete", &link]));
         }
-        // Those of a link are gone with it; the connected one of the cable stays.
+        // Routes through a link were deleted with it. The connected route of `eth0` stays.
         let kept = "route flush proto 201\nroute flush type unreachable\n";
-        run_with_input(enter(&self.plan, "ip").args(["-force", "-batch", "-"]), kept).ok();
-        run(enter(&self.plan, "sh").args(["-c", "echo 0 > /proc/sys/net/ipv4/ip_forward"]))?;
+        run_with_input(enter(&self.layout, "ip").args(["-force", "-batch", "-"]), kept).ok();
+        run(enter(&self.layout, "sh").args(["-c", "echo 0 > /proc/sys/net/ipv4/ip_forward"]))?;
         self.flush_ruleset()
     }
 
-    /// Links besides the loopback and the cable.
+    /// Lists all links except `lo` and `eth0`.
     fn links(&self) -> Result<Vec<String>> {
-        let shown = enter(&self.plan, "ip").args(["-j", "link", "show"]).output()?;
+        let shown = enter(&self.layout, "ip").args(["-j", "link", "show"]).output()?;
         let rows: Value = serde_json::from_slice(&shown.stdout)?;
         let names = rows.as_array().into_iter().flatten().filter_map(|row| row["ifname"].as_str());
         let names = names.filter(|name| !["lo", "eth0"].contains(name));

@@ -1,29 +1,26 @@
-//! Waiting with a deadline: the only clock and the only sleep of this crate.
+//! Polling with a timeout. This is the crate's only use of the clock and of sleep.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Pause between two looks.
 const POLL: Duration = Duration::from_millis(10);
 
-/// Looks until `look` returns a value; an error of `look` ends the wait at once.
-///
-/// # Errors
-/// Those of `look`, and one that names `what` when `limit` has passed.
+/// Calls `poll` until it returns a value or an error. After `limit`, fails with an error that names
+/// `what`.
 #[expect(clippy::disallowed_methods, reason = "a test waits for real processes in real time")]
 pub fn until<T>(
     what: &str,
     limit: Duration,
-    mut look: impl FnMut() -> Result<Option<T>>,
+    mut poll: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
     let start = Instant::now();
     loop {
-        if let Some(value) = look()? {
+        if let Some(value) = poll()? {
             return Ok(value);
         }
         if start.elapsed() > limit {
-            bail!("{what}: not within {} ms", limit.as_millis());
+            bail!("{what}: timed out after {} ms", limit.as_millis());
         }
         std::thread::sleep(POLL);
     }
@@ -35,10 +32,10 @@ mod tests {
 
     #[test]
     fn a_value_ends_the_wait_and_the_limit_names_what_is_missing() {
-        let mut looks = 0;
+        let mut polls = 0;
         let value = until("third look", Duration::from_secs(5), || {
-            looks += 1;
-            Ok((looks == 3).then_some("seen"))
+            polls += 1;
+            Ok((polls == 3).then_some("seen"))
         });
         assert_eq!(value.unwrap(), "seen");
         let error = until("never", Duration::ZERO, || Ok(None::<()>)).unwrap_err();

@@ -1,32 +1,32 @@
-//! Operators: hosts join, join again after their disk was lost, and are removed.
+//! Operator actions: joining, rejoining after a wiped disk, draining and removing nodes.
 
-use crate::ask::{Ask, Owner, What};
 #[cfg(feature = "seeded-bugs")]
 use crate::bug::Bug;
 use crate::disk::Disk;
 use crate::event::HostId;
-use crate::host::Standing;
+use crate::host::Membership;
+use crate::requests::{Owner, Request, RequestKind};
 use crate::world::World;
 use jaco_model::command::{Command, NodeAction, Reply};
 use jaco_model::entity::Leaving;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a join token works, in milliseconds.
+/// Lifetime of a join token, in milliseconds.
 const TOKEN_LIFE: u64 = 24 * 3_600_000;
 
-/// What operators have under way.
+/// Join tokens that are being issued or were used.
 #[derive(Debug, Default)]
 pub(crate) struct Admin {
-    /// Tokens by number: the hash of the secret, and who will use it.
+    /// Pending tokens by serial number: the secret's hash and the hosts that will use it.
     tokens: BTreeMap<u64, (String, Vec<HostId>)>,
     last: u64,
-    /// The members that each secret made.
+    /// The nodes that joined with each secret.
     made: BTreeMap<String, BTreeSet<NodeId>>,
 }
 
 impl Admin {
-    /// A host that was removed uses no token that it was to get.
+    /// Withdraws a removed host from all pending tokens.
     pub(crate) fn forget(&mut self, host: HostId) {
         for (_, hosts) in self.tokens.values_mut() {
             hosts.retain(|other| *other != host);
@@ -35,10 +35,10 @@ impl Admin {
 }
 
 impl World {
-    /// An operator gets a token and gives it to these hosts; only one of them may get in.
+    /// Issues one token for all these hosts. At most one of them may succeed in joining.
     pub(crate) fn begin_join(&mut self, hosts: Vec<HostId>) {
         for host in &hosts {
-            self.host_mut(*host).standing = Standing::Joining;
+            self.host_mut(*host).membership = Membership::Joining;
         }
         let secret_hash = self.digest();
         self.admin.last += 1;
@@ -47,7 +47,7 @@ impl World {
         let time = self.ledger.newest.cluster_time().max(WallMs(self.true_time()));
         let expires_at = WallMs(time.0 + TOKEN_LIFE);
         let command = Command::IssueJoinToken { secret_hash, expires_at };
-        self.ask(Owner::Token(serial), What::Command(command), None);
+        self.start_request(Owner::Token(serial), RequestKind::Command(command), None);
     }
 
     pub(crate) fn token_ends(&mut self, serial: u64, answer: &Result<Reply, Fault>) {
@@ -58,36 +58,45 @@ impl World {
         for host in hosts {
             let (name, secret_hash) = (self.host(host).name.clone(), secret_hash.clone());
             let key_digest = self.digest();
-            self.ask(Owner::Joiner(host), What::Join { name, secret_hash, key_digest }, None);
+            self.start_request(
+                Owner::Joiner(host),
+                RequestKind::Join { name, secret_hash, key_digest },
+                None,
+            );
         }
     }
 
-    /// A host hears whether it is a member.
-    pub(crate) fn join_ends(&mut self, host: HostId, ask: &Ask, answer: Result<Reply, Fault>) {
-        match (answer, &ask.what) {
+    /// Handles the final response to a join or rejoin.
+    pub(crate) fn join_ends(
+        &mut self,
+        host: HostId,
+        request: &Request,
+        answer: Result<Reply, Fault>,
+    ) {
+        match (answer, &request.kind) {
             (Ok(Reply::Joined { node, raft_id }), what) => {
-                if let What::Join { secret_hash, .. } = what {
+                if let RequestKind::Join { secret_hash, .. } = what {
                     self.check_token(secret_hash, &node);
                 }
                 let peers = self.peers_for(&node);
                 if peers.is_empty() {
-                    // The answer names nobody: it was lost with who gave it.
-                    return self.ask(Owner::Joiner(host), ask.what.clone(), None);
+                    // No running daemon can list the members, so treat the response as lost.
+                    return self.start_request(Owner::Joiner(host), request.kind.clone(), None);
                 }
                 let this = self.host_mut(host);
                 this.known_peers = peers;
                 this.node = Some(node);
                 this.disk = Some(Disk::new(raft_id));
-                this.standing = Standing::Member;
+                this.membership = Membership::Member;
                 self.boot_after(host, 0);
             }
-            // Its removal may end, and then it is a stranger.
-            (Err(fault), What::Rejoin { .. }) if fault.code == ErrorCode::Conflict => {
-                self.ask(Owner::Joiner(host), ask.what.clone(), None);
+            // The node is being removed. Retry until that has finished.
+            (Err(fault), RequestKind::Rejoin { .. }) if fault.code == ErrorCode::Conflict => {
+                self.start_request(Owner::Joiner(host), request.kind.clone(), None);
             }
             (Err(_), _) => {
                 let this = self.host_mut(host);
-                this.standing = Standing::Spare;
+                this.membership = Membership::Spare;
                 this.node = None;
                 this.engine.clear();
             }
@@ -95,7 +104,7 @@ impl World {
         }
     }
 
-    /// Invariant 12: a token makes one member at most.
+    /// Invariant 12: a token admits at most one member.
     fn check_token(&mut self, secret_hash: &str, node: &NodeId) {
         let made = self.admin.made.entry(secret_hash.to_owned()).or_default();
         made.insert(node.clone());
@@ -105,7 +114,7 @@ impl World {
         }
     }
 
-    /// The members as one who knows the joiner names them.
+    /// Returns the members from the newest published state that includes `joiner`.
     fn peers_for(&self, joiner: &NodeId) -> Vec<(NodeId, u64)> {
         let states = self.hosts.iter().filter_map(|host| host.running()?.published.as_ref());
         let knows = states.filter(|state| state.nodes.contains_key(joiner));
@@ -114,7 +123,7 @@ impl World {
         nodes.map(|node| (node.id.clone(), node.raft_id)).collect()
     }
 
-    /// A data directory is lost; the host asks for a new raft id.
+    /// Wipes a data directory and starts a rejoin under a new raft ID.
     pub(crate) fn wipe(&mut self, host: HostId) {
         let Some(old) = self.lose_disk(host) else { return };
         let Some(node) = self.host(host).node.clone() else { return };
@@ -122,15 +131,15 @@ impl World {
             self.host_mut(host).disk = Some(Disk::new(old.raft_id));
             return self.boot_later(host);
         }
-        self.ledger.bury(old.raft_id, old.durable);
-        self.host_mut(host).standing = Standing::Joining;
-        let what = What::Rejoin { node, old_raft_id: old.raft_id };
-        self.ask(Owner::Joiner(host), what, None);
+        self.ledger.record_wiped_log(old.raft_id, old.durable);
+        self.host_mut(host).membership = Membership::Joining;
+        let what = RequestKind::Rejoin { node, old_raft_id: old.raft_id };
+        self.start_request(Owner::Joiner(host), what, None);
     }
 
     fn lose_disk(&mut self, host: HostId) -> Option<Disk> {
         self.kill(host);
-        // The tunnel's key was on it.
+        // The WireGuard key was on the disk.
         self.host_mut(host).kernel.tunnel.lose_device();
         self.host_mut(host).disk.take()
     }
@@ -142,7 +151,7 @@ impl World {
 
     #[cfg(not(feature = "seeded-bugs"))]
     fn reuses_raft_ids(&self) -> bool {
-        // There is none without the feature.
+        // Always false, because `Bug` has no variants without the feature.
         self.plan.bug.is_some()
     }
 
@@ -150,16 +159,20 @@ impl World {
     pub(crate) fn begin_removal(&mut self, host: HostId, leaving: Leaving) {
         if let Some(node) = self.host(host).node.clone() {
             let command = Command::RemoveNode { node, leaving };
-            self.ask(Owner::Operator, What::Command(command), None);
+            self.start_request(Owner::Operator, RequestKind::Command(command), None);
         }
     }
 
-    /// An operator drains a node or gives it back.
+    /// Drains or uncordons a node.
     pub(crate) fn manage(&mut self, node: NodeId, action: NodeAction) {
-        self.ask(Owner::Operator, What::Command(Command::ManageNode { node, action }), None);
+        self.start_request(
+            Owner::Operator,
+            RequestKind::Command(Command::ManageNode { node, action }),
+            None,
+        );
     }
 
-    /// Gives all drained nodes back, once no drain is on its way any more.
+    /// Uncordons all drained nodes. Call only when no drain request is in flight.
     pub(crate) fn end_drains(&mut self) {
         let drained = self.ledger.newest.nodes.values();
         let drained = drained.filter(|node| node.drain.is_some() && node.leaving.is_none());
@@ -168,7 +181,7 @@ impl World {
         }
     }
 
-    /// What stands for a SHA-256 in hex.
+    /// Returns a random stand-in for a hex SHA-256.
     fn digest(&mut self) -> String {
         format!("{:032x}{:032x}", self.random.id(), self.random.id())
     }

@@ -1,8 +1,8 @@
-//! One fault after another, as the plan weighs them.
+//! Injects faults according to the plan's weights.
 
-use crate::check::table;
+use crate::check::voter_count;
 use crate::event::{Event, HostId, Recovery};
-use crate::host::{Host, Standing};
+use crate::host::{Host, Membership};
 use crate::phase::Phase;
 use crate::plan::{FAULTS, Fault};
 use crate::queue::{MILLI, SECOND};
@@ -13,7 +13,7 @@ use jaco_raft_core::Input;
 use jaco_wiring::Delivery;
 
 impl World {
-    /// The next fault, and when the one after it comes.
+    /// Injects one fault and schedules the next.
     pub(crate) fn next_fault(&mut self) {
         if self.phase != Phase::Chaos {
             return;
@@ -28,7 +28,7 @@ impl World {
             format!("--- {fault:?} {}", victim.map_or(String::new(), |host| host.to_string()))
         });
         if let Some(host) = victim {
-            self.inflict(fault, host);
+            self.inject(fault, host);
         }
         // Other faults of the network do not end an outage.
         if let Some(lost) = self.outage {
@@ -37,7 +37,7 @@ impl World {
         }
     }
 
-    /// A member; often the leader, where most is at stake.
+    /// Picks a member, with a bias towards the leader.
     fn victim(&mut self) -> Option<HostId> {
         let leads = |host: &&Host| {
             host.running().is_some_and(|process| process.leader.as_ref() == Some(&process.me))
@@ -46,12 +46,12 @@ impl World {
         if leader.is_some() && self.random.chance(350) {
             return leader;
         }
-        let members = self.hosts.iter().filter(|host| host.standing == Standing::Member);
+        let members = self.hosts.iter().filter(|host| host.membership == Membership::Member);
         let members: Vec<HostId> = members.map(|host| host.id).collect();
         self.random.pick(&members)
     }
 
-    fn inflict(&mut self, fault: Fault, host: HostId) {
+    fn inject(&mut self, fault: Fault, host: HostId) {
         match fault {
             Fault::Crash => self.crash(host),
             Fault::CrashAll => {
@@ -75,8 +75,10 @@ impl World {
             Fault::OneWay => self.cut_groups(false),
             Fault::Isolate => self.isolate(host),
             Fault::Bridge => self.bridge(host),
-            Fault::Mend => self.cuts.clear(),
-            Fault::DiskFull | Fault::SyncFails | Fault::SlowDisk => self.spoil_disk(fault, host),
+            Fault::HealNetwork => self.cuts.clear(),
+            Fault::DiskFull | Fault::SyncFails | Fault::SlowDisk => {
+                self.inject_disk_fault(fault, host)
+            }
             Fault::ClockJump => self.jump_clock(host),
             Fault::Wipe => {
                 if self.may_lose_disk(host) {
@@ -94,7 +96,7 @@ impl World {
                 self.hang_engine(host, time);
             }
             Fault::ContainerEnds => self.end_container(host),
-            Fault::FlushFilter => self.flush_filter(host),
+            Fault::FlushFirewall => self.flush_firewall(host),
             Fault::DropTunnel => self.drop_tunnel(host),
             Fault::Outage => self.begin_outage(host),
             Fault::Drain => self.toggle_drain(host),
@@ -105,7 +107,7 @@ impl World {
         }
     }
 
-    /// Takes the singleton's host where there is one, until all faults end.
+    /// Isolates the singleton's host, or else `victim`, until all faults end.
     fn begin_outage(&mut self, victim: HostId) {
         if self.outage.is_none() && self.plan.level > 1 {
             self.outage = Some(self.singleton_hosts().first().copied().unwrap_or(victim));
@@ -135,18 +137,18 @@ impl World {
         }
     }
 
-    /// SIGTERM: leadership is handed over and the others are told, then the daemon ends.
+    /// Simulates SIGTERM: transfers leadership, notifies the peers, then exits.
     fn stop(&mut self, host: HostId) {
-        let life = self.host(host).alive();
+        let incarnation = self.host(host).current_incarnation();
         let leave = Delivery::Raft(Input::TransferLeadership);
-        self.after(0, Event::Tell(life, Box::new(leave)));
+        self.after(0, Event::Deliver(incarnation, Box::new(leave)));
         let pause = Delivery::Liveness(jaco_liveness_core::Input::Pausing);
-        self.after(0, Event::Tell(life, Box::new(pause)));
+        self.after(0, Event::Deliver(incarnation, Box::new(pause)));
         let time = self.random.between(100 * MILLI, 2 * SECOND);
-        self.after(time, Event::Stopped(life));
+        self.after(time, Event::Stopped(incarnation));
     }
 
-    /// Two groups that do not hear each other, or only one way.
+    /// Partitions the hosts into two random groups, in one or both directions.
     fn cut_groups(&mut self, both_ways: bool) {
         self.cuts.clear();
         let all = self.all();
@@ -175,13 +177,13 @@ impl World {
         }
     }
 
-    /// Two groups that only meet in one host.
+    /// Partitions the hosts into two groups that can both reach `host`.
     fn bridge(&mut self, host: HostId) {
         self.cut_groups(true);
         self.cuts.retain(|(a, b)| *a != host && *b != host);
     }
 
-    fn spoil_disk(&mut self, fault: Fault, host: HostId) {
+    fn inject_disk_fault(&mut self, fault: Fault, host: HostId) {
         let time = self.random.between(SECOND, 10 * SECOND);
         let this = self.host_mut(host);
         match (fault, &mut this.disk) {
@@ -199,8 +201,8 @@ impl World {
         }
     }
 
-    /// A lost disk is one fault that a majority survives: only when nothing else is under way
-    /// among the voters, or for one that does not vote.
+    /// Returns true if the cluster can survive wiping this host: membership is stable, all voters
+    /// have their disks, and the host is a learner or one of at least three voters.
     fn may_lose_disk(&self, host: HostId) -> bool {
         let members = self.ledger.members();
         let state = &self.ledger.newest;
@@ -208,7 +210,7 @@ impl World {
             return false;
         };
         let is_quiet = state.nodes.values().all(|node| node.leaving.is_none())
-            && members.voters.len() == table(state.nodes.len())
+            && members.voters.len() == voter_count(state.nodes.len())
             && members.voters.len() + members.learners.len() == state.nodes.len();
         let voters_are_there = members.voters.iter().all(|voter| {
             let mut disks = self.hosts.iter().filter_map(|host| host.disk.as_ref());
@@ -229,9 +231,10 @@ impl World {
     }
 
     fn remove(&mut self, host: HostId) {
-        let members = self.hosts.iter().filter(|host| host.standing == Standing::Member).count();
+        let members =
+            self.hosts.iter().filter(|host| host.membership == Membership::Member).count();
         let leaving = self.ledger.newest.nodes.values().filter(|n| n.leaving.is_some()).count();
-        // The one that stays may be the one with the wrong clock.
+        // A removal could leave too few members to outvote a wrong clock.
         if members > leaving + 2 && !self.has_wrong_clock() {
             let force = self.random.chance(400);
             self.begin_removal(host, if force { Leaving::Force } else { Leaving::Drain });

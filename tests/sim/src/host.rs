@@ -3,7 +3,7 @@
 use crate::clock::Clock;
 use crate::disk::Disk;
 use crate::engine::Engine;
-use crate::event::{Attempt, Event, HostId, Life, OpenCall, Order};
+use crate::event::{Attempt, EngineOp, Event, HostId, Incarnation, OpenCall};
 use crate::kernel::Kernel;
 use crate::queue::{Key, Micros};
 use crate::random::Random;
@@ -23,12 +23,12 @@ use jaco_wiring::{Delivery, Member, Peer, Ticket};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// What a host is to the cluster.
+/// A host's relation to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum Membership {
     /// In no cluster.
     Spare,
-    /// Asks to join, or to join again after its disk was lost.
+    /// Joining, or rejoining after a wiped disk.
     Joining,
     /// Has a data directory of a member.
     Member,
@@ -40,21 +40,21 @@ pub(crate) struct Host {
     pub(crate) id: HostId,
     pub(crate) name: NodeName,
     pub(crate) clock: Clock,
-    pub(crate) standing: Standing,
-    /// Who it is, by its certificate.
+    pub(crate) membership: Membership,
+    /// The node ID in the host's certificate.
     pub(crate) node: Option<NodeId>,
     pub(crate) disk: Option<Disk>,
-    /// The members that it last knew, or that the answer to its join named: node and raft id.
+    /// Stored member list as (node, raft ID), from the last run or the join response.
     pub(crate) known_peers: Vec<(NodeId, u64)>,
-    /// Counts starts and ends of the daemon.
-    pub(crate) life: u64,
+    /// Incremented each time the daemon exits.
+    pub(crate) incarnation: u64,
     pub(crate) process: Option<Box<Process>>,
-    /// Until when the daemon is stopped, as by SIGSTOP or a busy processor.
+    /// End of a pause, which models SIGSTOP or CPU starvation.
     pub(crate) paused_until: Option<Micros>,
-    /// What waits for the stopped daemon.
+    /// Events deferred until the daemon resumes.
     pub(crate) parked: VecDeque<Event>,
     pub(crate) is_slow: bool,
-    /// Its daemon is of the first release.
+    /// True if the daemon behaves like the first release.
     pub(crate) is_old: bool,
     pub(crate) engine: Engine,
     pub(crate) kernel: Kernel,
@@ -62,10 +62,10 @@ pub(crate) struct Host {
     pub(crate) engine_serial: u64,
     /// Counts connections to the engine.
     pub(crate) connection: u64,
-    /// The daemon takes its engine for dead.
+    /// True if the daemon considers its engine down.
     pub(crate) is_disconnected: bool,
-    /// Orders that a hung engine has not carried out.
-    pub(crate) hung: Vec<Order>,
+    /// Operations queued in a hung engine.
+    pub(crate) hung: Vec<EngineOp>,
     /// The lease watchdog's deadlines by container, in true time.
     pub(crate) kill_list: BTreeMap<String, Micros>,
     /// The number of processes that will end right after their start.
@@ -78,11 +78,11 @@ impl Host {
             id,
             name: NodeName::new(format!("host-{}", id.0)),
             clock,
-            standing: Standing::Spare,
+            membership: Membership::Spare,
             node: None,
             disk: None,
             known_peers: Vec::new(),
-            life: 0,
+            incarnation: 0,
             process: None,
             paused_until: None,
             parked: VecDeque::new(),
@@ -99,9 +99,9 @@ impl Host {
         }
     }
 
-    /// The present life of its daemon.
-    pub(crate) fn alive(&self) -> Life {
-        Life { host: self.id, number: self.life }
+    /// Returns the daemon's current incarnation.
+    pub(crate) fn current_incarnation(&self) -> Incarnation {
+        Incarnation { host: self.id, number: self.incarnation }
     }
 
     /// The running daemon.
@@ -110,11 +110,11 @@ impl Host {
     }
 }
 
-/// Who waits for the answer to a call that this daemon serves.
+/// The sender of a request that this daemon is serving.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Caller {
     Client(Attempt),
-    Peer { life: Life, op: OpId },
+    Peer { incarnation: Incarnation, op: OpId },
 }
 
 /// One running daemon.
@@ -133,29 +133,29 @@ pub(crate) struct Process {
     pub(crate) ingress: IngressCore,
     pub(crate) acme: AcmeCore,
     pub(crate) netmesh: NetmeshCore,
-    /// What the mesh's core said of it last.
+    /// The latest status from the mesh core.
     pub(crate) mesh: Arc<MeshView>,
-    /// What containers are answered from.
+    /// The DNS responder's current tables.
     pub(crate) zones: Arc<Zones>,
-    pub(crate) mail: Mail,
-    /// What readers see; `None` until the daemon has caught up.
+    pub(crate) mailboxes: Mailboxes,
+    /// The state visible to readers; `None` until the daemon has caught up.
     pub(crate) published: Option<Arc<State>>,
     pub(crate) leader: Option<NodeId>,
-    /// The members by its own log.
+    /// The members according to the local log.
     pub(crate) roster: Vec<Peer>,
-    /// The members as others told it.
-    pub(crate) hearsay: Hearsay,
-    /// Whom the transport speaks to, with their raft ids.
+    /// The members according to peers or the stored list.
+    pub(crate) reported: ReportedMembers,
+    /// The peers that the transport accepts, with their raft IDs.
     pub(crate) peers: BTreeMap<NodeId, u64>,
     pub(crate) callers: BTreeMap<Ticket, Caller>,
     pub(crate) last_ticket: u64,
     pub(crate) calls: BTreeMap<OpId, OpenCall>,
     pub(crate) alarm: Option<Key>,
-    /// Snapshot messages on their way to peers, by raft id; the newest number counts.
+    /// Serial number of the latest snapshot transfer to each peer, by raft ID.
     pub(crate) snapshots_out: BTreeMap<u64, u64>,
     pub(crate) snapshot_serial: u64,
-    /// The snapshot message that is being installed: who waits to hear of it, and its index.
-    pub(crate) snapshot_in: Option<(Life, u64, u64)>,
+    /// The snapshot being installed, as (sender, own raft ID, index).
+    pub(crate) snapshot_in: Option<(Incarnation, u64, u64)>,
     /// Inputs so far.
     pub(crate) steps: u64,
 }
@@ -169,23 +169,23 @@ impl Process {
     }
 }
 
-/// The members as somebody knows them.
+/// A member list from a peer or from the stored file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hearsay {
-    /// Where its log stands; 0 for what a file says.
+pub(crate) struct ReportedMembers {
+    /// The reporter's applied index; 0 for the stored file.
     pub(crate) applied_index: u64,
-    /// Node and raft id of everybody.
+    /// Pairs of node ID and raft ID.
     pub(crate) peers: Vec<(NodeId, u64)>,
 }
 
-/// The mailboxes of the cores. Each is in order; which one is next is chance, as with actors that
-/// share a thread.
+/// One FIFO mailbox per core. The next mailbox is chosen at random, to model actors that share a
+/// thread.
 #[derive(Debug, Default)]
-pub(crate) struct Mail {
+pub(crate) struct Mailboxes {
     boxes: [VecDeque<Delivery>; 9],
 }
 
-impl Mail {
+impl Mailboxes {
     pub(crate) fn push(&mut self, delivery: Delivery) {
         let at = match delivery {
             Delivery::Raft(_) => 0,

@@ -1,4 +1,4 @@
-//! `jaco-sim`: seeds on the command line, as `cargo xtask sim` calls it.
+//! The simulator's command line, invoked by `cargo xtask sim`.
 
 #![forbid(unsafe_code)]
 #![expect(
@@ -13,28 +13,28 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// Run clusters under virtual time with faults, and check that every promise holds.
+/// Run clusters under virtual time with faults, and check all invariants.
 #[derive(Debug, FromArgs)]
 struct Args {
-    /// how many seeds (default 1000)
+    /// number of seeds (default 1000)
     #[argh(option, default = "1000")]
     seeds: u64,
     /// the first seed (default 1)
     #[argh(option, default = "1")]
     first: u64,
-    /// only this one
+    /// run only this seed
     #[argh(option)]
     seed: Option<u64>,
-    /// a mistake put in on purpose; needs the feature seeded-bugs
+    /// name of a bug to inject; requires the feature seeded-bugs
     #[argh(option)]
     bug: Option<String>,
-    /// print everything that happens
+    /// print every event
     #[argh(switch)]
     trace: bool,
     /// run each seed twice and compare
     #[argh(switch)]
     twice: bool,
-    /// go on after a failure
+    /// continue after a failure
     #[argh(switch)]
     keep_going: bool,
 }
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
     let bug = match args.bug.as_deref().map(|name| (name, Bug::from_name(name))) {
         Some((name, None)) => {
             let known: Vec<&str> = Bug::all().map(Bug::name).collect();
-            eprintln!("error: no bug is called {name}; known here: {}", known.join(", "));
+            eprintln!("error: unknown bug {name}; this build has: {}", known.join(", "));
             return ExitCode::FAILURE;
         }
         Some((_, bug)) => bug,
@@ -68,7 +68,7 @@ fn one(seed: u64, bug: Option<Bug>, trace: bool) -> ExitCode {
         }
         None => {
             println!(
-                "seed {seed}: well after {} ms, {} events, {} entries, {} operations, hash {:x}",
+                "seed {seed}: passed after {} ms, {} events, {} entries, {} operations, hash {:x}",
                 outcome.length_ms,
                 outcome.events,
                 outcome.entries,
@@ -93,7 +93,7 @@ struct Sums {
 }
 
 fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     let sums = Mutex::new(Sums::default());
     let each = |outcome: &Outcome| {
         let Ok(mut sums) = sums.lock() else { return };
@@ -106,9 +106,9 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         if let Some(failure) = &outcome.failure {
             println!("seed {}: {}", outcome.seed, failure.what);
         }
-        if watch.passed() >= sums.shown + Duration::from_secs(5) {
-            sums.shown = watch.passed();
-            println!("{} seeds, {:.1} a second", sums.seeds, rate(&sums, watch.passed()));
+        if watch.elapsed() >= sums.shown + Duration::from_secs(5) {
+            sums.shown = watch.elapsed();
+            println!("{} seeds, {:.1} a second", sums.seeds, rate(&sums, watch.elapsed()));
         }
     };
     let of = Sweep {
@@ -132,26 +132,26 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         sums.operations,
         sums.virtual_ms / 3_600_000,
         sums.stranded,
-        watch.passed().as_secs_f64(),
-        rate(&sums, watch.passed())
+        watch.elapsed().as_secs_f64(),
+        rate(&sums, watch.elapsed())
     );
     if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn rate(sums: &Sums, passed: Duration) -> f64 {
-    sums.seeds as f64 / passed.as_secs_f64().max(0.001)
+fn rate(sums: &Sums, elapsed: Duration) -> f64 {
+    sums.seeds as f64 / elapsed.as_secs_f64().max(0.001)
 }
 
-/// Real time, for the progress line alone.
-struct Watch(std::time::Instant);
+/// Measures real time for progress output.
+struct Stopwatch(std::time::Instant);
 
-impl Watch {
+impl Stopwatch {
     #[expect(clippy::disallowed_methods, reason = "how fast the simulator is, not what it does")]
-    fn start() -> Watch {
-        Watch(std::time::Instant::now())
+    fn start() -> Stopwatch {
+        Stopwatch(std::time::Instant::now())
     }
 
-    fn passed(&self) -> Duration {
+    fn elapsed(&self) -> Duration {
         self.0.elapsed()
     }
 }

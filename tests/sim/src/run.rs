@@ -1,16 +1,16 @@
-//! One seed from begin to end.
+//! Runs one seed.
 
+use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
-use crate::ask::Asks;
-use crate::authority::Authority;
+use crate::bootstrap;
 use crate::bug::Bug;
 use crate::check::Ledger;
 use crate::client::Clients;
-use crate::found;
 use crate::phase::Phase;
-use crate::plan::{Plan, Weather};
+use crate::plan::{NetworkConditions, Plan};
 use crate::queue::Queue;
 use crate::random::Random;
+use crate::requests::Requests;
 use crate::trace::{Detail, Trace};
 use crate::world::World;
 use jaco_model::ClusterId;
@@ -20,14 +20,13 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 
-/// How one seed ended.
+/// The result of one seed.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// Which one.
     pub seed: u64,
     /// Hash of everything that happened: equal for two runs of one seed.
     pub hash: u64,
-    /// How much happened.
+    /// Number of traced events.
     pub events: u64,
     /// Virtual time in milliseconds.
     pub length_ms: u64,
@@ -35,23 +34,22 @@ pub struct Outcome {
     pub entries: u64,
     /// Operations of clients whose outcome is known.
     pub operations: u64,
-    /// Members that had to join again because they were away while all others got new raft ids.
+    /// Members that had to rejoin because they were down while all others got new raft IDs.
     pub stranded: u64,
-    /// What went wrong.
     pub failure: Option<Failure>,
 }
 
-/// A broken promise.
+/// An invariant violation or a panic.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// Which one and how.
+    /// Description of the failure.
     pub what: String,
     /// The last lines of the trace, if they were kept.
     pub lines: Vec<String>,
 }
 
 thread_local! {
-    /// What the last panic of this thread said.
+    /// Message of this thread's last panic.
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
@@ -65,8 +63,8 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
     };
     let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
     if let Err(panic) = ended {
-        let told = PANIC.with(|told| told.borrow_mut().take());
-        let what = told.unwrap_or_else(|| words(panic.as_ref()));
+        let message = PANIC.with(|message| message.borrow_mut().take());
+        let what = message.unwrap_or_else(|| panic_message(panic.as_ref()));
         world.violate(format!("panic: {what}"));
     }
     let World { trace, violation, now, ledger, clients, stranded, .. } = world;
@@ -84,7 +82,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
     }
 }
 
-/// Runs one seed twice and demands that both runs are the same.
+/// Runs one seed twice and fails if the traces differ.
 pub fn run_twice(seed: u64, bug: Option<Bug>) -> Outcome {
     let (first, second) = (run(seed, bug, Detail::Hash), run(seed, bug, Detail::Hash));
     if first.hash == second.hash || first.failure.is_some() {
@@ -114,16 +112,16 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let mut world = World {
         now: 0,
         queue: Queue::new(),
-        hosts: found::hosts(&plan, &mut random),
+        hosts: bootstrap::hosts(&plan, &mut random),
         trace: Trace::new(detail),
         cluster: ClusterId::from("00112233-4455-4677-8899-aabbccddeeff"),
-        weather: Weather::fair(),
+        network: NetworkConditions::healthy(),
         cuts: BTreeSet::new(),
         ledger: Ledger::default(),
-        asks: Asks::default(),
+        requests: Requests::default(),
         clients: Clients::new(random.fork()),
         admin: Admin::default(),
-        authority: Authority::default(),
+        acme_ca: AcmeCa::default(),
         phase: Phase::Setup,
         chaos_ends: 0,
         outage: None,
@@ -136,7 +134,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         plan,
     };
     world.trace.note(0, &[seed], || format!("{:?}", world.plan));
-    world.found()?;
+    world.bootstrap()?;
     world.begin();
     Ok(world)
 }
@@ -153,14 +151,14 @@ fn seed_state_bug(bug: Option<Bug>) {
 #[cfg(not(feature = "seeded-bugs"))]
 fn seed_state_bug(_: Option<Bug>) {}
 
-/// A panic is a finding like any other; what it says is kept for the report.
+/// Installs a hook that saves panic messages, so that they are reported like violations.
 fn keep_panics_quiet() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let usual = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             let is_ours = info.location().is_some_and(|at| !at.file().contains("/tests/"));
-            PANIC.with(|told| *told.borrow_mut() = Some(info.to_string()));
+            PANIC.with(|message| *message.borrow_mut() = Some(info.to_string()));
             if !is_ours {
                 usual(info);
             }
@@ -168,7 +166,7 @@ fn keep_panics_quiet() {
     });
 }
 
-fn words(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no words").to_owned()
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned()
 }

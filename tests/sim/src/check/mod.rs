@@ -1,26 +1,26 @@
-//! The promises of `docs/invariants.md`, looked at while things happen (`ledger`, here) and once
-//! everything is healed (`end`).
+//! Checks of `docs/invariants.md`, during the run (here and in `ledger`) and after all faults have
+//! ended (`convergence`).
 
-mod end;
+mod cluster_network;
+mod convergence;
 mod ledger;
-mod overlay;
 mod stateful;
 
-use crate::event::{HostId, Order};
+use crate::event::{EngineOp, HostId};
 use crate::world::World;
 use jaco_raft_core::eraftpb::{Message, MessageType};
 use jaco_raft_core::{Batch, Committed, DurableLog, Effect, Members, Role};
 use jaco_runtime_core::Effect as RuntimeEffect;
 use jaco_state::State;
 
-pub(crate) use end::table;
+pub(crate) use convergence::voter_count;
 pub(crate) use ledger::Ledger;
 
-/// Changes of the state of one daemon between two full looks at it.
-const LOOK_EVERY: u64 = 100;
+/// Log entries between two full consistency checks of a daemon's state.
+const CHECK_EVERY: u64 = 100;
 
 impl World {
-    /// Looks at an effect of a raft core before anything follows from it.
+    /// Checks a raft effect before it is executed.
     pub(crate) fn before_raft_effect(&mut self, host: HostId, effect: &Effect) {
         let running = self.host(host).running();
         let in_term = running.map_or(0, |process| process.raft.status().term);
@@ -37,38 +37,39 @@ impl World {
 
     fn check_leader(&mut self, host: HostId, term: u64) -> Result<(), String> {
         let Some(process) = self.hosts[host.0].process.as_deref() else { return Ok(()) };
-        self.ledger.leads(term, process.raft_id)?;
+        self.ledger.record_leader(term, process.raft_id)?;
         self.ledger.is_complete(term, process.raft.durable())
     }
 
-    /// Whether promises are looked at that only hold inside. Mistakes around the disk are to be
-    /// found by what they lead to: something that was acknowledged and is lost.
+    /// Returns false for injected durability bugs. These must be detected by their visible result,
+    /// a lost acknowledged write, instead of by the internal checks.
     #[cfg(feature = "seeded-bugs")]
-    fn looks_inside(&self) -> bool {
+    fn checks_internals(&self) -> bool {
         use crate::bug::Bug;
         !matches!(self.plan.bug, Some(Bug::AckBeforeFsync | Bug::MessagesEarly))
     }
 
     #[cfg(not(feature = "seeded-bugs"))]
-    fn looks_inside(&self) -> bool {
+    fn checks_internals(&self) -> bool {
         self.plan.bug.is_none()
     }
 
-    /// What is applied is committed, and what is committed is durable on a majority.
+    /// Checks that applied entries are committed and durable on a majority.
     fn check_apply(&mut self, entries: &[Committed], in_term: u64) -> Result<(), String> {
         for entry in entries {
             self.ledger.commit(entry.index, entry.term, in_term)?;
         }
         self.ledger.reconfigure(entries)?;
-        let Some(last) = entries.last().filter(|last| last.index > self.ledger.secured()) else {
+        let Some(last) = entries.last().filter(|last| last.index > self.ledger.durable_index())
+        else {
             return Ok(());
         };
-        let is_secure = self.ledger.lists_at(last.index).any(|list| self.is_majority(list, last));
-        if !is_secure && self.looks_inside() {
+        let is_durable = self.ledger.lists_at(last.index).any(|list| self.is_majority(list, last));
+        if !is_durable && self.checks_internals() {
             let (index, term) = (last.index, last.term);
             return Err(format!("invariants 3, 4, 9: ({index}, {term}) is applied too early"));
         }
-        self.ledger.secure(last.index);
+        self.ledger.mark_durable(last.index);
         Ok(())
     }
 
@@ -82,14 +83,14 @@ impl World {
         list.voters.iter().filter(holds).count() > list.voters.len() / 2
     }
 
-    /// What is, or was until it was lost, on the disk of a raft id.
+    /// Returns the durable log of a raft ID, even if its disk has been wiped since.
     fn log_of(&self, raft_id: u64) -> Option<&DurableLog> {
         let disks = self.hosts.iter().filter_map(|host| host.disk.as_ref());
         let mut disks = disks.filter(|disk| disk.raft_id == raft_id);
-        disks.next().map(|disk| &disk.durable).or_else(|| self.ledger.grave(raft_id))
+        disks.next().map(|disk| &disk.durable).or_else(|| self.ledger.wiped_log(raft_id))
     }
 
-    /// A batch of this host is durable.
+    /// Checks a batch that has just become durable.
     pub(crate) fn became_durable(&mut self, host: HostId, batch: &Batch) {
         let World { hosts, ledger, .. } = self;
         let Some(disk) = &hosts[host.0].disk else { return };
@@ -97,12 +98,12 @@ impl World {
         self.require(check);
     }
 
-    /// Invariant 4: nothing leaves before what it depends on is durable.
+    /// Invariant 4: no message is sent before the state behind it is durable.
     pub(crate) fn check_outgoing(&mut self, host: HostId, message: &Message) {
         let Some(disk) = &self.host(host).disk else { return };
         let (log, state) = (&disk.durable, &disk.durable.hard_state);
         let holds = match message.get_msg_type() {
-            // Of an older term than the durable one: it is never given to anybody else.
+            // With a later term on disk, the node can never vote in this one again.
             _ if message.term < state.term => true,
             MessageType::MsgAppendResponse if !message.reject => message.index <= log.last_index(),
             MessageType::MsgRequestVoteResponse if !message.reject => {
@@ -110,20 +111,20 @@ impl World {
             }
             _ => true,
         };
-        if !holds && self.looks_inside() {
-            let words = crate::words::describe_message(message);
+        if !holds && self.checks_internals() {
+            let words = crate::trace_format::describe_message(message);
             self.violate(format!("invariant 4: {host} sends before it is durable: {words}"));
         }
     }
 
-    /// The state of a daemon moved on.
+    /// Checks and traces a daemon's new state.
     pub(crate) fn state_changed(&mut self, host: HostId) {
         let now = self.true_time();
         let World { hosts, ledger, trace, .. } = self;
         let Some(process) = hosts[host.0].process.as_deref() else { return };
         let state = process.member.state();
-        let mut check = ledger.reached(state, now);
-        if state.applied_index % LOOK_EVERY == 0 && check.is_ok() {
+        let mut check = ledger.record_state(state, now);
+        if state.applied_index % CHECK_EVERY == 0 && check.is_ok() {
             check = state.check().map_err(|violation| format!("{host}: {violation:?}"));
         }
         let hash = state.hash();
@@ -135,7 +136,7 @@ impl World {
         self.require(check);
     }
 
-    /// A state is shown to readers: nobody sees the past again.
+    /// Invariant 107: the published state never moves backwards.
     pub(crate) fn check_publication(&mut self, host: HostId, state: &State) {
         let shown = self.host(host).running().and_then(|process| process.published.as_ref());
         if shown.is_some_and(|shown| shown.applied_index > state.applied_index) {
@@ -144,28 +145,30 @@ impl World {
         }
     }
 
-    /// An answer leaves: what it tells of is committed and can be read here.
+    /// Checks that a response depends only on entries that are committed and readable on this host.
     pub(crate) fn check_answer(&mut self, host: HostId, index: u64) {
         let shown = self.host(host).running().and_then(|process| process.published.as_ref());
         let shown = shown.map_or(0, |state| state.applied_index);
         if index > shown {
             self.violate(format!("{host} answers from index {index} and shows {shown}"));
         }
-        if index > self.ledger.secured() {
+        if index > self.ledger.durable_index() {
             self.violate(format!("invariant 4: {host} answers from {index}, which can be lost"));
         }
     }
 
-    /// Invariant 17: one container per instance, where the instance is.
-    pub(crate) fn check_order(&mut self, order: &Order) {
-        let RuntimeEffect::Create { plan, .. } = &order.effect else { return };
+    /// Invariant 17: an instance never has containers on two hosts.
+    pub(crate) fn check_engine_op(&mut self, operation: &EngineOp) {
+        let RuntimeEffect::Create { plan, .. } = &operation.effect else { return };
         let id = &plan.instance;
-        let elsewhere = self
-            .hosts
-            .iter()
-            .find(|host| host.id != order.life.host && host.engine.by_instance(id).is_some());
+        let elsewhere = self.hosts.iter().find(|host| {
+            host.id != operation.incarnation.host && host.engine.by_instance(id).is_some()
+        });
         if let Some(host) = elsewhere {
-            let what = format!("invariant 17: {id} is made on {} and {}", order.life.host, host.id);
+            let what = format!(
+                "invariant 17: {id} is made on {} and {}",
+                operation.incarnation.host, host.id
+            );
             self.violate(what);
         }
     }
@@ -175,7 +178,7 @@ impl World {
         let other = self.hosts.iter().find(|other| {
             other.id != host && other.disk.as_ref().is_some_and(|disk| disk.raft_id == raft_id)
         });
-        if other.is_some() || self.ledger.grave(raft_id).is_some() {
+        if other.is_some() || self.ledger.wiped_log(raft_id).is_some() {
             return Err(format!("invariant 7: raft id {raft_id:x} has two data directories"));
         }
         Ok(())

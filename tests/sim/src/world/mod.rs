@@ -1,34 +1,33 @@
-//! The world: hosts, a network, clients, one true clock, and the queue of what happens next.
+//! The simulation's state and event loop: hosts, network, clients, true time and the event queue.
 //!
-//! Files by what happens: daemons start and end (`boot`), cores take inputs (`cores`), their wishes
-//! meet the outside (`io`), messages travel (`network`, `calls`), engines work (`engine`), kernels filter (`overlay`)
-//! and tunnel (`mesh`), an authority certifies (`certificates`), clocks are set (`clocks`).
+//! `lifecycle` starts and stops daemons, `cores` steps them, and `io` dispatches their I/O to the
+//! simulated drivers in the other modules.
 
-mod boot;
 mod calls;
 mod certificates;
 mod clocks;
 mod cores;
+mod discovery;
 mod engine;
 mod io;
+mod lifecycle;
 mod mesh;
-mod network;
-mod overlay;
-mod seek;
+mod network_drivers;
+mod raft_transport;
 
-pub(crate) use certificates::Petition;
+pub(crate) use certificates::AcmeRequest;
 
+use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
-use crate::ask::Asks;
-use crate::authority::Authority;
 use crate::check::Ledger;
 use crate::client::Clients;
-use crate::event::{Event, HostId, Life, Recovery};
+use crate::event::{Event, HostId, Incarnation, Recovery};
 use crate::host::{Host, Process};
 use crate::phase::Phase;
-use crate::plan::{Plan, Weather};
+use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{Key, Micros, Queue};
 use crate::random::Random;
+use crate::requests::Requests;
 use crate::trace::Trace;
 use jaco_kit_core::Now;
 use jaco_model::{ClusterId, NodeId};
@@ -44,46 +43,46 @@ pub(crate) struct World {
     pub(crate) trace: Trace,
     pub(crate) cluster: ClusterId,
     pub(crate) hosts: Vec<Host>,
-    pub(crate) weather: Weather,
-    /// Directions in which nothing passes.
+    pub(crate) network: NetworkConditions,
+    /// Blocked directions, as (from, to).
     pub(crate) cuts: BTreeSet<(HostId, HostId)>,
     pub(crate) ledger: Ledger,
-    pub(crate) asks: Asks,
+    pub(crate) requests: Requests,
     pub(crate) clients: Clients,
     pub(crate) admin: Admin,
-    pub(crate) authority: Authority,
+    pub(crate) acme_ca: AcmeCa,
     pub(crate) phase: Phase,
-    /// When the last fault happens.
+    /// End of the chaos phase.
     pub(crate) chaos_ends: Micros,
     /// The host that is cut off until all faults end.
     pub(crate) outage: Option<HostId>,
     /// The host on which the database first ran.
     pub(crate) data_home: Option<HostId>,
-    /// Since when the members are the same, and who they are.
+    /// Time of the last change to `last_members`.
     pub(crate) stable_since: Micros,
     pub(crate) last_members: Vec<u64>,
-    /// Members that an operator had to join again because they knew nobody any more.
+    /// Number of members that had to rejoin because they did not recognize the leader.
     pub(crate) stranded: u64,
-    /// The first promise that was broken.
+    /// The first invariant violation.
     pub(crate) violation: Option<String>,
 }
 
 impl World {
-    /// Lets things happen until the run is over or a promise is broken.
+    /// Processes events until the run is over or an invariant is violated.
     pub(crate) fn run(&mut self) {
         while self.violation.is_none() && self.phase != Phase::Over {
             let Some((at, event)) = self.queue.pop() else {
-                self.violate("nothing is going to happen any more".to_owned());
+                self.violate("the event queue is empty".to_owned());
                 return;
             };
             self.now = at.max(self.now);
-            self.happen(event);
+            self.dispatch(event);
         }
     }
 
-    fn happen(&mut self, event: Event) {
-        if let Some(life) = event.life()
-            && self.host(life.host).life != life.number
+    fn dispatch(&mut self, event: Event) {
+        if let Some(incarnation) = event.incarnation()
+            && self.host(incarnation.host).incarnation != incarnation.number
         {
             return;
         }
@@ -94,42 +93,50 @@ impl World {
             return;
         }
         match event {
-            Event::Alarm(life) => self.work(life.host),
-            Event::Boot(life) => self.boot(life.host),
+            Event::Alarm(incarnation) => self.run_daemon(incarnation.host),
+            Event::Boot(incarnation) => self.boot(incarnation.host),
             Event::Resume(host) => self.resume(host),
-            Event::Durable(life) => self.batch_done(life),
-            Event::Tell(life, delivery) => self.tell(life.host, *delivery),
+            Event::Durable(incarnation) => self.batch_done(incarnation),
+            Event::Deliver(incarnation, delivery) => self.deliver(incarnation.host, *delivery),
             Event::Raft { from, to, message } => self.message_arrives(from, to, message),
-            Event::SnapshotEnd { life, peer, serial, installed } => {
-                self.snapshot_ends(life, peer, serial, installed);
+            Event::SnapshotEnd { incarnation, peer, serial, installed } => {
+                self.snapshot_ends(incarnation, peer, serial, installed);
             }
             Event::Call { from, to, op, call } => self.call_arrives(from, to, op, call),
-            Event::Return { from, life, op, answer } => {
-                self.call_returns(from, life, op, *answer);
+            Event::Return { from, incarnation, op, answer } => {
+                self.call_returns(from, incarnation, op, *answer);
             }
-            Event::Expire { life, op } => self.call_expires(life, op),
-            Event::Engine(order) => self.carry_out(order),
-            Event::Tunnel(life, effect) => self.tunnel_works(life, &effect),
-            Event::Kernel(life, effect) => self.kernel_works(life, &effect),
-            Event::EngineReached { life, connection } => {
-                self.engine_reached(life.host, connection);
+            Event::Expire { incarnation, op } => self.call_expires(incarnation, op),
+            Event::Engine(operation) => self.engine_op_arrives(operation),
+            Event::Tunnel(incarnation, effect) => self.execute_mesh_op(incarnation, &effect),
+            Event::Kernel(incarnation, effect) => self.execute_firewall_op(incarnation, &effect),
+            Event::EngineReached { incarnation, connection } => {
+                self.engine_reached(incarnation.host, connection);
             }
-            Event::EngineTurn { host, serial, turn } => self.engine_turns(host, serial, turn),
-            Event::Removed { life, by } => self.hears_removal(life, by),
-            Event::Seek(life) => self.seek(life),
-            Event::Told(life, node) => self.told(life.host, node),
-            Event::Ask(attempt) => self.send_ask(attempt),
-            Event::AskArrives { attempt, host } => self.ask_arrives(attempt, host),
-            Event::AskHears { attempt, heard } => self.ask_hears(attempt, *heard),
-            Event::AskExpires(attempt) => self.ask_expires(attempt),
+            Event::EngineTransition { host, serial, transition } => {
+                self.transition_engine(host, serial, transition)
+            }
+            Event::Removed { incarnation, by } => self.receive_removal_notice(incarnation, by),
+            Event::DiscoverMembers(incarnation) => self.discover_members(incarnation),
+            Event::RemovalNotified(incarnation, node) => {
+                self.removal_notified(incarnation.host, node)
+            }
+            Event::Request(attempt) => self.send_attempt(attempt),
+            Event::RequestArrives { attempt, host } => self.request_arrives(attempt, host),
+            Event::ResponseArrives { attempt, response } => {
+                self.response_arrives(attempt, *response)
+            }
+            Event::RequestExpires(attempt) => self.request_expires(attempt),
             Event::Client(client) => self.client_acts(client),
-            Event::Petition(life, petition) => self.petition_arrives(life, *petition),
+            Event::AcmeRequest(incarnation, request) => {
+                self.acme_request_arrives(incarnation, *request)
+            }
             Event::Fault => self.next_fault(),
             Event::Recover(host, Recovery::Space) => self.free_space(host),
             Event::Recover(host, Recovery::Speed) => self.host_mut(host).is_slow = false,
             Event::Recover(host, Recovery::Clock) => self.set_wall(host, 0, true),
-            Event::Stopped(life) => self.stopped(life),
-            Event::Look => self.look(),
+            Event::Stopped(incarnation) => self.stopped(incarnation),
+            Event::Tick => self.tick(),
         }
     }
 
@@ -149,10 +156,10 @@ impl World {
         self.host_mut(id).process.as_deref_mut()
     }
 
-    /// The daemon of that life, if it still runs.
-    pub(crate) fn alive_mut(&mut self, life: Life) -> Option<&mut Process> {
-        let is_same = self.host(life.host).life == life.number;
-        self.process_mut(life.host).filter(|_| is_same)
+    /// Returns the daemon if this incarnation is still running.
+    pub(crate) fn alive_mut(&mut self, incarnation: Incarnation) -> Option<&mut Process> {
+        let is_same = self.host(incarnation.host).incarnation == incarnation.number;
+        self.process_mut(incarnation.host).filter(|_| is_same)
     }
 
     /// The host with the certificate of a node.
@@ -165,7 +172,7 @@ impl World {
         self.host(id).clock.now(self.now)
     }
 
-    /// Notes a broken promise; the first one counts.
+    /// Records an invariant violation. Only the first is kept.
     pub(crate) fn violate(&mut self, what: String) {
         if self.violation.is_none() {
             self.trace.note(self.now, &[99], || format!("VIOLATION {what}"));
@@ -173,7 +180,7 @@ impl World {
         }
     }
 
-    /// Notes what a check found.
+    /// Records a failed check as a violation.
     pub(crate) fn require(&mut self, check: Result<(), String>) {
         if let Err(what) = check {
             self.violate(what);

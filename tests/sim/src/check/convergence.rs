@@ -1,0 +1,198 @@
+//! Checks after all faults have ended: members agree, acknowledged writes exist, and no work is
+//! pending.
+
+use super::cluster_network;
+use crate::event::HostId;
+use crate::host::{Host, Membership, Process};
+use crate::world::World;
+use jaco_model::entity::{AuditEvent, Node, NodeStatus, Replica};
+use jaco_model::{DeploymentName, ErrorCode};
+use jaco_raft_core::Role;
+use jaco_state::{DeploymentStatus, State, StatusOfDeployment, deployment_status};
+use std::collections::BTreeSet;
+
+/// Returns the expected number of voters in a cluster of this size.
+pub(crate) fn voter_count(members: usize) -> usize {
+    match members {
+        0 => 0,
+        1 | 2 => 1,
+        3 | 4 => 3,
+        5 | 6 => 5,
+        _ => 7,
+    }
+}
+
+impl World {
+    /// Checks that the cluster has converged. The error describes the first unmet condition.
+    pub(crate) fn settled(&self) -> Result<(), String> {
+        let members: Vec<&Host> =
+            self.hosts.iter().filter(|host| host.membership == Membership::Member).collect();
+        let running: Vec<(&Host, &Process)> =
+            members.iter().filter_map(|host| Some((*host, host.running()?))).collect();
+        if running.len() < members.len() {
+            return Err("a daemon does not run".to_owned());
+        }
+        let state = &self.ledger.newest;
+        check_agreement(&running, state)?;
+        check_leader(&running)?;
+        self.check_voters()?;
+        let known: BTreeSet<_> = state.nodes.keys().collect();
+        let there: BTreeSet<_> = members.iter().filter_map(|host| host.node.as_ref()).collect();
+        if known != there {
+            return Err(format!("the state has nodes {known:?}, the hosts are {there:?}"));
+        }
+        if let Some(node) = state.nodes.values().find(|node| !is_at_rest(state, node)) {
+            return Err(format!("{} is {:?}, leaving {:?}", node.name, node.status, node.leaving));
+        }
+        if !self.ledger.is_time_right && state.feature_level() >= 2 {
+            return Err(format!("cluster time is {}", state.cluster_time()));
+        }
+        check_deployments(state)?;
+        self.check_certificates(state)?;
+        members.iter().try_for_each(|host| check_containers(host, state))?;
+        running.iter().try_for_each(|(host, process)| cluster_network::check(host, process, state))
+    }
+
+    /// Invariant 8: the number of voters matches the cluster's size.
+    pub(crate) fn check_voters(&self) -> Result<(), String> {
+        let voters = self.ledger.members().voters.len();
+        let members = self.ledger.newest.nodes.len();
+        if voters == voter_count(members) {
+            return Ok(());
+        }
+        Err(format!("{voters} of {members} members vote"))
+    }
+
+    /// Checks that every acknowledged write took effect exactly once.
+    pub(crate) fn check_acknowledged_writes(&self) -> Result<(), String> {
+        self.clients.history.check()?;
+        let state = &self.ledger.newest;
+        state.check().map_err(|violation| format!("{violation:?}"))?;
+        for (name, revision, value) in self.clients.history.written() {
+            let number = revision.to_string();
+            let tells = |event: &&AuditEvent| {
+                let says = |key, what: &str| event.payload.get(key).is_some_and(|v| v == what);
+                event.kind == "apply"
+                    && says("deployment", name.as_str())
+                    && says("revision", &number)
+            };
+            let lines = state.audit().filter(tells).count();
+            if lines != 1 {
+                return Err(format!(
+                    "invariants 3, 11, 23: {name} {revision} was acknowledged, with {lines} audit lines"
+                ));
+            }
+            let kept = state.revision(name, jaco_model::Revision(revision));
+            if kept.is_some_and(|kept| crate::client::value_of(&kept.documents) != value) {
+                return Err(format!("invariant 3: {name} {revision} is not what was acknowledged"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_agreement(running: &[(&Host, &Process)], newest: &State) -> Result<(), String> {
+    for (host, process) in running {
+        let state = process.member.state();
+        let shown = process.published.as_ref().map(|shown| shown.applied_index);
+        if state.applied_index != newest.applied_index || shown != Some(newest.applied_index) {
+            return Err(format!(
+                "{} is at {}, shows {shown:?}, and the newest state is {}",
+                host.id, state.applied_index, newest.applied_index
+            ));
+        }
+        if state.hash() != newest.hash() {
+            return Err(format!("{} has another state", host.id));
+        }
+    }
+    Ok(())
+}
+
+fn check_leader(running: &[(&Host, &Process)]) -> Result<(), String> {
+    let leads = |process: &&Process| process.raft.status().role == Role::Leader;
+    let leaders: Vec<u64> =
+        running.iter().map(|(_, p)| *p).filter(leads).map(|p| p.raft_id).collect();
+    let [leader] = leaders[..] else {
+        return Err(format!("{} members lead", leaders.len()));
+    };
+    let follows = |process: &Process| process.raft.status().leader == Some(leader);
+    match running.iter().find(|(_, process)| !follows(process)) {
+        Some((host, _)) => Err(format!("{} does not follow the leader", host.id)),
+        None => Ok(()),
+    }
+}
+
+/// Returns true if the node is ready and not leaving, or if its removal waits for an operator to
+/// resolve a paused rollout or a volume.
+fn is_at_rest(state: &State, node: &Node) -> bool {
+    let is_paused = |name: &DeploymentName| {
+        let deployment = state.deployments.get(name);
+        deployment.is_some_and(|d| deployment_status(state, d).status == DeploymentStatus::Paused)
+    };
+    let is_held = || {
+        state
+            .instances_on(&node.id)
+            .any(|of| is_paused(&of.deployment) || waits_for_data(&state.replicas[&of.id.replica]))
+    };
+    node.status == NodeStatus::Ready && (node.leaving.is_none() || is_held())
+}
+
+fn waits_for_data(replica: &Replica) -> bool {
+    replica.waiting.as_ref().is_some_and(|why| why.code == ErrorCode::VolumeWaiting)
+}
+
+/// Checks that every deployment is active or reports a reason for not being so.
+fn check_deployments(state: &State) -> Result<(), String> {
+    for deployment in state.deployments.values() {
+        let StatusOfDeployment { status, details, .. } = deployment_status(state, deployment);
+        let is_explained = match status {
+            DeploymentStatus::Active => true,
+            DeploymentStatus::Paused => !details.is_empty(),
+            DeploymentStatus::Pending
+            | DeploymentStatus::Degraded
+            | DeploymentStatus::Updating
+            | DeploymentStatus::Deleting => false,
+        };
+        // Data on a node that is or was being removed waits for an operator.
+        let mut replicas = state.replicas.values().filter(|of| of.deployment == deployment.name);
+        let leaves = |node| state.nodes.get(node).is_none_or(|node| node.leaving.is_some());
+        let lacks_data = state.volumes.values().any(|of| leaves(&of.node))
+            && replicas.any(|of| waits_for_data(of));
+        if !is_explained && !lacks_data {
+            return Err(format!("{} is {status:?}: {details:?}", deployment.name));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a host has no orphans and runs all its ready instances.
+fn check_containers(host: &Host, state: &State) -> Result<(), String> {
+    let Some(node) = &host.node else { return Ok(()) };
+    for facts in host.engine.containers() {
+        let instance = facts.instance.as_ref().and_then(|id| state.instances.get(id));
+        if instance.is_none_or(|instance| instance.node != *node) {
+            return Err(format!("{} has an orphan: {:?}", host.id, facts.instance));
+        }
+    }
+    let missing = state.instances_on(node).find(|instance| {
+        instance.status.state.is_ready()
+            && !host.engine.by_instance(&instance.id).is_some_and(|facts| facts.running)
+    });
+    match missing {
+        Some(instance) => Err(format!("{} of {} does not run", instance.id, host.id)),
+        None => Ok(()),
+    }
+}
+
+impl World {
+    /// Returns the hosts that act as members although they were removed from the state.
+    pub(crate) fn stale_members(&self) -> Vec<HostId> {
+        let known = &self.ledger.newest.nodes;
+        self.hosts
+            .iter()
+            .filter(|host| host.membership == Membership::Member)
+            .filter(|host| host.node.as_ref().is_some_and(|node| !known.contains_key(node)))
+            .map(|host| host.id)
+            .collect()
+    }
+}

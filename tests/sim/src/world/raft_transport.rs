@@ -1,0 +1,135 @@
+//! The simulated raft transport, with loss, delay, duplication, reordering and partitions.
+
+use super::World;
+use crate::event::{Event, HostId, Incarnation};
+use crate::queue::{MILLI, Micros, SECOND};
+use jaco_raft_core::Input;
+use jaco_raft_core::eraftpb::{Message, MessageType};
+use jaco_wiring::Delivery;
+
+/// Maximum time after a transfer until the sender treats a snapshot as failed.
+const SNAPSHOT_TIMEOUT: Micros = 4 * SECOND;
+
+impl World {
+    /// Decides whether a message survives partitions and random loss.
+    pub(crate) fn passes(&mut self, from: HostId, to: HostId) -> bool {
+        let loss = self.network.loss;
+        !self.cuts.contains(&(from, to)) && !self.random.chance(loss)
+    }
+
+    /// Draws a message's latency.
+    pub(crate) fn delay(&mut self) -> Micros {
+        let (low, high) = self.network.delay;
+        if self.random.chance(self.network.slow) {
+            return self.random.between(low, self.network.slow_delay.max(low));
+        }
+        self.random.between(low, high)
+    }
+
+    /// Sends raft messages to those members that the transport knows.
+    pub(crate) fn send(&mut self, from: HostId, messages: Vec<Message>) {
+        for message in messages {
+            self.check_outgoing(from, &message);
+            let Some(process) = self.process_mut(from) else { return };
+            let mut peers = process.peers.iter();
+            let known = peers.find(|(_, raft_id)| **raft_id == message.to);
+            let Some(to) = known.map(|(node, _)| node.clone()).and_then(|node| self.host_of(&node))
+            else {
+                continue;
+            };
+            if message.get_msg_type() == MessageType::MsgSnapshot {
+                self.send_snapshot(from, to, message);
+            } else {
+                self.send_message(from, to, message);
+            }
+        }
+    }
+
+    fn send_message(&mut self, from: HostId, to: HostId, message: Message) {
+        if !self.passes(from, to) {
+            // Sometimes the transport notices.
+            if self.random.chance(200) {
+                let input = Input::PeerUnreachable { peer: message.to };
+                let (delay, incarnation) = (self.delay(), self.host(from).current_incarnation());
+                self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
+            }
+            return;
+        }
+        let delay = self.delay();
+        if self.random.chance(self.network.twice) {
+            let message = Box::new(message.clone());
+            let again = delay + self.delay();
+            self.after(again, Event::Raft { from, to, message });
+        }
+        self.after(delay, Event::Raft { from, to, message: Box::new(message) });
+    }
+
+    /// Starts a snapshot transfer. The sender gets a confirmation or, later, a timeout.
+    fn send_snapshot(&mut self, from: HostId, to: HostId, message: Message) {
+        let (incarnation, peer) = (self.host(from).current_incarnation(), message.to);
+        let Some(process) = self.process_mut(from) else { return };
+        process.snapshot_serial += 1;
+        let serial = process.snapshot_serial;
+        process.snapshots_out.insert(peer, serial);
+        let transfer = self.random.between(10 * MILLI, 800 * MILLI);
+        if self.passes(from, to) {
+            self.after(transfer, Event::Raft { from, to, message: Box::new(message) });
+        }
+        let timeout = transfer + self.random.between(SECOND, SNAPSHOT_TIMEOUT);
+        self.after(timeout, Event::SnapshotEnd { incarnation, peer, serial, installed: false });
+    }
+
+    pub(crate) fn snapshot_ends(
+        &mut self,
+        incarnation: Incarnation,
+        peer: u64,
+        serial: u64,
+        installed: bool,
+    ) {
+        let Some(process) = self.alive_mut(incarnation) else { return };
+        if process.snapshots_out.get(&peer) != Some(&serial) {
+            return;
+        }
+        process.snapshots_out.remove(&peer);
+        let input = Input::SnapshotReported { peer, installed };
+        self.deliver(incarnation.host, Delivery::Raft(input));
+    }
+
+    /// Delivers a message if its sender is a member and uses its own raft ID.
+    pub(crate) fn message_arrives(&mut self, from: HostId, to: HostId, message: Box<Message>) {
+        let sender = self.host(from).node.clone();
+        let alive = self.host(from).current_incarnation();
+        let Some(process) = self.process_mut(to) else { return };
+        let raft_id = sender.as_ref().and_then(|node| process.peers.get(node));
+        if raft_id != Some(&message.from) || message.to != process.raft_id {
+            return;
+        }
+        if message.get_msg_type() == MessageType::MsgSnapshot {
+            let index = message.get_snapshot().get_metadata().index;
+            process.snapshot_in = Some((alive, process.raft_id, index));
+            if process.member.state().applied_index >= index {
+                self.snapshot_installed(to, index);
+            }
+        }
+        let Some(process) = self.process_mut(to) else { return };
+        let is_tombstoned = process.member.state().tombstones.contains_key(&message.from);
+        if is_tombstoned {
+            let text = format!("invariant 7: {to} accepts the tombstoned raft id {}", message.from);
+            return self.violate(text);
+        }
+        self.deliver(to, Delivery::Raft(Input::PeerMessage(message)));
+    }
+
+    /// Confirms an installed snapshot to its sender. The confirmation may be lost.
+    pub(crate) fn snapshot_installed(&mut self, host: HostId, index: u64) {
+        let Some(process) = self.process_mut(host) else { return };
+        let Some((incarnation, peer, of)) = process.snapshot_in.take() else { return };
+        if of != index || !self.passes(host, incarnation.host) {
+            return;
+        }
+        let delay = self.delay();
+        let Some(sender) = self.alive_mut(incarnation) else { return };
+        let Some(serial) = sender.snapshots_out.get(&peer).copied() else { return };
+        self.after(delay, Event::SnapshotEnd { incarnation, peer, serial, installed: true });
+    }
+}
