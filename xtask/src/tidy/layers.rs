@@ -1,7 +1,7 @@
-//! Who may import whom, and what a pure crate must not link.
+//! Checks the allowed dependencies between crates on the resolved dependency graph.
 //!
-//! Purity of the deciding crates is what lets the simulator run them; here it is a fact that is
-//! checked over the resolved dependency graph, not a habit.
+//! Pure crates must not link I/O libraries, because the simulator has to run them
+//! deterministically.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,13 +9,17 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-/// Crates that mean input, output or threads; no pure crate may reach one.
+/// Crates for I/O or threads, which no pure crate may link.
 const IMPURE: [&str; 8] =
     ["actix", "actix-rt", "actix-web", "bollard", "hyper", "mio", "rustix", "tokio"];
 
-/// What the directory of a member says about its place.
+/// The layer of a workspace member, derived from its directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Layer<'a> {
+    /// The protobuf generator, allowed only as a build dependency.
+    Codegen,
+    /// Shared test data, allowed only as a development dependency.
+    Fixtures,
     Model,
     Wire,
     Manifest,
@@ -34,10 +38,12 @@ enum Layer<'a> {
     Probe,
     Xtask,
     Bench,
+    /// The writer of docs/benchmarks.md.
+    Report,
     Root,
 }
 
-/// Actors that only decide and so have no shell of their own.
+/// Pure actors that have no shell crate.
 const ACTORS_WITHOUT_SHELL: [&str; 2] = ["scheduler", "why"];
 
 impl<'a> Layer<'a> {
@@ -45,6 +51,7 @@ impl<'a> Layer<'a> {
         let parts: Vec<&str> = directory.split('/').filter(|part| !part.is_empty()).collect();
         Some(match parts.as_slice() {
             [] => Self::Root,
+            ["proto", "codegen"] => Self::Codegen,
             ["proto", "model"] => Self::Model,
             ["proto", "wire"] => Self::Wire,
             ["proto", "manifest"] => Self::Manifest,
@@ -56,12 +63,14 @@ impl<'a> Layer<'a> {
             ["actors", name, "core"] => Self::Core(name),
             ["actors", name] if ACTORS_WITHOUT_SHELL.contains(name) => Self::Core(name),
             ["actors", name] => Self::Shell(name),
+            ["tests", "fixtures"] => Self::Fixtures,
             ["tests", "sim"] => Self::Simulator,
             ["tests", "it"] => Self::It,
             ["tests", "lab"] => Self::Lab,
             ["tests", "probe"] => Self::Probe,
             ["xtask"] => Self::Xtask,
             ["xtask", "bench"] => Self::Bench,
+            ["xtask", "report"] => Self::Report,
             _ => return None,
         })
     }
@@ -72,7 +81,7 @@ impl<'a> Layer<'a> {
             Self::Core(_) | Self::Wiring => true,
             Self::Kit | Self::Shell(_) | Self::Api | Self::Root => false,
             Self::Simulator | Self::It | Self::Lab | Self::Probe => false,
-            Self::Xtask | Self::Bench => false,
+            Self::Xtask | Self::Bench | Self::Report | Self::Codegen | Self::Fixtures => false,
         }
     }
 
@@ -81,12 +90,13 @@ impl<'a> Layer<'a> {
         match self {
             Self::Model | Self::KitCore if other == Self::Model => self == Self::KitCore,
             Self::Model | Self::KitCore | Self::Lab | Self::Probe => false,
+            Self::Codegen | Self::Report => false,
+            Self::Fixtures => matches!(other, Self::Model | Self::State | Self::Manifest),
             Self::Wire | Self::Manifest | Self::State => other == Self::Model,
             Self::Kit => matches!(other, Self::Model | Self::KitCore),
             Self::Core(_) => shared.contains(&other),
             Self::Shell(name) => {
-                // The transport carries messages of the raft core and is no actor with a core of its
-                // own.
+                // The transport has no core of its own and carries the raft core's messages.
                 let carried = name == "peers" && other == Self::Core("raft");
                 // Images move between the engine and the content store.
                 let joined =
@@ -103,15 +113,15 @@ impl<'a> Layer<'a> {
             }
             Self::Wiring | Self::Simulator => other.is_pure(),
             Self::It => other == Self::Lab,
-            // Every task waits for what it links.
-            Self::Xtask => matches!(other, Self::It | Self::Lab),
-            // These drivers are measured by themselves.
+            // Linking the product would delay every task by its build time.
+            Self::Xtask => matches!(other, Self::It | Self::Lab | Self::Report),
+            // These drivers are benchmarked without a daemon.
             Self::Bench => {
                 let measured = ["firewall", "dns", "ingress"].map(Self::Shell);
-                let common = matches!(other, Self::Kit | Self::Lab);
+                let common = matches!(other, Self::Kit | Self::Lab | Self::Report);
                 other.is_pure() || common || measured.contains(&other)
             }
-            Self::Root => true,
+            Self::Root => !matches!(other, Self::Codegen | Self::Fixtures),
         }
     }
 }
@@ -123,7 +133,7 @@ pub(super) struct Workspace {
     members: BTreeMap<String, String>,
     /// Package id to package name.
     names: BTreeMap<String, String>,
-    /// Package id to the ids it links; development dependencies are left out.
+    /// Package id to the ids it links, without build and development dependencies.
     links: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -162,14 +172,13 @@ impl Workspace {
         self.members.values().map(String::as_str)
     }
 
-    /// Every breach of the layering.
     pub(super) fn violations(&self) -> Vec<String> {
         self.members.iter().flat_map(|(id, directory)| self.check_member(id, directory)).collect()
     }
 
     fn check_member(&self, id: &str, directory: &str) -> Vec<String> {
         let Some(layer) = Layer::of(directory) else {
-            return vec![format!("{directory}: the layering rules do not know this directory")];
+            return vec![format!("{directory}: no layer is defined for this directory")];
         };
         let mut violations = Vec::new();
         for linked in self.links.get(id).into_iter().flatten() {
@@ -202,7 +211,7 @@ impl Workspace {
     }
 }
 
-/// Whether a dependency ends up in the product: a build or development tool does not.
+/// Returns false for build and development dependencies.
 fn is_linked(dependency: &Value) -> bool {
     let kinds = dependency.get("dep_kinds").and_then(Value::as_array);
     kinds.is_none_or(|kinds| kinds.iter().any(|kind| kind.get("kind").is_none_or(Value::is_null)))
@@ -222,10 +231,11 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    /// A workspace of members by directory and outside packages, with arrows between them.
-    fn workspace(members: &[&str], arrows: &[(&str, &str, Option<&str>)]) -> Vec<String> {
+    /// Returns the violations of a workspace with these members and `(from, to, kind)`
+    /// dependencies.
+    fn workspace(members: &[&str], edges: &[(&str, &str, Option<&str>)]) -> Vec<String> {
         let ids: BTreeSet<&str> =
-            members.iter().copied().chain(arrows.iter().flat_map(|(a, b, _)| [*a, *b])).collect();
+            members.iter().copied().chain(edges.iter().flat_map(|(a, b, _)| [*a, *b])).collect();
         let packages: Vec<Value> = ids
             .iter()
             .map(|id| {
@@ -236,7 +246,7 @@ mod tests {
         let nodes: Vec<Value> = ids
             .iter()
             .map(|id| {
-                let own = arrows.iter().filter(|(from, ..)| from == id);
+                let own = edges.iter().filter(|(from, ..)| from == id);
                 let deps =
                     own.map(|(_, to, kind)| json!({ "pkg": to, "dep_kinds": [{ "kind": kind }] }));
                 json!({ "id": id, "deps": deps.collect::<Vec<_>>() })
@@ -293,6 +303,28 @@ mod tests {
         assert!(workspace(&members, &in_tests).is_empty());
         let in_shell = [("actors/raft", "tokio", None)];
         assert!(workspace(&["actors/raft"], &in_shell).is_empty());
+    }
+
+    #[test]
+    fn codegen_and_fixtures_are_never_linked() {
+        let members = ["", "proto/wire", "proto/codegen", "tests/fixtures", "actors/state"];
+        let allowed = [
+            ("proto/wire", "proto/codegen", Some("build")),
+            ("proto/wire", "raft-proto", None),
+            ("raft-proto", "proto/codegen", Some("build")),
+            ("proto/codegen", "rustix", None),
+            ("actors/state", "tests/fixtures", Some("dev")),
+            ("tests/fixtures", "actors/state", None),
+        ];
+        assert!(workspace(&members, &allowed).is_empty());
+        for (from, to) in [
+            ("proto/wire", "proto/codegen"),
+            ("proto/codegen", "proto/wire"),
+            ("tests/fixtures", "proto/wire"),
+            ("", "tests/fixtures"),
+        ] {
+            assert_eq!(workspace(&members, &[(from, to, None)]).len(), 1, "{from} -> {to}");
+        }
     }
 
     #[test]

@@ -1,17 +1,17 @@
-//! The style of log messages: a constant text in lower case without a full stop.
+//! Checks that log messages are constant, in lower case and without a full stop.
 //!
-//! A constant can be searched for and counted; what varies is in the fields.
+//! Constant messages can be searched for and counted. Variable data belongs in fields.
 
 /// Macros of `tracing` that log.
 const MACROS: [&str; 5] = ["trace!(", "debug!(", "info!(", "warn!(", "error!("];
 
-/// Breaches in one file, each with its line after a colon.
+/// Returns the violations in one file, each starting with `:LINE`.
 pub(super) fn violations(text: &str) -> Vec<String> {
     let mut violations = Vec::new();
     for start in calls(text) {
         let number = text[..start].lines().count().max(1);
         for argument in arguments(&text[start..]) {
-            if let Some(reason) = message_of(argument).and_then(breach) {
+            if let Some(reason) = message_of(argument).and_then(style_error) {
                 violations.push(format!(":{number}: log message {argument}: {reason}"));
             }
         }
@@ -19,7 +19,7 @@ pub(super) fn violations(text: &str) -> Vec<String> {
     violations
 }
 
-/// Where the arguments of each logging call start.
+/// Returns the offset of the arguments of each logging call.
 fn calls(text: &str) -> Vec<usize> {
     let mut starts: Vec<usize> = MACROS
         .iter()
@@ -31,15 +31,14 @@ fn calls(text: &str) -> Vec<usize> {
     starts
 }
 
-/// Whether a macro's name at this place is a call: not the end of a longer name, not in a comment
-/// and not in a string that is shown to somebody.
+/// Returns true unless the macro name at `at` is part of a longer name, a comment or a string.
 fn is_call(text: &str, at: usize) -> bool {
     let line = text[..at].rsplit('\n').next().unwrap_or_default();
     let longer = line.ends_with(|c: char| c.is_alphanumeric() || c == '_');
     !longer && !line.contains("//") && line.matches('"').count().is_multiple_of(2)
 }
 
-/// The arguments of a call, given the text after its opening bracket.
+/// Splits the text after a call's opening parenthesis into its arguments.
 fn arguments(text: &str) -> Vec<&str> {
     let mut found = Vec::new();
     let (mut depth, mut start) = (0_u32, 0);
@@ -68,21 +67,21 @@ fn arguments(text: &str) -> Vec<&str> {
     found
 }
 
-/// The text of an argument that is nothing but a string; fields are `name = value`.
+/// Returns the text of a bare string literal. Fields have the form `name = value` instead.
 fn message_of(argument: &str) -> Option<&str> {
     argument.strip_prefix('"')?.strip_suffix('"')
 }
 
-fn breach(message: &str) -> Option<&'static str> {
+fn style_error(message: &str) -> Option<&'static str> {
     let mut start = message.chars();
     let (first, second) = (start.next()?, start.next().unwrap_or(' '));
     if message.contains('{') {
-        return Some("put what varies into fields");
+        return Some("put variable data into fields");
     }
     if message.ends_with('.') {
         return Some("no full stop");
     }
-    // A word in capitals, such as TLS, stays as it is.
+    // Acronyms such as TLS are allowed.
     let capitalised = first.is_uppercase() && !second.is_uppercase() && !second.is_numeric();
     capitalised.then_some("start in lower case")
 }

@@ -1,11 +1,10 @@
 //! Rules for Cargo.toml files: lints and versions are stated once, in the root.
 //!
-//! The files are read line by line, not parsed: the rules also ask for a plain style, one
-//! dependency a line, which is what a reader wants to see.
+//! The files are read line by line instead of being parsed, which also enforces one dependency per
+//! line.
 
 use std::collections::BTreeSet;
 
-/// Breaches in a member's manifest.
 pub(super) fn member_violations(manifest: &str) -> Vec<String> {
     let mut violations = Vec::new();
     let has_lints = lines(manifest)
@@ -21,7 +20,7 @@ pub(super) fn member_violations(manifest: &str) -> Vec<String> {
     violations
 }
 
-/// Outside dependencies of the workspace that have no row in docs/dependencies.md.
+/// Reports external dependencies that have no row in docs/dependencies.md.
 pub(super) fn unexplained(manifest: &str, reasons: &str) -> Vec<String> {
     let explained: BTreeSet<&str> = reasons
         .lines()
@@ -36,7 +35,7 @@ pub(super) fn unexplained(manifest: &str, reasons: &str) -> Vec<String> {
         .collect()
 }
 
-/// Whether a section lists dependencies, or is the table of a single one.
+/// Returns true if a section lists dependencies or is the table of one dependency.
 fn is_dependency(section: &str) -> bool {
     let of_workspace = section.starts_with("workspace.");
     !of_workspace && section.rsplit('.').take(2).any(|word| word.ends_with("dependencies"))

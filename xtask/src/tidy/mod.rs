@@ -1,5 +1,6 @@
-//! `cargo xtask tidy`: the rules of this code base that no compiler lint knows.
+//! `cargo xtask tidy`: checks the project's rules that no compiler lint covers.
 
+mod doc_comments;
 mod layers;
 mod logs;
 mod manifests;
@@ -12,9 +13,9 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use argh::FromArgs;
 
-use crate::run::{metadata, root};
+use crate::workspace::{metadata, root};
 
-/// Check layering, manifests, source files and log messages.
+/// Check layering, manifests, source files, doc comments and log messages.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "tidy")]
 pub(crate) struct Tidy {}
@@ -26,7 +27,7 @@ impl Tidy {
     }
 }
 
-/// Prints every violation; an error when there is one.
+/// Prints all violations and returns an error if there are any.
 pub(crate) fn check() -> Result<()> {
     let root = root()?;
     let workspace = layers::Workspace::from_metadata(&metadata()?, root)?;
@@ -35,7 +36,8 @@ pub(crate) fn check() -> Result<()> {
     for path in rust_files(root)? {
         let text = read(&path)?;
         let shown = path.strip_prefix(root).unwrap_or(&path).display().to_string();
-        let found = sources::violations(&text).into_iter().chain(logs::violations(&text));
+        let checks = [sources::violations, doc_comments::violations, logs::violations];
+        let found = checks.into_iter().flat_map(|check| check(&text));
         violations.extend(found.map(|violation| format!("{shown}{violation}")));
     }
     for violation in &violations {
@@ -61,7 +63,7 @@ fn check_manifests(root: &Path, workspace: &layers::Workspace) -> Result<Vec<Str
     Ok(violations)
 }
 
-/// All Rust files that people wrote.
+/// Lists all Rust files outside hidden and target directories.
 fn rust_files(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).with_context(|| format!("{}", directory.display()))? {
