@@ -1,7 +1,7 @@
-//! Any bytes as the files of a deployment: loading, writing back and compiling must not panic.
+//! Fuzzes manifests: loading, emitting and compiling arbitrary bytes must not panic.
 //!
-//! The input is cut at NUL bytes into compose file, overlay, environment file and a second compose
-//! file, so that the fuzzer reaches `include`, `extends` and `env_file` too.
+//! The input is split at NUL bytes into a compose file, an overlay, an environment file and a
+//! second compose file, so that the fuzzer also reaches `include`, `extends` and `env_file`.
 
 #![no_main]
 
@@ -22,7 +22,7 @@ fuzz_target!(|bytes: &[u8]| {
         return;
     };
     let text = emit(&loaded.compose);
-    let back = parse_document(&text, "compose.yaml").expect("what was written can be read");
+    let back = parse_document(&text, "compose.yaml").expect("the output can be read back");
     assert!(back.same(&loaded.compose), "reading back changed the document:\n{text}");
     let name = loaded.name.name.as_str();
     let outcome = compile(&Input {

@@ -1,4 +1,4 @@
-//! Any bytes as a log entry and as a snapshot: damage is reported, never a panic.
+//! Fuzzes the decoders of log entries and snapshots: corrupt input must return an error, not panic.
 
 #![no_main]
 
@@ -9,9 +9,9 @@ fuzz_target!(|bytes: &[u8]| {
     let _ = decode_entry::<serde_json::Value>(bytes);
     let verified = verify_snapshot(bytes);
     if let Ok(snapshot) = decode_snapshot(bytes) {
-        assert_eq!(verified.as_ref().ok(), Some(&snapshot.header), "two readings of one header");
+        assert_eq!(verified.as_ref().ok(), Some(&snapshot.header), "the headers differ");
         let again = encode_snapshot(&snapshot.header, &snapshot.sections);
-        let again = decode_snapshot(&again.expect("what was read can be written"));
-        assert_eq!(again.expect("what was written can be read"), snapshot);
+        let again = decode_snapshot(&again.expect("a decoded snapshot can be encoded"));
+        assert_eq!(again.expect("the output can be read back"), snapshot);
     }
 });

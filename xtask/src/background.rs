@@ -1,4 +1,4 @@
-//! Checks that run beside the tests, on the processor time that waiting labs leave over.
+//! Runs checks at idle priority during the tests, which spend most of their time waiting for labs.
 
 use std::process::Command;
 use std::thread::{self, JoinHandle};
@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::parts::now;
-use crate::run::root;
+use crate::phases::now;
+use crate::workspace::root;
 
-/// Runs its arguments only when nothing else wants a processor, and ends them with this program. The
-/// kernel shares time between sessions first, so their own session needs the lowest priority too.
+/// Runs its arguments under `SCHED_IDLE` and terminates them when this program exits. With
+/// autogroups the kernel divides CPU time between sessions first, so the session needs the lowest
+/// priority too.
 const WHEN_IDLE: &str =
     r#"echo 19 >/proc/self/autogroup; exec setpriv --pdeathsig TERM chrt --idle 0 "$@""#;
 
-/// The name of each check, with its time.
+/// The name and duration of each check.
 pub(crate) type Times = Vec<(&'static str, Duration)>;
 
 /// Commands that run one after another.
@@ -29,7 +30,7 @@ impl Background {
         self.checks.push((name, command));
     }
 
-    /// Starts the checks, unless they run. They take cargo's lock, so the tests must be built by now.
+    /// Starts the checks if they are not running. They take cargo's lock, so build the tests first.
     pub(crate) fn start(&mut self) {
         let checks = std::mem::take(&mut self.checks);
         self.thread.get_or_insert_with(|| {
@@ -39,7 +40,7 @@ impl Background {
         });
     }
 
-    /// Waits for all checks; the first that fails is the error.
+    /// Waits for the checks and returns the first failure.
     pub(crate) fn finish(&mut self) -> Result<Times> {
         self.start();
         self.thread.take().and_then(|thread| thread.join().ok()).context("a check panicked")?
@@ -59,9 +60,9 @@ fn run(name: &str, check: &Command) -> Result<Duration> {
             None => command.env_remove(key),
         };
     }
-    let begun = now();
+    let started = now();
     let output = command.output().with_context(|| format!("cannot start {name}"))?;
     let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{name} failed: {}\n{text}", output.status);
-    Ok(begun.elapsed())
+    Ok(started.elapsed())
 }

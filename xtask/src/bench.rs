@@ -1,5 +1,5 @@
-//! `cargo xtask bench`: the benchmarks. They are a program of their own, so that no other task waits
-//! until the drivers that they measure are built.
+//! `cargo xtask bench`: starts `jaco-bench`. It is a separate program so that other tasks do not
+//! have to build the drivers that it links.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -8,14 +8,16 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use argh::FromArgs;
 
-/// Measure, and print one JSON line per figure.
+/// Run a benchmark suite and print one JSON line per figure.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "bench")]
 pub(crate) struct Bench {}
 
-/// Becomes that program with these words, where this task was called: file names are relative to that.
-pub(crate) fn run(words: impl Iterator<Item = OsString>) -> Result<ExitCode> {
+/// Executes `jaco-bench` in the caller's directory, so that relative paths keep working.
+pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Result<ExitCode> {
+    // argh accepts a top-level switch only before the subcommand.
+    let (write, rest): (Vec<_>, Vec<_>) = args.partition(|arg| arg == "--write");
     let mut command = jaco_lab::cargo();
-    command.args(["run", "--quiet", "--package", "jaco-bench", "--"]).args(words);
+    command.args(["run", "--quiet", "--package", "jaco-bench", "--"]).args(write).args(rest);
     Err(command.exec()).context("cannot start the benchmarks")
 }

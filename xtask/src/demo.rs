@@ -1,7 +1,7 @@
-//! `cargo xtask demo`: the main job, from a compose file to running containers and back.
+//! `cargo xtask demo`: deploys, updates and deletes an example on lab hosts.
 
 mod cluster;
-mod door;
+mod ingress;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,11 +14,10 @@ use argh::FromArgs;
 use jaco_lab::site::{Binaries, PROBE_IMAGE, Site};
 use serde_json::Value;
 
-use crate::run::root;
+use crate::workspace::root;
 
-/// Build, start a host with an engine of its own, run an example stack, change it without a gap,
-/// and remove everything. With three hosts: form a cluster, lose its leader, go on, and serve a
-/// route with a certificate on every node.
+/// Deploy an example on a lab host, update it without downtime and remove it. With three hosts:
+/// form a cluster, survive the loss of its leader, and serve an HTTPS route on every node.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "demo")]
 pub(crate) struct Demo {
@@ -32,14 +31,18 @@ const SERVICE: &str = "web";
 
 impl Demo {
     pub(crate) fn run(self) -> Result<ExitCode> {
-        ensure!([1, cluster::HOSTS].contains(&self.nodes), "--nodes is 1 or {}", cluster::HOSTS);
-        println!("==> install what is missing and build");
+        ensure!(
+            [1, cluster::HOSTS].contains(&self.nodes),
+            "--nodes must be 1 or {}",
+            cluster::HOSTS
+        );
+        println!("==> install missing tools and build");
         jaco_lab::ensure_tools()?;
         let binaries = Binaries::build(false)?;
         let (site, outcome) = if self.nodes == 1 {
             println!("==> start a host with its own Docker Engine, and a daemon on it");
             let site = Site::up("demo", &binaries)?;
-            let outcome = tour(&site);
+            let outcome = run_demo(&site);
             (site, outcome)
         } else {
             println!(
@@ -47,7 +50,7 @@ impl Demo {
                 self.nodes
             );
             let mut site = Site::with_authority("demo", self.nodes, &binaries)?;
-            let outcome = cluster::tour(&mut site);
+            let outcome = cluster::run_demo(&mut site);
             (site, outcome)
         };
         println!("==> clean up");
@@ -65,24 +68,24 @@ fn example(name: &str) -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// The whole life of a stack.
-fn tour(site: &Site) -> Result<()> {
+/// Applies, updates and deletes the example on one node.
+fn run_demo(site: &Site) -> Result<()> {
     let hello = example("hello")?;
     let path = hello.to_str().context("the path of the examples is not UTF-8")?;
     site.show(&["cluster", "status"])?;
     println!("==> apply {path}");
     site.show(&["apply", path])?;
     site.show(&["status", "hello"])?;
-    println!("==> answers from the containers");
-    answers(site)?;
+    println!("==> responses from the containers");
+    print_greetings(site)?;
 
-    println!("==> change the greeting while a client asks 20 times a second");
+    println!("==> change the greeting while a client sends 20 requests per second");
     site.show(&["plan", path, "--env", "GREETING=goodbye"])?;
     let client = Client::start(site)?;
     let lowest = watch(site, || site.show(&["apply", path, "--env", "GREETING=goodbye"]))?;
     let (answered, failed) = client.stop()?;
-    answers(site)?;
-    println!("client: {answered} answers, {failed} failures; never fewer than {lowest} ready");
+    print_greetings(site)?;
+    println!("client: {answered} responses, {failed} failures; never fewer than {lowest} ready");
     ensure!(lowest >= 3, "a replica was missing during the replacement: {lowest} of 3");
     ensure!(answered > 0 && failed == 0, "{failed} requests failed during the replacement");
 
@@ -91,9 +94,9 @@ fn tour(site: &Site) -> Result<()> {
     site.show(&["delete", "hello", "--volumes", "--yes"])
 }
 
-/// Asks every replica of the service for its page.
-fn answers(site: &Site) -> Result<()> {
-    // The old replicas may still be on their way out.
+/// Prints the greeting of every running replica.
+fn print_greetings(site: &Site) -> Result<()> {
+    // Old replicas may still be stopping.
     for replica in replicas(site)?.iter().filter(|replica| replica["state"] == "running") {
         let address = replica["ips"].as_object().and_then(|ips| ips.values().next());
         let address = address.and_then(Value::as_str).context("a replica without address")?;
@@ -108,7 +111,7 @@ fn replicas(site: &Site) -> Result<Vec<Value>> {
     Ok(list.as_array().cloned().unwrap_or_default())
 }
 
-/// The lowest number of ready replicas that was seen while `work` ran.
+/// Returns the lowest number of ready replicas observed while `work` ran.
 fn watch(site: &Site, work: impl FnOnce() -> Result<()>) -> Result<usize> {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -128,7 +131,7 @@ fn watch(site: &Site, work: impl FnOnce() -> Result<()>) -> Result<usize> {
     })
 }
 
-/// A container on the stack's network that asks the service by name all the time.
+/// A container on the deployment's network that continuously requests the service by name.
 struct Client<'a> {
     site: &'a Site,
 }
@@ -139,7 +142,7 @@ const CLIENT: &str = "demo-client";
 impl Client<'_> {
     fn start(site: &Site) -> Result<Client<'_>> {
         let network = site.docker(&["network", "ls", "--quiet", "--filter", "name=jaco_hello_"])?;
-        let network = network.lines().next().context("the stack has no network")?;
+        let network = network.lines().next().context("the deployment has no network")?;
         let peer = format!("PROBE_PEER=http://{SERVICE}:8080/");
         let run = ["run", "--detach", "--name", CLIENT, "--network", network];
         let env = ["--env", &peer, "--env", "PROBE_EVERY_MS=50", PROBE_IMAGE, "worker"];
@@ -147,7 +150,7 @@ impl Client<'_> {
         Ok(Client { site })
     }
 
-    /// Ends the client; the numbers of answers and of failures.
+    /// Stops the client and returns the numbers of successful and failed requests.
     fn stop(self) -> Result<(usize, usize)> {
         let log = self.site.docker(&["logs", CLIENT])?;
         self.site.docker(&["rm", "--force", CLIENT])?;

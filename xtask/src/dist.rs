@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: the release binary, and the proof that it needs nothing but a kernel.
+//! `cargo xtask dist`: builds the static release binary and checks that it runs without libraries.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -8,24 +8,36 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use jaco_lab::{Artifact, build_binary, ensure_tools};
+use xtask_report::{Figure, Goal, Section};
 
 use crate::elf;
-use crate::run::target_dir;
+use crate::phases::now;
+use crate::workspace::target_dir;
+
+const METHOD: &str = "The binary is statically linked and stripped. The build time is the wall \
+    time of cargo, which reuses any artifacts in the target directory.";
 
 /// The two names under which the binary is called.
 const NAMES: [&str; 2] = ["jaco", "jacod"];
 
-/// Build the static release binary into target/dist and prove that it runs in an empty chroot.
+/// Build the static release binary into target/dist and check that it runs in an empty chroot.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "dist")]
-pub(crate) struct Dist {}
+pub(crate) struct Dist {
+    /// record the size and build time in docs/benchmarks.md
+    #[argh(switch)]
+    write: bool,
+}
 
 impl Dist {
     pub(crate) fn run(self) -> Result<ExitCode> {
         ensure_tools()?;
         println!("==> build the release binary");
         let built = Artifact { package: "jaco", is_static: true, is_release: true };
+        let is_clean = !target_dir()?.join(jaco_lab::STATIC_TARGET).join("release").is_dir();
+        let start = now();
         let built = build_binary(built)?;
+        let minutes = start.elapsed().as_secs_f64() / 60.0;
         let directory = target_dir()?.join("dist");
         fs::create_dir_all(&directory)?;
         let binary = directory.join("jaco");
@@ -34,15 +46,36 @@ impl Dist {
         let content = fs::read(&binary)?;
         ensure!(!elf::has_interpreter(&content)?, "{} is not static", binary.display());
         println!("==> run it in an empty chroot");
-        prove_in_chroot(&binary, &directory.join("chroot"))?;
+        check_in_chroot(&binary, &directory.join("chroot"))?;
         let megabytes = content.len() as f64 / 1e6;
         println!("{}: {} bytes ({megabytes:.1} MB), static", binary.display(), content.len());
+        println!("built in {minutes:.1} minutes");
+        if self.write {
+            let mut section = Section::new("dist", std::env::args().skip(1), METHOD);
+            section.add(
+                &Figure::new("binary size", megabytes, "MB", Goal::AtMost(25.0)),
+                Some("29.3 MB"),
+            );
+            // Only a clean build is comparable with the goal.
+            if is_clean {
+                section.add(
+                    &Figure::new("clean build", minutes, "min", Goal::AtMost(8.0)),
+                    Some("13 min"),
+                );
+            } else {
+                section.add(
+                    &Figure::new("build with cached artifacts", minutes, "min", Goal::None),
+                    None,
+                );
+            }
+            section.write()?;
+        }
         Ok(ExitCode::SUCCESS)
     }
 }
 
 /// Runs the binary under both names in a directory that holds nothing else.
-fn prove_in_chroot(binary: &Path, root: &Path) -> Result<()> {
+fn check_in_chroot(binary: &Path, root: &Path) -> Result<()> {
     if root.is_dir() {
         fs::remove_dir_all(root)?;
     }
@@ -56,7 +89,7 @@ fn prove_in_chroot(binary: &Path, root: &Path) -> Result<()> {
     fs::remove_dir_all(root).context("cannot remove the chroot")
 }
 
-/// The version that the binary prints; it must be that of this workspace.
+/// Returns the version that the binary prints, after checking it against the workspace's.
 fn version_inside(root: &Path, name: &str) -> Result<String> {
     let output = Command::new("chroot")
         .arg(root)

@@ -1,14 +1,15 @@
-//! As much of ELF as tells a static binary from one that needs a loader.
+//! A minimal ELF parser that distinguishes static from dynamically linked binaries.
 
 use anyhow::{Context, Result, ensure};
 
 /// Program header type of the path to a dynamic loader.
 const PT_INTERP: u32 = 3;
 
-/// Whether a 64-bit little-endian ELF file asks for a dynamic loader.
+/// Returns true if a 64-bit little-endian ELF file needs a dynamic loader.
 pub(crate) fn has_interpreter(file: &[u8]) -> Result<bool> {
     // Magic number, then class 2 (64 bits) and byte order 1 (little).
     ensure!(file.starts_with(b"\x7fELF\x02\x01"), "not a 64-bit little-endian ELF file");
+    // The header fields e_phoff, e_phentsize and e_phnum.
     let table = usize::try_from(u64::from_le_bytes(field(file, 32)?))?;
     let size = usize::from(u16::from_le_bytes(field(file, 54)?));
     let count = usize::from(u16::from_le_bytes(field(file, 56)?));

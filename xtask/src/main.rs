@@ -1,7 +1,7 @@
 //! Developer tasks of JACO: `cargo xtask <task>`, one file per task.
 //!
-//! It needs no tool that it could install, so it is the one thing that runs on a bare machine. It
-//! links nothing of the product, so that it is built in seconds.
+//! It builds on a bare machine, without any of the tools that it installs. It links nothing of the
+//! product, so it builds in seconds.
 
 #![forbid(unsafe_code)]
 #![expect(
@@ -18,13 +18,13 @@ mod dist;
 mod elf;
 mod kernel;
 mod lab;
-mod parts;
-mod run;
+mod phases;
 mod setup;
 mod sim;
 mod soak;
 mod test;
 mod tidy;
+mod workspace;
 
 use std::process::ExitCode;
 
@@ -54,13 +54,13 @@ enum Task {
 }
 
 fn main() -> ExitCode {
-    let mut words = std::env::args_os().skip(1);
-    if words.next().is_some_and(|word| word == "bench") {
-        // They have options and a help of their own.
-        return finish(bench::run(words));
+    let mut args = std::env::args_os().skip(1);
+    if args.next().is_some_and(|word| word == "bench") {
+        // `jaco-bench` parses its own options, including `--help`.
+        return finish(bench::run(args));
     }
     finish(match argh::from_env::<Args>().task {
-        Task::Bench(bench::Bench {}) => bench::run(words),
+        Task::Bench(bench::Bench {}) => bench::run(args),
         Task::Ci(task) => task.run(),
         Task::Demo(task) => task.run(),
         Task::Dist(task) => task.run(),
@@ -74,7 +74,7 @@ fn main() -> ExitCode {
 }
 
 fn finish(outcome: Result<ExitCode>) -> ExitCode {
-    // The causes on one line; a backtrace of this program would tell its user nothing.
+    // Print the causes on one line. A backtrace would not help the user.
     outcome.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
         ExitCode::FAILURE

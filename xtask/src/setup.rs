@@ -1,11 +1,11 @@
-//! `cargo xtask setup`: installs the system's tools that builds and labs need.
+//! `cargo xtask setup`: installs the system packages that builds and labs need.
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use argh::FromArgs;
 
-/// Install the missing system packages (Docker Engine, iptables, protoc, ...) with apt.
+/// Install the missing system packages (Docker Engine, iptables, ...) with apt.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "setup")]
 pub(crate) struct Setup {}

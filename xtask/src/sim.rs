@@ -1,38 +1,38 @@
-//! `cargo xtask sim`: clusters under virtual time, as many seeds as one likes.
+//! `cargo xtask sim`: runs the deterministic cluster simulator.
 //!
-//! The simulator is a program of its own: it is built with optimisation and with every check of a
-//! debug build, and mistakes put in on purpose are compiled into it only when one is asked for.
+//! The simulator is a separate program, built with optimisations and debug assertions. Injected
+//! bugs are compiled in only for `--bug`.
 
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use argh::FromArgs;
 
-use crate::run::{cargo, exit_code};
+use crate::workspace::{cargo, exit_code};
 
-/// Run whole clusters in one process with faults, and check every promise after every event.
+/// Simulate clusters with faults in one process, and check all invariants after every event.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "sim")]
 pub(crate) struct Sim {
-    /// how many seeds (default 1000)
+    /// number of seeds (default 1000)
     #[argh(option, default = "1000")]
     seeds: u64,
     /// the first seed (default 1)
     #[argh(option, default = "1")]
     first: u64,
-    /// only this seed
+    /// run only this seed
     #[argh(option)]
     seed: Option<u64>,
-    /// put in a mistake on purpose, such as lease-reads, and see whether it is found
+    /// inject a bug, such as lease-reads, to check that it is detected
     #[argh(option)]
     bug: Option<String>,
-    /// print everything that happens
+    /// print every event
     #[argh(switch)]
     trace: bool,
-    /// run each seed twice and demand equal traces
+    /// run each seed twice and require equal traces
     #[argh(switch)]
     twice: bool,
-    /// go on after a failure
+    /// continue after a failure
     #[argh(switch)]
     keep_going: bool,
 }
@@ -40,27 +40,27 @@ pub(crate) struct Sim {
 impl Sim {
     pub(crate) fn run(self) -> Result<ExitCode> {
         jaco_lab::ensure_tools()?;
-        let words = self.words();
-        let mut command = cargo(words.iter().map(String::as_str))?;
+        let args = self.args();
+        let mut command = cargo(args.iter().map(String::as_str))?;
         Ok(exit_code(command.status().context("cannot start the simulator")?))
     }
 
-    fn words(&self) -> Vec<String> {
+    fn args(&self) -> Vec<String> {
         let build = ["run", "--quiet", "--profile", "sim", "--package", "jaco-sim"];
-        let mut words: Vec<String> = build.map(str::to_owned).into();
+        let mut args: Vec<String> = build.map(str::to_owned).into();
         if self.bug.is_some() {
-            words.push("--features=seeded-bugs".to_owned());
+            args.push("--features=seeded-bugs".to_owned());
         }
-        words.push("--".to_owned());
+        args.push("--".to_owned());
         let numbers = [("--seeds", Some(self.seeds)), ("--first", Some(self.first))];
         for (name, value) in numbers.into_iter().chain([("--seed", self.seed)]) {
-            words.extend(value.into_iter().flat_map(|value| [name.to_owned(), value.to_string()]));
+            args.extend(value.into_iter().flat_map(|value| [name.to_owned(), value.to_string()]));
         }
-        words.extend(self.bug.iter().flat_map(|bug| ["--bug".to_owned(), bug.clone()]));
+        args.extend(self.bug.iter().flat_map(|bug| ["--bug".to_owned(), bug.clone()]));
         let switches =
             [("--trace", self.trace), ("--twice", self.twice), ("--keep-going", self.keep_going)];
-        words.extend(switches.iter().filter(|(_, on)| *on).map(|(name, _)| (*name).to_owned()));
-        words
+        args.extend(switches.iter().filter(|(_, on)| *on).map(|(name, _)| (*name).to_owned()));
+        args
     }
 }
 
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mistakes_are_compiled_in_only_when_one_is_asked_for() {
+    fn injected_bugs_are_compiled_in_only_on_request() {
         let sim = |bug: Option<&str>| Sim {
             seeds: 5,
             first: 1,
@@ -79,9 +79,9 @@ mod tests {
             twice: false,
             keep_going: false,
         };
-        let plain = sim(None).words();
+        let plain = sim(None).args();
         assert!(plain.ends_with(&["--seed".into(), "7".into(), "--trace".into()]), "{plain:?}");
         assert!(plain.iter().all(|word| !word.contains("seeded")));
-        assert!(sim(Some("lease-reads")).words().iter().any(|word| word.contains("seeded-bugs")));
+        assert!(sim(Some("lease-reads")).args().iter().any(|word| word.contains("seeded-bugs")));
     }
 }

@@ -1,43 +1,62 @@
-//! `cargo xtask soak`: kills of one daemon or of a cluster's, for as long as one likes.
+//! `cargo xtask soak`: long-running tests of crash recovery and memory growth.
 
+mod memory;
+
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use argh::FromArgs;
 use jaco_it::{Bounds, jaco_binary, siege, storm, with_cluster_of};
 use jaco_lab::{Artifact, build_binary};
 
-/// kill -9 daemons at random moments while changes run, and check that nothing is lost.
+/// Kill daemons at random during changes and check that nothing is lost. With --applies, check for
+/// memory leaks instead.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "soak")]
 pub(crate) struct Soak {
-    /// members of the cluster (default 1)
+    /// number of nodes (default 1)
     #[argh(option, default = "1")]
     nodes: u8,
-    /// kills (default 200)
+    /// number of kills (default 200)
     #[argh(option, default = "200")]
     kills: u32,
-    /// minutes after which it ends early (default 60)
+    /// stop killing after this many minutes (default 60)
     #[argh(option, default = "60")]
     minutes: u64,
-    /// an optimised build, without the checks after every step that make starts slow
+    /// use a release build, which starts faster because it skips the invariant checks
     #[argh(switch)]
     release: bool,
-    /// seed of every moment and choice (default 1)
+    /// seed of the random choices (default 1)
     #[argh(option, default = "1")]
     seed: u64,
+    /// run this many applies on three nodes, without kills, and check that memory levels off
+    #[argh(option)]
+    applies: Option<u64>,
+    /// a jaco binary to test instead of a fresh build
+    #[argh(option)]
+    jaco: Option<PathBuf>,
+    /// record the figures of --applies in docs/benchmarks.md
+    #[argh(switch)]
+    write: bool,
 }
 
 impl Soak {
     pub(crate) fn run(self) -> Result<ExitCode> {
+        ensure!(!self.write || self.applies.is_some(), "--write needs --applies");
         jaco_lab::ensure_tools()?;
         let length = Duration::from_secs(60 * self.minutes);
-        let jaco = if self.release {
+        let jaco = if let Some(path) = self.jaco {
+            std::path::absolute(path)?
+        } else if self.release {
             build_binary(Artifact { package: "jaco", is_static: false, is_release: true })?
         } else {
             jaco_binary()?
         };
+        if let Some(applies) = self.applies {
+            return memory::run(&jaco, applies, self.write).map(|()| ExitCode::SUCCESS);
+        }
         let bounds = Bounds { kills: self.kills, length, seed: self.seed };
         if self.nodes == 1 {
             with_cluster_of(&jaco, "soak", 1, 1, |cluster| {
@@ -47,7 +66,7 @@ impl Soak {
             return Ok(ExitCode::SUCCESS);
         }
         with_cluster_of(&jaco, "soak", self.nodes, self.nodes.into(), |cluster| {
-            // A round is told as it ends: a long siege that is ended early has said something.
+            // Print every round, so that an interrupted run still has results.
             let toll = siege(cluster, bounds, |toll| eprintln!("{}", toll.json()))?;
             println!("{}", toll.json());
             Ok(())

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: everything that proves something, with one runner.
+//! `cargo xtask test`: builds and runs all tests.
 
 use std::process::{Command, ExitCode, Stdio};
 
@@ -8,46 +8,46 @@ use jaco_lab::{
     Artifact, build_binary, build_jaco_and_tests, ensure_test_tools, ensure_tools, first_release,
 };
 
-use crate::parts::Parts;
-use crate::run::{cargo, exit_code};
+use crate::phases::Phases;
+use crate::workspace::{cargo, exit_code};
 
-/// Install what is missing, build the test binaries and run all tests of the workspace.
+/// Install missing tools, then build and run all tests of the workspace.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "test")]
 pub(crate) struct Test {
-    /// run the tests of other releases of Docker Engine instead, which are downloaded at first
+    /// run the tests with other Docker Engine releases instead; downloads them on first use
     #[argh(switch)]
     engines: bool,
-    /// run only the tests that hold this version against earlier releases
+    /// run only the compatibility tests with earlier releases
     #[argh(switch)]
     releases: bool,
     /// run only tests whose name contains one of these
     #[argh(positional)]
     filters: Vec<String>,
 
-    /// run those of the kernel in a guest with Debian's kernel instead; filters may name its runs
+    /// run the kernel tests in a Debian guest instead; filters may name its runs
     #[argh(switch)]
     kernel: bool,
 }
 
-/// Which tests need releases of Docker Engine that the machine does not have.
+/// Cargo arguments for the tests that need other Docker Engine releases.
 const ENGINES: [&str; 6] = ["--package", "jaco-it", "--features", "engines", "--test", "engines"];
 
-/// In the names of the tests that hold this version against earlier releases, or of their modules.
+/// Every compatibility test has this word in its name or module path.
 const RELEASES: &str = "release";
 
 impl Test {
-    /// Runs all tests.
+    /// Returns the options that select all tests.
     pub(crate) fn all() -> Self {
         Self { engines: false, releases: false, filters: Vec::new(), kernel: false }
     }
 
     pub(crate) fn run(self) -> Result<ExitCode> {
-        self.run_after(Parts::begin())
+        self.run_after(Phases::begin())
     }
 
-    /// Runs as the last parts of a longer run.
-    pub(crate) fn run_after(mut self, mut parts: Parts) -> Result<ExitCode> {
+    /// Runs the tests as the last phases of a longer run.
+    pub(crate) fn run_after(mut self, mut phases: Phases) -> Result<ExitCode> {
         if self.kernel {
             return crate::kernel::test(&self.filters);
         }
@@ -56,7 +56,7 @@ impl Test {
         }
         ensure_tools()?;
         ensure_test_tools()?;
-        parts.end("tools of the tests");
+        phases.end("test tools");
         println!("==> build the static probe");
         let probe = Artifact { package: "jaco-probe", is_static: true, is_release: false };
         let probe = build_binary(probe)?;
@@ -64,10 +64,10 @@ impl Test {
         let tests: &[&str] = if self.engines { &ENGINES } else { &["--workspace"] };
         println!("==> build the tests");
         let jaco = build_jaco_and_tests()?;
-        parts.end("build");
+        phases.end("build");
         if self.filters.is_empty() && !self.engines {
-            // On its own: in one build with the rest, the product would have the mistakes too.
-            parts.background.add("find mistakes put in on purpose", mistakes(has_nextest)?);
+            // A separate build, because feature unification would put the bugs into the product.
+            phases.background.add("detect injected bugs", injected_bugs_test(has_nextest)?);
         }
         let mut runner = runner(has_nextest, tests, &self.filters)?;
         runner.env("JACO_TEST_PROBE", probe).env("JACO_TEST_BIN", jaco);
@@ -76,12 +76,12 @@ impl Test {
             if let Some(first) = first_release()? {
                 runner.env("JACO_TEST_FIRST_RELEASE", first);
             }
-            parts.end("first release");
+            phases.end("first release");
         }
         if has_nextest {
-            return Ok(exit_code(parts.test(&mut runner)?));
+            return Ok(exit_code(phases.test(&mut runner)?));
         }
-        parts.background.finish()?;
+        phases.background.finish()?;
         println!("==> test");
         Ok(exit_code(runner.status().context("cannot start the test runner")?))
     }
@@ -93,15 +93,15 @@ fn has_nextest() -> Result<bool> {
     Ok(status.context("cannot start cargo")?.success())
 }
 
-/// The one test that needs code which no product has.
-fn mistakes(has_nextest: bool) -> Result<Command> {
+/// Returns the command that checks that the simulator detects every injected bug.
+fn injected_bugs_test(has_nextest: bool) -> Result<Command> {
     let runner: &[&str] = if has_nextest { &["nextest", "run"] } else { &["test"] };
-    // Of the whole workspace, so that all else is shared with the build of the other tests.
+    // `--workspace` selects the same features as the main build, so its artifacts are reused.
     let build = ["--workspace", "--features", "jaco-sim/seeded-bugs", "--test", "bugs"];
     cargo(runner.iter().copied().chain(build))
 }
 
-/// nextest where it is installed: it runs each test in a process of its own.
+/// Prefers nextest, which runs each test in its own process.
 fn runner(has_nextest: bool, tests: &[&str], filters: &[String]) -> Result<Command> {
     if has_nextest {
         let mut command = cargo(["nextest", "run"])?;
@@ -120,9 +120,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mistakes_are_in_a_build_of_their_own() {
+    fn injected_bugs_have_a_separate_build() {
         for has_nextest in [true, false] {
-            let command = mistakes(has_nextest).unwrap();
+            let command = injected_bugs_test(has_nextest).unwrap();
             let args: Vec<_> = command.get_args().collect();
             assert!(args.windows(2).any(|pair| pair == ["--test", "bugs"]), "{args:?}");
             let tests = runner(has_nextest, &["--workspace"], &[]).unwrap();

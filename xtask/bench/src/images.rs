@@ -1,6 +1,4 @@
-//! `cargo xtask bench images`: an image from the host that built it to three others, until it runs there.
-//!
-//! The files are random bytes, which nobody can compress. Each way has an image of its own.
+//! `cargo xtask bench images`: time and traffic to distribute an image to three other nodes.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -15,12 +13,16 @@ use serde_json::json;
 
 use crate::measure::timed;
 use crate::raft::jaco::Jaco;
-use crate::{Figure, Goal, Sink, on_lab};
+use crate::{Figure, Goal, Reporter, on_lab};
 
-/// Megabytes of the layer that changes.
+const METHOD: &str = "An image of incompressible random bytes is built on one lab host and timed \
+    until it runs on three others. The same is repeated after a 10 MB layer has changed. Each \
+    transfer method gets its own image. Traffic is the sum of the bytes sent by all hosts.";
+
+/// Size of the changed layer in MB.
 const TOP: usize = 10;
 
-/// Send an image to three nodes, beside `docker save | ssh docker load` and a registry.
+/// Send an image to three nodes, compared with `docker save | ssh docker load` and a registry.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "images")]
 pub(crate) struct Images {
@@ -35,7 +37,7 @@ pub(crate) struct Images {
     jaco: Option<PathBuf>,
 }
 
-/// Seconds and megabytes on the wire, for the first version and for the one with a changed layer.
+/// The values of one transfer method, in the order of `FIGURES`.
 type Costs = Vec<f64>;
 
 const FIGURES: [(&str, &str); 4] = [
@@ -46,8 +48,8 @@ const FIGURES: [(&str, &str); 4] = [
 ];
 
 impl Images {
-    pub(crate) fn run(self) -> Result<ExitCode> {
-        let mut sink = Sink::new(self.json.clone())?;
+    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+        let mut reporter = Reporter::new("images", self.json.clone(), write)?;
         on_lab("bench-images", self.jaco.clone(), 4, |jaco, hosts| {
             let peers = [
                 ("docker save | ssh docker load", self.by_ssh(hosts)?),
@@ -56,7 +58,7 @@ impl Images {
             let own = self.by_jaco(jaco, hosts)?;
             for (index, (name, unit)) in FIGURES.into_iter().enumerate() {
                 for (peer, costs) in &peers {
-                    sink.put(&Figure {
+                    reporter.record(&Figure {
                         name: name.into(),
                         value: own[index],
                         unit,
@@ -67,6 +69,7 @@ impl Images {
             }
             Ok(())
         })?;
+        reporter.finish_section(None, METHOD)?;
         Ok(ExitCode::SUCCESS)
     }
 
@@ -102,7 +105,7 @@ impl Images {
         );
         shell(&hosts[0], &format!("ssh-keygen -q -t ed25519 -N '' -f {key}"))?;
         shell(&hosts[0], &format!("(cat /etc/passwd; echo sshd:x:65534:65534::/:) >{key}.users"))?;
-        // Its package is not installed, so its user exists in a mount namespace alone.
+        // The package is not installed, so the sshd user is added in a private mount namespace.
         let script = format!(
             "mkdir -p /run/sshd; mount --bind {key}.users /etc/passwd; exec env {:?} -D -f /dev/null -h {key} \
              -o AuthorizedKeysFile={key}.pub -o AuthenticationMethods=publickey -o StrictModes=no -o PidFile=none",
@@ -145,6 +148,7 @@ impl Images {
         let mut costs = Vec::new();
         for _ in 0..2 {
             hosts[0].build_image(tag, "base", "top", &random(TOP)?)?;
+            // Flush the build's writes so that they do not slow the transfer down.
             shell(&hosts[0], "sync")?;
             let before = bytes_sent(hosts)?;
             let (took, ()) = timed(|| deliver(tag))?;
@@ -154,7 +158,7 @@ impl Images {
     }
 }
 
-/// Brings the image to all hosts but the first at once, and starts a container on each.
+/// Transfers the image to all hosts but the first concurrently, and starts a container on each.
 fn run_on_others(
     hosts: &[Host],
     tag: &str,
@@ -179,6 +183,7 @@ fn shell(host: &Host, script: &str) -> Result<()> {
 }
 
 fn bytes_sent(hosts: &[Host]) -> Result<f64> {
+    // The bridge's end of a veth pair receives the bytes that the host sends.
     let of = |host: &Host| {
         Ok(fs::read_to_string(format!("/sys/class/net/{}/statistics/rx_bytes", host.veth()))?
             .trim()

@@ -1,11 +1,11 @@
-//! Clocks, percentiles and what /proc says of a process.
+//! Timers, percentiles and process statistics from /proc.
 
 use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// The time that `work` took.
+/// Runs `work` and returns its duration and result.
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 pub(crate) fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(Duration, T)> {
     let start = Instant::now();
@@ -13,16 +13,16 @@ pub(crate) fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(Duration, T)
     Ok((start.elapsed(), value))
 }
 
-/// A stopwatch that runs from now on.
+/// Returns a function that gives the time elapsed since this call.
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 pub(crate) fn stopwatch() -> impl Fn() -> Duration + Sync {
     let start = Instant::now();
     move || start.elapsed()
 }
 
-/// Does nothing for so long. Parking alone may end early.
+/// Sleeps for `length`. The loop handles spurious wakeups.
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
-pub(crate) fn rest(length: Duration) {
+pub(crate) fn sleep(length: Duration) {
     let start = Instant::now();
     while let Some(left) = length.checked_sub(start.elapsed()).filter(|left| !left.is_zero()) {
         std::thread::park_timeout(left);
@@ -37,13 +37,12 @@ pub(crate) fn percentile(samples: &mut [Duration], part: f64) -> Duration {
     samples.get(index).copied().unwrap_or_default()
 }
 
-/// The middle of some samples.
+/// Returns NaN if there are no samples.
 pub(crate) fn median(samples: &mut [f64]) -> f64 {
     samples.sort_by(f64::total_cmp);
     samples.get(samples.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// Milliseconds with fractions.
 pub(crate) fn ms(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1_000.0
 }
@@ -53,12 +52,12 @@ pub(crate) fn rss_mb(pid: u32) -> Result<f64> {
     memory_mb(pid, "VmRSS")
 }
 
-/// The most that a process has had since its start or [`reset_peak`], in MB (10^6 bytes).
+/// Peak resident memory since the process started or since [`reset_peak`], in MB.
 pub(crate) fn peak_rss_mb(pid: u32) -> Result<f64> {
     memory_mb(pid, "VmHWM")
 }
 
-/// Forgets the peak so far.
+/// Resets `VmHWM`; see `clear_refs` in proc(5).
 pub(crate) fn reset_peak(pid: u32) -> Result<()> {
     fs::write(format!("/proc/{pid}/clear_refs"), "5").context("clear_refs")
 }
@@ -88,6 +87,7 @@ pub(crate) fn thread_seconds(pid: u32, name: &str) -> Result<f64> {
 }
 
 fn stat_seconds(stat: &str) -> Result<f64> {
+    // The command name may contain spaces, so fields are counted from its closing parenthesis.
     let (_, fields) = stat.rsplit_once(") ").context("unexpected /proc/PID/stat")?;
     let fields: Vec<&str> = fields.split(' ').collect();
     let ticks = |index: usize| fields.get(index).and_then(|field| field.parse::<f64>().ok());

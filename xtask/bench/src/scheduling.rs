@@ -1,7 +1,4 @@
-//! `cargo xtask bench scheduling`: rollouts beside Swarm, and decisions in clusters of several sizes.
-//!
-//! Decisions need no hosts. The scheduler and the state machine are those of the daemon. Nodes do as they are told at once, so
-//! that only the time of decisions is counted.
+//! `cargo xtask bench scheduling`: placement time by cluster size, rollouts and downtime.
 
 mod downtime;
 mod rollouts;
@@ -32,16 +29,16 @@ use jaco_state::State;
 use serde_json::json;
 
 use super::measure::{ms, rss_mb, stopwatch};
-use super::{Figure, Goal, Sink};
+use super::{Figure, Goal, PartSpec, Reporter};
 
-/// Placing replicas, rollouts beside Docker Swarm, and the downtime of one replica beside Docker.
+/// Measure placement, rollouts (against Docker Swarm) and single-replica downtime (against Docker).
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "scheduling")]
 pub(crate) struct Scheduling {
-    /// also write the lines to this file
+    /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
-    /// only up to so many nodes (default 5000)
+    /// largest cluster size for placement (default 5000)
     #[argh(option, default = "5_000")]
     nodes: usize,
     /// measure only this part: placement, rollouts or downtime; may be given several times
@@ -59,39 +56,51 @@ enum Part {
     Downtime,
 }
 
-const PARTS: [(&str, Part); 3] =
-    [("placement", Part::Placement), ("rollouts", Part::Rollouts), ("downtime", Part::Downtime)];
+const PARTS: [PartSpec<Part>; 3] = [
+    ("placement", Part::Placement, PLACEMENT_METHOD),
+    ("rollouts", Part::Rollouts, rollouts::METHOD),
+    ("downtime", Part::Downtime, downtime::METHOD),
+];
 
 fn part(text: &str) -> Result<Part, String> {
-    super::part_named(&PARTS, text)
+    super::parse_part(&PARTS, text)
 }
 
-/// Nodes of each cluster, and the goals for placing all replicas and for one change, in milliseconds.
+const PLACEMENT_METHOD: &str = "The daemon's scheduler and state machine run in one process with \
+    simulated nodes and 20 replicas per node. Only the scheduler's time counts. Adding one \
+    replica is the median of nine changes.";
+
+/// Cluster sizes, with the goals in milliseconds for placing all replicas and for one change.
 const SIZES: [(usize, Goal, Goal); 3] = [
-    (50, Goal::Most(100.0), Goal::None),
+    (50, Goal::AtMost(100.0), Goal::None),
     (500, Goal::None, Goal::None),
-    (5_000, Goal::Most(20_000.0), Goal::Most(50.0)),
+    (5_000, Goal::AtMost(20_000.0), Goal::AtMost(50.0)),
 ];
-/// Replicas for each node, services of each deployment and replicas of each service.
+/// Replicas per node, services per deployment and replicas per service.
 const PER_NODE: usize = 20;
 const SERVICES: usize = 10;
 const REPLICAS: usize = 10;
-/// Single changes, of which the middle one counts.
+/// Number of single changes; their median is reported.
 const CHANGES: usize = 9;
 
 impl Scheduling {
-    pub(crate) fn run(self) -> Result<ExitCode> {
+    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
         if cfg!(debug_assertions) && (self.part.is_empty() || self.part.contains(&Part::Placement))
         {
-            return super::again_as_release();
+            return super::exec_release_build();
         }
-        Sink::new(self.json.clone())?.measure(&PARTS, &self.part, |part, sink| match part {
+        let reporter = Reporter::new("scheduling", self.json.clone(), write)?;
+        reporter.measure(&PARTS, &self.part, |part, reporter| match part {
             Part::Placement => {
                 let mut sizes = SIZES.into_iter().filter(|(nodes, ..)| *nodes <= self.nodes);
-                sizes.try_for_each(|(n_nodes, all, one)| measure(n_nodes, all, one, sink))
+                sizes.try_for_each(|(n_nodes, all, one)| measure(n_nodes, all, one, reporter))
             }
-            Part::Rollouts => self.on_lab(3, |jaco, hosts| rollouts::measure(jaco, hosts, sink)),
-            Part::Downtime => self.on_lab(1, |jaco, hosts| downtime::measure(jaco, hosts, sink)),
+            Part::Rollouts => {
+                self.on_lab(3, |jaco, hosts| rollouts::measure(jaco, hosts, reporter))
+            }
+            Part::Downtime => {
+                self.on_lab(1, |jaco, hosts| downtime::measure(jaco, hosts, reporter))
+            }
         })?;
         Ok(ExitCode::SUCCESS)
     }
@@ -101,7 +110,7 @@ impl Scheduling {
     }
 }
 
-fn measure(n_nodes: usize, all: Goal, one: Goal, sink: &mut Sink) -> Result<()> {
+fn measure(n_nodes: usize, all: Goal, one: Goal, reporter: &mut Reporter) -> Result<()> {
     let n_replicas = n_nodes * PER_NODE;
     let memory = rss_mb(std::process::id())?;
     let mut cluster = Cluster::new(n_nodes)?;
@@ -111,14 +120,14 @@ fn measure(n_nodes: usize, all: Goal, one: Goal, sink: &mut Sink) -> Result<()> 
     cluster.settle()?;
     let placed = cluster.state.instances.len();
     ensure!(placed == n_replicas, "{placed} of {n_replicas} replicas were placed");
-    let cold = std::mem::take(&mut cluster.decided);
+    let cold = std::mem::take(&mut cluster.scheduler_time);
     let used = rss_mb(std::process::id())? - memory;
     let mut single = Vec::new();
     for number in 0..CHANGES {
         let name = format!("d{number}");
         cluster.scale(&name, REPLICAS + 1)?;
         cluster.settle()?;
-        single.push(std::mem::take(&mut cluster.decided));
+        single.push(std::mem::take(&mut cluster.scheduler_time));
     }
     single.sort();
     let placed = cluster.state.instances.len();
@@ -131,19 +140,24 @@ fn measure(n_nodes: usize, all: Goal, one: Goal, sink: &mut Sink) -> Result<()> 
         peer: None,
         goal,
     };
-    sink.put(&figure(format!("placement {place}"), ms(cold), "ms", all))?;
-    sink.put(&figure(format!("one replica more {place}"), ms(single[CHANGES / 2]), "ms", one))?;
-    sink.put(&figure(format!("memory for the state {place}"), used, "MB", Goal::None))
+    reporter.record(&figure(format!("placement {place}"), ms(cold), "ms", all))?;
+    reporter.record(&figure(
+        format!("adding one replica to a cluster {place}"),
+        ms(single[CHANGES / 2]),
+        "ms",
+        one,
+    ))?;
+    reporter.record(&figure(format!("memory for the state {place}"), used, "MB", Goal::None))
 }
 
-/// A state, and the scheduler of its leader.
+/// A state machine and the leader's scheduler, without real nodes.
 struct Cluster {
     state: State,
     scheduler: Scheduler,
     now: u64,
-    /// The time that decisions took.
-    decided: Duration,
-    /// The deployments that changed since the scheduler was last told.
+    /// Time spent in the scheduler.
+    scheduler_time: Duration,
+    /// Deployments that changed since the scheduler's last input.
     changed: BTreeSet<DeploymentName>,
 }
 
@@ -155,10 +169,10 @@ impl Cluster {
             state,
             scheduler,
             now: 1_000,
-            decided: Duration::ZERO,
+            scheduler_time: Duration::ZERO,
             changed: BTreeSet::new(),
         };
-        // Blocks for every network on every node.
+        // The pool must have enough blocks for every network on every node.
         let ipam: Ipam = serde_json::from_value(json!({"pool": "10.0.0.0/8", "block_prefix": 28}))?;
         cluster.send(Command::InitCluster(Box::new(InitCluster {
             cluster_id: ClusterId::new("00000000-0000-0000-0000-000000000001"),
@@ -226,7 +240,7 @@ impl Cluster {
         self.send(Command::Scale { deployment, services })
     }
 
-    /// Decides and obeys until nothing is left to do.
+    /// Runs the scheduler and the simulated nodes until both are idle.
     fn settle(&mut self) -> Result<()> {
         loop {
             let state = Arc::new(self.state.clone());
@@ -238,15 +252,15 @@ impl Cluster {
                 self.now += 50;
                 effects = self.scheduler.wake(self.now());
             }
-            self.decided += clock();
+            self.scheduler_time += clock();
             let is_idle = effects.is_empty();
             for Effect::Propose { op, command } in effects {
                 self.send(command)?;
                 let done = Input::Proposed { op, result: Ok(()) };
                 self.scheduler.step(self.now(), done);
             }
-            if !self.obey()? && is_idle {
-                // New replicas are watched for a while.
+            if !self.report_running()? && is_idle {
+                // Skip ahead over the time for which new replicas are monitored.
                 match self.scheduler.deadline() {
                     Some(deadline) => self.now = self.now.max(deadline.0),
                     None => return Ok(()),
@@ -255,8 +269,8 @@ impl Cluster {
         }
     }
 
-    /// Every container that should run does; gives whether one is new.
-    fn obey(&mut self) -> Result<bool> {
+    /// Reports all instances as running. Returns true if any was not running before.
+    fn report_running(&mut self) -> Result<bool> {
         let mut reports: BTreeMap<NodeId, Vec<InstanceReport>> = BTreeMap::new();
         for instance in self.state.instances.values() {
             if instance.status.state != InstanceState::Running {
@@ -264,11 +278,11 @@ impl Cluster {
                 reports.entry(instance.node.clone()).or_default().push(report);
             }
         }
-        let is_news = !reports.is_empty();
+        let has_reports = !reports.is_empty();
         for (node, instances) in reports {
             self.send(Command::Report { node, instances, volumes: Vec::new() })?;
         }
-        Ok(is_news)
+        Ok(has_reports)
     }
 }
 
@@ -306,7 +320,7 @@ fn spec(name: &str) -> Result<DeploymentSpec> {
     outcome.spec.with_context(|| format!("{:?}", outcome.problems))
 }
 
-/// A member with 16 cores and 64 GiB.
+/// Returns a node with 16 cores and 64 GiB.
 fn node(number: usize) -> Node {
     Node {
         status: NodeStatus::Ready,

@@ -1,4 +1,4 @@
-//! Three hosts become one cluster, lose their leader, and go on.
+//! The three-node demo: joins, networking, leader failover and node removal.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,65 +8,63 @@ use jaco_lab::site::{Member, Site};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-use super::{door, example};
+use super::{example, ingress};
 
-/// Hosts of this tour.
 pub(super) const HOSTS: u8 = 3;
 
-/// The deployment of the example, and its service with replicas.
+/// The example deployment and its replicated service.
 const DEPLOYMENT: &str = "hello";
 const SERVICE: &str = "hello/web";
 
-/// There is no service on these hosts that could be enabled.
-const NOT_AT_BOOT: &str = "--no-systemd-enable";
+/// Lab hosts have no systemd unit to enable.
+const NO_SYSTEMD_ENABLE: &str = "--no-systemd-enable";
 
-/// Longest time until the members agree again, or a daemon has ended.
+/// Timeout for each expected cluster state.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Pause after a refused write.
+/// Delay between retries.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// The way from three hosts to a cluster, through a loss, and back.
-pub(super) fn tour(site: &mut Site) -> Result<()> {
-    form(site)?;
+pub(super) fn run_demo(site: &mut Site) -> Result<()> {
+    form_cluster(site)?;
     let path = example(DEPLOYMENT)?;
     let path = path.to_str().context("the path of the examples is not UTF-8")?.to_owned();
     apply_through_a_follower(site, &path)?;
-    talk_across_hosts(site)?;
-    meet_a_stranger(site)?;
-    let lost = lose_the_leader(site)?;
-    come_back(site, lost)?;
+    show_service_discovery(site)?;
+    show_isolation(site)?;
+    let lost = kill_leader(site)?;
+    restart_node(site, lost)?;
     leave_and_join(site)?;
-    door::tour(site)?;
-    println!("\n==> remove the stack");
+    ingress::run_demo(site)?;
+    println!("\n==> delete the deployment");
     site.member(0).show(&["delete", DEPLOYMENT, "--volumes", "--yes"])
 }
 
-fn form(site: &Site) -> Result<()> {
-    println!("\n==> form a cluster: one node begins it, the others join with a token each");
+fn form_cluster(site: &Site) -> Result<()> {
+    println!("\n==> form a cluster: one node initialises it, the others join with a token each");
     let first = site.member(0);
-    first.show(&["cluster", "init", "--name", "demo", NOT_AT_BOOT])?;
+    first.show(&["cluster", "init", "--name", "demo", NO_SYSTEMD_ENABLE])?;
     first.wait_until_ready()?;
-    for newcomer in &site.members()[1..] {
-        join(first, newcomer)?;
+    for joiner in &site.members()[1..] {
+        join(first, joiner)?;
     }
-    settle(site)?;
+    wait_until_healthy(site)?;
     site.member(2).show(&["cluster", "status"])
 }
 
-/// Takes the command that the member prints, and runs it on the newcomer.
-fn join(member: &Member, newcomer: &Member) -> Result<()> {
+/// Issues a join token and runs the printed command on the new node.
+fn join(member: &Member, joiner: &Member) -> Result<()> {
     println!("{}$ jaco node issue-join-token", member.name());
     let issued = member.json(&["node", "issue-join-token"])?;
     let command = issued["command"].as_str().context("no command")?;
     println!("  {command}");
-    let words = command.strip_prefix("sudo jaco ").context("another command than expected")?;
-    let words: Vec<&str> = words.split_whitespace().chain([NOT_AT_BOOT]).collect();
-    newcomer.show(&words)
+    let args = command.strip_prefix("sudo jaco ").context("unexpected join command")?;
+    let args: Vec<&str> = args.split_whitespace().chain([NO_SYSTEMD_ENABLE]).collect();
+    joiner.show(&args)
 }
 
 fn apply_through_a_follower(site: &Site, path: &str) -> Result<()> {
-    let leader = settle(site)?;
+    let leader = wait_until_healthy(site)?;
     let follower = &site.members()[(leader + 1) % site.members().len()];
     let led = site.member(leader).name();
     println!("\n==> apply through {}, a follower; {led} leads", follower.name());
@@ -74,7 +72,7 @@ fn apply_through_a_follower(site: &Site, path: &str) -> Result<()> {
     site.member(leader).show(&["status", DEPLOYMENT])?;
     site.member(0).show(&["node", "list"])?;
 
-    println!("\n==> answers of the containers, each asked from inside its own host");
+    println!("\n==> request each container's greeting from its own host");
     let rows = follower.json(&["ps", SERVICE])?;
     for member in site.members() {
         let rows = rows.as_array().map_or(&[][..], Vec::as_slice);
@@ -90,26 +88,27 @@ fn apply_through_a_follower(site: &Site, path: &str) -> Result<()> {
     site.member(1).show(&["logs", SERVICE, "--tail", "1"])
 }
 
-/// Each replica of the service asks the store by its name, wherever that is.
-fn talk_across_hosts(site: &Site) -> Result<()> {
-    println!("\n==> one network: each replica asks the store by its name, on whatever host it is");
+/// Shows that every replica reaches the store by name, on any host.
+fn show_service_discovery(site: &Site) -> Result<()> {
+    println!("\n==> service discovery: each replica reaches the store by name, on any host");
     let store = container_of(site, "hello", "store")?;
     let webs =
         site.members().iter().map(|member| Ok((member, containers_on(member, "hello", "web")?)));
     for (member, ids) in webs.collect::<Result<Vec<_>>>()? {
         for id in ids {
-            let ask = ["exec", &id, "/probe", "client", "get", "http://store:8080/"];
-            let page = until("an answer of the store", LIMIT, || Ok(member.docker(&ask).ok()))?;
+            let request = ["exec", &id, "/probe", "client", "get", "http://store:8080/"];
+            let page =
+                until("a response from the store", LIMIT, || Ok(member.docker(&request).ok()))?;
             let name = page.lines().next().unwrap_or_default();
-            println!("a web on {} asked store on {}: {name}", member.name(), store.0.name());
+            println!("web on {} reached store on {}: {name}", member.name(), store.0.name());
         }
     }
     Ok(())
 }
 
-/// A container of another deployment finds neither the name nor the address.
-fn meet_a_stranger(site: &Site) -> Result<()> {
-    println!("\n==> and a wall: a container of another deployment finds neither name nor way");
+/// Shows that another deployment can reach the store neither by name nor by address.
+fn show_isolation(site: &Site) -> Result<()> {
+    println!("\n==> isolation: another deployment cannot reach the store by name or address");
     let path = example("stranger")?;
     let path = path.to_str().context("the path of the examples is not UTF-8")?.to_owned();
     site.member(0).show(&["apply", &path])?;
@@ -120,8 +119,8 @@ fn meet_a_stranger(site: &Site) -> Result<()> {
     for host in ["store", "store.hello.jaco.internal", address] {
         let url = format!("http://{host}:8080/");
         let answer = member.docker(&["exec", &id, "/probe", "client", "get", &url]);
-        ensure!(answer.is_err(), "the stranger got an answer of {url}");
-        println!("visitor on {} asked {url}: no answer", member.name());
+        ensure!(answer.is_err(), "another deployment reached {url}");
+        println!("visitor on {} cannot reach {url}", member.name());
     }
     site.member(0).show(&["delete", "stranger", "--yes"])
 }
@@ -136,7 +135,7 @@ fn containers_on(member: &Member, deployment: &str, service: &str) -> Result<Vec
     Ok(all.iter().filter(of).filter_map(|one| one["Id"].as_str().map(str::to_owned)).collect())
 }
 
-/// The only container of a service, and the member on whose host it is.
+/// Returns the node and id of a service's only container.
 fn container_of<'a>(
     site: &'a Site,
     deployment: &str,
@@ -150,10 +149,10 @@ fn container_of<'a>(
     bail!("no container of {deployment}/{service}")
 }
 
-/// Kills the leader's daemon; gives which it was.
+/// Kills the leader's daemon and returns its index.
 #[expect(clippy::disallowed_methods, reason = "the demo shows how long a loss takes")]
-fn lose_the_leader(site: &mut Site) -> Result<usize> {
-    let lost = settle(site)?;
+fn kill_leader(site: &mut Site) -> Result<usize> {
+    let lost = wait_until_healthy(site)?;
     let before = containers(site)?;
     println!("\n==> kill -9 the daemon of {}, the leader", site.member(lost).name());
     site.member_mut(lost).daemon().kill()?;
@@ -165,9 +164,9 @@ fn lose_the_leader(site: &mut Site) -> Result<usize> {
         site.member(survivor).name()
     );
     ensure!(containers(site)? == before, "a container was touched by the loss of the leader");
-    println!("all {} containers run on, also those on the lost node", before.len());
+    println!("all {} containers keep running, including those on the lost node", before.len());
 
-    println!("\n==> the cluster goes on: what the lost node ran starts elsewhere, its data waits");
+    println!("\n==> failover: the lost node's replicas start elsewhere, unless they have a volume");
     let (survivor, lost_name) = (site.member(survivor), site.member(lost).name());
     until("the loss to be noticed", LIMIT, || {
         let view = survivor.api().get("/v1/cluster")?;
@@ -175,7 +174,7 @@ fn lose_the_leader(site: &mut Site) -> Result<usize> {
         let is_down = |row: &Value| row["hostname"] == lost_name && row["status"] == "down";
         Ok(rows.iter().any(is_down).then_some(()))
     })?;
-    println!("{lost_name} is known to be down after {:.1} s", since.elapsed().as_secs_f64());
+    println!("{lost_name} was declared down after {:.1} s", since.elapsed().as_secs_f64());
     let (_, service) = SERVICE.split_once('/').context("no service")?;
     until("three replicas", LIMIT, || {
         let rows = survivor.api().get(&format!("/v1/replicas?deployment={DEPLOYMENT}"))?;
@@ -191,12 +190,12 @@ fn lose_the_leader(site: &mut Site) -> Result<usize> {
     Ok(lost)
 }
 
-/// Writes through one survivor after the other until one accepts; gives which.
+/// Retries a write on the survivors in turn, and returns the index of the one that accepts it.
 fn first_write(site: &Site, lost: usize) -> Result<usize> {
     let survivors: Vec<usize> = (0..site.members().len()).filter(|one| *one != lost).collect();
     let mut turns = survivors.iter().cycle();
     until("an accepted write", LIMIT, || {
-        let Some(&turn) = turns.next() else { bail!("nobody is left") };
+        let Some(&turn) = turns.next() else { bail!("no node is left") };
         let change = json!({ "services": { "web": 3 } });
         let path = format!("/v1/deployments/{DEPLOYMENT}/scale");
         let written = site.member(turn).api().post(&path, &change);
@@ -207,10 +206,10 @@ fn first_write(site: &Site, lost: usize) -> Result<usize> {
     })
 }
 
-fn come_back(site: &mut Site, lost: usize) -> Result<()> {
+fn restart_node(site: &mut Site, lost: usize) -> Result<()> {
     println!("\n==> {} comes back and catches up", site.member(lost).name());
     site.member_mut(lost).daemon().start_again()?;
-    settle(site)?;
+    wait_until_healthy(site)?;
     for member in site.members() {
         let view = member.api().get("/v1/cluster")?;
         println!(
@@ -235,31 +234,31 @@ fn leave_and_join(site: &mut Site) -> Result<()> {
     site.member(other).show(&["node", "remove", &name])?;
     let daemon = site.member_mut(leaving).daemon();
     let code = until("the end of the removed daemon", LIMIT, || daemon.ended())?;
-    println!("its daemon has ended with {code}; systemd would start it again, as is done here");
+    println!("its daemon exited with {code}; restarting it, as systemd would");
     daemon.start_again()?;
     site.member(leaving).show(&["cluster", "status"])?;
     site.member(other).show(&["status", DEPLOYMENT])?;
 
     println!("\n==> and join it again");
     join(site.member(other), site.member(leaving))?;
-    settle(site)?;
+    wait_until_healthy(site)?;
     site.member(leaving).show(&["node", "list"])
 }
 
-/// Waits until all members are ready, agree on the leader and have applied the same; gives the
+/// Waits until all members are ready and agree on the leader and the applied index. Returns the
 /// leader.
-fn settle(site: &Site) -> Result<usize> {
+fn wait_until_healthy(site: &Site) -> Result<usize> {
     let seen = || -> Option<usize> {
         let views = site.members().iter().map(|member| member.api().get("/v1/cluster").ok());
         let views = views.collect::<Option<Vec<Value>>>()?;
         let rows: Vec<&Value> =
             views.iter().filter_map(|v| v["nodes"].as_array()).flatten().collect();
-        let is_well = |row: &&Value| row["status"] == "ready" && row["suffrage"] == "voter";
+        let is_healthy = |row: &&Value| row["status"] == "ready" && row["suffrage"] == "voter";
         let wanted = views.len() * views.len();
-        let is_well = rows.len() == wanted && rows.iter().all(is_well);
+        let is_healthy = rows.len() == wanted && rows.iter().all(is_healthy);
         let agree = |key: &str| views.iter().all(|view| view[key] == views[0][key]);
         let leader = views[0]["leader"].as_str().filter(|_| agree("leader") && agree("raft_index"));
-        site.members().iter().position(|member| is_well && leader == Some(member.name()))
+        site.members().iter().position(|member| is_healthy && leader == Some(member.name()))
     };
     until("a healthy cluster", LIMIT, || {
         let leader = seen();
@@ -270,7 +269,7 @@ fn settle(site: &Site) -> Result<usize> {
     })
 }
 
-/// When each container of the stack was started, by its id.
+/// Returns the start time of each of the deployment's containers, by id.
 fn containers(site: &Site) -> Result<BTreeMap<String, String>> {
     let mut found = BTreeMap::new();
     for member in site.members() {

@@ -1,4 +1,4 @@
-//! The guest: qemu, and what it says on its serial line.
+//! Boots a guest in qemu and reads its serial console.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -12,11 +12,11 @@ use anyhow::{Context, Result};
 use super::packages::System;
 use super::report::Report;
 
-/// A guest that says nothing for this long hangs. Every test says something when it ends, and
-/// without help of the processor all takes ten to twenty times as long.
-const SILENCE: Duration = Duration::from_secs(600);
+/// A guest without output for this long counts as hung. Every test prints a line when it ends, but
+/// emulation is ten to twenty times slower than native code.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Ends the guest with its owner.
+/// Kills qemu on drop.
 struct Guest(Child);
 
 impl Drop for Guest {
@@ -31,11 +31,11 @@ impl Drop for Guest {
 pub(super) enum Root<'a> {
     /// An initial RAM disk.
     Memory(&'a Path),
-    /// An image of ext4, which keeps what the guest writes.
+    /// An ext4 image that persists across boots.
     Disk(&'a Path),
 }
 
-/// Boots it and listens until it powers off.
+/// Boots a guest and collects its output until it powers off.
 pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report> {
     let mut qemu = system.command(system.file("usr/bin/qemu-system-x86_64")?);
     for place in ["usr/share/qemu", "usr/share/seabios"] {
@@ -45,7 +45,7 @@ pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report
         .args(["-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"])
         .args(["-serial", "stdio", "-kernel"])
         .arg(system.kernel())
-        // A guest that panics resets, which ends it.
+        // A kernel panic reboots at once, which `-no-reboot` turns into an exit.
         .args(["-append", "console=ttyS0 panic=-1 quiet mitigations=off root=/dev/nvme0n1 rw"])
         .stdout(Stdio::piped());
     match root {
@@ -57,7 +57,7 @@ pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report
     };
     let mut guest = Guest(qemu.spawn().context("cannot start qemu")?);
     let output = guest.0.stdout.take().context("qemu has no output")?;
-    let mut log = File::create(log).with_context(|| format!("make {}", log.display()))?;
+    let mut log = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
     let (send, lines) = channel();
     std::thread::spawn(move || {
         let mut output = BufReader::new(output);
@@ -72,7 +72,7 @@ pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report
     });
     let mut report = Report::default();
     loop {
-        match lines.recv_timeout(SILENCE) {
+        match lines.recv_timeout(OUTPUT_TIMEOUT) {
             Ok(line) => {
                 println!("{line}");
                 writeln!(log, "{line}").context("write the guest's log")?;
@@ -80,7 +80,7 @@ pub(super) fn boot(log: &Path, system: &System, root: Root<'_>) -> Result<Report
             }
             Err(RecvTimeoutError::Disconnected) => return Ok(report),
             Err(RecvTimeoutError::Timeout) => {
-                eprintln!("the guest is silent and is ended");
+                eprintln!("the guest stopped printing output; killing it");
                 return Ok(report);
             }
         }

@@ -1,7 +1,7 @@
-//! Debian packages, unpacked beside each other and never installed.
+//! Downloads and unpacks Debian packages without installing them.
 //!
-//! Those that are installed here already are taken from the system. The set is complete once its
-//! mark is written; after that no network is needed.
+//! Packages that the host already has are used from there. A marker file records that the set is
+//! complete; later runs need no network.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,23 +9,23 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-/// What a guest is made of.
+/// Packages needed to build and run a guest.
 const PACKAGES: [&str; 4] = ["qemu-system-x86", "busybox-static", "kmod", "debootstrap"];
-/// Depends on the newest kernel for guests, in which WireGuard is a module.
+/// Metapackage of the newest cloud kernel, in which WireGuard is a module.
 const KERNEL: &str = "linux-image-cloud-amd64";
-/// Where Debian keeps libraries.
+/// Debian's library directories.
 const LIBRARIES: [&str; 2] = ["lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu"];
 
 /// A directory with unpacked packages.
 #[derive(Debug)]
 pub(super) struct System {
     root: PathBuf,
-    /// The kernel's version, as its directories have it.
+    /// The kernel version as it appears in paths.
     pub(super) version: String,
 }
 
 impl System {
-    /// The kernel itself.
+    /// Returns the path of the kernel image.
     pub(super) fn kernel(&self) -> PathBuf {
         self.root.join("boot").join(format!("vmlinuz-{}", self.version))
     }
@@ -35,20 +35,20 @@ impl System {
         self.root.join("lib/modules").join(&self.version)
     }
 
-    /// A file of a package: unpacked here, or of this machine.
+    /// Finds a file in the unpacked packages or on the host.
     pub(super) fn file(&self, path: &str) -> Result<PathBuf> {
         let places = [self.root.join(path), Path::new("/").join(path)];
         let found = places.into_iter().find(|place| place.is_file());
         found.with_context(|| format!("no package has {path}"))
     }
 
-    /// A directory of a package, likewise.
+    /// Finds a directory in the unpacked packages or on the host.
     pub(super) fn directory(&self, path: &str) -> PathBuf {
         let unpacked = self.root.join(path);
         if unpacked.is_dir() { unpacked } else { Path::new("/").join(path) }
     }
 
-    /// A program that finds its libraries among the packages.
+    /// Returns a command that loads libraries from the unpacked packages.
     pub(super) fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new(program);
         let search = LIBRARIES.map(|place| self.root.join(place).display().to_string()).join(":");
@@ -57,26 +57,26 @@ impl System {
     }
 }
 
-/// Downloads and unpacks what is missing in `cache`.
+/// Downloads and unpacks the packages into `cache`, unless they are there.
 pub(super) fn fetch(cache: &Path) -> Result<System> {
-    let (root, mark) = (cache.join("root"), cache.join("root.complete"));
-    if fs::read_to_string(&mark).ok() != Some(PACKAGES.join(" ")) {
+    let (root, marker) = (cache.join("root"), cache.join("root.complete"));
+    if fs::read_to_string(&marker).ok() != Some(PACKAGES.join(" ")) {
         let debs = cache.join("debs");
         for old in [&root, &debs] {
             if old.is_dir() {
                 fs::remove_dir_all(old).with_context(|| format!("remove {}", old.display()))?;
             }
         }
-        fs::create_dir_all(&debs).with_context(|| format!("make {}", debs.display()))?;
+        fs::create_dir_all(&debs).with_context(|| format!("cannot create {}", debs.display()))?;
         download(&debs)?;
         unpack(&debs, &root)?;
-        fs::write(&mark, PACKAGES.join(" "))
-            .with_context(|| format!("write {}", mark.display()))?;
+        fs::write(&marker, PACKAGES.join(" "))
+            .with_context(|| format!("write {}", marker.display()))?;
     }
     let modules = root.join("lib/modules");
     let mut versions = fs::read_dir(&modules).context("no kernel was unpacked")?;
     let version = versions.next().context("the kernel has no modules")??.file_name();
-    let version = version.into_string().ok().context("strange name of a kernel")?;
+    let version = version.into_string().ok().context("the kernel version is not UTF-8")?;
     Ok(System { root, version })
 }
 
@@ -85,7 +85,7 @@ fn download(into: &Path) -> Result<()> {
     let kernel = output(Command::new("apt-cache").args(["depends", KERNEL]))?;
     let kernel = dependency(&kernel).with_context(|| format!("apt does not know {KERNEL}"))?;
     missing.push(kernel);
-    // Downloads into the directory it is called in, and installs nothing.
+    // `apt-get download` writes to the current directory.
     let mut apt = Command::new("apt-get");
     apt.current_dir(into).args(["--quiet", "download"]).args(&missing);
     let status = apt.status().context("cannot start apt-get")?;
@@ -93,7 +93,8 @@ fn download(into: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The packages that an installation would add; asked again with fresh lists when apt knows none.
+/// Returns the packages that an installation would add. On failure, updates apt's lists and
+/// retries.
 fn simulate() -> Result<Vec<String>> {
     let ask = || {
         let mut apt = Command::new("apt-get");
@@ -110,27 +111,27 @@ fn simulate() -> Result<Vec<String>> {
     Ok(added(&plan))
 }
 
-/// The names in the lines that begin with `Inst`.
+/// Extracts the package names from apt's `Inst` lines.
 fn added(plan: &str) -> Vec<String> {
     let lines = plan.lines().filter_map(|line| line.strip_prefix("Inst "));
     lines.filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
 }
 
-/// The first package that another one depends on.
+/// Extracts the first dependency from the output of `apt-cache depends`.
 fn dependency(text: &str) -> Option<String> {
     let mut lines = text.lines().filter_map(|line| line.trim().strip_prefix("Depends: "));
     lines.next().map(str::to_owned)
 }
 
 fn unpack(debs: &Path, root: &Path) -> Result<()> {
-    for deb in fs::read_dir(debs).context("read what was downloaded")? {
+    for deb in fs::read_dir(debs).context("cannot list the downloaded packages")? {
         let mut dpkg = Command::new("dpkg-deb");
         output(dpkg.arg("--extract").arg(deb?.path()).arg(root))?;
     }
     Ok(())
 }
 
-/// What a program prints; its failure is an error.
+/// Runs a command that must succeed and returns its standard output.
 pub(super) fn output(command: &mut Command) -> Result<String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command.output().with_context(|| format!("cannot start {name}"))?;

@@ -1,4 +1,4 @@
-//! Which test binaries run in the guest, how often and with what around them.
+//! The list of test runs in the guest, with their environments and arguments.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,24 +7,24 @@ use std::process::Stdio;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::run::cargo;
+use crate::workspace::cargo;
 
 /// One run of a test binary in the guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Run {
-    /// What it is called in the report.
+    /// The name in the report.
     pub(super) name: &'static str,
-    /// The binary on this machine.
+    /// The path on the host.
     pub(super) binary: PathBuf,
-    /// Its environment, `NAME=value`.
+    /// Space-separated `NAME=value` pairs.
     pub(super) environment: &'static str,
-    /// Its arguments: a filter and the options of the test runner.
+    /// Filters and options for the test runner.
     pub(super) arguments: String,
-    /// A command of the guest before it.
+    /// A shell command to run in the guest first.
     pub(super) before: &'static str,
 }
 
-/// A row of the plan.
+/// A run whose binary is not yet built.
 struct Row {
     name: &'static str,
     target: &'static str,
@@ -33,16 +33,16 @@ struct Row {
     arguments: &'static str,
 }
 
-/// Packages and the test binaries of them.
+/// Packages and their test targets.
 const TARGETS: [(&str, &str); 3] =
     [("jaco-netmesh", "netns"), ("jaco-firewall", "kernel"), ("jaco-dns", "dns")];
 
-/// The kernel does not load modules by itself any more, or again.
+/// Commands that disable and enable the kernel's module autoloading.
 const NO_MODULES: &str = "modprobe -a bridge veth tun; echo /bin/false > /proc/sys/kernel/modprobe";
 const MODULES: &str = "echo /sbin/modprobe > /proc/sys/kernel/modprobe";
 
-/// The mesh comes first without the module, to see that it is noticed. After that nothing has
-/// loaded it yet when the driver asks.
+/// The first run checks that a missing WireGuard module is detected. It leaves the module unloaded,
+/// so the second run covers autoloading.
 const ROWS: [Row; 7] = [
     Row {
         name: "mesh-without-module",
@@ -80,11 +80,11 @@ const ROWS: [Row; 7] = [
         arguments: "--skip helper:: --skip choice::",
     },
     Row { name: "firewall", target: "kernel", before: "", environment: "", arguments: "" },
-    // Its addresses are those of a process, as tests have one each elsewhere.
+    // These tests use per-process addresses, because nextest gives each test its own process.
     Row { name: "dns", target: "dns", before: "", environment: "", arguments: "--test-threads=1" },
 ];
 
-/// Builds the test binaries and says how they are run.
+/// Builds the test binaries and returns the selected runs.
 pub(super) fn runs(filters: &[String]) -> Result<Vec<Run>> {
     let mut command = cargo(["test", "--no-run", "--message-format=json-render-diagnostics"])?;
     for (package, target) in TARGETS {
@@ -97,12 +97,13 @@ pub(super) fn runs(filters: &[String]) -> Result<Vec<Run>> {
 }
 
 fn planned(built: &BTreeMap<String, PathBuf>, filters: &[String]) -> Result<Vec<Run>> {
-    // A filter that names runs picks them; any other goes to all of them.
+    // A filter that names a run selects it. Other filters are passed to every test binary.
     let (names, tests): (Vec<&String>, Vec<&String>) =
         filters.iter().partition(|filter| ROWS.iter().any(|row| row.name == filter.as_str()));
+    // The filters become part of a shell script.
     for test in &tests {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "_:".contains(c);
-        ensure!(test.chars().all(is_plain), "{test} is no part of a test's name");
+        ensure!(test.chars().all(is_plain), "{test} is not a valid test filter");
     }
     let is_picked = |row: &&Row| names.is_empty() || names.iter().any(|name| *name == row.name);
     let run = |row: &Row| {

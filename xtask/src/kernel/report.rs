@@ -1,4 +1,4 @@
-//! What a guest's serial line says about the tests.
+//! Parses test results from a guest's serial console.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Report {
     at: Option<String>,
-    /// Exit code of the binary, once it ended, and tests that passed.
     runs: BTreeMap<String, Outcome>,
     is_done: bool,
-    /// What the kernel said of itself that must not be.
-    complaints: Vec<String>,
+    /// Console lines that report a kernel error.
+    kernel_errors: Vec<String>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -20,12 +19,11 @@ struct Outcome {
     failed: u32,
 }
 
-/// Words by which a kernel tells of its own faults.
-const COMPLAINTS: [&str; 6] =
+/// Substrings that identify kernel errors.
+const KERNEL_ERRORS: [&str; 6] =
     ["Kernel panic", "BUG:", "Oops:", "general protection fault", "Out of memory", "WARNING: CPU"];
 
 impl Report {
-    /// Takes the next line.
     pub(super) fn line(&mut self, line: &str) {
         if let Some(name) = line.strip_prefix("guest: begin ") {
             self.at = Some(name.to_owned());
@@ -44,44 +42,44 @@ impl Report {
                 outcome.passed = count(counts, " passed");
                 outcome.failed = count(counts, " failed");
             }
-        } else if COMPLAINTS.iter().any(|words| line.contains(words)) {
-            self.complaints.push(line.to_owned());
+        } else if KERNEL_ERRORS.iter().any(|words| line.contains(words)) {
+            self.kernel_errors.push(line.to_owned());
         }
     }
 
-    /// Prints the results; success only when every run ended well and ran something.
-    pub(super) fn conclude(&self, wanted: &[&str]) -> bool {
+    /// Prints the results. Returns true if every run succeeded and passed at least one test.
+    pub(super) fn print_results(&self, wanted: &[&str]) -> bool {
         println!("==> results of the guest");
         let none = Outcome::default();
         for run in wanted {
             let outcome = self.runs.get(*run).unwrap_or(&none);
-            let word = if outcome.is_good() { "ok" } else { "FAILED" };
+            let word = if outcome.is_success() { "ok" } else { "FAILED" };
             let Outcome { passed, failed, code } = outcome;
             let code = code.map_or("did not end".to_owned(), |code| format!("code {code}"));
             println!("{word:6} {run:24} {passed} passed, {failed} failed, {code}");
         }
-        for complaint in &self.complaints {
-            println!("FAILED {complaint}");
+        for error in &self.kernel_errors {
+            println!("FAILED {error}");
         }
         if !self.is_done {
-            println!("FAILED the guest did not come to its end");
+            println!("FAILED the guest did not finish");
         }
-        self.is_good(wanted)
+        self.is_success(wanted)
     }
 
-    fn is_good(&self, wanted: &[&str]) -> bool {
-        let ran = |run: &&str| self.runs.get(*run).is_some_and(Outcome::is_good);
-        self.is_done && self.complaints.is_empty() && wanted.iter().all(ran)
+    fn is_success(&self, wanted: &[&str]) -> bool {
+        let ran = |run: &&str| self.runs.get(*run).is_some_and(Outcome::is_success);
+        self.is_done && self.kernel_errors.is_empty() && wanted.iter().all(ran)
     }
 }
 
 impl Outcome {
-    fn is_good(&self) -> bool {
+    fn is_success(&self) -> bool {
         self.code == Some(0) && self.failed == 0 && self.passed > 0
     }
 }
 
-/// The number before a word.
+/// Parses the number before `word`.
 fn count(text: &str, word: &str) -> u32 {
     let before = text.split(word).next().unwrap_or_default();
     before.rsplit(' ').next().and_then(|digits| digits.parse().ok()).unwrap_or(0)
@@ -108,15 +106,15 @@ mod tests {
     fn a_run_that_passed_is_good() {
         let report = report(&GOOD);
         assert_eq!(report.runs["mesh"], Outcome { code: Some(0), passed: 12, failed: 0 });
-        assert!(report.is_good(&["mesh"]));
-        assert!(!report.is_good(&["mesh", "other"]), "a run is missing");
+        assert!(report.is_success(&["mesh"]));
+        assert!(!report.is_success(&["mesh", "other"]), "a run is missing");
     }
 
     #[test]
     fn anything_else_is_not() {
         for left_out in 0..GOOD.len() {
             let lines: Vec<_> = (0..4).filter(|at| *at != left_out).map(|at| GOOD[at]).collect();
-            assert!(!report(&lines).is_good(&["mesh"]), "without line {left_out}");
+            assert!(!report(&lines).is_success(&["mesh"]), "without line {left_out}");
         }
         for (at, line) in [
             (1, "test result: ok. 0 passed; 0 failed; 0 ignored"),
@@ -125,10 +123,10 @@ mod tests {
         ] {
             let mut lines = GOOD;
             lines[at] = line;
-            assert!(!report(&lines).is_good(&["mesh"]), "{line}");
+            assert!(!report(&lines).is_success(&["mesh"]), "{line}");
         }
         let panic = ["[ 1.0] Kernel panic - not syncing: no init"];
         let lines: Vec<_> = GOOD.into_iter().chain(panic).collect();
-        assert!(!report(&lines).is_good(&["mesh"]));
+        assert!(!report(&lines).is_success(&["mesh"]));
     }
 }

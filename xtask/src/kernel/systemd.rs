@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use super::guest::{self, Root};
 use super::packages::{System, output};
 
-/// The filter that picks this guest.
+/// The filter that selects this guest.
 pub(super) const RUN: &str = "systemd";
 
 const PACKAGES: &str = "systemd-sysv,dbus,kmod,iproute2,docker.io,apparmor,ufw,busybox-static";
@@ -26,43 +26,43 @@ ExecStart=/bin/bash /opt/test.sh
 StandardOutput=tty
 ";
 
-/// Boots the guest twice from one disk, and tells whether all steps passed.
+/// Boots the guest twice from one disk and returns true if all steps passed.
 pub(super) fn test(cache: &Path, system: &System) -> Result<bool> {
     println!("==> make a disk with Debian and JACO");
     let base = debian(cache, system)?;
     let (root, disk) = (cache.join("staged"), cache.join("debian.ext4"));
     output(Command::new("rm").arg("-rf").args([&root, &disk]))?;
     output(Command::new("cp").arg("-al").args([&base, &root]))?;
-    furnish(&root, system)?;
+    populate_root(&root, system)?;
     output(Command::new("mkfs.ext4").arg("-d").args([&root, &disk]).arg("4G"))?;
-    let mut is_good = true;
+    let mut is_success = true;
     for boot in ["install", "reboot"] {
         let log = cache.join(format!("serial-{boot}.log"));
-        is_good &= guest::boot(&log, system, Root::Disk(&disk))?.conclude(&[boot]);
+        is_success &= guest::boot(&log, system, Root::Disk(&disk))?.print_results(&[boot]);
     }
-    Ok(is_good)
+    Ok(is_success)
 }
 
 /// Installs Debian into a directory, once.
 fn debian(cache: &Path, system: &System) -> Result<PathBuf> {
-    let (root, mark) = (cache.join("debian"), cache.join("debian.complete"));
-    if !mark.is_file() {
+    let (root, marker) = (cache.join("debian"), cache.join("debian.complete"));
+    if !marker.is_file() {
         output(Command::new("rm").arg("-rf").arg(&root))?;
         let mut unpack = Command::new(system.file("usr/sbin/debootstrap")?);
         unpack.env("DEBOOTSTRAP_DIR", system.directory("usr/share/debootstrap"));
         unpack.args(["--foreign", "--variant=minbase", &format!("--include={PACKAGES}")]);
         output(unpack.arg("bookworm").arg(&root))?;
-        // The scripts of packages must not reach this machine's firewall, mounts or processes.
+        // Package scripts must not touch the host's firewall, mounts or processes.
         let mut configure = Command::new("unshare");
         configure.args(["--net", "--mount", "--pid", "--fork", "chroot"]).arg(&root);
         output(configure.args(["/debootstrap/debootstrap", "--second-stage"]))?;
-        fs::write(mark, "")?;
+        fs::write(marker, "")?;
     }
     Ok(root)
 }
 
 /// Adds modules, both versions of JACO and the test. Existing files are hard links into the cache.
-fn furnish(root: &Path, system: &System) -> Result<()> {
+fn populate_root(root: &Path, system: &System) -> Result<()> {
     let modules = root.join("usr/lib/modules");
     fs::create_dir_all(&modules)?;
     output(Command::new("cp").arg("-al").args([system.modules(), modules]))?;

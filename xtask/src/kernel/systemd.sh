@@ -3,14 +3,14 @@
 export HOME=/root SYSTEMD_PAGER=
 
 # Repeats a command until it succeeds, for at most two minutes.
-soon() {
+retry() {
     local end=$((SECONDS + 120))
     until "$@"; do
         ((SECONDS < end))
         sleep 2
     done
 }
-says() { grep -- "$1" <<<"$("${@:2}" 2>&1 | tee /tmp/said)"; }
+prints() { grep -- "$1" <<<"$("${@:2}" 2>&1 | tee /tmp/output)"; }
 container() { docker ps --quiet --filter "label=jaco.service=$1"; }
 inside() { docker exec "$(container "$1")" /busybox "${@:2}"; }
 from_outside() { ip netns exec outside timeout 3 busybox wget -qO- http://192.168.7.1:8080/page; }
@@ -41,7 +41,7 @@ services:
     ports: ["8080:80"]
 END
     timeout 180 jaco apply /root/shop
-    soon from_outside
+    retry from_outside
 }
 
 an_upgrade_keeps_the_container() {
@@ -50,12 +50,12 @@ an_upgrade_keeps_the_container() {
     sed -i s/IPV6=yes/IPV6=no/ /etc/default/ufw
     ufw --force enable
     /opt/jaco-new install
-    soon jaco --yes cluster feature raise
+    retry jaco --yes cluster feature raise
     test "$(container web)" = "$before"
 }
 
 doctor_names_the_ports_that_ufw_closes() {
-    soon says 'ufw allow 8080/tcp' jaco doctor
+    retry prints 'ufw allow 8080/tcp' jaco doctor
     if from_outside; then false; fi
     ufw allow 80,443,7000,7001,8080/tcp
     ufw allow 51820/udp
@@ -83,33 +83,33 @@ END
 }
 
 files_and_secrets_are_readable() {
-    soon says '^mounted' inside reader cat /d/file
-    says '^hidden' inside reader cat /run/secrets/token
-    says '^70 400' inside reader stat -c '%u %a' /run/secrets/token
+    retry prints '^mounted' inside reader cat /d/file
+    prints '^hidden' inside reader cat /run/secrets/token
+    prints '^70 400' inside reader stat -c '%u %a' /run/secrets/token
 }
 
 resolv_conf_is_as_under_docker() {
-    says 'search corp.test' inside reader cat /etc/resolv.conf
+    prints 'search corp.test' inside reader cat /etc/resolv.conf
     docker exec --user 0 "$(container reader)" /busybox sh -c 'echo >>/etc/resolv.conf'
 }
 
 names_and_ports_work_behind_ufw() {
-    says '-P INPUT DROP' iptables -S INPUT
-    soon from_outside
-    soon says 'Address: 10\.' inside web nslookup -type=a web.
+    prints '-P INPUT DROP' iptables -S INPUT
+    retry from_outside
+    retry prints 'Address: 10\.' inside web nslookup -type=a web.
     test "$(iptables -S | grep -cE '^-A (INPUT|DOCKER-USER) .*jaco')" = 4
-    if says 'WARN\|FAIL' jaco doctor; then false; fi
+    if prints 'WARN\|FAIL' jaco doctor; then false; fi
 }
 
 the_daemon_never_crashed() {
-    if says 'code=killed\|code=dumped\|panicked' journalctl -b -u jaco; then false; fi
+    if prints 'code=killed\|code=dumped\|panicked' journalctl -b -u jaco; then false; fi
 }
 
 another_name_server_is_reported() {
     systemctl stop jaco
     systemd-run --unit names --service-type exec busybox httpd -f -p 0.0.0.0:53
     systemctl start jaco
-    soon says dns_port_in_use jaco doctor
+    retry prints dns_port_in_use jaco doctor
     systemctl stop names
 }
 
@@ -117,7 +117,7 @@ a_purge_leaves_nothing() {
     timeout 180 jaco --yes uninstall --purge --force
     test -z "$(docker ps --all --quiet)"
     test ! -e /var/lib/jaco
-    if says jaco iptables -S; then false; fi
+    if prints jaco iptables -S; then false; fi
 }
 
 this_version_installs_before_docker() {
@@ -131,14 +131,14 @@ run() {
     local passed=0 failed=0
     printf '\nguest: begin %s\n' "$1"
     for step in "${@:2}"; do
-        # Not a condition itself: there the shell would ignore `set -e`.
+        # Run outside the `if`, because the shell ignores `set -e` in a condition.
         (set -ex; "$step") </dev/null &>/tmp/step
         if (($? == 0)); then
             echo "test $step ... ok (at $SECONDS s)"
             ((++passed))
         else
             echo "test $step ... FAILED"
-            tail -n 25 /tmp/step /tmp/said
+            tail -n 25 /tmp/step /tmp/output
             journalctl -b -u jaco -n 20 -o cat
             ((++failed))
         fi

@@ -1,4 +1,4 @@
-//! `cargo xtask lab cut|isolate|heal`: faults of the network between a lab's hosts.
+//! `cargo xtask lab cut|isolate|heal`: network partitions between lab hosts.
 
 use anyhow::Result;
 use argh::FromArgs;
@@ -6,14 +6,14 @@ use jaco_lab::Lab;
 
 use super::default_name;
 
-/// Cut the cable between two hosts: `lab cut node-1 node-2`.
+/// Drop the traffic between two hosts: `lab cut node-1 node-2`.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "cut")]
 pub(super) struct Cut {
     /// name of the lab, default dev
     #[argh(option, default = "default_name()")]
     name: String,
-    /// drop only what the first host sends to the second
+    /// drop only the traffic from the first host to the second
     #[argh(switch)]
     one_way: bool,
     /// cut only this port; may be given several times
@@ -39,7 +39,7 @@ pub(super) struct Isolate {
     host: String,
 }
 
-/// End all cuts.
+/// Remove all partitions.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "heal")]
 pub(super) struct Heal {

@@ -1,4 +1,4 @@
-//! `cargo xtask lab`: hosts with engines of their own, to try things by hand.
+//! `cargo xtask lab`: manages lab hosts for manual testing.
 
 mod faults;
 mod status;
@@ -73,7 +73,7 @@ struct Exec {
     command: Vec<String>,
 }
 
-/// List all labs of this machine and whether their engines answer.
+/// List the labs on this machine and the status of their engines.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "status")]
 struct Status {}
@@ -123,12 +123,13 @@ impl Up {
 }
 
 impl Exec {
-    /// Becomes the command, so that signals, terminal and exit code are its own.
+    /// Replaces this process, so that the command gets the signals and terminal and sets the exit
+    /// code.
     fn run(self) -> Result<()> {
         let lab = jaco_lab::Lab::attach(&self.name)?;
-        let mut words = self.command.iter().skip_while(|word| *word == "--");
-        let program = words.next().context("the command is missing")?;
-        let error = lab.host(&self.host)?.command(program).args(words).exec();
+        let mut args = self.command.iter().skip_while(|word| *word == "--");
+        let program = args.next().context("the command is missing")?;
+        let error = lab.host(&self.host)?.command(program).args(args).exec();
         Err(error).with_context(|| format!("cannot run {program}"))
     }
 }

@@ -11,7 +11,7 @@ pub(super) fn print() {
     for record in &labs {
         println!("{} 10.213.{}.0/24 {}", record.name, record.number(), owner(record));
         for host in Lab::of(record).hosts() {
-            let engine = if host.engine().ping().is_ok() { "engine answers" } else { "no answer" };
+            let engine = if host.engine().ping().is_ok() { "engine up" } else { "engine down" };
             println!("  {} {} {engine}", host.name(), host.address());
         }
     }

@@ -1,34 +1,35 @@
-//! Memory of connections on which nothing happens.
+//! Memory per idle connection.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use jaco_lab::until;
 
-use super::load::{Speech, idle_command};
-use super::peers::Proxy;
-use super::stage::{Stage, open_files};
-use crate::measure::{rest, rss_mb};
-use crate::{Figure, Goal, Sink};
+use super::load::{HttpProtocol, idle_command};
+use super::proxies::Proxy;
+use super::testbed::{Testbed, open_files};
+use crate::measure::{rss_mb, sleep};
+use crate::{Figure, Goal, Reporter};
 
-/// Connections.
+pub(super) const METHOD: &str = "h2load opens 4,000 connections to a new proxy process and sends \
+    one request on each. The figure is the growth of the RSS per connection.";
+
 const CONNECTIONS: usize = 4_000;
-/// Longest time until all are open.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// After that, the last requests are answered too.
-const SETTLES: Duration = Duration::from_secs(3);
+/// Timeout for opening all connections.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Time for the last requests to complete.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// Connections that asked once, in the clear and with TLS. Those of HTTP/2 are few, as a client
-/// needs no second one: their memory is told, but has no goal.
-pub(super) fn measure(stage: &Stage, sink: &mut Sink) -> Result<()> {
-    for (speech, name, goal) in [
-        (Speech::Http1, "memory of an idle connection", Goal::Most(20.0)),
-        (Speech::Https, "memory of an idle TLS connection", Goal::Most(20.0)),
-        (Speech::Http2, "memory of an idle HTTP/2 connection", Goal::None),
+/// HTTP/2 has no goal because a client needs only one such connection.
+pub(super) fn measure(testbed: &Testbed, reporter: &mut Reporter) -> Result<()> {
+    for (protocol, name, goal) in [
+        (HttpProtocol::Http1, "memory of an idle connection", Goal::AtMost(20.0)),
+        (HttpProtocol::Https, "memory of an idle TLS connection", Goal::AtMost(20.0)),
+        (HttpProtocol::Http2, "memory of an idle HTTP/2 connection", Goal::None),
     ] {
-        let ours = memory(stage, Proxy::Jaco, speech)?;
-        let theirs = memory(stage, Proxy::Nginx, speech)?;
-        sink.put(&Figure {
+        let ours = memory(testbed, Proxy::Jaco, protocol)?;
+        let theirs = memory(testbed, Proxy::Nginx, protocol)?;
+        reporter.record(&Figure {
             name: name.into(),
             value: ours,
             unit: "KiB",
@@ -39,18 +40,19 @@ pub(super) fn measure(stage: &Stage, sink: &mut Sink) -> Result<()> {
     Ok(())
 }
 
-/// Growth of a fresh process per connection, in KiB.
-fn memory(stage: &Stage, proxy: Proxy, speech: Speech) -> Result<f64> {
-    let mut door = proxy.start(stage)?;
-    let (files, before) = (open_files(door.pid())?, rss_mb(door.pid())?);
-    let mut clients = stage.beside(idle_command(stage, proxy, speech, CONNECTIONS))?;
-    until("all connections", PATIENCE, || {
+/// Returns the memory growth of a new process per connection, in KiB.
+fn memory(testbed: &Testbed, proxy: Proxy, protocol: HttpProtocol) -> Result<f64> {
+    let mut process = proxy.start(testbed)?;
+    let (files, before) = (open_files(process.pid())?, rss_mb(process.pid())?);
+    let mut clients =
+        testbed.start_unmeasured(idle_command(testbed, proxy, protocol, CONNECTIONS))?;
+    until("all connections", TIMEOUT, || {
         clients.check()?;
-        Ok((open_files(door.pid())? >= files + CONNECTIONS).then_some(()))
+        Ok((open_files(process.pid())? >= files + CONNECTIONS).then_some(()))
     })?;
-    rest(SETTLES);
+    sleep(SETTLE_TIME);
     clients.check()?;
-    let after = rss_mb(door.pid())?;
-    door.check()?;
+    let after = rss_mb(process.pid())?;
+    process.check()?;
     Ok((after - before) * 1e6 / 1_024.0 / CONNECTIONS as f64)
 }

@@ -1,4 +1,4 @@
-//! Clients: wrk and h2load, and what they say.
+//! Runs the load generators wrk and h2load and parses their output.
 
 use std::fs;
 use std::path::Path;
@@ -7,142 +7,152 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::peers::{NAME, Proxy};
-use super::stage::Stage;
+use super::proxies::{NAME, Proxy};
+use super::testbed::Testbed;
 use crate::measure::percentile;
 
-/// Connections, and with HTTP/2 connections times streams.
+/// Concurrent requests: connections, or connections times streams for HTTP/2.
 const CLIENTS: usize = 64;
 const H2_CLIENTS: usize = 16;
-/// Requests per second at which the time of an answer is measured.
-const CALM: usize = 5_000;
-/// They ask all at once, so more of them would measure how long a burst takes.
-const CALM_CLIENTS: usize = 10;
-/// Before anything counts: connections, handshakes.
+/// Requests per second during latency measurements.
+const FIXED_RATE: usize = 5_000;
+/// The clients send simultaneously, so more of them would measure the duration of a burst.
+const FIXED_RATE_CLIENTS: usize = 10;
+/// Unmeasured time for connections and handshakes.
 const WARM_UP: Duration = Duration::from_secs(1);
 
-/// The protocol of the clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Speech {
+pub(super) enum HttpProtocol {
     Http1,
     Https,
     Http2,
 }
 
-impl Speech {
-    pub(super) const ALL: [Speech; 3] = [Speech::Http1, Speech::Https, Speech::Http2];
+impl HttpProtocol {
+    pub(super) const ALL: [HttpProtocol; 3] =
+        [HttpProtocol::Http1, HttpProtocol::Https, HttpProtocol::Http2];
 
-    /// For people.
     pub(super) fn name(self) -> &'static str {
         match self {
-            Speech::Http1 => "HTTP/1.1",
-            Speech::Https => "HTTPS",
-            Speech::Http2 => "HTTP/2",
+            HttpProtocol::Http1 => "HTTP/1.1",
+            HttpProtocol::Https => "HTTPS",
+            HttpProtocol::Http2 => "HTTP/2",
         }
     }
 
     fn url(self, proxy: Proxy) -> String {
         match self {
-            Speech::Http1 => format!("http://{NAME}:{}/", proxy.http()),
-            Speech::Https | Speech::Http2 => format!("https://{NAME}:{}/", proxy.https()),
+            HttpProtocol::Http1 => format!("http://{NAME}:{}/", proxy.http()),
+            HttpProtocol::Https | HttpProtocol::Http2 => {
+                format!("https://{NAME}:{}/", proxy.https())
+            }
         }
     }
 }
 
-/// Answers in some time.
+/// The result of a throughput run.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rate {
     pub(super) requests: f64,
     pub(super) per_second: f64,
 }
 
-/// As much as the proxy can: so many clients that ask again as soon as they were answered.
-/// `script` chooses what wrk asks for.
-pub(super) fn flood(
-    stage: &Stage,
+/// Measures throughput with closed-loop clients. `script` is a wrk script that generates the
+/// requests.
+pub(super) fn measure_throughput(
+    testbed: &Testbed,
     proxy: Proxy,
-    speech: Speech,
+    protocol: HttpProtocol,
     length: Duration,
     script: Option<&Path>,
 ) -> Result<Rate> {
     let seconds = length.as_secs();
-    if speech == Speech::Http2 {
-        let mut command = h2load(stage, speech);
+    if protocol == HttpProtocol::Http2 {
+        let mut command = h2load(testbed, protocol);
         command.args(["-c", &H2_CLIENTS.to_string(), "-m", &(CLIENTS / H2_CLIENTS).to_string()]);
-        command.args(["-D", &seconds.to_string(), &speech.url(proxy)]);
-        return of_h2load(&stage.output(command)?);
+        command.args(["-D", &seconds.to_string(), &protocol.url(proxy)]);
+        return parse_h2load(&testbed.output(command)?);
     }
-    let mut command = stage.programs.wrk.command();
+    let mut command = testbed.programs.wrk.command();
     command.args(["-t1", &format!("-c{CLIENTS}"), &format!("-d{seconds}s")]);
     if let Some(script) = script {
         command.arg("-s").arg(script);
     }
-    command.arg(speech.url(proxy));
-    of_wrk(&stage.output(command)?)
+    command.arg(protocol.url(proxy));
+    parse_wrk(&testbed.output(command)?)
 }
 
-/// The times of answers at a rate that all proxies can bear, and how many requests failed.
-pub(super) fn calm(stage: &Stage, proxy: Proxy, speech: Speech, length: Duration) -> Result<Times> {
-    let log = stage.directory.join("times");
-    // It appends.
-    let _absent = fs::remove_file(&log);
-    let output = stage.output(calm_command(stage, proxy, speech, length, &log))?;
-    let rate = of_h2load(&output)?;
-    ensure!(rate.requests > 0.0, "nothing was answered");
-    Times::read(&log)
-}
-
-/// The command of [`calm`].
-pub(super) fn calm_command(
-    stage: &Stage,
+/// Measures latencies and failures at a fixed rate that all proxies can sustain.
+pub(super) fn measure_latency(
+    testbed: &Testbed,
     proxy: Proxy,
-    speech: Speech,
+    protocol: HttpProtocol,
+    length: Duration,
+) -> Result<Latencies> {
+    let log = testbed.directory.join("times");
+    // h2load appends to an existing log.
+    let _absent = fs::remove_file(&log);
+    let output = testbed.output(fixed_rate_command(testbed, proxy, protocol, length, &log))?;
+    let rate = parse_h2load(&output)?;
+    ensure!(rate.requests > 0.0, "no request got a response");
+    Latencies::read(&log)
+}
+
+/// Builds the h2load command for a fixed request rate.
+pub(super) fn fixed_rate_command(
+    testbed: &Testbed,
+    proxy: Proxy,
+    protocol: HttpProtocol,
     length: Duration,
     log: &Path,
 ) -> Command {
-    let mut command = h2load(stage, speech);
-    let each = CALM / CALM_CLIENTS;
-    command.args(["-c", &CALM_CLIENTS.to_string(), "--rps", &each.to_string()]);
+    let mut command = h2load(testbed, protocol);
+    let each = FIXED_RATE / FIXED_RATE_CLIENTS;
+    command.args(["-c", &FIXED_RATE_CLIENTS.to_string(), "--rps", &each.to_string()]);
     command.args(["--warm-up-time", &WARM_UP.as_secs().to_string()]);
     command.args(["-D", &length.as_secs().to_string()]);
-    command.arg("--log-file").arg(log).arg(speech.url(proxy));
+    command.arg("--log-file").arg(log).arg(protocol.url(proxy));
     command
 }
 
-fn h2load(stage: &Stage, speech: Speech) -> Command {
-    let mut command = stage.programs.h2load.command();
+fn h2load(testbed: &Testbed, protocol: HttpProtocol) -> Command {
+    let mut command = testbed.programs.h2load.command();
     command.arg("-t1");
-    if speech != Speech::Http2 {
+    if protocol != HttpProtocol::Http2 {
         command.arg("--h1");
     }
     command
 }
 
-/// So many connections that ask once and then stay, until this is stopped. They come at a pace that
-/// all proxies can follow, or memory of the rush would be counted too.
-pub(super) fn idle_command(stage: &Stage, proxy: Proxy, speech: Speech, clients: usize) -> Command {
-    let mut command = h2load(stage, speech);
+/// Builds a command whose connections send one request and then stay idle. They open slowly,
+/// because the buffers of a connection burst would count as idle memory.
+pub(super) fn idle_command(
+    testbed: &Testbed,
+    proxy: Proxy,
+    protocol: HttpProtocol,
+    clients: usize,
+) -> Command {
+    let mut command = h2load(testbed, protocol);
     command.args(["-c", &clients.to_string(), "-n", &(2 * clients).to_string()]);
     command.args(["-r", "10", "--rate-period", "10ms", "--rps", "0.01"]);
-    command.arg(speech.url(proxy));
+    command.arg(protocol.url(proxy));
     command
 }
 
-/// The times of answers.
 #[derive(Debug, Default)]
-pub(super) struct Times {
+pub(super) struct Latencies {
     took: Vec<Duration>,
     pub(super) failed: usize,
 }
 
-impl Times {
-    /// The log of h2load.
-    pub(super) fn read(log: &Path) -> Result<Times> {
-        Times::parse(&fs::read_to_string(log).context("h2load wrote no log")?)
+impl Latencies {
+    /// Reads a log file of h2load.
+    pub(super) fn read(log: &Path) -> Result<Latencies> {
+        Latencies::parse(&fs::read_to_string(log).context("h2load wrote no log")?)
     }
 
-    fn parse(text: &str) -> Result<Times> {
-        let mut times = Times::default();
+    fn parse(text: &str) -> Result<Latencies> {
+        let mut times = Latencies::default();
         for line in text.lines() {
             let mut words = line.split('\t');
             let (status, micros) = (words.nth(1), words.next());
@@ -152,22 +162,20 @@ impl Times {
                 times.failed += 1;
             }
         }
-        ensure!(!times.took.is_empty(), "nothing was answered");
+        ensure!(!times.took.is_empty(), "no request got a response");
         Ok(times)
     }
 
-    /// The time within which 99 % were answered.
     pub(super) fn p99(&mut self) -> Duration {
         percentile(&mut self.took, 0.99)
     }
 
-    /// The number of answers.
     pub(super) fn len(&self) -> usize {
         self.took.len()
     }
 }
 
-/// The number before or after some words.
+/// Parses the number after `pattern` if that ends with a colon, otherwise the number before it.
 fn number(text: &str, pattern: &str) -> Option<f64> {
     let (before, after) = text.split_once(pattern)?;
     let is_after = pattern.ends_with(": ");
@@ -179,21 +187,22 @@ fn number(text: &str, pattern: &str) -> Option<f64> {
     word?.parse().ok()
 }
 
-fn of_wrk(text: &str) -> Result<Rate> {
+fn parse_wrk(text: &str) -> Result<Rate> {
     let is_clean = !text.contains("Non-2xx") && !text.contains("Socket errors");
-    ensure!(is_clean, "not all requests were answered well: {text}");
+    ensure!(is_clean, "some requests failed: {text}");
     let requests = number(text, " requests in").context("no number of requests")?;
     let words = text.replace("Requests/sec:", "Requests/sec: ");
     let per_second = number(&words, "Requests/sec: ").context("no rate")?;
     Ok(Rate { requests, per_second })
 }
 
-fn of_h2load(text: &str) -> Result<Rate> {
+fn parse_h2load(text: &str) -> Result<Rate> {
     let good = number(text, " succeeded,");
-    // What was answered during the warm-up has a status, but is not among the requests.
+    // Warm-up responses count as status codes but not as requests, so the totals cannot be
+    // compared.
     let is_clean = text.contains(" 0 failed, 0 errored, 0 timeout")
         && text.contains(" 2xx, 0 3xx, 0 4xx, 0 5xx");
-    ensure!(is_clean, "not all requests were answered well: {text}");
+    ensure!(is_clean, "some requests failed: {text}");
     let per_second = number(text, " req/s,").context("no rate")?;
     Ok(Rate { requests: good.context("no number of requests")?, per_second })
 }
@@ -203,29 +212,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_wrk_says_is_understood() {
+    fn wrk_output_is_parsed() {
         let text = "  79870 requests in 1.10s, 17.29MB read\nRequests/sec:  72376.63\n";
-        let rate = of_wrk(text).unwrap();
+        let rate = parse_wrk(text).unwrap();
         assert!((rate.requests - 79_870.0).abs() < 1e-9);
         assert!((rate.per_second - 72_376.63).abs() < 1e-9);
-        assert!(of_wrk(&format!("{text}  Non-2xx or 3xx responses: 1\n")).is_err());
+        assert!(parse_wrk(&format!("{text}  Non-2xx or 3xx responses: 1\n")).is_err());
     }
 
     #[test]
-    fn what_h2load_says_is_understood() {
+    fn h2load_output_is_parsed() {
         let text = "finished in 2.01s, 47482.00 req/s, 6.16MB/s\n\
                     requests: 9 total, 9 started, 9 done, 9 succeeded, 0 failed, 0 errored, 0 timeout\n\
                     status codes: 9 2xx, 0 3xx, 0 4xx, 0 5xx\n";
-        let rate = of_h2load(text).unwrap();
+        let rate = parse_h2load(text).unwrap();
         assert!((rate.per_second - 47_482.0).abs() < 1e-9);
-        assert!(of_h2load(&text.replace("0 5xx", "1 5xx")).is_err());
+        assert!(parse_h2load(&text.replace("0 5xx", "1 5xx")).is_err());
     }
 
     #[test]
-    fn a_log_tells_times_and_failures() {
-        let mut times = Times::parse("1\t200\t1500\n2\t502\t500\n").unwrap();
+    fn a_log_yields_latencies_and_failures() {
+        let mut times = Latencies::parse("1\t200\t1500\n2\t502\t500\n").unwrap();
         assert_eq!((times.len(), times.failed), (2, 1));
         assert_eq!(times.p99(), Duration::from_micros(1_500));
-        assert!(Times::parse("").is_err());
+        assert!(Latencies::parse("").is_err());
     }
 }

@@ -1,19 +1,19 @@
-//! `cargo xtask bench ingress`: the front door beside nginx, HAProxy and Caddy of Debian.
+//! `cargo xtask bench ingress`: the ingress compared with Debian's nginx, HAProxy and Caddy.
 //!
-//! Everything runs in a network namespace of its own and ends with this task. Each proxy has the
-//! first processor for itself while it is measured; clients and the service behind it share the
-//! second. Ours is the driver of the product in a process of its own.
+//! Everything runs in a private network namespace and exits with this task. The measured proxy is
+//! pinned to the first CPU; the clients and the upstream share the second. JACO's drivers run in a
+//! child process.
 
-mod host;
 mod idle;
 mod load;
-mod peers;
 mod ports;
+mod proxies;
+mod proxy_process;
 mod reload;
-mod remake;
 mod requests;
-mod stage;
+mod table_rebuild;
 mod tables;
+mod testbed;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -23,32 +23,31 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use argh::FromArgs;
 
-pub(crate) use host::Host;
+pub(crate) use proxy_process::ProxyProcess;
 
-use super::{Sink, again_as_release};
+use super::{PartSpec, Reporter, exec_release_build};
 
-/// The front door beside nginx, HAProxy and Caddy: requests, idle connections, published ports,
-/// new tables. On a machine that does nothing else.
+/// Compare the ingress with nginx, HAProxy and Caddy. Needs an idle machine.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "ingress")]
 pub(crate) struct Ingress {
-    /// also write the lines to this file
+    /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
     /// measure only this part: requests, routes, idle, ports, reload or changes; may be given
     /// several times
     #[argh(option)]
     part: Vec<Part>,
-    /// rounds in turn of whatever is compared (default 5)
+    /// rounds per comparison (default 5)
     #[argh(option, default = "5")]
     rounds: usize,
     /// seconds of each load (default 4)
     #[argh(option, default = "4")]
     seconds: u64,
-    /// seconds with a change in each (default 30)
+    /// number of route changes, one per second (default 30)
     #[argh(option, default = "30")]
     changes: u64,
-    /// three short rounds and few changes: a look, not a figure
+    /// run three short rounds and few changes, for a rough estimate
     #[argh(switch)]
     quick: bool,
 }
@@ -64,57 +63,59 @@ enum Part {
     Changes,
 }
 
-const PARTS: [(&str, Part); 6] = [
-    ("requests", Part::Requests),
-    ("routes", Part::Routes),
-    ("idle", Part::Idle),
-    ("ports", Part::Ports),
-    ("reload", Part::Reload),
-    ("changes", Part::Changes),
+const PARTS: [PartSpec<Part>; 6] = [
+    ("requests", Part::Requests, requests::METHOD),
+    ("routes", Part::Routes, requests::ROUTES_METHOD),
+    ("idle", Part::Idle, idle::METHOD),
+    ("ports", Part::Ports, ports::METHOD),
+    ("reload", Part::Reload, reload::METHOD),
+    ("changes", Part::Changes, reload::CHANGES_METHOD),
 ];
 
 impl FromStr for Part {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        crate::part_named(&PARTS, text)
+        crate::parse_part(&PARTS, text)
     }
 }
 
-/// The length of the measurements.
 #[derive(Debug, Clone, Copy)]
-struct Effort {
+struct RunOptions {
     rounds: usize,
     length: Duration,
-    /// Seconds with a change in each.
+    /// Number of route changes, one per second.
     changes: u64,
 }
 
 impl Ingress {
-    pub(crate) fn run(self) -> Result<ExitCode> {
+    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
         if cfg!(debug_assertions) {
-            return again_as_release();
+            return exec_release_build();
         }
-        let mut effort = Effort {
+        let mut options = RunOptions {
             rounds: self.rounds,
             length: Duration::from_secs(self.seconds),
             changes: self.changes,
         };
         if self.quick {
-            effort = Effort { rounds: 3, length: Duration::from_secs(1), changes: 8 };
+            options = RunOptions { rounds: 3, length: Duration::from_secs(1), changes: 8 };
         }
-        ensure!(effort.rounds > 0 && effort.changes > 0, "nothing is measured in no round");
-        ensure!(!effort.length.is_zero(), "nothing is measured in no time");
-        let stage = stage::Stage::set()?;
-        Sink::new(self.json)?.measure(&PARTS, &self.part, |part, sink| match part {
-            Part::Requests => requests::measure(&stage, effort, sink),
-            Part::Routes => requests::measure_routes(&stage, effort, sink),
-            Part::Idle => idle::measure(&stage, sink),
-            Part::Ports => ports::measure(&stage, effort, sink),
-            Part::Reload => {
-                remake::measure(effort, sink).and_then(|()| reload::measure(&stage, effort, sink))
-            }
-            Part::Changes => reload::measure_changes(&stage, effort, sink),
+        ensure!(
+            options.rounds > 0 && options.changes > 0,
+            "--rounds and --changes must be positive"
+        );
+        ensure!(!options.length.is_zero(), "--seconds must be positive");
+        let testbed = testbed::Testbed::new()?;
+        let reporter = Reporter::new("ingress", self.json, write)?;
+        reporter.measure(&PARTS, &self.part, |part, reporter| match part {
+            Part::Requests => requests::measure(&testbed, options, reporter),
+            Part::Routes => requests::measure_routes(&testbed, options, reporter),
+            Part::Idle => idle::measure(&testbed, reporter),
+            Part::Ports => ports::measure(&testbed, options, reporter),
+            Part::Reload => table_rebuild::measure(options, reporter)
+                .and_then(|()| reload::measure(&testbed, options, reporter)),
+            Part::Changes => reload::measure_changes(&testbed, options, reporter),
         })?;
         Ok(ExitCode::SUCCESS)
     }

@@ -1,4 +1,4 @@
-//! Published ports: bytes, round trips and connections beside HAProxy.
+//! Published TCP ports: throughput, round trips and connection rate, compared with HAProxy.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -9,22 +9,23 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 
-use super::Effort;
-use super::peers::{ECHO, Proxy, SOURCE};
-use super::stage::Stage;
-use crate::measure::{median, rest, stopwatch};
-use crate::{Figure, Goal, Sink};
+use super::RunOptions;
+use super::proxies::{ECHO, Proxy, SOURCE};
+use super::testbed::Testbed;
+use crate::measure::{median, sleep, stopwatch};
+use crate::{Figure, Goal, Reporter};
 
-/// Connections of each load.
+pub(super) const METHOD: &str = "JACO's port balancer and HAProxy in TCP mode take turns on one \
+    CPU. Clients and servers share a second CPU. Figures are medians of the rounds.";
+
+/// Connections of the bulk transfer.
 const BULK: usize = 4;
 const CLIENTS: usize = 32;
-/// A message there and back.
+/// Size of an echoed message in bytes.
 const MESSAGE: usize = 64;
 const BUFFER: usize = 128 << 10;
-/// Longest wait for an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The thing that is counted.
 #[derive(Debug, Clone, Copy)]
 enum Load {
     Bytes,
@@ -38,28 +39,31 @@ const LOADS: [(Load, &str, &str, f64); 3] = [
     (Load::Connections, "TCP port: connections, each with one round trip", "1/s", 1.0),
 ];
 
-/// Ours and HAProxy in turn.
-pub(super) fn measure(stage: &Stage, effort: Effort, sink: &mut Sink) -> Result<()> {
-    stage.run(|| {
+pub(super) fn measure(
+    testbed: &Testbed,
+    options: RunOptions,
+    reporter: &mut Reporter,
+) -> Result<()> {
+    testbed.run(|| {
         serve(SOURCE, source)?;
         serve(ECHO, echo)
     })?;
-    let mut doors = [Proxy::Jaco, Proxy::Haproxy].map(|proxy| (proxy, Vec::new()));
-    let _running = (Proxy::Jaco.start(stage)?, Proxy::Haproxy.start(stage)?);
+    let mut proxies = [Proxy::Jaco, Proxy::Haproxy].map(|proxy| (proxy, Vec::new()));
+    let _running = (Proxy::Jaco.start(testbed)?, Proxy::Haproxy.start(testbed)?);
     for (load, name, unit, factor) in LOADS {
-        for _ in 0..effort.rounds {
-            for (proxy, samples) in &mut doors {
-                let (proxy, length) = (*proxy, effort.length);
-                let per_second = stage.run(move || rate(load, proxy, length))?;
+        for _ in 0..options.rounds {
+            for (proxy, samples) in &mut proxies {
+                let (proxy, length) = (*proxy, options.length);
+                let per_second = testbed.run(move || rate(load, proxy, length))?;
                 samples.push(per_second * factor);
             }
         }
-        let [value, peer] = doors.each_mut().map(|(_, samples)| {
+        let [value, peer] = proxies.each_mut().map(|(_, samples)| {
             let value = median(samples);
             samples.clear();
             value
         });
-        sink.put(&Figure {
+        reporter.record(&Figure {
             name: name.into(),
             value,
             unit,
@@ -70,7 +74,7 @@ pub(super) fn measure(stage: &Stage, effort: Effort, sink: &mut Sink) -> Result<
     Ok(())
 }
 
-/// The amount that is done per second.
+/// Returns the bytes, round trips or connections per second.
 fn rate(load: Load, proxy: Proxy, length: Duration) -> Result<f64> {
     let (clients, port) = match load {
         Load::Bytes => (BULK, proxy.source()),
@@ -80,34 +84,35 @@ fn rate(load: Load, proxy: Proxy, length: Duration) -> Result<f64> {
     let work = || {
         let (done, count) = (done.clone(), count.clone());
         thread::spawn(move || match load {
-            Load::Bytes => take(port, &done, &count),
-            Load::RoundTrips => talk(port, &done, &count),
-            Load::Connections => connect_again(port, &done, &count),
+            Load::Bytes => download_loop(port, &done, &count),
+            Load::RoundTrips => echo_loop(port, &done, &count),
+            Load::Connections => connect_loop(port, &done, &count),
         })
     };
     let workers: Vec<_> = (0..clients).map(|_| work()).collect();
-    rest(length / 4);
+    // Warm up before counting.
+    sleep(length / 4);
     let (clock, before) = (stopwatch(), count.load(Ordering::Relaxed));
-    rest(length);
+    sleep(length);
     let counted = count.load(Ordering::Relaxed) - before;
     let took = clock();
     done.store(true, Ordering::Relaxed);
     for worker in workers {
         worker.join().map_err(|_| anyhow!("a client panicked"))??;
     }
-    ensure!(counted > 0, "nothing came through");
+    ensure!(counted > 0, "the proxy forwarded nothing");
     Ok(counted as f64 / took.as_secs_f64())
 }
 
 fn open(port: u16) -> Result<TcpStream> {
     let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     Ok(stream)
 }
 
-fn take(port: u16, done: &AtomicBool, count: &AtomicU64) -> Result<()> {
+fn download_loop(port: u16, done: &AtomicBool, count: &AtomicU64) -> Result<()> {
     let (mut stream, mut buffer) = (open(port)?, vec![0; BUFFER]);
     while !done.load(Ordering::Relaxed) {
         let read = stream.read(&mut buffer)?;
@@ -117,7 +122,7 @@ fn take(port: u16, done: &AtomicBool, count: &AtomicU64) -> Result<()> {
     Ok(())
 }
 
-fn talk(port: u16, done: &AtomicBool, count: &AtomicU64) -> Result<()> {
+fn echo_loop(port: u16, done: &AtomicBool, count: &AtomicU64) -> Result<()> {
     let mut stream = open(port)?;
     while !done.load(Ordering::Relaxed) {
         round_trip(&mut stream)?;
@@ -126,12 +131,12 @@ fn talk(port: u16, done: &AtomicBool, count: &AtomicU64) -> Result<()> {
     Ok(())
 }
 
-fn connect_again(port: u16, done: &AtomicBool, count: &AtomicU64) -> Result<()> {
+fn connect_loop(port: u16, done: &AtomicBool, count: &AtomicU64) -> Result<()> {
     while !done.load(Ordering::Relaxed) {
         let mut stream = open(port)?;
         round_trip(&mut stream)?;
         stream.shutdown(Shutdown::Write)?;
-        ensure!(stream.read(&mut [0])? == 0, "more came than was sent");
+        ensure!(stream.read(&mut [0])? == 0, "the echo is longer than the message");
         count.fetch_add(1, Ordering::Relaxed);
     }
     Ok(())
@@ -144,12 +149,12 @@ fn round_trip(stream: &mut TcpStream) -> Result<()> {
     Ok(())
 }
 
-/// Accepts as long as this process lives.
-fn serve(port: u16, talk: fn(TcpStream)) -> Result<()> {
+/// Accepts connections until this process exits.
+fn serve(port: u16, handler: fn(TcpStream)) -> Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            thread::spawn(move || talk(stream));
+            thread::spawn(move || handler(stream));
         }
     });
     Ok(())
@@ -157,7 +162,7 @@ fn serve(port: u16, talk: fn(TcpStream)) -> Result<()> {
 
 fn source(mut stream: TcpStream) {
     let bytes = vec![0; BUFFER];
-    // The client ends it.
+    // The write fails when the client disconnects.
     while stream.write_all(&bytes).is_ok() {}
 }
 

@@ -1,4 +1,4 @@
-//! Tables for our proxy: one route, or as many as a large cluster has.
+//! Route tables for JACO's proxy.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -14,15 +14,14 @@ use jaco_model::{
     DeploymentName, Generation, InstanceId, Millis, NodeId, ReplicaId, ServiceName, WallMs,
 };
 
-use super::peers::{ECHO, NAME, PATHS, Proxy, SERVICE, SOURCE, host_name, path_name};
+use super::proxies::{ECHO, NAME, PATHS, Proxy, SERVICE, SOURCE, host_name, path_name};
 
-/// A TCP port of ours.
 pub(super) fn port(number: u16) -> ListenKey {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, number));
     ListenKey { kind: ListenKind::Port(Protocol::Tcp), address }
 }
 
-/// A table with so many routes, each host with a service of its own.
+/// Builds a table with `routes` routes and one service per host.
 pub(super) fn table(routes: usize, certificate: &Arc<ServedCertificate>) -> Table {
     let mut table = Table::default();
     let mut sites = Vec::new();
@@ -57,7 +56,7 @@ pub(super) fn table(routes: usize, certificate: &Arc<ServedCertificate>) -> Tabl
     table
 }
 
-/// The same with another route at the first host: `/fresh-N`, which redirects.
+/// Copies the table and adds the redirect `/fresh-{fresh}` to its first host.
 pub(super) fn changed(table: &Table, fresh: u64) -> Table {
     let mut changed = table.clone();
     if let Some(site) = table.sites.get(NAME) {
@@ -77,7 +76,7 @@ fn deployment() -> DeploymentName {
     DeploymentName::new("bench")
 }
 
-/// The same host is asked for with TLS and without.
+/// Disables the HTTPS redirect, because the same host is measured with and without TLS.
 fn plain() -> RouteOptions {
     RouteOptions { https_redirect: false, ..RouteOptions::default() }
 }

@@ -1,12 +1,10 @@
-//! `cargo xtask bench network`: what the packet filter costs, names beside other servers, and the
-//! tunnel beside another one.
+//! `cargo xtask bench network`: the firewall, the DNS responder and the mesh.
 //!
-//! Our part is the driver of the product in this process, or its release binary, in network
-//! namespaces of their own, so nothing of the machine's own network is touched. Needs root, two
-//! processors, and a machine that does nothing else.
+//! Everything runs in private network namespaces, so the machine's own network is untouched. Needs
+//! root, two CPUs and an idle machine.
 
 mod dns;
-mod filter;
+mod firewall;
 mod flows;
 mod mesh;
 mod policy;
@@ -20,20 +18,20 @@ use argh::FromArgs;
 use jaco_lab::ensure_tools;
 
 use super::measure::median;
-use super::{Sink, again_as_release};
+use super::{PartSpec, Reporter, exec_release_build};
 
-/// The network: packet filter by number of scopes, names beside unbound and dnsmasq, tunnel beside
-/// wireguard-go and the bare cable. On a machine that does nothing else.
+/// Measure the firewall, DNS (against unbound and dnsmasq) and the mesh (against wireguard-go).
+/// Needs an idle machine.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "network")]
 pub(crate) struct Network {
-    /// also write the lines to this file
+    /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
     /// measure only this part: filter, dns or mesh; may be given several times
     #[argh(option)]
     part: Vec<Part>,
-    /// rounds in turn of whatever is compared (default 7)
+    /// rounds per comparison (default 7)
     #[argh(option, default = "7")]
     rounds: u32,
     /// a jaco binary whose tunnel is measured instead of a fresh release
@@ -49,28 +47,32 @@ enum Part {
     Mesh,
 }
 
-const PARTS: [(&str, Part); 3] =
-    [("filter", Part::Filter), ("dns", Part::Dns), ("mesh", Part::Mesh)];
+const PARTS: [PartSpec<Part>; 3] = [
+    ("filter", Part::Filter, firewall::METHOD),
+    ("dns", Part::Dns, dns::METHOD),
+    ("mesh", Part::Mesh, mesh::METHOD),
+];
 
 impl FromStr for Part {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        crate::part_named(&PARTS, text)
+        crate::parse_part(&PARTS, text)
     }
 }
 
 impl Network {
-    pub(crate) fn run(self) -> Result<ExitCode> {
+    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
         if cfg!(debug_assertions) {
-            return again_as_release();
+            return exec_release_build();
         }
-        ensure!(self.rounds > 0, "nothing is measured in no round");
+        ensure!(self.rounds > 0, "--rounds must be positive");
         ensure_tools()?;
-        Sink::new(self.json)?.measure(&PARTS, &self.part, |part, sink| match part {
-            Part::Filter => filter::measure(2 * self.rounds, sink),
-            Part::Dns => dns::measure(self.rounds, sink),
-            Part::Mesh => mesh::measure(self.jaco.clone(), self.rounds, sink),
+        let reporter = Reporter::new("network", self.json, write)?;
+        reporter.measure(&PARTS, &self.part, |part, reporter| match part {
+            Part::Filter => firewall::measure(2 * self.rounds, reporter),
+            Part::Dns => dns::measure(self.rounds, reporter),
+            Part::Mesh => mesh::measure(self.jaco.clone(), self.rounds, reporter),
         })?;
         Ok(ExitCode::SUCCESS)
     }

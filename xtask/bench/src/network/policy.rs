@@ -1,13 +1,13 @@
-//! The policies that are installed.
+//! Generates firewall policies with many scopes.
 
 use std::net::Ipv4Addr;
 
 use jaco_firewall_core::{Bridge, Policy, Prefix, ScopeBlocks};
 
-/// Length of every block.
+/// Prefix length of every block.
 const LENGTH: u8 = 26;
 
-/// As many scopes as asked for. Each has a block here, and three more on other nodes.
+/// Returns a policy with `count` scopes, each with one local and three remote blocks.
 pub(super) fn scopes(count: u32) -> Policy {
     let pool = Prefix::new(Ipv4Addr::new(10, 80, 0, 0), 12);
     let mut policy = Policy::closed(pool, Prefix::new(Ipv4Addr::new(10, 80, 0, 0), 19));
@@ -25,12 +25,11 @@ pub(super) fn scopes(count: u32) -> Policy {
     policy
 }
 
-/// The name of a scope's bridge.
 pub(super) fn bridge_name(number: u32) -> String {
     format!("jaco-{number:010}")
 }
 
-/// A block of a scope: part 0 is here, 1 to 3 are elsewhere.
+/// Returns a block of a scope. Part 0 is local, and parts 1 to 3 are remote.
 pub(super) fn block(number: u32, part: u32) -> Prefix {
     let first = Ipv4Addr::new(10, 84, 0, 0).to_bits();
     Prefix::new(Ipv4Addr::from_bits(first + ((number * 4 + part) << (32 - LENGTH))), LENGTH)

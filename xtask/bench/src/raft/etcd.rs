@@ -1,4 +1,4 @@
-//! etcd on the hosts of a lab: the peer for commits per second.
+//! Runs etcd on lab hosts, for comparing commit performance.
 //!
 //! It is Debian's package with its defaults, and with TLS between members, which JACO always has.
 
@@ -15,13 +15,13 @@ use super::grpc::{Grpc, bytes, number, put_bytes};
 use super::load::Writer;
 use jaco_lab::Program;
 
-/// Longest time until a new cluster has a leader.
+/// Timeout for the first leader election.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 
-/// A running cluster with an empty store; dropping it ends the processes.
+/// A cluster that starts with an empty store and is killed on drop.
 #[derive(Debug)]
 pub(super) struct Etcd {
     members: Vec<Member>,
@@ -35,7 +35,7 @@ struct Member {
 }
 
 impl Etcd {
-    /// Path of the program. It is not installed, since its package would start a server.
+    /// Returns the path of the unpacked binary. Installing the package would start a server.
     pub(super) fn fetch() -> Result<PathBuf> {
         Ok(Program::fetch("etcd-server", "etcd")?.path().to_owned())
     }
@@ -52,7 +52,7 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// The member that leads, by the index of its host.
+    /// Returns the leader's index, or `None` while any member has no leader.
     fn leader(&self) -> Result<Option<usize>> {
         let mut leads = None;
         for (index, member) in self.members.iter().enumerate() {
@@ -67,15 +67,15 @@ impl Etcd {
         Ok(leads)
     }
 
-    /// Clients of the leader, or of one member that follows it.
+    /// Connects clients to the leader, or to a follower.
     pub(super) fn writers(
         &self,
         clients: usize,
         value_bytes: usize,
-        follows: bool,
+        via_follower: bool,
     ) -> Result<Vec<Box<dyn Writer>>> {
         let leader = self.leader()?.context("etcd has no leader")?;
-        let index = if follows { (leader + 1) % self.members.len() } else { leader };
+        let index = if via_follower { (leader + 1) % self.members.len() } else { leader };
         let member = self.members.get(index).context("no such member")?;
         let writer = |client| -> Result<Box<dyn Writer>> {
             let mut put = Vec::new();
@@ -90,7 +90,7 @@ impl Etcd {
 impl Drop for Etcd {
     fn drop(&mut self) {
         for member in &mut self.members {
-            // What could not be ended or removed goes with the lab.
+            // Errors are ignored because the lab's teardown removes any leftovers.
             let _ended = member.process.kill().and_then(|()| member.process.wait());
             let _removed = fs::remove_dir_all(&member.data_dir);
         }
@@ -123,7 +123,7 @@ fn peer_url(host: &Host) -> String {
     format!("https://{}:{PEER_PORT}", host.address())
 }
 
-/// A client that puts the same key again and again.
+/// A client that repeatedly puts the same key.
 struct Put {
     connection: Grpc,
     put: Vec<u8>,

@@ -1,4 +1,4 @@
-//! The time without writes after the leader was killed.
+//! Measures the write outage after the leader is killed.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,25 +8,24 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use jaco_lab::until;
 
-use crate::measure::{rest, stopwatch};
+use crate::measure::{sleep, stopwatch};
 
-/// Longest time without a leader that is waited for.
+/// Timeout for the first write after a kill.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Pause after a refused write.
+/// Delay after a rejected write.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Longest time until a killed member is back and all is well.
+/// Timeout for the cluster to become healthy again.
 const RETURN_LIMIT: Duration = Duration::from_secs(120);
 
-/// Pause between two looks at a cluster that recovers.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A cluster whose leader can be killed; members are counted from 0.
 pub(super) trait Cluster: Sync {
     /// Number of members.
     fn size(&self) -> usize;
-    /// The member that leads once all are there and healthy; `None` until it is so.
+    /// Returns the leader if all members are healthy.
     fn healthy_leader(&self) -> Option<usize>;
     /// Kills a member's daemon with SIGKILL.
     fn kill(&mut self, member: usize) -> Result<()>;
@@ -36,11 +35,8 @@ pub(super) trait Cluster: Sync {
     fn restore(&mut self, member: usize) -> Result<()>;
 }
 
-/// Kills the leader so many times; how long it took each time until another member accepted a
-/// write. The cluster is whole again before each kill.
-///
-/// # Errors
-/// When a cluster does not recover in time.
+/// Kills the leader `times` times and returns each delay until another member accepted a write.
+/// Fails if the cluster does not recover between kills.
 pub(super) fn failovers(cluster: &mut impl Cluster, times: u32) -> Result<Vec<Duration>> {
     let mut lost = Vec::new();
     for time in 1..=times {
@@ -55,13 +51,13 @@ fn failover(cluster: &mut impl Cluster) -> Result<Duration> {
     let leader = until("a healthy cluster", RETURN_LIMIT, || {
         let leader = cluster.healthy_leader();
         if leader.is_none() {
-            rest(LOOK);
+            sleep(POLL_INTERVAL);
         }
         Ok(leader)
     })?;
     let survivors: Vec<usize> = (0..cluster.size()).filter(|member| *member != leader).collect();
-    ensure!(!survivors.is_empty(), "a cluster of one");
-    // Connections and caches of the survivors are warm.
+    ensure!(!survivors.is_empty(), "failover needs more than one member");
+    // Warm up the survivors' connections and caches.
     survivors.iter().try_for_each(|member| cluster.write(*member))?;
     let since = stopwatch();
     cluster.kill(leader)?;
@@ -70,7 +66,7 @@ fn failover(cluster: &mut impl Cluster) -> Result<Duration> {
     first
 }
 
-/// Asks all survivors at once, and again after each refusal, until the first accepts.
+/// Retries writes on all survivors concurrently and returns the time of the first success.
 fn first_write(
     cluster: &impl Cluster,
     survivors: &[usize],
@@ -78,7 +74,7 @@ fn first_write(
 ) -> Result<Duration> {
     let (first, last_error) = (Mutex::new(None), Mutex::new(None));
     let done = AtomicBool::new(false);
-    let ask = |member: usize| {
+    let retry_write = |member: usize| {
         while !done.load(Ordering::Relaxed) && since() < LIMIT {
             match cluster.write(member) {
                 Ok(()) => {
@@ -92,12 +88,12 @@ fn first_write(
                     if let Ok(mut last) = last_error.lock() {
                         *last = Some(error);
                     }
-                    rest(PAUSE);
+                    sleep(PAUSE);
                 }
             }
         }
     };
-    thread::scope(|scope| survivors.iter().for_each(|one| drop(scope.spawn(|| ask(*one)))));
+    thread::scope(|scope| survivors.iter().for_each(|one| drop(scope.spawn(|| retry_write(*one)))));
     let first = first.into_inner().map_err(|_| anyhow!("a client panicked"))?;
     first.with_context(|| {
         let last = last_error.into_inner().ok().flatten();
@@ -110,7 +106,7 @@ mod tests {
     use super::*;
     use std::sync::atomic::AtomicUsize;
 
-    /// Three members; after a kill the first `refusals` writes fail.
+    /// A cluster of three whose first three writes after a kill fail.
     #[derive(Default)]
     struct Fake {
         killed: Vec<usize>,

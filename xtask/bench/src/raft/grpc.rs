@@ -1,8 +1,8 @@
-//! Just enough of gRPC for a load on etcd: one unary call at a time on one HTTP/2 connection.
+//! A minimal gRPC client for etcd: one unary call at a time on one HTTP/2 connection.
 //!
-//! etcd's own command line starts a process per call and its JSON gateway makes a second call
-//! inside; both would measure something else. Headers of answers are not decoded: an answer with
-//! a message is a success, one without is a refusal.
+//! `etcdctl` starts a process per call and the JSON gateway makes a second call internally, so both
+//! would distort the result. Response headers are not decoded: a response with a message is a
+//! success, and any other is an error.
 
 use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// Limit of connecting, and of one read or write.
-const STEP_LIMIT: Duration = Duration::from_secs(20);
+/// Timeout for connecting and for each read or write.
+const IO_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Frame types and flags of RFC 9113.
 const DATA: u8 = 0;
@@ -26,22 +26,21 @@ const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
 
-/// Bytes that a peer may send before it must wait, until it hears otherwise.
-const FIRST_WINDOW: i64 = 65_535;
+/// The initial flow-control window (RFC 9113, 6.9.2).
+const INITIAL_WINDOW: i64 = 65_535;
 
-/// The window for answers as it is opened at the start: it lasts for the whole load.
-const OPENED: u32 = 0x7000_0000;
+/// The receive window, large enough to need no update during a run.
+const RECEIVE_WINDOW: u32 = 0x7000_0000;
 
-/// Longest frame that is believed; the default limit of the protocol is 16 KiB.
+/// Largest accepted frame. The protocol's default limit is 16 KiB.
 const FRAME_MAX: usize = 1 << 20;
 
-/// A connection.
 #[derive(Debug)]
 pub(super) struct Grpc {
     stream: BufReader<TcpStream>,
     authority: String,
     next_stream: u32,
-    /// Bytes that may be sent now; answers to a call open it again.
+    /// The remaining send window in bytes.
     window: i64,
 }
 
@@ -55,47 +54,48 @@ struct Frame {
 impl Grpc {
     /// Connects without TLS.
     pub(super) fn connect(address: SocketAddr) -> Result<Grpc> {
-        let stream = TcpStream::connect_timeout(&address, STEP_LIMIT)?;
+        let stream = TcpStream::connect_timeout(&address, IO_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(STEP_LIMIT))?;
-        stream.set_write_timeout(Some(STEP_LIMIT))?;
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         let mut first = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-        // No table for header compression, no pushes.
+        // Set HEADER_TABLE_SIZE and ENABLE_PUSH to 0.
         frame(&mut first, SETTINGS, 0, 0, &[0, 1, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0]);
-        frame(&mut first, WINDOW_UPDATE, 0, 0, &OPENED.to_be_bytes());
+        frame(&mut first, WINDOW_UPDATE, 0, 0, &RECEIVE_WINDOW.to_be_bytes());
         (&stream).write_all(&first)?;
         let authority = address.to_string();
         let stream = BufReader::new(stream);
-        Ok(Grpc { stream, authority, next_stream: 1, window: FIRST_WINDOW })
+        Ok(Grpc { stream, authority, next_stream: 1, window: INITIAL_WINDOW })
     }
 
-    /// Calls a method such as `/etcdserverpb.KV/Put` and gives the message that answers.
+    /// Calls a method such as `/etcdserverpb.KV/Put` and returns the response message.
     pub(super) fn call(&mut self, path: &str, message: &[u8]) -> Result<Vec<u8>> {
         let id = self.next_stream;
         self.next_stream += 2;
+        // A gRPC message starts with a compression flag and a 4-byte length.
         let mut body = vec![0];
         body.extend_from_slice(&u32::try_from(message.len())?.to_be_bytes());
         body.extend_from_slice(message);
         let size = i64::try_from(body.len())?;
-        ensure!(size <= FIRST_WINDOW, "{path}: {size} bytes do not fit one window");
+        ensure!(size <= INITIAL_WINDOW, "{path}: {size} bytes do not fit one window");
         while self.window < size {
             let frame = self.read()?;
-            self.housekeeping(&frame)?;
+            self.handle_control_frame(&frame)?;
         }
         self.window -= size;
         let mut out = Vec::new();
         frame(&mut out, HEADERS, END_HEADERS, id, &headers(path, &self.authority)?);
         frame(&mut out, DATA, END_STREAM, id, &body);
         self.stream.get_mut().write_all(&out)?;
-        self.answer(id).with_context(|| format!("{path} at {}", self.authority))
+        self.response(id).with_context(|| format!("{path} at {}", self.authority))
     }
 
-    fn answer(&mut self, id: u32) -> Result<Vec<u8>> {
+    fn response(&mut self, id: u32) -> Result<Vec<u8>> {
         let mut body = Vec::new();
         loop {
             let frame = self.read()?;
             if frame.stream != id {
-                self.housekeeping(&frame)?;
+                self.handle_control_frame(&frame)?;
                 continue;
             }
             match frame.kind {
@@ -115,7 +115,7 @@ impl Grpc {
     }
 
     /// Handles a frame that belongs to the connection and not to a call.
-    fn housekeeping(&mut self, one: &Frame) -> Result<()> {
+    fn handle_control_frame(&mut self, one: &Frame) -> Result<()> {
         let mut out = Vec::new();
         match one.kind {
             SETTINGS if one.flags & ACK == 0 => frame(&mut out, SETTINGS, ACK, 0, &[]),
@@ -153,7 +153,7 @@ fn frame(out: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
     out.extend_from_slice(payload);
 }
 
-/// Header fields, each written out in full: nothing is put into a table.
+/// Encodes the request headers as HPACK literals without indexing.
 fn headers(path: &str, authority: &str) -> Result<Vec<u8>> {
     let fields = [
         (":method", "POST"),
@@ -167,7 +167,7 @@ fn headers(path: &str, authority: &str) -> Result<Vec<u8>> {
     for (name, value) in fields {
         block.push(0);
         for text in [name, value] {
-            // Longer ones would need more than the 7 bits of the first byte.
+            // Longer strings would not fit the 7-bit length prefix.
             ensure!(text.len() < 127, "header {name} is too long");
             block.push(u8::try_from(text.len())?);
             block.extend_from_slice(text.as_bytes());
@@ -176,7 +176,7 @@ fn headers(path: &str, authority: &str) -> Result<Vec<u8>> {
     Ok(block)
 }
 
-/// Writes a field of bytes as protobuf does.
+/// Appends a length-delimited protobuf field.
 pub(super) fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     out.push(field << 3 | 2);
     let mut length = bytes.len();
@@ -188,7 +188,7 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// The number in a field of a protobuf message; 0, as absent numbers are, when it has none.
+/// Returns a varint field of a protobuf message, or 0 if it is absent.
 pub(super) fn number(message: &[u8], field: u64) -> Result<u64> {
     let mut rest = message;
     let mut found = 0;
@@ -209,7 +209,7 @@ pub(super) fn number(message: &[u8], field: u64) -> Result<u64> {
     Ok(found)
 }
 
-/// The bytes in a field of a protobuf message; none when it has none.
+/// Returns a length-delimited field of a protobuf message, or an empty slice if it is absent.
 pub(super) fn bytes(message: &[u8], field: u64) -> Result<&[u8]> {
     let mut rest = message;
     while !rest.is_empty() {
@@ -260,8 +260,8 @@ mod tests {
         assert!(number(&message[..100], 4).is_err());
     }
 
-    /// Serves one call: settings and a ping first, then `answer` on stream 1.
-    fn server(answer: Vec<u8>) -> SocketAddr {
+    /// Serves one call: settings and a ping first, then `response` on stream 1.
+    fn server(response: Vec<u8>) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         std::thread::spawn(move || {
@@ -269,28 +269,28 @@ mod tests {
             let mut out = Vec::new();
             frame(&mut out, SETTINGS, 0, 0, &[]);
             frame(&mut out, PING, 0, 0, &[1; 8]);
-            out.extend_from_slice(&answer);
+            out.extend_from_slice(&response);
             stream.write_all(&out).unwrap();
             let mut all = Vec::new();
-            // Until the client goes away.
+            // Keep the connection open until the client closes it.
             let _ended = stream.read_to_end(&mut all);
         });
         address
     }
 
     #[test]
-    fn an_answer_comes_in_any_number_of_frames_and_a_refusal_is_told() {
-        let mut answer = Vec::new();
-        frame(&mut answer, HEADERS, END_HEADERS, 1, &[0x88]);
-        frame(&mut answer, DATA, 0, 1, &[0, 0, 0]);
-        frame(&mut answer, DATA, 0, 1, &[0, 2, b'h', b'i']);
-        frame(&mut answer, HEADERS, END_HEADERS | END_STREAM, 1, &[0x88]);
-        let mut client = Grpc::connect(server(answer)).unwrap();
+    fn a_response_may_span_frames_and_a_rejection_is_an_error() {
+        let mut response = Vec::new();
+        frame(&mut response, HEADERS, END_HEADERS, 1, &[0x88]);
+        frame(&mut response, DATA, 0, 1, &[0, 0, 0]);
+        frame(&mut response, DATA, 0, 1, &[0, 2, b'h', b'i']);
+        frame(&mut response, HEADERS, END_HEADERS | END_STREAM, 1, &[0x88]);
+        let mut client = Grpc::connect(server(response)).unwrap();
         assert_eq!(client.call("/a/B", b"x").unwrap(), b"hi");
 
-        let mut refusal = Vec::new();
-        frame(&mut refusal, HEADERS, END_HEADERS | END_STREAM, 1, &[0x88]);
-        let mut client = Grpc::connect(server(refusal)).unwrap();
+        let mut rejection = Vec::new();
+        frame(&mut rejection, HEADERS, END_HEADERS | END_STREAM, 1, &[0x88]);
+        let mut client = Grpc::connect(server(rejection)).unwrap();
         let error = client.call("/a/B", b"x").unwrap_err();
         assert!(format!("{error:#}").ends_with("the call was refused"), "{error:#}");
     }

@@ -1,4 +1,4 @@
-//! JACO on the hosts of a lab: one daemon each, one cluster.
+//! Runs a JACO cluster on lab hosts.
 
 use std::fs;
 use std::path::Path;
@@ -13,36 +13,35 @@ use serde_json::{Value, json};
 use super::failover::Cluster;
 use super::http::Http;
 use super::load::Writer;
-use crate::measure::{rest, timed};
+use crate::measure::{sleep, timed};
 
-/// Longest time until all members are ready and those vote that should.
+/// Timeout for the cluster to become healthy.
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
-/// Longest time until a log to which nobody writes has settled.
+/// Timeout for the log to stop growing.
 const SETTLE_LIMIT: Duration = Duration::from_secs(300);
 
-/// Time without a write to a log that has settled: reports wait a second for company.
+/// The log has settled after this time without an entry. Status reports are batched for a second.
 const QUIET: Duration = Duration::from_secs(3);
 
-/// Longest time that one call of the command line takes.
+/// Timeout for one `jaco` command.
 const CALL_LIMIT: Duration = Duration::from_secs(180);
 
-/// Pause between two looks at a cluster.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Port at which a member takes newcomers.
+/// Port of the join API.
 const PORT: u16 = 7000;
 
-/// The deployment that clients write to, and its services: their names make one change about as
-/// long as a value of etcd's clients.
+/// The deployment that clients write to. The number and names of its services make a change about
+/// as large as the values written to etcd.
 const TARGET: &str = "target";
 const SERVICES: usize = 6;
 
-/// A cluster; dropping it ends the daemons and forgets their state.
+/// A running cluster. Dropping it stops the daemons and deletes their state.
 #[derive(Debug)]
 pub(crate) struct Jaco {
     members: Vec<Member>,
-    /// The time of each join, from the command's start to its end.
+    /// The duration of each join command.
     pub(super) joins: Vec<Duration>,
 }
 
@@ -53,11 +52,11 @@ struct Member {
 }
 
 impl Jaco {
-    /// Begins a cluster on the first host and joins the others.
+    /// Initialises a cluster on the first host and joins the others.
     pub(crate) fn start(binary: &Path, hosts: &[Host]) -> Result<Jaco> {
         let mut jaco = Jaco { members: Vec::new(), joins: Vec::new() };
         for host in hosts {
-            forget(host)?;
+            reset_host(host)?;
             let daemon = Daemon::start(host, binary)?;
             jaco.members.push(Member { host: host.clone(), daemon });
         }
@@ -99,18 +98,18 @@ impl Jaco {
         self.members.iter().filter_map(|member| member.daemon.pid()).collect()
     }
 
-    /// A directory on the first member's host, and what its daemon keeps.
+    /// Returns the data directory of the first daemon.
     pub(super) fn data_dir(&self) -> Result<std::path::PathBuf> {
         Ok(self.member(0)?.daemon.data_dir())
     }
 
-    /// Waits until every member is ready, has all entries and agrees on the leader, and the right
-    /// number votes.
+    /// Waits until all members are ready, caught up and agree on the leader, with the expected
+    /// number of voters. Returns the leader.
     pub(super) fn wait_until_healthy(&self) -> Result<usize> {
         until("a healthy cluster", READY_LIMIT, || {
             let leader = self.healthy_leader();
             if leader.is_none() {
-                rest(LOOK);
+                sleep(POLL_INTERVAL);
             }
             Ok(leader)
         })
@@ -122,21 +121,21 @@ impl Jaco {
         self.api(0)?.get("/v1/cluster")?["raft_index"].as_u64().context("no raft_index")
     }
 
-    /// Waits until nothing was written for some seconds.
+    /// Waits until the log stops growing.
     pub(super) fn settle(&self) -> Result<()> {
         until("a log that settles", SETTLE_LIMIT, || {
             let before = self.index()?;
-            rest(QUIET);
+            sleep(QUIET);
             Ok((self.index()? == before).then_some(()))
         })
     }
 
-    /// Applies services, given as in a compose file, and waits until they are as wanted.
+    /// Applies the `services` section of a compose file, optionally waiting for the rollout.
     pub(crate) fn apply(&self, name: &str, services: Value, waits: bool) -> Result<()> {
         self.apply_compose(name, json!({ "services": services }), waits)
     }
 
-    /// As [`Jaco::apply`], with a whole compose file.
+    /// Like [`Jaco::apply`], but takes a whole compose file.
     pub(crate) fn apply_compose(&self, name: &str, mut compose: Value, waits: bool) -> Result<()> {
         let directory = self.member(0)?.host.data_dir().join(name);
         fs::create_dir_all(&directory)?;
@@ -148,17 +147,21 @@ impl Jaco {
         self.call(0, &[&["apply", path], detach].concat()).map(drop)
     }
 
-    /// Applies what [`Jaco::writers`] and [`Cluster::write`] change.
+    /// Applies the deployment that [`Jaco::writers`] and [`Cluster::write`] change.
     pub(super) fn apply_target(&self) -> Result<()> {
         let service = json!({ "image": PROBE_IMAGE, "pull_policy": "never", "scale": 0 });
         let services = service_names().map(|name| (name, service.clone()));
         self.apply(TARGET, Value::Object(services.collect()), true)
     }
 
-    /// Clients of the leader, or of one member that follows it.
-    pub(super) fn writers(&self, clients: usize, follows: bool) -> Result<Vec<Box<dyn Writer>>> {
+    /// Connects clients to the leader, or to a follower.
+    pub(super) fn writers(
+        &self,
+        clients: usize,
+        via_follower: bool,
+    ) -> Result<Vec<Box<dyn Writer>>> {
         let leader = self.wait_until_healthy()?;
-        let member = if follows { (leader + 1) % self.members.len() } else { leader };
+        let member = if via_follower { (leader + 1) % self.members.len() } else { leader };
         let socket = self.member(member)?.daemon.socket();
         let writer = |_| -> Result<Box<dyn Writer>> {
             Ok(Box::new(Scale { connection: Http::connect(&socket)?, body: change() }))
@@ -170,9 +173,9 @@ impl Jaco {
 impl Drop for Jaco {
     fn drop(&mut self) {
         for Member { host, mut daemon } in self.members.drain(..) {
-            // What could not be ended or removed goes with the lab.
+            // Errors are ignored because the lab's teardown removes any leftovers.
             let _ended = daemon.stop();
-            let _removed = forget(&host);
+            let _removed = reset_host(&host);
         }
     }
 }
@@ -218,7 +221,7 @@ impl Cluster for Jaco {
     }
 }
 
-/// The number of voters among so many members.
+/// Returns the expected number of voters for a cluster size.
 fn voters_of(members: usize) -> usize {
     match members {
         0..=2 => 1,
@@ -236,15 +239,15 @@ fn path() -> String {
     format!("/v1/deployments/{TARGET}/scale")
 }
 
-/// One durable change: an entry in the log, and nothing to do for any node.
+/// Returns a request body that commits a log entry but causes no work on any node.
 fn change() -> String {
     let services: Value = service_names().map(|name| (name, json!(0))).collect();
     json!({ "services": services }).to_string()
 }
 
-/// Removes what a daemon keeps on a host.
-fn forget(host: &Host) -> Result<()> {
-    // The next cluster gives out the same addresses.
+/// Removes the containers, networks and daemon state of a host.
+fn reset_host(host: &Host) -> Result<()> {
+    // The next cluster allocates the same addresses.
     for id in output(&mut host.docker(["ps", "--all", "--quiet"]))?.lines() {
         output(&mut host.docker(["rm", "--force", id]))?;
     }
@@ -255,7 +258,7 @@ fn forget(host: &Host) -> Result<()> {
     }
 }
 
-/// A client that changes the same numbers again and again.
+/// A client that repeats the same scale request.
 struct Scale {
     connection: Http,
     body: String,
@@ -267,11 +270,11 @@ impl Writer for Scale {
     }
 }
 
-/// Standard output of a command that must succeed, in time; it is short enough for a pipe.
+/// Runs a command with a timeout and returns its standard output, which must fit a pipe buffer.
 fn output(command: &mut Command) -> Result<String> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot start")?;
-    let ended = until("its end", CALL_LIMIT, || Ok(child.try_wait()?));
+    let ended = until("the command to exit", CALL_LIMIT, || Ok(child.try_wait()?));
     if ended.is_err() {
         child.kill()?;
     }

@@ -1,4 +1,4 @@
-//! Closed-loop load: so many clients, each of which writes again as soon as it was answered.
+//! Closed-loop write load: each client sends its next write as soon as the last is acknowledged.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 
-use crate::measure::{percentile, rest, timed};
+use crate::measure::{percentile, sleep, timed};
 
-/// Time before anything counts: connections are made, caches filled.
+/// Unmeasured time for opening connections and filling caches.
 const WARM_UP: Duration = Duration::from_secs(1);
 
-/// Somebody who writes to a cluster over a connection of his own.
+/// A client with its own connection to a cluster.
 pub(super) trait Writer: Send {
-    /// Makes one durable change; returns when it was acknowledged.
+    /// Makes one durable change and waits for the acknowledgement.
     fn write(&mut self) -> Result<()>;
 }
 
-/// The time of each acknowledged write, and that in which all of them were made.
+/// The latencies of acknowledged writes, and the duration of the run.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Samples {
     took: Vec<Duration>,
@@ -35,17 +35,15 @@ impl Samples {
         percentile(&mut self.took, part)
     }
 
-    /// Adds those of another run.
+    /// Adds the samples of another run.
     pub(super) fn add(&mut self, other: Samples) {
         self.took.extend(other.took);
         self.length += other.length;
     }
 }
 
-/// Lets the writers write for `length` after a warm-up.
-///
-/// # Errors
-/// The first write that fails: a load on a healthy cluster has none.
+/// Runs the writers for `length` after a warm-up. Any failed write is an error, because the cluster
+/// is healthy.
 pub(super) fn load(writers: Vec<Box<dyn Writer>>, length: Duration) -> Result<Samples> {
     let (counts, done) = (AtomicBool::new(false), AtomicBool::new(false));
     let took = thread::scope(|scope| {
@@ -53,9 +51,9 @@ pub(super) fn load(writers: Vec<Box<dyn Writer>>, length: Duration) -> Result<Sa
             .into_iter()
             .map(|writer| scope.spawn(|| work(writer, &counts, &done)))
             .collect();
-        rest(WARM_UP);
+        sleep(WARM_UP);
         counts.store(true, Ordering::Relaxed);
-        rest(length);
+        sleep(length);
         done.store(true, Ordering::Relaxed);
         let mut all = Vec::new();
         for worker in workers {

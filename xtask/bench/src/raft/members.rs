@@ -1,4 +1,4 @@
-//! Members that join, and a leader that is lost, beside Docker Swarm on the same hosts.
+//! Join time and leader failover time, compared with Docker Swarm on the same hosts.
 
 use std::time::Duration;
 
@@ -9,17 +9,23 @@ use super::failover::failovers;
 use super::jaco::Jaco;
 use super::swarm::Swarm;
 use crate::measure::percentile;
-use crate::{Figure, Goal, Sink};
+use crate::{Figure, Goal, Reporter};
 
-/// Members of the cluster that grows.
-const JOINING: usize = 5;
+pub(super) const JOIN_METHOD: &str = "Four nodes join a cluster one after another. JACO is timed \
+    until `jaco node join` exits, and Swarm until the node is a reachable manager.";
 
-/// Members of the cluster that loses its leader.
-const LOSING: usize = 3;
+pub(super) const LOSS_METHOD: &str = "The leader of three members is killed with SIGKILL. Clients \
+    retry on both survivors every 5 ms until a write succeeds. The cluster recovers between \
+    kills. Swarm gets its own number of kills (`--peer-losses`).";
 
-/// The time of one join, from the command to its success; the middle one of all.
-pub(super) fn joins(bench: &Bench, sink: &mut Sink) -> Result<()> {
-    let hosts = bench.hosts(JOINING)?;
+/// Final cluster size of the join measurement.
+const JOIN_NODES: usize = 5;
+
+/// Cluster size of the failover measurement.
+const FAILOVER_NODES: usize = 3;
+
+pub(super) fn joins(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
+    let hosts = bench.hosts(JOIN_NODES)?;
     let mut swarm = Swarm::start(hosts)?;
     let theirs = percentile(&mut swarm.joins, 0.5).as_secs_f64();
     drop(swarm);
@@ -30,13 +36,12 @@ pub(super) fn joins(bench: &Bench, sink: &mut Sink) -> Result<()> {
         }
         None => None,
     };
-    let name = format!("join, median of {}", JOINING - 1);
-    sink.put(&beside_swarm(name, ours, theirs, Goal::Most(1.0)))
+    let name = format!("join, median of {}", JOIN_NODES - 1);
+    reporter.record(&swarm_comparison(name, ours, theirs, Goal::AtMost(1.0)))
 }
 
-/// From the kill of the leader to the next accepted write.
-pub(super) fn losses(bench: &Bench, sink: &mut Sink) -> Result<()> {
-    let hosts = bench.hosts(LOSING)?;
+pub(super) fn losses(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
+    let hosts = bench.hosts(FAILOVER_NODES)?;
     let mut swarm = Swarm::start(hosts)?;
     let mut theirs = failovers(&mut swarm, bench.peer_losses)?;
     drop(swarm);
@@ -50,18 +55,18 @@ pub(super) fn losses(bench: &Bench, sink: &mut Sink) -> Result<()> {
     };
     let times = if ours.is_some() { bench.losses } else { bench.peer_losses };
     for (part, most) in [(0.5, 1.5), (0.99, 3.0), (1.0, 0.0)] {
-        let goal = if part < 1.0 { Goal::Most(most) } else { Goal::None };
+        let goal = if part < 1.0 { Goal::AtMost(most) } else { Goal::None };
         let what = if part < 1.0 { format!("p{}", part * 100.0) } else { "longest".to_owned() };
         let name = format!("leader killed until the next write, {what} of {times}");
         let of = |samples: &mut [Duration]| percentile(samples, part).as_secs_f64();
         let (ours, theirs) = (ours.as_deref_mut().map(of), of(&mut theirs));
-        sink.put(&beside_swarm(name, ours, theirs, goal))?;
+        reporter.record(&swarm_comparison(name, ours, theirs, goal))?;
     }
     Ok(())
 }
 
-/// Without a figure of our own the peer's is told instead.
-pub(crate) fn beside_swarm(name: String, ours: Option<f64>, theirs: f64, goal: Goal) -> Figure {
+/// Returns a figure with Swarm as its peer, or Swarm's figure if JACO was not measured.
+pub(crate) fn swarm_comparison(name: String, ours: Option<f64>, theirs: f64, goal: Goal) -> Figure {
     Figure {
         name: if ours.is_some() { name } else { format!("Docker Swarm: {name}") }.into(),
         value: ours.unwrap_or(theirs),

@@ -1,20 +1,19 @@
-//! `cargo xtask bench raft`: what a cluster does per second, and how long it is without a leader.
+//! `cargo xtask bench raft`: commit performance, failover and resource usage of a cluster.
 //!
-//! Peers are measured in the same run on the same hosts and disk: etcd for commits, Docker Swarm
-//! for joins and the loss of a leader or a host. Each part stands alone; one that fails does not take the
-//! figures of the others away.
+//! The peers run on the same hosts and disk: etcd for commits, and Docker Swarm for joins and the
+//! loss of a leader or host.
 
 mod commits;
 mod etcd;
 mod failover;
 mod grpc;
-pub(crate) mod hosts;
+pub(crate) mod host_loss;
 mod http;
 pub(crate) mod jaco;
 mod load;
 pub(crate) mod members;
 mod overload;
-mod size;
+mod resource_usage;
 pub(crate) mod swarm;
 
 use std::path::PathBuf;
@@ -27,13 +26,13 @@ use argh::FromArgs;
 use jaco_lab::site::PROBE_IMAGE;
 use jaco_lab::{Artifact, Lab, LabOptions, build_binary, ensure_tools, probe_binary};
 
-use super::Sink;
+use super::{PartSpec, Reporter};
 
-/// Several nodes: commits beside etcd, joins and loss of the leader beside Docker Swarm.
+/// Measure a cluster: commits against etcd, joins and failover against Docker Swarm.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "raft")]
 pub(crate) struct Raft {
-    /// also write the lines to this file
+    /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
     /// measure only this part: commits, hosts, join, loss, overload, pair, rest or
@@ -43,28 +42,28 @@ pub(crate) struct Raft {
     /// seconds of each load (default 5)
     #[argh(option, default = "5")]
     seconds: u64,
-    /// commits with only so many voters: 1, 3 or 5; may be given several times
+    /// measure commits only with this many voters: 1, 3 or 5; may be given several times
     #[argh(option)]
     voters: Vec<usize>,
-    /// how often the cluster loses its leader, and a host (default 100)
+    /// number of leader and host failures (default 100)
     #[argh(option, default = "100")]
     losses: u32,
-    /// how often Swarm does, which takes long (default 20)
+    /// number of failures for Swarm, which recovers slowly (default 20)
     #[argh(option, default = "20")]
     peer_losses: u32,
-    /// seconds of rest (default 60)
+    /// seconds of the idle measurement (default 60)
     #[argh(option, default = "60")]
     rest: u64,
-    /// minutes of full processor load (default 30)
+    /// minutes of full CPU load (default 30)
     #[argh(option, default = "30")]
     overload: u64,
-    /// threads that make that load; 0 leaves it to other programs (default 16)
+    /// threads that generate the CPU load; 0 leaves it to other programs (default 16)
     #[argh(option, default = "16")]
     spinners: usize,
     /// a jaco binary to measure instead of a fresh release
     #[argh(option)]
     jaco: Option<PathBuf>,
-    /// measure only the peers, and tell their figures
+    /// measure and print only the peers
     #[argh(switch)]
     peers_only: bool,
 }
@@ -83,29 +82,28 @@ enum Part {
 }
 
 /// All parts, the quick ones first.
-const PARTS: [(&str, Part); 8] = [
-    ("join", Part::Join),
-    ("commits", Part::Commits),
-    ("rest", Part::Rest),
-    ("snapshot", Part::Snapshot),
-    ("loss", Part::Loss),
-    ("pair", Part::Pair),
-    ("hosts", Part::Hosts),
-    ("overload", Part::Overload),
+const PARTS: [PartSpec<Part>; 8] = [
+    ("join", Part::Join, members::JOIN_METHOD),
+    ("commits", Part::Commits, commits::METHOD),
+    ("rest", Part::Rest, resource_usage::IDLE_METHOD),
+    ("snapshot", Part::Snapshot, resource_usage::SNAPSHOT_METHOD),
+    ("loss", Part::Loss, members::LOSS_METHOD),
+    ("pair", Part::Pair, host_loss::PAIR_METHOD),
+    ("hosts", Part::Hosts, host_loss::METHOD),
+    ("overload", Part::Overload, overload::METHOD),
 ];
 
 impl FromStr for Part {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        crate::part_named(&PARTS, text)
+        crate::parse_part(&PARTS, text)
     }
 }
 
-/// Hosts of the lab.
 const HOSTS: u8 = 5;
 
-/// A lab, what runs on it, and how much.
+/// The lab and the options of a run.
 struct Bench {
     lab: Lab,
     /// `None` when only peers are measured.
@@ -116,19 +114,23 @@ struct Bench {
     spinners: usize,
     losses: u32,
     peer_losses: u32,
-    /// Sizes of the clusters that are written to.
+    /// Cluster sizes for the commit measurement.
     voters: Vec<usize>,
 }
 
 impl Raft {
-    pub(crate) fn run(self) -> Result<ExitCode> {
+    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
         ensure_tools()?;
-        ensure!(self.seconds > 0 && self.rest > 0, "nothing is measured in no time");
-        ensure!(self.losses > 0 && self.peer_losses > 0, "a leader is lost at least once");
+        ensure!(self.seconds > 0 && self.rest > 0, "--seconds and --rest must be positive");
+        ensure!(
+            self.losses > 0 && self.peer_losses > 0,
+            "--losses and --peer-losses must be positive"
+        );
+        ensure!(!(write && self.peers_only), "--write cannot be combined with --peers-only");
         if let Some(odd) = self.voters.iter().find(|size| !commits::VOTERS.contains(size)) {
-            bail!("no cluster of {odd} voters is measured: 1, 3 or 5");
+            bail!("--voters must be 1, 3 or 5, not {odd}");
         }
-        let sink = Sink::new(self.json)?;
+        let reporter = Reporter::new("raft", self.json, write)?;
         let built =
             || build_binary(Artifact { package: "jaco", is_static: true, is_release: true });
         let jaco = if self.peers_only { None } else { Some(self.jaco.map_or_else(built, Ok)?) };
@@ -145,23 +147,24 @@ impl Raft {
             voters: if self.voters.is_empty() { commits::VOTERS.to_vec() } else { self.voters },
         };
         bench.lab.import_probe_everywhere(&probe, PROBE_IMAGE)?;
-        let measured = sink.measure(&PARTS, &self.part, |part, sink| bench.measure(part, sink));
+        let measured =
+            reporter.measure(&PARTS, &self.part, |part, reporter| bench.measure(part, reporter));
         bench.lab.down()?;
         measured.map(|()| ExitCode::SUCCESS)
     }
 }
 
 impl Bench {
-    fn measure(&self, part: Part, sink: &mut Sink) -> Result<()> {
+    fn measure(&self, part: Part, reporter: &mut Reporter) -> Result<()> {
         match part {
-            Part::Commits => commits::measure(self, sink),
-            Part::Hosts => hosts::measure(self, sink),
-            Part::Join => members::joins(self, sink),
-            Part::Loss => members::losses(self, sink),
-            Part::Overload => overload::measure(self, sink),
-            Part::Pair => hosts::measure_pair(self, sink),
-            Part::Rest => size::at_rest(self, sink),
-            Part::Snapshot => size::snapshot(self, sink),
+            Part::Commits => commits::measure(self, reporter),
+            Part::Hosts => host_loss::measure(self, reporter),
+            Part::Join => members::joins(self, reporter),
+            Part::Loss => members::losses(self, reporter),
+            Part::Overload => overload::measure(self, reporter),
+            Part::Pair => host_loss::measure_pair(self, reporter),
+            Part::Rest => resource_usage::measure_idle(self, reporter),
+            Part::Snapshot => resource_usage::snapshot(self, reporter),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Docker Swarm on the engines of a lab: the peer for the loss of a leader.
+//! Runs Docker Swarm on lab hosts, for comparing joins, failover and rollouts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::failover::Cluster;
 use crate::measure::timed;
 
-/// Longest time until a joined node is a manager.
+/// Timeout for a joined node to become a manager.
 const JOIN_LIMIT: Duration = Duration::from_secs(60);
 
 /// Port of the managers.
@@ -59,18 +59,18 @@ impl Swarm {
 impl Drop for Swarm {
     fn drop(&mut self) {
         for host in &self.hosts {
-            // An engine that is dead goes with the lab.
+            // Errors are ignored because the lab's teardown removes dead engines.
             let _left = host.engine().post("/swarm/leave?force=1", &Value::Null);
         }
     }
 }
 
-/// The id of the test workload's image. Given a tag, Swarm asks a registry at every start.
+/// Returns the id of the probe image. With a tag, Swarm would contact a registry at every start.
 pub(crate) fn probe_image(host: &Host) -> Result<Value> {
     Ok(host.engine().get(&format!("/images/{PROBE_IMAGE}/json"))?["Id"].take())
 }
 
-/// Whether a node of the list is a manager that the others reach.
+/// Returns true if the named node is a ready, reachable manager.
 fn is_ready(nodes: &Value, name: &str) -> bool {
     let mut nodes = nodes.as_array().into_iter().flatten();
     nodes.any(|node| {
@@ -88,7 +88,7 @@ impl Cluster for Swarm {
     fn healthy_leader(&self) -> Option<usize> {
         let mut leads = None;
         for (index, host) in self.hosts.iter().enumerate() {
-            // Every manager answers and sees all others.
+            // Every manager must respond and list all the others as ready.
             let nodes = host.engine().get("/nodes").ok()?;
             if !self.hosts.iter().all(|host| is_ready(&nodes, host.name())) {
                 return None;

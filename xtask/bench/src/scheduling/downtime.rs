@@ -1,5 +1,4 @@
-//! The time without an answer when a single replica with a volume and a published port is changed or
-//! killed, beside `docker stop` and `docker run`, and beside Docker's `--restart always`.
+//! Downtime of a single replica that is updated or killed, compared with plain Docker.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,24 +11,28 @@ use jaco_lab::Host;
 use jaco_lab::site::PROBE_IMAGE;
 use serde_json::json;
 
-use crate::measure::{rest, stopwatch};
+use crate::measure::{sleep, stopwatch};
 use crate::raft::jaco::Jaco;
-use crate::{Figure, Goal, Sink};
+use crate::{Figure, Goal, Reporter};
+
+pub(super) const METHOD: &str = "One replica with a volume and a published port is updated and \
+    killed five times while a client sends a request every 10 ms. The figure is the median of \
+    the longest gaps. Docker uses `docker stop`, `docker run` and `--restart always`.";
 
 const PORT: u16 = 8000;
 
-/// The median of this many changes and kills counts.
+/// Number of updates and kills; their median is reported.
 const ROUNDS: usize = 5;
 
-/// Both take a process that has run for ten seconds for a good one.
+/// Together with `WATCH`, exceeds the ten seconds after which both reset their restart back-off.
 const STEADY: Duration = Duration::from_secs(8);
 
-/// The time for which the port is asked, the pause between two requests, and the limit of each.
+/// The polling duration, the delay between requests, and the timeout of each.
 const WATCH: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(10);
-const PATIENCE: Duration = Duration::from_millis(30);
+const TIMEOUT: Duration = Duration::from_millis(30);
 
-pub(super) fn measure(jaco: &Path, hosts: &[Host], sink: &mut Sink) -> Result<()> {
+pub(super) fn measure(jaco: &Path, hosts: &[Host], reporter: &mut Reporter) -> Result<()> {
     let host = hosts.first().context("a lab without hosts")?;
     let ports = format!("{PORT}:8080");
     let docker = |line: String| run(&mut host.docker(line.split(' ')));
@@ -61,26 +64,26 @@ pub(super) fn measure(jaco: &Path, hosts: &[Host], sink: &mut Sink) -> Result<()
         ["downtime of a change", "downtime of a killed process"].into_iter().enumerate()
     {
         let (value, peer) = (ours[index], Some(("Docker", theirs[index])));
-        sink.put(&Figure {
+        reporter.record(&Figure {
             name: name.into(),
             value,
             unit: "s",
             peer,
-            goal: Goal::MostOfPeer(1.2),
+            goal: Goal::RatioAtMost(1.2),
         })?;
     }
     Ok(())
 }
 
-/// Seconds of downtime by a change and by a kill.
+/// Returns the median downtime in seconds of an update and of a kill.
 fn medians(host: &Host, deploy: impl Fn(usize) -> Result<()>) -> Result<[f64; 2]> {
     deploy(0)?;
-    rest(STEADY);
+    sleep(STEADY);
     let (mut changed, mut killed) = (Vec::new(), Vec::new());
     for version in 1..=ROUNDS {
-        changed.push(longest_silence(host, || deploy(version))?);
-        rest(STEADY);
-        killed.push(longest_silence(host, || kill(host))?);
+        changed.push(longest_outage(host, || deploy(version))?);
+        sleep(STEADY);
+        killed.push(longest_outage(host, || kill(host))?);
     }
     Ok([changed, killed].map(|mut all| all.select_nth_unstable(ROUNDS / 2).1.as_secs_f64()))
 }
@@ -89,30 +92,33 @@ fn medians(host: &Host, deploy: impl Fn(usize) -> Result<()>) -> Result<[f64; 2]
 fn kill(host: &Host) -> Result<()> {
     let running = host.engine().get("/containers/json")?;
     let seen = host.engine().inspect(running[0]["Id"].as_str().context("nothing runs")?)?;
-    let pid = seen["State"]["Pid"].as_u64().filter(|pid| *pid > 0).context("it has no process")?;
+    let pid = seen["State"]["Pid"]
+        .as_u64()
+        .filter(|pid| *pid > 0)
+        .context("the container has no process")?;
     run(Command::new("kill").args(["-KILL", &pid.to_string()]))
 }
 
-fn longest_silence(host: &Host, act: impl FnOnce() -> Result<()>) -> Result<Duration> {
+fn longest_outage(host: &Host, act: impl FnOnce() -> Result<()>) -> Result<Duration> {
     let address = SocketAddr::from((host.address(), PORT));
     let watch = std::thread::spawn(move || {
         let (since, mut answered) = (stopwatch(), vec![Duration::ZERO]);
         while since() < WATCH {
-            answered.extend(ask(address).ok().map(|()| since()));
-            rest(PAUSE);
+            answered.extend(request_health(address).ok().map(|()| since()));
+            sleep(PAUSE);
         }
         answered.push(since());
         answered.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max()
     });
     act()?;
-    let silence = watch.join().ok().flatten().context("the client panicked")?;
-    ask(address).context("the port does not answer again")?;
-    Ok(silence)
+    let outage = watch.join().ok().flatten().context("the client panicked")?;
+    request_health(address).context("the port did not recover")?;
+    Ok(outage)
 }
 
-fn ask(address: SocketAddr) -> std::io::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+fn request_health(address: SocketAddr) -> std::io::Result<()> {
+    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(b"GET /health HTTP/1.1\r\nHost: db\r\n\r\n")?;
     stream.read_exact(&mut [0])
 }

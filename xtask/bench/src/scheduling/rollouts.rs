@@ -1,5 +1,4 @@
-//! The time to start, scale and update a service, beside Docker Swarm. Both have their defaults, but
-//! Swarm updates start-first and has an overlay network with DNS round robin, as JACO does.
+//! The time to start, scale and update a service, compared with Docker Swarm.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,14 +8,18 @@ use jaco_lab::Host;
 use jaco_lab::site::PROBE_IMAGE;
 use serde_json::json;
 
-use crate::measure::{rest, stopwatch};
-use crate::raft::hosts::{count, wait};
+use crate::measure::{sleep, stopwatch};
+use crate::raft::host_loss::{count, wait};
 use crate::raft::jaco::Jaco;
-use crate::raft::members::beside_swarm;
+use crate::raft::members::swarm_comparison;
 use crate::raft::swarm::{Swarm, probe_image};
-use crate::{Goal, Sink};
+use crate::{Goal, Reporter};
 
-/// Each change: its name, the replicas and the version after it.
+pub(super) const METHOD: &str = "Each change is timed once on three nodes, until the engines run \
+    the desired number of containers of the new version. Both use their defaults, except that \
+    Swarm updates start-first and uses an overlay network with DNS round robin, to match JACO.";
+
+/// The name of each change, with the resulting replica count and version.
 const CHANGES: [(&str, usize, &str); 7] = [
     ("3 replicas", 3, "1"),
     ("from 3 to 30 replicas", 30, "1"),
@@ -41,20 +44,25 @@ fn check_of(version: &str) -> &'static [&'static str] {
     }
 }
 
-/// Longer than the `monitor` window of both.
+/// Longer than the `monitor` window of both orchestrators.
 const BETWEEN: Duration = Duration::from_secs(7);
 
-pub(super) fn measure(jaco: &Path, hosts: &[Host], sink: &mut Sink) -> Result<()> {
-    let theirs = of_swarm(hosts)?;
-    let ours = of_jaco(&Jaco::start(jaco, hosts)?, hosts)?;
+pub(super) fn measure(jaco: &Path, hosts: &[Host], reporter: &mut Reporter) -> Result<()> {
+    let theirs = measure_swarm(hosts)?;
+    let ours = measure_jaco(&Jaco::start(jaco, hosts)?, hosts)?;
     for (index, (name, ..)) in CHANGES.into_iter().enumerate() {
         let ours = Some(ours[index]);
-        sink.put(&beside_swarm(name.to_owned(), ours, theirs[index], Goal::MostOfPeer(0.8)))?;
+        reporter.record(&swarm_comparison(
+            name.to_owned(),
+            ours,
+            theirs[index],
+            Goal::RatioAtMost(0.8),
+        ))?;
     }
     Ok(())
 }
 
-fn of_jaco(jaco: &Jaco, hosts: &[Host]) -> Result<Vec<f64>> {
+fn measure_jaco(jaco: &Jaco, hosts: &[Host]) -> Result<Vec<f64>> {
     time_changes(hosts, |replicas, version| {
         let (deploy, labels) = (json!({ "replicas": replicas }), json!({ "version": version }));
         let web = json!({
@@ -74,7 +82,7 @@ fn of_jaco(jaco: &Jaco, hosts: &[Host]) -> Result<Vec<f64>> {
     })
 }
 
-fn of_swarm(hosts: &[Host]) -> Result<Vec<f64>> {
+fn measure_swarm(hosts: &[Host]) -> Result<Vec<f64>> {
     let _swarm = Swarm::start(hosts)?;
     let (engine, image) = (hosts[0].engine(), probe_image(&hosts[0])?);
     let network =
@@ -109,12 +117,12 @@ fn of_swarm(hosts: &[Host]) -> Result<Vec<f64>> {
     })
 }
 
-/// Seconds from each change until the engines run as many containers of its version.
+/// Returns the seconds from each change until the desired containers run.
 fn time_changes(hosts: &[Host], apply: impl Fn(usize, &str) -> Result<()>) -> Result<Vec<f64>> {
-    // The caller runs before the first change.
+    // Start the caller before the first measured change.
     apply(0, "1")?;
     let time = |(name, replicas, version): (&str, usize, &str)| {
-        rest(BETWEEN);
+        sleep(BETWEEN);
         let since = stopwatch();
         apply(replicas, version)?;
         let on = |host: &Host| {

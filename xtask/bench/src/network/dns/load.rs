@@ -1,7 +1,7 @@
-//! Questions from many addresses through one socket, and their answers.
+//! A DNS load generator that sends from many addresses through one socket.
 //!
-//! `dnsperf` asks from one address only. Here each question says which address it comes from
-//! (IP_PKTINFO), and answers are taken in batches, so that asking costs less than answering.
+//! `dnsperf` sends from one address only. This client sets each query's source with `IP_PKTINFO`
+//! and receives in batches, so that it needs less CPU time than the server.
 
 use std::io::{IoSlice, IoSliceMut};
 use std::net::{Ipv4Addr, UdpSocket};
@@ -18,66 +18,60 @@ use nix::sys::socket::{
 use super::names::{CONTAINERS, GATEWAY, container};
 use crate::measure::stopwatch;
 
-/// A question without an answer after so long is lost.
+/// A query counts as lost after this time.
 const LOST_AFTER: Duration = Duration::from_secs(1);
-/// Answers taken at once.
+/// Answers per `recvmmsg` call.
 const BATCH: usize = 32;
-/// Longest answer.
 const ANSWER_MAX: usize = 512;
 /// Message ids in use, a power of two.
 const IDS: usize = 1 << 14;
 
-/// The amount of questions.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum How {
-    /// So many questions wait for their answers at any time.
+pub(super) enum Pacing {
+    /// Closed loop with this many outstanding queries.
     InFlight(usize),
-    /// So many questions per second, whatever is answered.
+    /// Open loop at this rate.
     PerSecond(u32),
-    /// One question.
     Once,
 }
 
-/// The result of a load.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
-    /// Questions sent.
-    pub(super) asked: u64,
-    /// The time that each answer took.
+    pub(super) sent: u64,
+    /// The latency of each answer.
     pub(super) took: Vec<Duration>,
-    /// From the first question to the end of the last wait.
+    /// The duration of the load, capped at the requested length.
     pub(super) length: Duration,
 }
 
 impl Outcome {
-    /// Right answers in time.
+    /// Returns the number of correct answers that arrived in time.
     pub(super) fn answered(&self) -> u64 {
         self.took.len() as u64
     }
 
-    /// Questions without one.
     pub(super) fn lost(&self) -> u64 {
-        self.asked - self.answered()
+        self.sent - self.answered()
     }
 }
 
-/// Somebody who asks for all names in turn, from all containers in turn.
-pub(super) struct Asker {
+/// A client that cycles through all names and all container addresses.
+pub(super) struct Client {
     socket: UdpSocket,
-    questions: Vec<(Vec<u8>, Ipv4Addr)>,
+    queries: Vec<(Vec<u8>, Ipv4Addr)>,
     server: SockaddrIn,
     sources: Vec<in_pktinfo>,
-    /// When the question with this id was asked; `None` when it waits no more.
+    /// The send time of each outstanding query, by message id.
     waiting: Vec<Option<Duration>>,
     next: usize,
     in_flight: usize,
-    /// The oldest id that may still wait.
+    /// The sequence number of the oldest query that may be outstanding.
     oldest: usize,
 }
 
-impl Asker {
-    /// One in the namespace of this thread.
-    pub(super) fn new(questions: Vec<(Vec<u8>, Ipv4Addr)>) -> Result<Asker> {
+impl Client {
+    /// Creates a client in the current thread's network namespace.
+    pub(super) fn new(queries: Vec<(Vec<u8>, Ipv4Addr)>) -> Result<Client> {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         setsockopt(&socket, sockopt::RcvBuf, &(1 << 20))?;
         socket.set_nonblocking(true)?;
@@ -86,9 +80,9 @@ impl Asker {
             ipi_spec_dst: in_addr { s_addr: container(number).to_bits().to_be() },
             ipi_addr: in_addr { s_addr: 0 },
         };
-        Ok(Asker {
+        Ok(Client {
             socket,
-            questions,
+            queries,
             server: SockaddrIn::from(std::net::SocketAddrV4::new(GATEWAY, 53)),
             sources: (0..CONTAINERS).map(source).collect(),
             waiting: vec![None; IDS],
@@ -98,8 +92,8 @@ impl Asker {
         })
     }
 
-    /// Asks for so long, then waits for what is still to come.
-    pub(super) fn ask(&mut self, how: How, length: Duration) -> Result<Outcome> {
+    /// Sends queries for `length`, then waits for the outstanding answers.
+    pub(super) fn run_load(&mut self, pacing: Pacing, length: Duration) -> Result<Outcome> {
         let mut outcome = Outcome::default();
         (self.in_flight, self.oldest) = (0, self.next);
         self.waiting.fill(None);
@@ -107,17 +101,17 @@ impl Asker {
         let clock = stopwatch();
         loop {
             let now = clock();
-            let is_over = now >= length || matches!(how, How::Once) && outcome.asked == 1;
-            if !is_over && self.is_due(how, outcome.asked, now) {
+            let is_over = now >= length || matches!(pacing, Pacing::Once) && outcome.sent == 1;
+            if !is_over && self.is_due(pacing, outcome.sent, now) {
                 self.send(now)?;
-                outcome.asked += 1;
-                // As many as are due, before the next look at answers.
-                if outcome.asked % 16 != 0 && self.is_due(how, outcome.asked, now) {
+                outcome.sent += 1;
+                // Send up to 16 due queries between two receive calls.
+                if outcome.sent % 16 != 0 && self.is_due(pacing, outcome.sent, now) {
                     continue;
                 }
             }
             self.receive(&mut buffers, &clock, &mut outcome)?;
-            self.give_up(clock());
+            self.expire_queries(clock());
             if is_over && self.in_flight == 0 {
                 break;
             }
@@ -126,31 +120,32 @@ impl Asker {
         Ok(outcome)
     }
 
-    fn is_due(&self, how: How, asked: u64, now: Duration) -> bool {
-        match how {
-            How::InFlight(limit) => self.in_flight < limit,
-            How::PerSecond(rate) => asked as f64 <= now.as_secs_f64() * f64::from(rate),
-            How::Once => asked == 0,
+    fn is_due(&self, pacing: Pacing, sent: u64, now: Duration) -> bool {
+        match pacing {
+            Pacing::InFlight(limit) => self.in_flight < limit,
+            Pacing::PerSecond(rate) => sent as f64 <= now.as_secs_f64() * f64::from(rate),
+            Pacing::Once => sent == 0,
         }
     }
 
-    /// Asks the next question, which must not take the id of one that waits.
+    /// Sends the next query. Fails if its message id is still in use.
     fn send(&mut self, now: Duration) -> Result<()> {
         let id = self.next % IDS;
-        ensure!(self.waiting[id].is_none(), "more questions wait than there are ids");
-        let at = self.next % self.questions.len();
-        let question = &mut self.questions[at].0;
-        question[..2].copy_from_slice(&(id as u16).to_be_bytes());
+        ensure!(self.waiting[id].is_none(), "all message ids are in use");
+        let at = self.next % self.queries.len();
+        let query = &mut self.queries[at].0;
+        query[..2].copy_from_slice(&(id as u16).to_be_bytes());
         let source = &self.sources[self.next % self.sources.len()];
         let from = [ControlMessage::Ipv4PacketInfo(source)];
-        let (slices, server) = ([IoSlice::new(question)], Some(&self.server));
-        // A full buffer loses the question, as a network would.
-        let sent = sendmsg(self.socket.as_raw_fd(), &slices, &from, MsgFlags::MSG_DONTWAIT, server);
-        if let Err(error) = sent
+        let (slices, server) = ([IoSlice::new(query)], Some(&self.server));
+        // A full buffer drops the query, as a network would.
+        let result =
+            sendmsg(self.socket.as_raw_fd(), &slices, &from, MsgFlags::MSG_DONTWAIT, server);
+        if let Err(error) = result
             && error != Errno::EAGAIN
             && error != Errno::ECONNREFUSED
         {
-            return Err(error).context("cannot ask");
+            return Err(error).context("cannot send a query");
         }
         self.waiting[id] = Some(now);
         self.in_flight += 1;
@@ -158,7 +153,7 @@ impl Asker {
         Ok(())
     }
 
-    /// Takes the answers that are there.
+    /// Receives one batch of answers without blocking.
     fn receive(
         &mut self,
         buffers: &mut [[u8; ANSWER_MAX]; BATCH],
@@ -171,7 +166,7 @@ impl Asker {
         let received = match recvmmsg(socket, &mut headers, slices.iter_mut(), flags, None) {
             Ok(received) => received,
             Err(Errno::EAGAIN | Errno::EINTR | Errno::ECONNREFUSED) => return Ok(()),
-            Err(error) => return Err(error).context("cannot take answers"),
+            Err(error) => return Err(error).context("cannot receive answers"),
         };
         let now = clock();
         for message in received {
@@ -180,29 +175,29 @@ impl Asker {
                 [high, low, ..] => usize::from(u16::from_be_bytes([*high, *low])),
                 _ => continue,
             };
-            let Some(asked) = self.waiting.get_mut(id).and_then(Option::take) else { continue };
+            let Some(sent) = self.waiting.get_mut(id).and_then(Option::take) else { continue };
             self.in_flight -= 1;
             let number = self.id_to_number(id);
-            let (_, right) = &self.questions[number % self.questions.len()];
-            ensure!(is_right(answer, *right), "a wrong answer: {answer:?}");
-            outcome.took.push(now.saturating_sub(asked));
+            let (_, right) = &self.queries[number % self.queries.len()];
+            ensure!(is_expected(answer, *right), "a wrong answer: {answer:?}");
+            outcome.took.push(now.saturating_sub(sent));
         }
         Ok(())
     }
 
-    /// The last question with this id.
+    /// Returns the sequence number of the latest query with this id.
     fn id_to_number(&self, id: usize) -> usize {
         let latest = self.next.saturating_sub(1);
         let back = (latest % IDS + IDS - id) % IDS;
         latest - back
     }
 
-    /// Forgets questions that waited too long.
-    fn give_up(&mut self, now: Duration) {
+    /// Drops queries that have timed out.
+    fn expire_queries(&mut self, now: Duration) {
         while self.oldest < self.next {
             let waiting = &mut self.waiting[self.oldest % IDS];
             match waiting {
-                Some(asked) if now.saturating_sub(*asked) < LOST_AFTER => return,
+                Some(sent) if now.saturating_sub(*sent) < LOST_AFTER => return,
                 Some(_) => {
                     *waiting = None;
                     self.in_flight -= 1;
@@ -214,8 +209,8 @@ impl Asker {
     }
 }
 
-/// Whether an answer says NOERROR and has the one address.
-fn is_right(answer: &[u8], address: Ipv4Addr) -> bool {
+/// Returns true if the answer is NOERROR with exactly the expected address.
+fn is_expected(answer: &[u8], address: Ipv4Addr) -> bool {
     let is_answer = answer.get(2).is_some_and(|flags| flags & 0x80 != 0);
     let is_fine = answer.get(3).is_some_and(|flags| flags & 0x0f == 0);
     let has_one = answer.get(6..8) == Some(&[0, 1]);

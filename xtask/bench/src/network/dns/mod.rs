@@ -1,9 +1,7 @@
-//! Answers to container names: our responder beside unbound and dnsmasq, on one processor each.
+//! The DNS responder compared with unbound and dnsmasq.
 //!
-//! A server has one bridge, and containers behind it ask from many addresses, because our
-//! responder takes no more than 1,000 questions per second from one. All servers know the same
-//! names and get the same questions from the same addresses, in turn. The questions' way to the
-//! server is paid by the processor that asks, the answers' way by the server's.
+//! Queries come from many addresses because JACO's responder accepts only 1,000 per second from
+//! each. The kernel delivers queries on the client's CPU and answers on the server's.
 
 mod load;
 mod names;
@@ -13,20 +11,25 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use self::load::{Asker, Outcome};
+use self::load::{Client, Outcome};
 use self::servers::{Server, Servers};
 use super::median;
 use crate::measure::percentile;
-use crate::space::Space;
-use crate::{Figure, Goal, Sink};
+use crate::netns::Netns;
+use crate::{Figure, Goal, Reporter};
 
-/// Questions that wait for their answers under full load; fewer than a server's socket holds.
+pub(super) const METHOD: &str = "The servers take turns on one CPU and serve the same 100 names \
+    on a bridge. A client on a second CPU queries from 500 addresses: for 3 s with 192 queries \
+    in flight, then for 3 s at 10,000 per second. Rates are medians of the rounds, and \
+    percentiles cover all rounds.";
+
+/// Outstanding queries under full load; few enough to fit a server's socket buffer.
 const IN_FLIGHT: usize = 192;
-/// Questions per second of the light load.
+/// Queries per second of the light load.
 const LIGHT: u32 = 10_000;
-/// Length of each load.
+/// Duration of each load.
 const LENGTH: Duration = Duration::from_secs(3);
-/// The servers' processor, and that of those who ask.
+/// The CPUs of the server and the client.
 const PROCESSORS: (usize, usize) = (0, 1);
 
 /// The results of one server in all rounds.
@@ -35,58 +38,58 @@ struct Results {
     rates: Vec<f64>,
     rates_by_time: Vec<f64>,
     busy: Vec<f64>,
-    asked: u64,
+    sent: u64,
     lost: u64,
-    light_asked: u64,
+    light_sent: u64,
     light_lost: u64,
     light: Vec<Duration>,
 }
 
-/// Measures all servers in turn.
-pub(super) fn measure(rounds: u32, sink: &mut Sink) -> Result<()> {
-    let (host, containers) = (Space::new()?, Space::new()?);
-    join(&host, &containers)?;
-    let asker = containers.run(|| Asker::new(names::questions()?))?;
-    let asker = std::sync::Arc::new(std::sync::Mutex::new(asker));
+pub(super) fn measure(rounds: u32, reporter: &mut Reporter) -> Result<()> {
+    let (host, containers) = (Netns::new()?, Netns::new()?);
+    create_bridge(&host, &containers)?;
+    let client = containers.run(|| Client::new(names::queries()?))?;
+    let client = std::sync::Arc::new(std::sync::Mutex::new(client));
     let servers = Servers::fetch()?;
     let mut results = Server::ALL.map(|_| Results::default());
     for round in 0..=rounds {
         for (server, results) in Server::ALL.into_iter().zip(&mut results) {
             let running = servers.start(server, &host)?;
-            let ask = |how| {
-                let asker = asker.clone();
+            let run_load = |pacing| {
+                let client = client.clone();
                 containers.run(move || {
-                    let mut asker = asker.lock().map_err(|_| anyhow::anyhow!("it panicked"))?;
-                    asker.ask(how, LENGTH)
+                    let mut client =
+                        client.lock().map_err(|_| anyhow::anyhow!("the client panicked"))?;
+                    client.run_load(pacing, LENGTH)
                 })
             };
-            wait(&ask)?;
+            wait(&run_load)?;
             let before = running.cpu_seconds()?;
-            let full = ask(load::How::InFlight(IN_FLIGHT))?;
+            let full = run_load(load::Pacing::InFlight(IN_FLIGHT))?;
             let used = running.cpu_seconds()? - before;
-            let light = ask(load::How::PerSecond(LIGHT))?;
+            let light = run_load(load::Pacing::PerSecond(LIGHT))?;
             running.check()?;
-            // The first round finds neighbours and warms caches.
+            // The first round only warms up the ARP table and caches.
             if round > 0 {
                 results.add(&full, used, light);
             }
         }
     }
-    tell(results, sink)
+    report(results, reporter)
 }
 
 /// Waits until the server answers.
-fn wait(ask: &impl Fn(load::How) -> Result<Outcome>) -> Result<()> {
+fn wait(run_load: &impl Fn(load::Pacing) -> Result<Outcome>) -> Result<()> {
     for _ in 0..20 {
-        if ask(load::How::Once)?.answered() > 0 {
+        if run_load(load::Pacing::Once)?.answered() > 0 {
             return Ok(());
         }
     }
     anyhow::bail!("the server does not answer")
 }
 
-/// A bridge with the server's address, and all containers in one namespace behind it.
-fn join(host: &Space, containers: &Space) -> Result<()> {
+/// Creates a bridge with the server's address and attaches one namespace with all client addresses.
+fn create_bridge(host: &Netns, containers: &Netns) -> Result<()> {
     let bridge = names::BRIDGE;
     host.ip(&format!("link add {bridge} type bridge"))?;
     host.ip(&format!("address add {}/{} dev {bridge}", names::GATEWAY, names::LENGTH))?;
@@ -107,42 +110,41 @@ impl Results {
         self.rates.push(rate);
         self.rates_by_time.push(full.answered() as f64 / used);
         self.busy.push(used / full.length.as_secs_f64() * 100.0);
-        self.asked += full.asked;
+        self.sent += full.sent;
         self.lost += full.lost();
-        self.light_asked += light.asked;
+        self.light_sent += light.sent;
         self.light_lost += light.lost();
         self.light.extend(light.took);
     }
 }
 
-/// Percent of a number.
 fn percent(part: u64, of: u64) -> f64 {
     part as f64 / of.max(1) as f64 * 100.0
 }
 
-/// Our figures beside those of each peer.
-fn tell(mut results: [Results; Server::ALL.len()], sink: &mut Sink) -> Result<()> {
+/// Reports JACO's figures against each peer.
+fn report(mut results: [Results; Server::ALL.len()], reporter: &mut Reporter) -> Result<()> {
     type Figures = [(&'static str, &'static str, f64, Goal); 7];
     let mut figures = results.each_mut().map(|one| -> Figures {
-        let (least, most, none) = (Goal::LeastOfPeer(1.0), Goal::MostOfPeer(1.0), Goal::None);
+        let (least, most, none) = (Goal::RatioAtLeast(1.0), Goal::RatioAtMost(1.0), Goal::None);
         let micros = |time: Duration| time.as_secs_f64() * 1e6;
         [
             ("answers per second, one core", "1/s", median(&mut one.rates), least),
             ("answers per second of cpu time", "1/s", median(&mut one.rates_by_time), least),
             ("cpu time under full load", "% of a core", median(&mut one.busy), none),
-            ("lost under full load", "%", percent(one.lost, one.asked), none),
+            ("lost under full load", "%", percent(one.lost, one.sent), none),
             ("answer p50 at 10,000/s", "us", micros(percentile(&mut one.light, 0.5)), most),
-            ("answer p99 at 10,000/s", "us", micros(percentile(&mut one.light, 0.99)), none),
-            ("lost at 10,000/s", "%", percent(one.light_lost, one.light_asked), none),
+            ("answer p99 at 10,000/s", "us", micros(percentile(&mut one.light, 0.99)), most),
+            ("lost at 10,000/s", "%", percent(one.light_lost, one.light_sent), none),
         ]
     });
     let (ours, peers) = figures.split_first_mut().expect("there are three servers");
     ensure!(ours.iter().all(|(_, _, value, _)| value.is_finite()), "no figures");
     for (peer, theirs) in Server::ALL.into_iter().skip(1).zip(peers) {
         for ((what, unit, value, goal), (.., peer_value, _)) in ours.iter().zip(theirs.iter()) {
-            let name = format!("dns: {what}, beside {}", peer.name()).into();
+            let name = format!("dns: {what}").into();
             let peer = Some((peer.name(), *peer_value));
-            sink.put(&Figure { name, value: *value, unit, peer, goal: *goal })?;
+            reporter.record(&Figure { name, value: *value, unit, peer, goal: *goal })?;
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The names that are asked for, and those who ask.
+//! The DNS records and client addresses of the benchmark.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -8,18 +8,18 @@ use jaco_dns_core::{Attachment, ContainerEntry, Description, ServiceEntry, Zones
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
 
-/// The bridge and its address, where the server answers.
+/// The bridge and the address that the server listens on.
 pub(super) const BRIDGE: &str = "jaco-bench";
 pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 84, 0, 1);
-/// Length of the bridge's block.
+/// Prefix length of the bridge's block.
 pub(super) const LENGTH: u8 = 22;
-/// Containers that ask: 500,000 questions per second may come from them.
+/// Number of client addresses. Their rate limits add up to 500,000 queries per second.
 pub(super) const CONTAINERS: u16 = 500;
-/// Services, each with one replica elsewhere.
+/// Number of services, each with one replica on another node.
 const SERVICES: u16 = 100;
 const DEPLOYMENT: &str = "webshop";
 
-/// The address of a container that asks.
+/// Returns the address of a client.
 pub(super) fn container(number: u16) -> Ipv4Addr {
     Ipv4Addr::from_bits(GATEWAY.to_bits() + 1 + u32::from(number))
 }
@@ -30,7 +30,6 @@ pub(super) fn hosts() -> impl Iterator<Item = (String, Ipv4Addr)> {
     (0..SERVICES).map(move |number| (format!("{}.{}", service(number), zone()), address(number)))
 }
 
-/// The zone that all of them are in.
 pub(super) fn zone() -> String {
     format!("{DEPLOYMENT}.jaco.internal")
 }
@@ -39,13 +38,13 @@ fn service(number: u16) -> String {
     format!("service-{number}")
 }
 
-/// A question for each name, with the address that is the right answer.
-pub(super) fn questions() -> Result<Vec<(Vec<u8>, Ipv4Addr)>> {
-    hosts().map(|(name, address)| Ok((question(&name)?, address))).collect()
+/// Returns a query for each name, with the expected address.
+pub(super) fn queries() -> Result<Vec<(Vec<u8>, Ipv4Addr)>> {
+    hosts().map(|(name, address)| Ok((query(&name)?, address))).collect()
 }
 
-/// A question of type A with recursion desired and id 0 (RFC 1035, 4.1).
-fn question(name: &str) -> Result<Vec<u8>> {
+/// Encodes an A query with recursion desired and id 0 (RFC 1035, 4.1).
+fn query(name: &str) -> Result<Vec<u8>> {
     let mut message = vec![0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
         message.push(u8::try_from(label.len()).context("a long label")?);
@@ -55,7 +54,7 @@ fn question(name: &str) -> Result<Vec<u8>> {
     Ok(message)
 }
 
-/// The same names as our responder has them.
+/// Builds the same records for JACO's responder.
 pub(super) fn zones() -> Result<Zones> {
     let deployment = DeploymentName::new(DEPLOYMENT);
     let scope = Scope::new(deployment.clone(), "default");
@@ -73,10 +72,10 @@ pub(super) fn zones() -> Result<Zones> {
         manages_routes: false,
         forwarders: Vec::new(),
     };
-    let asking =
+    let clients =
         (0..CONTAINERS).map(|number| entry(format!("ask-{number}"), container(number), true));
-    let asked = (0..).zip(hosts()).map(|(at, (_, address))| entry(service(at), address, false));
-    let containers: Vec<ContainerEntry> = asking.chain(asked).collect();
+    let targets = (0..).zip(hosts()).map(|(at, (_, address))| entry(service(at), address, false));
+    let containers: Vec<ContainerEntry> = clients.chain(targets).collect();
     let services = containers.iter().map(|container| ServiceEntry {
         deployment: deployment.clone(),
         name: container.service.clone(),
@@ -93,7 +92,6 @@ pub(super) fn zones() -> Result<Zones> {
     Ok(Zones::build(&description, 1))
 }
 
-/// The zones in the form that the responder takes.
 pub(super) fn shared_zones() -> Result<Arc<Zones>> {
     zones().map(Arc::new)
 }
@@ -104,11 +102,11 @@ mod tests {
     use jaco_dns_core::{Transport, respond_alone};
 
     #[test]
-    fn every_question_has_its_answer_from_the_first_and_the_last_container() {
+    fn every_query_is_answered_for_the_first_and_the_last_client() {
         let zones = zones().unwrap();
-        for (question, address) in questions().unwrap() {
+        for (query, address) in queries().unwrap() {
             for number in [0, CONTAINERS - 1] {
-                let answer = respond_alone(&zones, container(number), &question, Transport::Udp);
+                let answer = respond_alone(&zones, container(number), &query, Transport::Udp);
                 assert!(answer.unwrap().ends_with(&address.octets()));
             }
         }

@@ -1,4 +1,4 @@
-//! The three servers, each with the same names.
+//! Starts the three DNS servers with the same records.
 
 use std::fmt::Write;
 use std::fs;
@@ -15,13 +15,12 @@ use jaco_kit_core::OpId;
 
 use super::names::{BRIDGE, GATEWAY, LENGTH, hosts, shared_zones, zone};
 use crate::measure::{cpu_seconds, thread_seconds};
-use crate::space::{Running, Space};
+use crate::netns::{ChildGuard, Netns};
 use jaco_lab::Program;
 
-/// Longest time until sockets are open.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Timeout for opening the sockets.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The server that answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Server {
     Jaco,
@@ -30,10 +29,9 @@ pub(super) enum Server {
 }
 
 impl Server {
-    /// Ours first.
+    /// Callers expect JACO to be first.
     pub(super) const ALL: [Server; 3] = [Server::Jaco, Server::Unbound, Server::Dnsmasq];
 
-    /// For people.
     pub(super) fn name(self) -> &'static str {
         match self {
             Server::Jaco => "jaco",
@@ -52,23 +50,22 @@ pub(super) struct Servers {
 
 impl Servers {
     pub(super) fn fetch() -> Result<Servers> {
-        let directory = crate::scratch("dns")?;
+        let directory = crate::scratch_dir("dns")?;
         fs::create_dir_all(&directory)?;
         let unbound = Program::fetch("unbound", "unbound")?;
         let dnsmasq = Program::fetch("dnsmasq-base", "dnsmasq")?;
         Ok(Servers { unbound, dnsmasq, directory })
     }
 
-    /// Starts one in a namespace.
-    pub(super) fn start(&self, server: Server, host: &Space) -> Result<Serving> {
+    pub(super) fn start(&self, server: Server, host: &Netns) -> Result<RunningServer> {
         match server {
-            Server::Jaco => host.run(ours),
-            Server::Unbound => host.start(self.unbound()?).map(Serving::Program),
-            Server::Dnsmasq => host.start(self.dnsmasq()?).map(Serving::Program),
+            Server::Jaco => host.run(start_jaco),
+            Server::Unbound => host.start(self.unbound()?).map(RunningServer::Program),
+            Server::Dnsmasq => host.start(self.dnsmasq()?).map(RunningServer::Program),
         }
     }
 
-    /// One thread, and no question is ever asked elsewhere.
+    /// Configures one thread and a static zone, so that no query is forwarded.
     fn unbound(&self) -> Result<Command> {
         let mut text = format!(
             "server:\n interface: {GATEWAY}\n num-threads: 1\n do-daemonize: no\n chroot: \"\"\n directory: \"\"\n \
@@ -101,51 +98,51 @@ impl Servers {
     }
 }
 
-/// A server that runs; dropping it ends it.
-pub(super) enum Serving {
-    /// Ours, on a thread of this process.
-    Ours(DriverHandle),
-    Program(Running),
+/// A running server, stopped on drop.
+pub(super) enum RunningServer {
+    /// JACO's responder, on a thread of this process.
+    Jaco(DriverHandle),
+    Program(ChildGuard),
 }
 
-/// Our responder in the namespace and on the processor of this thread.
-fn ours() -> Result<Serving> {
-    let (tell, told) = channel();
+/// Starts JACO's responder in the namespace and on the CPU of the current thread.
+fn start_jaco() -> Result<RunningServer> {
+    let (sender, receiver) = channel();
     let config = Config { resolv_conf: "/dev/null".into(), ..Config::new(Clock::new()) };
-    let responder = Driver::spawn(config, move |input| drop(tell.send(input)))?;
+    let responder = Driver::spawn(config, move |input| drop(sender.send(input)))?;
     responder.run(Effect::Serve(shared_zones()?));
-    // The sockets of the one before close when its thread gets to it.
+    // Retry, because the previous round's responder closes its sockets asynchronously.
     for number in 0..100 {
-        let order =
+        let listen =
             Effect::Listen { op: OpId(number), bridge: BRIDGE.to_owned(), gateway: GATEWAY };
-        responder.run(order);
-        match told.recv_timeout(PATIENCE)? {
-            Input::Listening { result: Ok(()), .. } => return Ok(Serving::Ours(responder)),
-            Input::Listening { .. } => crate::measure::rest(Duration::from_millis(20)),
+        responder.run(listen);
+        match receiver.recv_timeout(TIMEOUT)? {
+            Input::Listening { result: Ok(()), .. } => return Ok(RunningServer::Jaco(responder)),
+            Input::Listening { .. } => crate::measure::sleep(Duration::from_millis(20)),
             other => bail!("unexpected: {other:?}"),
         }
     }
-    Err(anyhow!("the responder opens no sockets"))
+    Err(anyhow!("the responder cannot open its sockets"))
 }
 
-impl Serving {
-    /// Processor time so far; ours of all responders of this process.
+impl RunningServer {
+    /// Returns the CPU time used. For JACO it covers all responder threads of this process.
     pub(super) fn cpu_seconds(&self) -> Result<f64> {
         match self {
-            Serving::Ours(_) => thread_seconds(std::process::id(), "dns"),
-            Serving::Program(running) => cpu_seconds(running.id()),
+            RunningServer::Jaco(_) => thread_seconds(std::process::id(), "dns"),
+            RunningServer::Program(running) => cpu_seconds(running.id()),
         }
     }
 
-    /// Fails when it ended, or did not answer whom it should.
+    /// Returns an error if the server exited, or if JACO rate-limited or ignored queries.
     pub(super) fn check(mut self) -> Result<()> {
         match &mut self {
-            Serving::Ours(responder) => {
+            RunningServer::Jaco(responder) => {
                 let counts = responder.counts();
                 ensure!(counts.excess == 0 && counts.ignored == 0, "not answered: {counts:?}");
                 Ok(())
             }
-            Serving::Program(running) => running.check().context("a server"),
+            RunningServer::Program(running) => running.check().context("a server"),
         }
     }
 }

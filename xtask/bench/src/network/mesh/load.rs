@@ -1,4 +1,4 @@
-//! The load from the first host to the second.
+//! Generates traffic from the first host to the second.
 
 use std::net::UdpSocket;
 use std::process::Stdio;
@@ -9,27 +9,26 @@ use anyhow::{Context, Result, ensure};
 use jaco_lab::until;
 use serde_json::Value;
 
-use super::tunnels::{Tunnels, Way};
+use super::tunnels::{Link, Tunnels};
 use crate::measure::stopwatch;
 use jaco_lab::Program;
 
-/// Length of each load.
+/// Duration of each load.
 const LENGTH: Duration = Duration::from_secs(3);
-/// Bytes of a small datagram.
+/// Size of a small datagram in bytes.
 const SMALL: usize = 64;
-/// Small datagrams on the way, and after how many their receiver says so.
-const ON_THE_WAY: u64 = 256;
-const TOLD_EVERY: u64 = 32;
-/// Round trips of one sample.
+/// Maximum number of unacknowledged datagrams.
+const WINDOW: u64 = 256;
+const ACK_EVERY: u64 = 32;
+/// Round trips per sample.
 const ECHOES: u32 = 5_000;
-/// Address at which the second host receives.
 const PORT: u16 = 5_001;
-/// Longest wait for something to start.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// After so long without word from the receiver, what was on the way is lost.
+/// Timeout for iperf3 to start.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Datagrams in flight count as lost after this time without an acknowledgement.
 const LOST_AFTER: Duration = Duration::from_millis(200);
 
-/// The program that sends streams and floods.
+/// Generates TCP streams and UDP floods with iperf3.
 pub(super) struct Load {
     iperf: Program,
 }
@@ -39,32 +38,32 @@ impl Load {
         Ok(Load { iperf: Program::fetch("iperf3", "iperf3")? })
     }
 
-    /// Megabits per second that TCP streams carry.
-    pub(super) fn throughput(&self, tunnels: &Tunnels, way: Way, streams: usize) -> Result<f64> {
-        let report = self.run(tunnels, way, &["--parallel", &streams.to_string()])?;
+    /// Returns the TCP throughput in Mbit/s.
+    pub(super) fn throughput(&self, tunnels: &Tunnels, link: Link, streams: usize) -> Result<f64> {
+        let report = self.run(tunnels, link, &["--parallel", &streams.to_string()])?;
         let rate = report["end"]["sum_received"]["bits_per_second"].as_f64();
-        Ok(rate.with_context(|| format!("iperf3 told no rate: {report}"))? / 1e6)
+        Ok(rate.with_context(|| format!("iperf3 reported no rate: {report}"))? / 1e6)
     }
 
-    /// Small datagrams per second that arrive while as many as possible are sent.
-    pub(super) fn flood(&self, tunnels: &Tunnels, way: Way) -> Result<f64> {
+    /// Returns the small datagrams delivered per second at an unlimited send rate.
+    pub(super) fn flood(&self, tunnels: &Tunnels, link: Link) -> Result<f64> {
         let small = SMALL.to_string();
-        let words = ["--udp", "--length", &small, "--bitrate", "0"];
-        let sum = &self.run(tunnels, way, &words)?["end"]["sum"];
+        let args = ["--udp", "--length", &small, "--bitrate", "0"];
+        let sum = &self.run(tunnels, link, &args)?["end"]["sum"];
         let number = |name: &str| sum[name].as_f64().with_context(|| format!("no {name}: {sum}"));
         Ok((number("packets")? - number("lost_packets")?) / number("seconds")?)
     }
 
-    fn run(&self, tunnels: &Tunnels, way: Way, words: &[&str]) -> Result<Value> {
+    fn run(&self, tunnels: &Tunnels, link: Link, args: &[&str]) -> Result<Value> {
         let [from, to] = &tunnels.hosts;
-        let address = way.address(2).to_string();
+        let address = link.address(2).to_string();
         let mut command = self.iperf.command();
         command.args(["--server", "--one-off", "--bind", &address]).stdout(Stdio::null());
         let mut server = to.start(command)?;
         let seconds = LENGTH.as_secs().to_string();
-        let report = until("iperf3", PATIENCE, || {
+        let report = until("iperf3", TIMEOUT, || {
             let mut command = self.iperf.command();
-            command.args(["--client", &address, "--json", "--time", &seconds]).args(words);
+            command.args(["--client", &address, "--json", "--time", &seconds]).args(args);
             let output = from.run(move || Ok(command.output()?))?;
             let report: Value = serde_json::from_slice(&output.stdout)?;
             // The server may not listen yet.
@@ -75,35 +74,35 @@ impl Load {
     }
 }
 
-/// A socket on each host, joined to the other.
-fn pair(tunnels: &Tunnels, way: Way) -> Result<[UdpSocket; 2]> {
+/// Returns two connected sockets, one on each host.
+fn pair(tunnels: &Tunnels, link: Link) -> Result<[UdpSocket; 2]> {
     let [from, to] = &tunnels.hosts;
     let receiver = to.run(move || {
-        let socket = UdpSocket::bind((way.address(2), PORT))?;
+        let socket = UdpSocket::bind((link.address(2), PORT))?;
         socket.set_read_timeout(Some(LOST_AFTER))?;
         Ok(socket)
     })?;
     let sender = from.run(move || {
-        let socket = UdpSocket::bind((way.address(1), PORT))?;
+        let socket = UdpSocket::bind((link.address(1), PORT))?;
         socket.set_read_timeout(Some(LOST_AFTER))?;
-        socket.connect((way.address(2), PORT))?;
+        socket.connect((link.address(2), PORT))?;
         Ok(socket)
     })?;
-    receiver.connect((way.address(1), PORT))?;
+    receiver.connect((link.address(1), PORT))?;
     Ok([sender, receiver])
 }
 
-/// Small datagrams per second that arrive while no more than a few are on the way, so that
-/// nobody's queue overflows.
-pub(super) fn small_packets(tunnels: &Tunnels, way: Way) -> Result<f64> {
-    let [sender, receiver] = pair(tunnels, way)?;
+/// Returns the small datagrams delivered per second, with a send window that keeps queues from
+/// overflowing.
+pub(super) fn small_packets(tunnels: &Tunnels, link: Link) -> Result<f64> {
+    let [sender, receiver] = pair(tunnels, link)?;
     let (end, ended) = channel::<()>();
     let receiving = std::thread::spawn(move || {
         let (mut packet, mut count) = ([0; SMALL], 0_u64);
         while ended.try_recv() != Err(std::sync::mpsc::TryRecvError::Disconnected) {
             if receiver.recv(&mut packet).is_ok() {
                 count += 1;
-                if count % TOLD_EVERY == 0 {
+                if count % ACK_EVERY == 0 {
                     let _ = receiver.send(&count.to_be_bytes());
                 }
             }
@@ -111,16 +110,16 @@ pub(super) fn small_packets(tunnels: &Tunnels, way: Way) -> Result<f64> {
         count
     });
     let clock = stopwatch();
-    let (mut sent, mut told, mut word) = (0_u64, 0_u64, [0; 8]);
+    let (mut sent, mut acked, mut ack) = (0_u64, 0_u64, [0; 8]);
     while clock() < LENGTH {
-        while sent - told < ON_THE_WAY {
+        while sent - acked < WINDOW {
             let _ = sender.send(&[0; SMALL]);
             sent += 1;
         }
-        match sender.recv(&mut word) {
-            // More than was sent arrived only when what was given up came late.
-            Ok(_) => told = u64::from_be_bytes(word).max(told).min(sent),
-            Err(_) => told = sent,
+        match sender.recv(&mut ack) {
+            // After a timeout the receiver's count lags, and must not move the window back.
+            Ok(_) => acked = u64::from_be_bytes(ack).max(acked).min(sent),
+            Err(_) => acked = sent,
         }
     }
     drop(end);
@@ -129,9 +128,9 @@ pub(super) fn small_packets(tunnels: &Tunnels, way: Way) -> Result<f64> {
     Ok(count as f64 / LENGTH.as_secs_f64())
 }
 
-/// Time of a small datagram there and back while nothing else is sent.
-pub(super) fn echoes(tunnels: &Tunnels, way: Way) -> Result<Vec<Duration>> {
-    let [sender, receiver] = pair(tunnels, way)?;
+/// Returns the round-trip times of small datagrams on an idle link.
+pub(super) fn echoes(tunnels: &Tunnels, link: Link) -> Result<Vec<Duration>> {
+    let [sender, receiver] = pair(tunnels, link)?;
     let (end, ended) = channel::<()>();
     let echoing = std::thread::spawn(move || {
         let mut packet = [0; SMALL];
@@ -148,7 +147,7 @@ pub(super) fn echoes(tunnels: &Tunnels, way: Way) -> Result<Vec<Duration>> {
         packet[..4].copy_from_slice(&number.to_be_bytes());
         sender.send(&packet)?;
         let mut answer = [0; SMALL];
-        // A late answer to an earlier one is not ours.
+        // Skip late replies to earlier datagrams.
         while sender.recv(&mut answer).is_ok() {
             if answer == packet {
                 took.push(clock());

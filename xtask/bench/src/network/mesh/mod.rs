@@ -1,7 +1,4 @@
-//! The tunnel in user space beside wireguard-go and a bare cable between the same two hosts.
-//!
-//! Everything runs on this machine's processors: both ends of the tunnel, who sends and who
-//! receives. So a figure is what the whole way costs, and the three ways are measured in turn.
+//! The userspace WireGuard tunnel compared with wireguard-go and a bare veth pair.
 
 mod load;
 mod tunnels;
@@ -12,18 +9,23 @@ use std::time::Duration;
 use anyhow::Result;
 
 use self::load::Load;
-use self::tunnels::{Tunnels, Way};
+use self::tunnels::{Link, Tunnels};
 use super::median;
 use crate::measure::percentile;
-use crate::{Figure, Goal, Sink};
+use crate::{Figure, Goal, Reporter};
 
-/// Streams of the larger throughput.
+pub(super) const METHOD: &str = "Two network namespaces are joined by a veth pair, JACO's \
+    userspace tunnel and wireguard-go (MTU 1,420), which are measured in turn for 3 s per load. \
+    Sender, receiver and both tunnel ends share the machine's CPUs. Rates are medians of the \
+    rounds, and percentiles cover all rounds.";
+
+/// Number of streams in the parallel throughput run.
 const STREAMS: usize = 8;
-/// The gain over wireguard-go that is wanted, and the same of times.
-const GAIN: f64 = 1.5;
-const LESS: f64 = 0.667;
+/// Goals relative to wireguard-go, for rates and for latencies.
+const RATE_GOAL: f64 = 1.5;
+const LATENCY_GOAL: f64 = 0.667;
 
-/// The load that one way carried in all rounds.
+/// The results of one link in all rounds.
 #[derive(Default)]
 struct Results {
     one: Vec<f64>,
@@ -33,43 +35,43 @@ struct Results {
     echoes: Vec<Duration>,
 }
 
-/// Measures all ways in turn.
-pub(super) fn measure(jaco: Option<PathBuf>, rounds: u32, sink: &mut Sink) -> Result<()> {
+pub(super) fn measure(jaco: Option<PathBuf>, rounds: u32, reporter: &mut Reporter) -> Result<()> {
     let tunnels = Tunnels::open(jaco)?;
     let load = Load::fetch()?;
-    let mut results = Way::ALL.map(|_| Results::default());
+    let mut results = Link::ALL.map(|_| Results::default());
     for _ in 0..rounds {
-        for (way, results) in Way::ALL.into_iter().zip(&mut results) {
-            results.one.push(load.throughput(&tunnels, way, 1)?);
-            results.many.push(load.throughput(&tunnels, way, STREAMS)?);
-            results.small.push(load::small_packets(&tunnels, way)?);
-            results.flood.push(load.flood(&tunnels, way)?);
-            results.echoes.extend(load::echoes(&tunnels, way)?);
+        for (link, results) in Link::ALL.into_iter().zip(&mut results) {
+            results.one.push(load.throughput(&tunnels, link, 1)?);
+            results.many.push(load.throughput(&tunnels, link, STREAMS)?);
+            results.small.push(load::small_packets(&tunnels, link)?);
+            results.flood.push(load.flood(&tunnels, link)?);
+            results.echoes.extend(load::echoes(&tunnels, link)?);
         }
     }
-    tell(results, sink)
+    report(results, reporter)
 }
 
-/// Ours beside wireguard-go, and beside the cable.
-fn tell(mut results: [Results; Way::ALL.len()], sink: &mut Sink) -> Result<()> {
+/// Reports JACO's figures against wireguard-go and the bare link.
+fn report(mut results: [Results; Link::ALL.len()], reporter: &mut Reporter) -> Result<()> {
     let figures = results.each_mut().map(|one| {
-        let (most, least) = (Goal::LeastOfPeer(GAIN), Goal::MostOfPeer(LESS));
+        let (rate_goal, latency_goal) =
+            (Goal::RatioAtLeast(RATE_GOAL), Goal::RatioAtMost(LATENCY_GOAL));
         let micros = |time: Duration| time.as_secs_f64() * 1e6;
         [
-            ("one stream", "Mbit/s", median(&mut one.one), most),
-            ("8 streams", "Mbit/s", median(&mut one.many), most),
-            ("64-byte datagrams, at most 256 on the way", "1/s", median(&mut one.small), most),
-            ("64-byte datagrams that arrive of a flood", "1/s", median(&mut one.flood), most),
-            ("echo p50", "us", micros(percentile(&mut one.echoes, 0.5)), least),
-            ("echo p99", "us", micros(percentile(&mut one.echoes, 0.99)), least),
+            ("one stream", "Mbit/s", median(&mut one.one), rate_goal),
+            ("8 streams", "Mbit/s", median(&mut one.many), rate_goal),
+            ("64-byte datagrams, at most 256 in flight", "1/s", median(&mut one.small), rate_goal),
+            ("64-byte datagrams delivered under flood", "1/s", median(&mut one.flood), rate_goal),
+            ("echo p50", "us", micros(percentile(&mut one.echoes, 0.5)), latency_goal),
+            ("echo p99", "us", micros(percentile(&mut one.echoes, 0.99)), latency_goal),
         ]
     });
     let [ours, go, bare] = figures;
     for (peer, theirs) in [("wireguard-go", go), ("bare veth", bare)] {
         for ((what, unit, value, goal), (.., peer_value, _)) in ours.into_iter().zip(theirs) {
             let goal = if peer == "bare veth" { Goal::None } else { goal };
-            let name = format!("mesh: {what}, beside {peer}").into();
-            sink.put(&Figure { name, value, unit, peer: Some((peer, peer_value)), goal })?;
+            let name = format!("mesh: {what}").into();
+            reporter.record(&Figure { name, value, unit, peer: Some((peer, peer_value)), goal })?;
         }
     }
     Ok(())

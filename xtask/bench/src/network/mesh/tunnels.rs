@@ -1,4 +1,4 @@
-//! Two hosts with a cable and two tunnels between them.
+//! Two hosts joined by a veth pair and two WireGuard tunnels.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -13,55 +13,54 @@ use anyhow::{Context, Result, ensure};
 use jaco_lab::{Artifact, build_binary, until};
 use serde_json::{Value, json};
 
-use crate::space::{Running, Space};
+use crate::netns::{ChildGuard, Netns};
 use jaco_lab::Program;
 
-/// Longest time until an interface or socket is there.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Largest packet in either tunnel, as the product has it on a cable of 1,500 bytes.
+/// Timeout for an interface or socket to appear.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// The MTU of both tunnels, as JACO chooses it on a 1,500-byte link.
 const MTU: u16 = 1_420;
 
-/// The way of packets from one host to the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Link {
     Jaco,
     WireguardGo,
     Bare,
 }
 
-impl Way {
-    pub(super) const ALL: [Way; 3] = [Way::Jaco, Way::WireguardGo, Way::Bare];
+impl Link {
+    pub(super) const ALL: [Link; 3] = [Link::Jaco, Link::WireguardGo, Link::Bare];
 
     /// The address of host 1 or 2.
     pub(super) fn address(self, host: u8) -> Ipv4Addr {
         match self {
-            Way::Jaco => Ipv4Addr::new(10, 80, 0, host),
-            Way::WireguardGo => Ipv4Addr::new(10, 81, 0, host),
-            Way::Bare => Ipv4Addr::new(192, 168, 77, host),
+            Link::Jaco => Ipv4Addr::new(10, 80, 0, host),
+            Link::WireguardGo => Ipv4Addr::new(10, 81, 0, host),
+            Link::Bare => Ipv4Addr::new(192, 168, 77, host),
         }
     }
 
     /// UDP port of the tunnel.
     fn port(self) -> u16 {
-        if self == Way::Jaco { 51_820 } else { 51_821 }
+        if self == Link::Jaco { 51_820 } else { 51_821 }
     }
 }
 
-/// Both hosts and what runs on them.
+/// Both hosts and their tunnel processes.
 pub(super) struct Tunnels {
-    // Programs end before their hosts do.
-    _programs: Vec<Running>,
-    pub(super) hosts: [Space; 2],
-    leftovers: Leftovers,
+    // Declared first, so that the processes are dropped before their namespaces.
+    _programs: Vec<ChildGuard>,
+    pub(super) hosts: [Netns; 2],
+    temp_files: TempFiles,
 }
 
-/// A directory, and sockets of wireguard-go elsewhere, that go when dropped.
-struct Leftovers {
+/// A directory and the sockets of wireguard-go, removed on drop.
+struct TempFiles {
     directory: PathBuf,
     sockets: Vec<PathBuf>,
 }
 
-impl Drop for Leftovers {
+impl Drop for TempFiles {
     fn drop(&mut self) {
         let _removed = fs::remove_dir_all(&self.directory);
         for socket in &self.sockets {
@@ -70,34 +69,34 @@ impl Drop for Leftovers {
     }
 }
 
-/// A host's keys, and where its programs have their files.
+/// A host's public key, and the directory with its private key and logs.
 struct Keys {
     directory: PathBuf,
     public: String,
 }
 
 impl Tunnels {
-    /// Opens all of it, with this binary of ours or a fresh one.
+    /// Creates the hosts and tunnels. Builds a release binary if `jaco` is `None`.
     pub(super) fn open(jaco: Option<PathBuf>) -> Result<Tunnels> {
         let built =
             || build_binary(Artifact { package: "jaco", is_static: true, is_release: true });
         let jaco = fs::canonicalize(jaco.map_or_else(built, Ok)?)?;
         let go = Program::fetch("wireguard-go", "wireguard-go")?;
         let wg = Program::fetch("wireguard-tools", "wg")?;
-        let hosts = [Space::new()?, Space::new()?];
+        let hosts = [Netns::new()?, Netns::new()?];
         let [one, two] = &hosts;
         one.link("cable", two, "cable")?;
         for (host, number) in hosts.iter().zip(1..) {
-            host.ip(&format!("address add {}/24 dev cable", Way::Bare.address(number)))?;
+            host.ip(&format!("address add {}/24 dev cable", Link::Bare.address(number)))?;
         }
-        // Sockets have short names only.
+        // The target directory may be too long for a unix socket path.
         let name = format!("jaco-bench-{}", std::process::id());
         let directory = std::env::temp_dir().join(name);
-        let leftovers = Leftovers { directory, sockets: Vec::new() };
-        let keys = [1, 2].map(|number| keys(&wg, &leftovers.directory.join(number.to_string())));
+        let temp_files = TempFiles { directory, sockets: Vec::new() };
+        let keys = [1, 2].map(|number| keys(&wg, &temp_files.directory.join(number.to_string())));
         let [one, two] = keys;
         let keys = [one?, two?];
-        let mut tunnels = Tunnels { _programs: Vec::new(), hosts, leftovers };
+        let mut tunnels = Tunnels { _programs: Vec::new(), hosts, temp_files };
         for (at, number) in [(0, 1), (1, 2)] {
             let (own, other) = (&keys[at], &keys[1 - at]);
             tunnels.open_ours(&jaco, at, number, own, other)?;
@@ -109,23 +108,23 @@ impl Tunnels {
     fn open_ours(&mut self, jaco: &Path, at: usize, n: u8, own: &Keys, other: &Keys) -> Result<()> {
         let mut command = Command::new(jaco);
         command.arg0("jacod").args(["mesh-helper", "--interface", "wg-jaco", "--data-dir"]);
-        command.arg(&own.directory).args(["--port", &Way::Jaco.port().to_string()]);
+        command.arg(&own.directory).args(["--port", &Link::Jaco.port().to_string()]);
         command.stdout(Stdio::null()).stderr(fs::File::create(own.directory.join("log"))?);
         self._programs.push(self.hosts[at].start(command)?);
         let socket = own.directory.join("mesh/helper.sock");
-        let stream = until("the mesh helper", PATIENCE, || Ok(UnixStream::connect(&socket).ok()))?;
+        let stream = until("the mesh helper", TIMEOUT, || Ok(UnixStream::connect(&socket).ok()))?;
         let mut stream = BufReader::new(stream);
-        let hello = ask(&mut stream, &json!({ "hello": { "version": 1 } }))?;
+        let hello = call_helper(&mut stream, &json!({ "hello": { "version": 1 } }))?;
         ensure!(hello.get("hello").is_some(), "unexpected: {hello}");
         let add = json!({
             "key": other.public,
-            "endpoint": format!("{}:{}", Way::Bare.address(3 - n), Way::Jaco.port()),
-            "allowed": [format!("{}/32", Way::Jaco.address(3 - n))],
+            "endpoint": format!("{}:{}", Link::Bare.address(3 - n), Link::Jaco.port()),
+            "allowed": [format!("{}/32", Link::Jaco.address(3 - n))],
             "keepalive_seconds": 0,
         });
-        let done = ask(&mut stream, &json!({ "change": { "changes": [{ "add": add }] } }))?;
+        let done = call_helper(&mut stream, &json!({ "change": { "changes": [{ "add": add }] } }))?;
         ensure!(done == "done", "unexpected: {done}");
-        self.set_up(at, "wg-jaco", Way::Jaco.address(n))
+        self.set_up(at, "wg-jaco", Link::Jaco.address(n))
     }
 
     fn open_go(
@@ -137,30 +136,30 @@ impl Tunnels {
         own: &Keys,
         other: &Keys,
     ) -> Result<()> {
-        // The name is also that of its socket, which all namespaces share.
+        // The interface name must be unique because it names a socket that all namespaces share.
         let interface = format!("wgbench{}-{n}", std::process::id() % 100_000);
         let socket = Path::new("/var/run/wireguard").join(format!("{interface}.sock"));
-        self.leftovers.sockets.push(socket);
+        self.temp_files.sockets.push(socket);
         let mut command = go.command();
         command.arg("--foreground").arg(&interface).env("LOG_LEVEL", "error");
         command.stdout(Stdio::null()).stderr(fs::File::create(own.directory.join("go.log"))?);
         self._programs.push(self.hosts[at].start(command)?);
-        let words = format!(
+        let args = format!(
             "set {interface} private-key {} listen-port {} peer {} allowed-ips {}/32 endpoint {}:{}",
             own.directory.join("keys/wg.key").display(),
-            Way::WireguardGo.port(),
+            Link::WireguardGo.port(),
             other.public,
-            Way::WireguardGo.address(3 - n),
-            Way::Bare.address(3 - n),
-            Way::WireguardGo.port(),
+            Link::WireguardGo.address(3 - n),
+            Link::Bare.address(3 - n),
+            Link::WireguardGo.port(),
         );
-        until("wireguard-go", PATIENCE, || {
+        until("wireguard-go", TIMEOUT, || {
             let mut command = wg.command();
-            command.args(words.split(' ')).stderr(Stdio::null());
+            command.args(args.split(' ')).stderr(Stdio::null());
             let status = self.hosts[at].run(move || Ok(command.status()?))?;
             Ok(status.success().then_some(()))
         })?;
-        self.set_up(at, &interface, Way::WireguardGo.address(n))
+        self.set_up(at, &interface, Link::WireguardGo.address(n))
     }
 
     fn set_up(&self, at: usize, interface: &str, address: Ipv4Addr) -> Result<()> {
@@ -170,8 +169,8 @@ impl Tunnels {
     }
 }
 
-/// One request to a helper and its answer.
-fn ask(stream: &mut BufReader<UnixStream>, request: &Value) -> Result<Value> {
+/// Sends one request to the mesh helper and returns its response.
+fn call_helper(stream: &mut BufReader<UnixStream>, request: &Value) -> Result<Value> {
     let mut line = request.to_string();
     line.push('\n');
     stream.get_mut().write_all(line.as_bytes())?;
@@ -180,7 +179,7 @@ fn ask(stream: &mut BufReader<UnixStream>, request: &Value) -> Result<Value> {
     serde_json::from_str(&line).with_context(|| format!("from the mesh helper: {line}"))
 }
 
-/// Makes a pair of keys where the helper looks for it.
+/// Generates a key pair at the path that the mesh helper reads.
 fn keys(wg: &Program, directory: &Path) -> Result<Keys> {
     fs::create_dir_all(directory.join("keys"))?;
     let secret = wg.command().arg("genkey").output()?;

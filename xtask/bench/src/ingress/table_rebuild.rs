@@ -1,4 +1,4 @@
-//! From a changed state to a new table: the part of a change that the front door's core has.
+//! The time that the ingress core needs to rebuild its route table after a state change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,45 +13,45 @@ use jaco_model::spec::{
 use jaco_model::{DeploymentName, Identity, Millis, NodeId, Revision, ServiceName, WallMs};
 use jaco_state::State;
 
-use super::Effort;
-use super::peers::{PATHS, SERVICE, host_name, path_name};
-use super::requests::MANY;
+use super::RunOptions;
+use super::proxies::{PATHS, SERVICE, host_name, path_name};
+use super::requests::MANY_ROUTES;
 use crate::measure::{median, ms, stopwatch};
-use crate::{Figure, Goal, Sink};
+use crate::{Figure, Goal, Reporter};
 
-/// Hosts of each deployment.
+/// Hosts per deployment.
 const HOSTS: usize = 10;
-/// Changes in each round.
+/// Changes per round.
 const TIMES: usize = 10;
 
-/// One route more among as many as a large cluster has. The replicas behind them are not there.
-pub(super) fn measure(effort: Effort, sink: &mut Sink) -> Result<()> {
+/// Adds one route to a large table. The routes have no replicas.
+pub(super) fn measure(options: RunOptions, reporter: &mut Reporter) -> Result<()> {
     let me = NodeId::new("n1");
     let settings = Settings { me, http: vec![], https: vec![], retry: Millis::secs(1).std() };
     let mut core = IngressCore::new(settings);
     let mut state = State::default();
-    for number in 0..MANY / PATHS / HOSTS {
-        put(&mut state, number, 0);
+    for number in 0..MANY_ROUTES / PATHS / HOSTS {
+        insert_deployment(&mut state, number, 0);
     }
-    ensure!(serves(&mut core, &state)?.1 == MANY, "not all routes are served");
+    ensure!(time_rebuild(&mut core, &state)?.1 == MANY_ROUTES, "not all routes are served");
     let mut took = Vec::new();
-    for fresh in 1..=effort.rounds * TIMES {
-        put(&mut state, 0, fresh);
-        let (time, routes) = serves(&mut core, &state)?;
-        ensure!(routes == MANY + 1, "the new route is not served");
+    for fresh in 1..=options.rounds * TIMES {
+        insert_deployment(&mut state, 0, fresh);
+        let (time, routes) = time_rebuild(&mut core, &state)?;
+        ensure!(routes == MANY_ROUTES + 1, "the new route is not served");
         took.push(time);
     }
-    sink.put(&Figure {
-        name: "from a changed state to a table of 10,000 routes".into(),
+    reporter.record(&Figure {
+        name: "rebuild of a table with 10,000 routes".into(),
         value: median(&mut took),
         unit: "ms",
         peer: None,
-        goal: Goal::Most(50.0),
+        goal: Goal::AtMost(50.0),
     })
 }
 
-/// The time that a new table takes, in milliseconds, and the number of its routes.
-fn serves(core: &mut IngressCore, state: &State) -> Result<(f64, usize)> {
+/// Returns the rebuild time in milliseconds and the number of routes in the new table.
+fn time_rebuild(core: &mut IngressCore, state: &State) -> Result<(f64, usize)> {
     let state = Arc::new(state.clone());
     let clock = stopwatch();
     let effects = core.step(Now::default(), Input::StateChanged(state));
@@ -64,8 +64,8 @@ fn serves(core: &mut IngressCore, state: &State) -> Result<(f64, usize)> {
     Ok((took, table.sites.iter().map(|site| site.routes.len()).sum()))
 }
 
-/// A deployment with its hosts, and `/fresh-N` at the first one when that is not zero.
-fn put(state: &mut State, number: usize, fresh: usize) {
+/// Inserts a deployment. If `fresh` is not zero, its first host also gets `/fresh-{fresh}`.
+fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
     let name = DeploymentName::new(format!("bench-{number}"));
     let hosts = (number * HOSTS..(number + 1) * HOSTS).map(host_name);
     let mut routes: Vec<RouteSpec> = hosts

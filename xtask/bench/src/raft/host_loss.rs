@@ -1,4 +1,4 @@
-//! The time until the replicas of a lost host serve elsewhere, for five ways to lose a host.
+//! Measures the time until a failed host's replicas serve elsewhere, for five kinds of failure.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,19 +11,25 @@ use serde_json::{Value, json};
 use super::Bench;
 use super::failover::Cluster;
 use super::jaco::Jaco;
-use super::members::beside_swarm;
+use super::members::swarm_comparison;
 use super::swarm::{Swarm, probe_image};
-use crate::measure::{percentile, rest, stopwatch};
-use crate::{Figure, Goal, Sink};
+use crate::measure::{percentile, sleep, stopwatch};
+use crate::{Figure, Goal, Reporter};
 
-/// Hosts of each cluster, and replicas of the service.
+pub(super) const METHOD: &str = "Three nodes run three replicas without a health check. Hosts \
+    with a replica fail in turn: link down, SIGKILL, freeze, reboot and power loss. The API and \
+    the engines are polled every 50 ms. Swarm gets its own number of failures (`--peer-losses`).";
+
+pub(super) const PAIR_METHOD: &str = "In a cluster of two, the node that does not vote runs all \
+    three replicas and fails in five ways: link down, SIGKILL, freeze, reboot and power loss.";
+
+/// Number of hosts in the cluster, and of replicas of the service.
 const HOSTS: usize = 3;
 
-/// Longest time until a cluster is as it should be.
+/// Timeout for each expected cluster state.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// Pause between two looks.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 const FROZEN_FOR: Duration = Duration::from_secs(20);
 
@@ -38,14 +44,13 @@ enum Loss {
     PoweredOff,
 }
 
-/// Taken in turn.
 const LOSSES: [Loss; 5] = [Loss::Cut, Loss::Killed, Loss::Frozen, Loss::Rebooted, Loss::PoweredOff];
 
 /// An orchestrator that runs the service `web`.
 trait Orchestrator: Cluster {
     /// The label that names the service of a container.
     const LABEL: &str;
-    /// Its daemon on a host, if that is not the engine itself.
+    /// Returns the orchestrator's daemon on a host, unless it is the engine itself.
     fn daemon(&mut self, host: usize) -> Option<&mut Daemon>;
 }
 
@@ -63,7 +68,7 @@ impl Orchestrator for Jaco {
     }
 }
 
-/// The times from one loss on.
+/// Times since the failure.
 #[derive(Clone, Copy, Debug)]
 struct Times {
     detected: Duration,
@@ -71,10 +76,9 @@ struct Times {
     serving: Duration,
 }
 
-/// Measures the loss of hosts, and the same of Docker Swarm.
-pub(super) fn measure(bench: &Bench, sink: &mut Sink) -> Result<()> {
-    let ours = bench.jaco.as_deref().map(|binary| of_jaco(bench, binary)).transpose()?;
-    let theirs = of_swarm(bench)?;
+pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
+    let ours = bench.jaco.as_deref().map(|binary| measure_jaco(bench, binary)).transpose()?;
+    let theirs = measure_swarm(bench)?;
     let count = ours.as_ref().unwrap_or(&theirs).len();
     for part in [0.5, 0.99] {
         let of = |times: &[Times], pick: fn(&Times) -> Duration| {
@@ -83,42 +87,50 @@ pub(super) fn measure(bench: &Bench, sink: &mut Sink) -> Result<()> {
         let name = |what| format!("{what}, p{} of {count}", part * 100.0);
         let serving = |times: &[Times]| of(times, |one| one.serving);
         let what = name("host lost until its replicas serve elsewhere");
-        sink.put(&beside_swarm(
+        reporter.record(&swarm_comparison(
             what,
             ours.as_deref().map(serving),
             serving(&theirs),
-            Goal::Most(7.0),
+            Goal::AtMost(7.0),
         ))?;
         let Some(ours) = &ours else { continue };
-        sink.put(&seconds(name("host lost until detected"), of(ours, |one| one.detected), 5.0))?;
+        reporter.record(&seconds(
+            name("host lost until detected"),
+            of(ours, |one| one.detected),
+            5.0,
+        ))?;
         let started = of(ours, |one| one.running.saturating_sub(one.detected));
-        sink.put(&seconds(name("detected until its replicas run elsewhere"), started, 2.0))?;
+        reporter.record(&seconds(
+            name("detected until its replicas run elsewhere"),
+            started,
+            2.0,
+        ))?;
     }
     Ok(())
 }
 
-/// Measures the loss of the host that does not vote in a cluster of two.
-pub(super) fn measure_pair(bench: &Bench, sink: &mut Sink) -> Result<()> {
+pub(super) fn measure_pair(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let Some(binary) = &bench.jaco else { return Ok(()) };
     let hosts = bench.hosts(2)?;
     let mut jaco = start_web(binary, hosts)?;
     let mut slowest = Duration::ZERO;
     for loss in LOSSES {
         wait("both hosts", || Ok(jaco.healthy_leader().is_some()))?;
+        // Draining the voter moves all replicas to the host that will fail.
         for verb in ["drain", "uncordon"] {
             jaco.call(0, &["node", verb, hosts[0].name()])?;
         }
-        slowest = slowest.max(lose(bench, &mut jaco, 1, loss)?.serving);
+        slowest = slowest.max(fail_host(bench, &mut jaco, 1, loss)?.serving);
     }
     let name = "one of two hosts lost until its replicas serve elsewhere, slowest of 5";
-    sink.put(&seconds(name.to_owned(), slowest.as_secs_f64(), 9.0))
+    reporter.record(&seconds(name.to_owned(), slowest.as_secs_f64(), 9.0))
 }
 
 fn seconds(name: String, value: f64, goal: f64) -> Figure {
-    Figure { name: name.into(), value, unit: "s", peer: None, goal: Goal::Most(goal) }
+    Figure { name: name.into(), value, unit: "s", peer: None, goal: Goal::AtMost(goal) }
 }
 
-fn of_swarm(bench: &Bench) -> Result<Vec<Times>> {
+fn measure_swarm(bench: &Bench) -> Result<Vec<Times>> {
     let hosts = bench.hosts(HOSTS)?;
     let mut swarm = Swarm::start(hosts)?;
     let service = json!({
@@ -130,7 +142,7 @@ fn of_swarm(bench: &Bench) -> Result<Vec<Times>> {
     losses(bench, &mut swarm, bench.peer_losses)
 }
 
-fn of_jaco(bench: &Bench, binary: &Path) -> Result<Vec<Times>> {
+fn measure_jaco(bench: &Bench, binary: &Path) -> Result<Vec<Times>> {
     losses(bench, &mut start_web(binary, bench.hosts(HOSTS)?)?, bench.losses)
 }
 
@@ -145,7 +157,7 @@ pub(super) fn start_web(binary: &Path, hosts: &[Host]) -> Result<Jaco> {
     Ok(jaco)
 }
 
-/// Loses the hosts that have a replica in turn, the leader among them.
+/// Fails the hosts that have a replica in turn, including the leader.
 fn losses<O: Orchestrator>(bench: &Bench, cluster: &mut O, count: u32) -> Result<Vec<Times>> {
     let hosts = bench.hosts(HOSTS)?;
     let (mut all, mut last) = (Vec::new(), HOSTS - 1);
@@ -155,45 +167,52 @@ fn losses<O: Orchestrator>(bench: &Bench, cluster: &mut O, count: u32) -> Result
         })?;
         let has_one = |host: &usize| running::<O>([&hosts[*host]]).is_ok_and(|count| count > 0);
         last = (1..=HOSTS).map(|step| (last + step) % HOSTS).find(has_one).context("no replica")?;
-        all.push(lose(bench, cluster, last, loss)?);
+        all.push(fail_host(bench, cluster, last, loss)?);
     }
     Ok(all)
 }
 
-/// Loses one host, and brings it back once its replicas serve elsewhere.
-fn lose<O: Orchestrator>(bench: &Bench, cluster: &mut O, lost: usize, loss: Loss) -> Result<Times> {
+/// Fails one host and restores it once its replicas serve elsewhere.
+fn fail_host<O: Orchestrator>(
+    bench: &Bench,
+    cluster: &mut O,
+    lost: usize,
+    loss: Loss,
+) -> Result<Times> {
     let hosts = bench.hosts(cluster.size())?;
     let host = &hosts[lost];
     let api = cluster.daemon((lost + 1) % hosts.len()).map(|daemon| Engine::new(daemon.socket()));
     let since = stopwatch();
-    // Only JACO is asked: a task of Swarm without a check serves once it runs.
-    let ask = |path: &str, holds: &dyn Fn(&Value) -> bool| {
+    // Only JACO's API is polled: a Swarm task without a health check serves as soon as it runs.
+    let poll_api = |path: &str, holds: &dyn Fn(&Value) -> bool| {
         wait(path, || api.as_ref().map_or(Ok(true), |api| Ok(holds(&api.get(path)?))))
     };
     let watch = || {
-        ask("/v1/cluster", &|view| count(&view["nodes"], |node| node["state"] == "down") == 1)?;
+        poll_api("/v1/cluster", &|view| {
+            count(&view["nodes"], |node| node["state"] == "down") == 1
+        })?;
         let detected = since();
         let others = || hosts.iter().filter(|other| other.name() != host.name());
         wait("replicas elsewhere", || Ok(running::<O>(others())? == HOSTS))?;
         let running = since();
-        ask("/v1/replicas", &|rows| count(rows, |row| row["state"] == "running") == HOSTS)?;
+        poll_api("/v1/replicas", &|rows| count(rows, |row| row["state"] == "running") == HOSTS)?;
         anyhow::Ok(Times { detected, running, serving: since() })
     };
     let times = std::thread::scope(|scope| {
         let watcher = scope.spawn(watch);
-        loss.inflict(host, cluster.daemon(lost))?;
+        loss.inject(host, cluster.daemon(lost))?;
         watcher.join().ok().context("the watcher panicked")?
     })?;
     eprintln!("{loss:?} {}: {times:.2?}", host.name());
     if loss == Loss::Frozen {
-        rest(FROZEN_FOR.saturating_sub(since()));
+        sleep(FROZEN_FOR.saturating_sub(since()));
     }
     loss.undo(host, cluster.daemon(lost))?;
     Ok(times)
 }
 
 impl Loss {
-    fn inflict(self, host: &Host, daemon: Option<&mut Daemon>) -> Result<()> {
+    fn inject(self, host: &Host, daemon: Option<&mut Daemon>) -> Result<()> {
         if matches!(self, Loss::Cut | Loss::Frozen | Loss::PoweredOff) {
             host.link_down()?;
         }
@@ -232,7 +251,7 @@ pub(crate) fn wait(what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
     until(what, LIMIT, || {
         let holds = holds()?;
         if !holds {
-            rest(LOOK);
+            sleep(POLL_INTERVAL);
         }
         Ok(holds.then_some(()))
     })

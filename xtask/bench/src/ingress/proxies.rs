@@ -1,24 +1,23 @@
-//! The four proxies: where each listens, and what it is told. All do the same: they keep
-//! connections to the service, tell it who asks, and give each request an id.
+//! Ports and configuration of the four proxies. All reuse upstream connections and forward the
+//! client's address; all but Caddy add a request id.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
 
-use super::stage::{Ours, Stage, Started, write};
+use super::testbed::{JacoProxy, Process, Testbed, write};
 use jaco_lab::Program;
 
-/// The host that clients ask for.
+/// The hostname in requests.
 pub(super) const NAME: &str = "localhost";
-/// Ports of the service, of the source of bytes, and of the echo.
+/// Ports of the HTTP upstream, the bulk data server and the echo server.
 pub(super) const SERVICE: u16 = 9000;
 pub(super) const SOURCE: u16 = 9001;
 pub(super) const ECHO: u16 = 9002;
-/// Paths of each host when there are many routes.
+/// Paths per host in large route tables.
 pub(super) const PATHS: usize = 10;
 
-/// A proxy that is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proxy {
     Jaco,
@@ -28,10 +27,9 @@ pub(super) enum Proxy {
 }
 
 impl Proxy {
-    /// Ours first.
+    /// Callers expect JACO to be first.
     pub(super) const ALL: [Proxy; 4] = [Proxy::Jaco, Proxy::Nginx, Proxy::Haproxy, Proxy::Caddy];
 
-    /// For people.
     pub(super) fn name(self) -> &'static str {
         match self {
             Proxy::Jaco => "jaco",
@@ -45,65 +43,65 @@ impl Proxy {
         self as u16
     }
 
-    /// Port on which it speaks HTTP.
     pub(super) fn http(self) -> u16 {
         8_000 + self.number()
     }
 
-    /// Port on which it speaks HTTPS.
     pub(super) fn https(self) -> u16 {
         8_440 + self.number()
     }
 
-    /// Its published port that leads to the source of bytes.
+    /// Returns the published port of the bulk data server.
     pub(super) fn source(self) -> u16 {
         7_000 + self.number()
     }
 
-    /// Its published port that leads to the echo.
+    /// Returns the published port of the echo server.
     pub(super) fn echo(self) -> u16 {
         7_010 + self.number()
     }
 
-    /// Starts it.
-    pub(super) fn start(self, stage: &Stage) -> Result<Door> {
-        let door = match self {
-            Proxy::Jaco => Door::Ours(Ours::start(stage)?),
-            Proxy::Nginx => Door::Peer(stage.measured(nginx(stage, false, &Routes::default())?)?),
-            Proxy::Haproxy => Door::Peer(stage.measured(haproxy(stage)?)?),
-            Proxy::Caddy => Door::Peer(stage.measured(caddy(stage)?)?),
+    /// Starts the proxy and waits until it listens.
+    pub(super) fn start(self, testbed: &Testbed) -> Result<RunningProxy> {
+        let process = match self {
+            Proxy::Jaco => RunningProxy::JacoProxy(JacoProxy::start(testbed)?),
+            Proxy::Nginx => RunningProxy::Peer(testbed.start_measured(nginx(
+                testbed,
+                false,
+                &Routes::default(),
+            )?)?),
+            Proxy::Haproxy => RunningProxy::Peer(testbed.start_measured(haproxy(testbed)?)?),
+            Proxy::Caddy => RunningProxy::Peer(testbed.start_measured(caddy(testbed)?)?),
         };
-        stage.wait_for(self.http())?;
-        stage.wait_for(self.https())?;
-        Ok(door)
+        testbed.wait_for(self.http())?;
+        testbed.wait_for(self.https())?;
+        Ok(process)
     }
 }
 
-/// A proxy that runs.
-pub(super) enum Door {
-    Ours(Ours),
-    Peer(Started),
+pub(super) enum RunningProxy {
+    JacoProxy(JacoProxy),
+    Peer(Process),
 }
 
-impl Door {
-    /// Its process.
+impl RunningProxy {
     pub(super) fn pid(&self) -> u32 {
         match self {
-            Door::Ours(ours) => ours.started.pid,
-            Door::Peer(started) => started.pid,
+            RunningProxy::JacoProxy(ours) => ours.started.pid,
+            RunningProxy::Peer(started) => started.pid,
         }
     }
 
-    /// Fails when it has ended.
+    /// Returns an error if the process has exited.
     pub(super) fn check(&mut self) -> Result<()> {
         match self {
-            Door::Ours(ours) => ours.started.check(),
-            Door::Peer(started) => started.check(),
+            RunningProxy::JacoProxy(ours) => ours.started.check(),
+            RunningProxy::Peer(started) => started.check(),
         }
     }
 }
 
-/// Proxies, clients and the service.
+/// The third-party proxies and load generators.
 pub(super) struct Programs {
     pub(super) nginx: Program,
     haproxy: Program,
@@ -124,7 +122,7 @@ impl Programs {
     }
 }
 
-/// The configuration of nginx in each of its roles. `name` keeps their files apart.
+/// Writes an nginx configuration and returns its command. `name` separates the files of instances.
 fn nginx_with(
     program: &Program,
     directory: &Path,
@@ -132,6 +130,7 @@ fn nginx_with(
     is_reloading: bool,
     servers: &str,
 ) -> Result<Command> {
+    // Reloading needs a master process. Without one, a single pid has all the CPU time and memory.
     let processes = if is_reloading { "on" } else { "off" };
     let text = format!(
         "daemon off; master_process {processes}; worker_processes 1; user root;
@@ -152,7 +151,7 @@ http {{
     Ok(command)
 }
 
-/// The service behind all proxies.
+/// Returns the command of the upstream behind all proxies.
 pub(super) fn service(programs: &Programs, directory: &Path) -> Result<Command> {
     let servers = format!(
         "server {{ listen 127.0.0.1:{SERVICE} backlog=1024; location / {{ return 200 \
@@ -161,7 +160,7 @@ pub(super) fn service(programs: &Programs, directory: &Path) -> Result<Command> 
     nginx_with(&programs.nginx, directory, "service", false, &servers)
 }
 
-/// Further routes of nginx: at the host that all have, and other hosts.
+/// Additional nginx routes, on the default host and on other hosts.
 #[derive(Default)]
 pub(super) struct Routes {
     here: String,
@@ -169,7 +168,7 @@ pub(super) struct Routes {
 }
 
 impl Routes {
-    /// So many in all; `fresh` names one that only this version has.
+    /// Generates about `count` routes, and the route `/fresh-{fresh}` that identifies this version.
     pub(super) fn new(count: usize, fresh: u64) -> Routes {
         let here = format!("location /fresh-{fresh} {{ return 302 /; }}");
         let listen = Proxy::Nginx.http();
@@ -184,8 +183,8 @@ impl Routes {
     }
 }
 
-/// nginx as a proxy.
-pub(super) fn nginx(stage: &Stage, is_reloading: bool, routes: &Routes) -> Result<Command> {
+/// Configures nginx as a proxy.
+pub(super) fn nginx(testbed: &Testbed, is_reloading: bool, routes: &Routes) -> Result<Command> {
     let Routes { here, elsewhere } = routes;
     let (http, https) = (Proxy::Nginx.http(), Proxy::Nginx.https());
     let servers = format!(
@@ -203,20 +202,19 @@ pub(super) fn nginx(stage: &Stage, is_reloading: bool, routes: &Routes) -> Resul
   }}
   {elsewhere}"
     );
-    nginx_with(&stage.programs.nginx, &stage.directory, "nginx", is_reloading, &servers)
+    nginx_with(&testbed.programs.nginx, &testbed.directory, "nginx", is_reloading, &servers)
 }
 
-/// A host when there are many.
 pub(super) fn host_name(number: usize) -> String {
     format!("h{number}.bench.test")
 }
 
-/// A path of a host; the first is the catch-all.
+/// Path 0 is the catch-all.
 pub(super) fn path_name(number: usize) -> String {
     if number == 0 { String::new() } else { format!("/p{number}") }
 }
 
-fn haproxy(stage: &Stage) -> Result<Command> {
+fn haproxy(testbed: &Testbed) -> Result<Command> {
     let of = Proxy::Haproxy;
     let (http, https, source, echo) = (of.http(), of.https(), of.source(), of.echo());
     let text = format!(
@@ -249,13 +247,13 @@ listen echo
   server one 127.0.0.1:{ECHO}
 "
     );
-    write(&stage.directory, "haproxy.cfg", &text)?;
-    let mut command = stage.programs.haproxy.command();
-    command.args(["-db", "-q", "-f", "haproxy.cfg"]).current_dir(&stage.directory);
+    write(&testbed.directory, "haproxy.cfg", &text)?;
+    let mut command = testbed.programs.haproxy.command();
+    command.args(["-db", "-q", "-f", "haproxy.cfg"]).current_dir(&testbed.directory);
     Ok(command)
 }
 
-fn caddy(stage: &Stage) -> Result<Command> {
+fn caddy(testbed: &Testbed) -> Result<Command> {
     let (http, https) = (Proxy::Caddy.http(), Proxy::Caddy.https());
     let proxy = format!("reverse_proxy 127.0.0.1:{SERVICE}");
     let text = format!(
@@ -278,11 +276,11 @@ https://{NAME}:{https} {{
 }}
 "
     );
-    write(&stage.directory, "Caddyfile", &text)?;
-    let mut command = stage.programs.caddy.command();
+    write(&testbed.directory, "Caddyfile", &text)?;
+    let mut command = testbed.programs.caddy.command();
     command.args(["run", "--config", "Caddyfile", "--adapter", "caddyfile"]);
-    command.current_dir(&stage.directory);
-    // One processor is all that any of them has.
-    command.env("HOME", &stage.directory).env("GOMAXPROCS", "1");
+    command.current_dir(&testbed.directory);
+    // Every proxy gets one CPU.
+    command.env("HOME", &testbed.directory).env("GOMAXPROCS", "1");
     Ok(command)
 }

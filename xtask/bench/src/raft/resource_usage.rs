@@ -1,4 +1,4 @@
-//! The cost of a cluster: at rest, and with a large state.
+//! Resource usage of an idle cluster, and of snapshots of a large state.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,32 +16,37 @@ use super::Bench;
 use super::failover::Cluster;
 use super::jaco::Jaco;
 use super::load::Writer;
-use crate::measure::{cpu_seconds, peak_rss_mb, reset_peak, rest, rss_mb, thread_seconds, timed};
-use crate::{Figure, Goal, Sink};
+use crate::measure::{cpu_seconds, peak_rss_mb, reset_peak, rss_mb, sleep, thread_seconds, timed};
+use crate::{Figure, Goal, Reporter};
 
-/// Members of the cluster at rest, and the replicas that run on it.
-const RESTING: usize = 3;
+pub(super) const IDLE_METHOD: &str = "Three nodes run 30 replicas and get no requests. Memory \
+    (RSS) and CPU time are those of the daemon that uses the most.";
+
+pub(super) const SNAPSHOT_METHOD: &str = "One node holds 100,000 replicas that cannot be placed. \
+    Clients write until it takes a snapshot. The daemon is then killed and restarted.";
+
+/// Size of the idle cluster.
+const IDLE_NODES: usize = 3;
 const REPLICAS: usize = 30;
 
-/// Entities of the large state: replicas for which no node fits.
+/// Number of unplaceable replicas in the large state.
 const ENTITIES: usize = 100_000;
 
 /// Clients that make the log long enough for a snapshot.
 const CLIENTS: usize = 16;
 
-/// Shortest time between two snapshots, as the daemon has it.
-const BETWEEN: Duration = Duration::from_secs(31);
+/// Slightly more than the daemon's minimum interval between snapshots.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(31);
 
-/// Longest time until the log was long enough.
+/// Timeout for the writes to trigger a snapshot.
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(120);
 
 /// The thread that encodes snapshots.
 const THREAD: &str = "raft-snapshot";
 
-/// Memory, CPU time and log entries of daemons that have nothing to do.
-pub(super) fn at_rest(bench: &Bench, sink: &mut Sink) -> Result<()> {
+pub(super) fn measure_idle(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let Some(binary) = &bench.jaco else { return Ok(()) };
-    let jaco = Jaco::start(binary, bench.hosts(RESTING)?)?;
+    let jaco = Jaco::start(binary, bench.hosts(IDLE_NODES)?)?;
     let web = json!({
         "image": PROBE_IMAGE, "pull_policy": "never", "deploy": { "replicas": REPLICAS },
     });
@@ -49,7 +54,7 @@ pub(super) fn at_rest(bench: &Bench, sink: &mut Sink) -> Result<()> {
     jaco.settle()?;
     let cpu = || jaco.pids().into_iter().map(cpu_seconds).collect::<Result<Vec<_>>>();
     let (cpu_before, index) = (cpu()?, jaco.index()?);
-    rest(bench.rest);
+    sleep(bench.rest);
     let entries = (jaco.index()? - index) as f64;
     let used = cpu()?.into_iter().zip(cpu_before).map(|(after, before)| after - before);
     let used = used.fold(0.0, f64::max);
@@ -61,14 +66,13 @@ pub(super) fn at_rest(bench: &Bench, sink: &mut Sink) -> Result<()> {
         ("idle memory, largest", rss.into_iter().fold(0.0, f64::max), "MB", 40.0),
         ("idle cpu, largest", used / bench.rest.as_secs_f64() * 100.0, "% of a core", 1.0),
     ] {
-        let (name, goal) = (format!("{name}, {of}").into(), Goal::Most(most));
-        sink.put(&Figure { name, value, unit, peer: None, goal })?;
+        let (name, goal) = (format!("{name}, {of}").into(), Goal::AtMost(most));
+        reporter.record(&Figure { name, value, unit, peer: None, goal })?;
     }
     Ok(())
 }
 
-/// Size, time and memory of a snapshot of a large state, and of a start from it.
-pub(super) fn snapshot(bench: &Bench, sink: &mut Sink) -> Result<()> {
+pub(super) fn snapshot(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let Some(binary) = &bench.jaco else { return Ok(()) };
     let mut jaco = Jaco::start(binary, bench.hosts(1)?)?;
     jaco.apply_target()?;
@@ -82,16 +86,16 @@ pub(super) fn snapshot(bench: &Bench, sink: &mut Sink) -> Result<()> {
     });
     jaco.apply("parked", json!({ "web": parked }), false)?;
     jaco.settle()?;
-    let pid = jaco.pids().first().copied().context("the daemon does not run")?;
+    let pid = jaco.pids().first().copied().context("the daemon is not running")?;
     let directory = jaco.data_dir()?.join("raft");
-    rest(BETWEEN);
+    sleep(SNAPSHOT_INTERVAL);
     let (before, cpu) = (snapshots(&directory)?, thread_seconds(pid, THREAD)?);
     let plain = rss_mb(pid)?;
     reset_peak(pid)?;
     let file = write_until_snapshot(&jaco, &directory, &before)?;
     let encoding = thread_seconds(pid, THREAD)? - cpu;
     let (size, peak) = (fs::metadata(&file)?.len() as f64 / 1e6, peak_rss_mb(pid)?);
-    // Last: so long an answer takes memory of its own.
+    // This check follows the memory readings because the large response needs memory too.
     let rows = jaco.api(0)?.get("/v1/replicas")?.as_array().map_or(0, Vec::len);
     ensure!(rows == ENTITIES, "{rows} replicas instead of {ENTITIES}");
     jaco.kill(0)?;
@@ -104,10 +108,16 @@ pub(super) fn snapshot(bench: &Bench, sink: &mut Sink) -> Result<()> {
         (format!("snapshot of {of}, size"), size, "MB"),
         (format!("snapshot of {of}, cpu time"), encoding, "s"),
         (format!("memory with {of}"), plain, "MB"),
-        (format!("memory at most while a snapshot of {of} is taken"), peak, "MB"),
+        (format!("peak memory during a snapshot of {of}"), peak, "MB"),
         (format!("start from a snapshot of {of} until healthy"), start.as_secs_f64(), "s"),
     ] {
-        sink.put(&Figure { name: name.into(), value, unit, peer: None, goal: Goal::None })?;
+        reporter.record(&Figure {
+            name: name.into(),
+            value,
+            unit,
+            peer: None,
+            goal: Goal::None,
+        })?;
     }
     Ok(())
 }
@@ -119,7 +129,7 @@ fn snapshots(directory: &Path) -> Result<BTreeSet<PathBuf>> {
     Ok(paths.filter(|path| path.extension().is_some_and(|end| end == "snap")).collect())
 }
 
-/// Writes until there is a new snapshot, and gives its file.
+/// Writes until a new snapshot appears, and returns its path.
 fn write_until_snapshot(
     jaco: &Jaco,
     directory: &Path,
@@ -137,7 +147,7 @@ fn write_until_snapshot(
         let workers: Vec<_> =
             writers.into_iter().map(|writer| scope.spawn(|| work(writer))).collect();
         let file = until("a snapshot", SNAPSHOT_LIMIT, || {
-            rest(Duration::from_millis(20));
+            sleep(Duration::from_millis(20));
             Ok(snapshots(directory)?.difference(before).next().cloned())
         });
         done.store(true, Ordering::Relaxed);

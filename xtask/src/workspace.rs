@@ -1,4 +1,4 @@
-//! Where the workspace is, and running cargo in it.
+//! Workspace paths and cargo commands.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, ExitStatus};
@@ -18,7 +18,7 @@ pub(crate) fn cargo<'a>(args: impl IntoIterator<Item = &'a str>) -> Result<Comma
     Ok(command)
 }
 
-/// Announces and runs one step of a task; its failure is an error.
+/// Prints the name of a step and runs its command, which must succeed.
 pub(crate) fn step(name: &str, command: &mut Command) -> Result<()> {
     println!("==> {name}");
     let status = command.status().with_context(|| format!("cannot start {name}"))?;
@@ -26,7 +26,7 @@ pub(crate) fn step(name: &str, command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// The exit code of a command as that of this process; a signal counts as failure.
+/// Converts a child's exit status to an exit code. A signal counts as failure.
 pub(crate) fn exit_code(status: ExitStatus) -> ExitCode {
     match status.code().and_then(|code| u8::try_from(code).ok()) {
         Some(code) => ExitCode::from(code),
@@ -34,7 +34,7 @@ pub(crate) fn exit_code(status: ExitStatus) -> ExitCode {
     }
 }
 
-/// What `cargo metadata` says about the workspace and its resolved dependencies.
+/// Returns the output of `cargo metadata`, with resolved dependencies.
 pub(crate) fn metadata() -> Result<Value> {
     metadata_with(&[])
 }
@@ -49,9 +49,8 @@ fn metadata_with(flags: &[&str]) -> Result<Value> {
     serde_json::from_slice(&output.stdout).context("output of cargo metadata")
 }
 
-/// Where cargo puts what it builds.
 pub(crate) fn target_dir() -> Result<PathBuf> {
-    // Without dependencies nothing is resolved, and so nothing downloaded.
+    // `--no-deps` avoids resolving and downloading dependencies.
     let metadata = metadata_with(&["--no-deps"])?;
     let directory = metadata.get("target_directory").and_then(Value::as_str);
     Ok(directory.context("cargo metadata names no target directory")?.into())

@@ -10,21 +10,21 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::archive::Archive;
+use super::cpio::Archive;
 use super::packages::{System, output};
 use super::plan::Run;
 
-/// Parts of the kernel's modules that tests of the network need.
+/// Kernel module directories that the network tests need.
 const MODULES: [&str; 5] = ["net", "crypto", "lib", "arch", "drivers/net"];
-/// Programs of this machine that tests call.
+/// Host programs that the tests call.
 const PROGRAMS: [&str; 2] = ["ip", "nft"];
-/// What busybox does for the guest's first process.
+/// Busybox applets for the init script.
 const APPLETS: [&str; 9] =
     ["sh", "mount", "mkdir", "mknod", "echo", "uname", "poweroff", "cat", "false"];
-/// Where the loader looks for libraries by itself.
+/// The dynamic loader's default search path.
 const LIBRARIES: &str = "lib/x86_64-linux-gnu";
 
-/// The first process. The plan stands in its place.
+/// The guest's init script. `PLAN` is replaced by the test runs.
 const INIT: &str = "#!/bin/sh
 export PATH=/bin:/sbin HOME=/ TMPDIR=/tmp JACO_TEST_PATIENCE=5
 mount -t proc proc /proc
@@ -41,10 +41,10 @@ echo 'guest: done'
 poweroff -f
 ";
 
-/// Writes the archive and says where.
+/// Writes the initramfs and returns its path.
 pub(super) fn pack(cache: &Path, system: &System, runs: &[Run]) -> Result<PathBuf> {
     let path = cache.join("guest.cpio");
-    let file = File::create(&path).with_context(|| format!("make {}", path.display()))?;
+    let file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
     let mut archive = Archive::new(BufWriter::new(file));
     for directory in ["proc", "sys", "dev", "tmp", "run"] {
         archive.directory(directory)?;
@@ -63,13 +63,13 @@ pub(super) fn pack(cache: &Path, system: &System, runs: &[Run]) -> Result<PathBu
     let mut libraries = BTreeSet::new();
     for (place, program) in &programs {
         archive.file(place, &read(program)?)?;
-        libraries.extend(needed(system, program)?);
+        libraries.extend(shared_libraries(system, program)?);
     }
     for binary in runs.iter().map(|run| &run.binary).collect::<BTreeSet<_>>() {
         let stripped = cache.join("stripped");
         output(Command::new("strip").arg("-o").arg(&stripped).arg(binary))?;
         archive.file(&place(binary), &read(&stripped)?)?;
-        libraries.extend(needed(system, binary)?);
+        libraries.extend(shared_libraries(system, binary)?);
     }
     for library in libraries {
         let name = library.file_name().context("a library without a name")?.to_string_lossy();
@@ -82,7 +82,7 @@ pub(super) fn pack(cache: &Path, system: &System, runs: &[Run]) -> Result<PathBu
     Ok(path)
 }
 
-/// The runs as lines of the shell.
+/// Renders the runs as shell commands.
 fn script(runs: &[Run]) -> String {
     let mut text = String::new();
     for Run { name, binary, environment, arguments, before } in runs {
@@ -93,7 +93,7 @@ fn script(runs: &[Run]) -> String {
     text
 }
 
-/// Where a test binary is in the guest.
+/// Returns a test binary's path in the guest.
 fn place(binary: &Path) -> String {
     let name = binary.file_name().unwrap_or_default().to_string_lossy();
     format!("tests/{name}")
@@ -103,21 +103,21 @@ fn read(path: &Path) -> Result<Vec<u8>> {
     fs::read(path).with_context(|| format!("read {}", path.display()))
 }
 
-/// A program of this machine.
+/// Finds a program on the host.
 fn installed(name: &str) -> Result<PathBuf> {
     let places = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
     let mut found = places.iter().map(|place| Path::new(place).join(name));
     found.find(|path| path.is_file()).with_context(|| format!("{name} is not installed"))
 }
 
-/// The libraries of a program, with the loader.
-fn needed(system: &System, program: &Path) -> Result<Vec<PathBuf>> {
+/// Returns a program's shared libraries, including the loader.
+fn shared_libraries(system: &System, program: &Path) -> Result<Vec<PathBuf>> {
     let text = output(system.command("ldd").arg(program))?;
     ensure!(!text.contains("not found"), "{} lacks a library: {text}", program.display());
     Ok(paths(&text))
 }
 
-/// The paths in what `ldd` prints.
+/// Extracts the paths from the output of `ldd`.
 fn paths(text: &str) -> Vec<PathBuf> {
     let path = |line: &str| {
         let right = line.split_once("=> ").map_or(line, |(_, right)| right);
@@ -127,7 +127,7 @@ fn paths(text: &str) -> Vec<PathBuf> {
     text.lines().filter_map(path).collect()
 }
 
-/// The modules and the tables by which they are found.
+/// Adds the kernel modules and their depmod indexes.
 fn modules(
     archive: &mut Archive<BufWriter<File>>,
     cache: &Path,
@@ -170,7 +170,7 @@ fn modules(
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to).with_context(|| format!("make {}", to.display()))?;
+    fs::create_dir_all(to).with_context(|| format!("cannot create {}", to.display()))?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let place = to.join(entry.file_name());

@@ -1,5 +1,5 @@
-//! An archive that the kernel unpacks as its first file system: cpio in the "newc" form, as in the
-//! kernel's `Documentation/driver-api/early-userspace/buffer-format.rst`.
+//! Writes an initramfs in the cpio "newc" format; see the kernel's
+//! `Documentation/driver-api/early-userspace/buffer-format.rst`.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -9,7 +9,7 @@ const DIRECTORY: u32 = 0o040_755;
 const PROGRAM: u32 = 0o100_755;
 const LINK: u32 = 0o120_777;
 
-/// An archive that is written entry by entry. Directories come by themselves.
+/// A streaming archive writer that adds parent directories automatically.
 #[derive(Debug)]
 pub(super) struct Archive<W> {
     to: W,
@@ -22,7 +22,7 @@ impl<W: Write> Archive<W> {
         Archive { to, entries: 0, directories: BTreeSet::new() }
     }
 
-    /// A directory and those above it; does nothing when they are there.
+    /// Adds a directory and its parents, unless they exist.
     pub(super) fn directory(&mut self, path: &str) -> io::Result<()> {
         let mut at = PathBuf::new();
         for part in Path::new(path).components() {
@@ -36,19 +36,19 @@ impl<W: Write> Archive<W> {
         Ok(())
     }
 
-    /// A file that can be executed: the mode of all files in a guest.
+    /// Adds a file. All files in the guest are executable.
     pub(super) fn file(&mut self, path: &str, content: &[u8]) -> io::Result<()> {
         self.parent(path)?;
         self.entry(path, PROGRAM, content)
     }
 
-    /// A symbolic link.
+    /// Adds a symbolic link.
     pub(super) fn link(&mut self, path: &str, to: &str) -> io::Result<()> {
         self.parent(path)?;
         self.entry(path, LINK, to.as_bytes())
     }
 
-    /// Ends the archive.
+    /// Writes the trailer and flushes.
     pub(super) fn finish(mut self) -> io::Result<()> {
         self.entry("TRAILER!!!", 0, &[])?;
         self.to.flush()
@@ -66,7 +66,8 @@ impl<W: Write> Archive<W> {
         let size = u32::try_from(content.len()).map_err(io::Error::other)?;
         let name = path.trim_start_matches('/');
         let name_size = u32::try_from(name.len() + 1).map_err(io::Error::other)?;
-        // Number, mode, user, group, links, time, size, two devices of two numbers, name, sum.
+        // Inode, mode, uid, gid, links, mtime, size, dev and rdev (major, minor), name size,
+        // checksum.
         let fields = [self.entries, mode, 0, 0, 1, 0, size, 0, 0, 0, 0, name_size, 0];
         self.to.write_all(b"070701")?;
         for field in fields {
@@ -90,7 +91,7 @@ impl<W: Write> Archive<W> {
 mod tests {
     use super::*;
 
-    /// Names and contents, read by the length fields.
+    /// Parses an archive into names and contents.
     fn read(mut bytes: &[u8]) -> Vec<(String, String)> {
         let mut entries = Vec::new();
         while !bytes.is_empty() {

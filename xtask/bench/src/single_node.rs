@@ -1,4 +1,4 @@
-//! `cargo xtask bench house`: one node, at rest and at work.
+//! `cargo xtask bench house`: a single node, idle and under load.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -15,46 +15,51 @@ use jaco_lab::{Artifact, Engine, build_binary, until};
 use serde_json::json;
 
 use super::measure::{self, cpu_seconds, ms, percentile, rss_mb, timed};
-use super::{Figure, Goal, Sink};
+use super::{Figure, Goal, Reporter};
 
-/// One node: start, rest, apply, proposals, size.
+/// Measure a single node: binary size, startup, apply, idle usage and commits.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "house")]
-pub(crate) struct House {
-    /// also write the lines to this file
+pub(crate) struct SingleNode {
+    /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
-    /// seconds of rest (default 60)
+    /// seconds of the idle measurement (default 60)
     #[argh(option, default = "60")]
     rest: u64,
 }
 
-/// Replicas of the figures with 30 replicas.
+/// Figure names repeat this number.
 const REPLICAS: usize = 30;
 
-impl House {
-    pub(crate) fn run(self) -> Result<ExitCode> {
-        let mut sink = Sink::new(self.json)?;
+const METHOD: &str = "The static release binary runs on one lab host. An apply is timed until the \
+    engine lists 30 running containers. Memory is the daemon's RSS. Durable changes are scale \
+    requests to the API for 5 s, compared with 512-byte appends with fdatasync on the same disk.";
+
+impl SingleNode {
+    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+        let mut reporter = Reporter::new("house", self.json, write)?;
         let jaco = build_binary(Artifact { package: "jaco", is_static: true, is_release: true })?;
-        sink.put(&size(&jaco)?)?;
-        sink.put(&cli_start(&jaco)?)?;
+        reporter.record(&size(&jaco)?)?;
+        reporter.record(&cli_start(&jaco)?)?;
         let probe = Binaries::build(false)?.probe;
         let site = Site::up("bench", &Binaries { jaco, probe })?;
-        let outcome = on_a_node(&site, &mut sink, Duration::from_secs(self.rest));
+        let outcome = on_a_node(&site, &mut reporter, Duration::from_secs(self.rest));
         let cleaned = site.down();
         outcome.and(cleaned)?;
+        reporter.finish_section(None, METHOD)?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
-fn on_a_node(site: &Site, sink: &mut Sink, rest: Duration) -> Result<()> {
-    sink.put(&apply(site)?)?;
-    for figure in at_rest(site, rest)? {
-        sink.put(&figure)?;
+fn on_a_node(site: &Site, reporter: &mut Reporter, rest: Duration) -> Result<()> {
+    reporter.record(&apply(site)?)?;
+    for figure in measure_idle(site, rest)? {
+        reporter.record(&figure)?;
     }
-    // Last: the answers kept for retries of so many changes take memory for a while.
+    // This runs last because the replies stored for retries would inflate the idle memory.
     for figure in proposals(site)? {
-        sink.put(&figure)?;
+        reporter.record(&figure)?;
     }
     Ok(())
 }
@@ -66,11 +71,11 @@ fn size(jaco: &PathBuf) -> Result<Figure> {
         value: bytes as f64 / 1e6,
         unit: "MB",
         peer: None,
-        goal: Goal::Most(25.0),
+        goal: Goal::AtMost(25.0),
     })
 }
 
-/// From exec to the first byte and the end; Docker's own client beside it.
+/// Times `jaco version` from exec to exit, compared with the Docker client.
 fn cli_start(jaco: &PathBuf) -> Result<Figure> {
     let median = |mut command: Command| -> Result<f64> {
         command.stdout(Stdio::null()).stdin(Stdio::null());
@@ -91,11 +96,11 @@ fn cli_start(jaco: &PathBuf) -> Result<Figure> {
         value: median(ours)?,
         unit: "ms",
         peer: Some(("docker --version", median(docker)?)),
-        goal: Goal::Most(20.0),
+        goal: Goal::AtMost(20.0),
     })
 }
 
-/// From the call to 30 running containers, beside 30 plain `docker run` at once on one engine.
+/// Times an apply until 30 containers run, compared with 30 concurrent `docker run` commands.
 fn apply(site: &Site) -> Result<Figure> {
     let peer = docker_runs(site)?;
     let dir = site.host().data_dir().join("bench");
@@ -117,7 +122,7 @@ fn apply(site: &Site) -> Result<Figure> {
         value: ours.as_secs_f64(),
         unit: "s",
         peer: Some(("30 concurrent docker run", peer.as_secs_f64())),
-        goal: Goal::MostOfPeer(1.0),
+        goal: Goal::RatioAtMost(1.0),
     })
 }
 
@@ -144,28 +149,28 @@ fn docker_runs(site: &Site) -> Result<Duration> {
     Ok(took)
 }
 
-/// Asks the engine itself: starting its command line all the time would slow down what is measured.
+/// Polls the engine's API, because repeatedly starting its client would slow the measurement down.
 fn wait_for_containers(site: &Site, label: &str) -> Result<()> {
     let engine = site.host().engine();
     let path = format!("/containers/json?filters=%7B%22label%22%3A%5B%22{label}%22%5D%7D");
     until("30 running containers", Duration::from_secs(180), || {
         let running = engine.get(&path)?.as_array().map_or(0, Vec::len);
         if running < REPLICAS {
-            measure::rest(Duration::from_millis(50));
+            measure::sleep(Duration::from_millis(50));
         }
         Ok((running >= REPLICAS).then_some(()))
     })
 }
 
-/// Memory, CPU time and log entries of a daemon that has nothing to do.
-fn at_rest(site: &Site, rest: Duration) -> Result<Vec<Figure>> {
-    let pid = site.daemon().pid().context("the daemon does not run")?;
+/// Measures the memory, CPU time and new log entries of an idle daemon.
+fn measure_idle(site: &Site, rest: Duration) -> Result<Vec<Figure>> {
+    let pid = site.daemon().pid().context("the daemon is not running")?;
     let index = || -> Result<f64> {
         let status = site.json(&["cluster", "status"])?;
         status["raft_index"].as_f64().context("no raft_index")
     };
     let (cpu, entries) = (cpu_seconds(pid)?, index()?);
-    measure::rest(rest);
+    measure::sleep(rest);
     let minutes = rest.as_secs_f64() / 60.0;
     let cpu = cpu_seconds(pid)? - cpu;
     Ok(vec![
@@ -174,31 +179,31 @@ fn at_rest(site: &Site, rest: Duration) -> Result<Vec<Figure>> {
             value: rss_mb(pid)?,
             unit: "MB",
             peer: None,
-            goal: Goal::Most(40.0),
+            goal: Goal::AtMost(40.0),
         },
         Figure {
             name: "idle cpu with 30 replicas".into(),
             value: cpu / rest.as_secs_f64() * 100.0,
             unit: "% of a core",
             peer: None,
-            goal: Goal::Most(1.0),
+            goal: Goal::AtMost(1.0),
         },
         Figure {
             name: "raft entries per idle minute with 30 replicas".into(),
             value: (index()? - entries) / minutes,
             unit: "entries",
             peer: None,
-            goal: Goal::Most(0.0),
+            goal: Goal::AtMost(0.0),
         },
     ])
 }
 
-/// Bytes of one raw append: about what one proposal of this benchmark writes.
+/// Size of one raw append in bytes, about the same as one proposal of this benchmark.
 const RECORD: usize = 512;
-/// Length of each proposal run.
+/// Duration of each proposal run.
 const RUN: Duration = Duration::from_secs(5);
 
-/// Durable changes through the API, one client and 64, beside raw appends with fdatasync.
+/// Measures commits through the API with 1 and 64 clients, compared with raw fdatasync appends.
 fn proposals(site: &Site) -> Result<Vec<Figure>> {
     let dir = site.host().data_dir().join("tiny");
     fs::create_dir_all(&dir)?;
@@ -217,14 +222,14 @@ fn proposals(site: &Site) -> Result<Vec<Figure>> {
             value: many.len() as f64 / RUN.as_secs_f64(),
             unit: "1/s",
             peer: Some(("raw fdatasync appends, sequential", raw_rate)),
-            goal: Goal::LeastOfPeer(0.5),
+            goal: Goal::RatioAtLeast(0.5),
         },
         Figure {
             name: "durable change p99, one client".into(),
             value: ms(percentile(&mut one, 0.99)),
             unit: "ms",
             peer: Some(("raw fdatasync append p99", raw_p99)),
-            goal: Goal::MostOfPeer(10.0),
+            goal: Goal::RatioAtMost(10.0),
         },
     ])
 }
@@ -247,7 +252,7 @@ fn raw_appends(path: &PathBuf) -> Result<Vec<Duration>> {
     Ok(samples)
 }
 
-/// The time of each of the changes that so many clients made one after another.
+/// Runs closed-loop clients and returns the latency of every change.
 fn changes(site: &Site, clients: usize) -> Result<Vec<Duration>> {
     let api = Engine::new(site.daemon().socket());
     let done = AtomicBool::new(false);
@@ -265,7 +270,7 @@ fn changes(site: &Site, clients: usize) -> Result<Vec<Duration>> {
                 })
             })
             .collect();
-        measure::rest(RUN);
+        measure::sleep(RUN);
         done.store(true, Ordering::Relaxed);
         let mut all = Vec::new();
         for worker in workers {

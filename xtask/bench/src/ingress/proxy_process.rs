@@ -1,4 +1,4 @@
-//! Our proxy in a process of its own, which is told on standard input what to serve.
+//! The child process that runs JACO's proxy, controlled through standard input.
 
 use std::fs;
 use std::io::{Write, stdin, stdout};
@@ -14,28 +14,28 @@ use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, ServedCertificate,
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
 
-use super::peers::Proxy;
+use super::proxies::Proxy;
 use super::tables;
 
-/// The proxy that `bench ingress` measures. For that task only.
+/// Run the proxy for `bench ingress` (internal).
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "ingress-host")]
-pub(crate) struct Host {
-    /// where the certificate is
+pub(crate) struct ProxyProcess {
+    /// directory of the certificate
     #[argh(positional)]
     directory: PathBuf,
 }
 
-impl Host {
-    /// Carries out orders, a line each, until there are no more:
+impl ProxyProcess {
+    /// Executes one command per line until standard input closes:
     ///
-    /// - `routes N`: makes a table with so many routes and serves it;
-    /// - `prepare N`: makes the same with a further route, `/fresh-N`;
-    /// - `serve`: serves what was prepared.
+    /// - `routes N` builds and serves a table with N routes.
+    /// - `prepare N` copies that table and adds the route `/fresh-N`.
+    /// - `serve` serves the prepared table.
     pub(crate) fn run(self) -> Result<ExitCode> {
         let proxy = Proxy::Jaco;
-        let front =
-            Front::open(&[(ListenKind::Http, proxy.http()), (ListenKind::Https, proxy.https())])?;
+        let drivers =
+            Drivers::open(&[(ListenKind::Http, proxy.http()), (ListenKind::Https, proxy.https())])?;
         let read = |name| fs::read_to_string(self.directory.join(name));
         let (chain_pem, key_pem) = (read("chain.pem")?, read("key.pem")?);
         let certificate = Arc::new(ServedCertificate { chain_pem, key_pem });
@@ -43,16 +43,16 @@ impl Host {
         let mut next = now.clone();
         for line in stdin().lines() {
             let line = line?;
-            let (order, number) = line.split_once(' ').unwrap_or((&line, "0"));
+            let (command, number) = line.split_once(' ').unwrap_or((&line, "0"));
             let number: u64 = number.parse()?;
-            match order {
+            match command {
                 "routes" => {
                     now = Arc::new(tables::table(usize::try_from(number)?, &certificate));
-                    front.serve(now.clone());
+                    drivers.serve(now.clone());
                 }
                 "prepare" => next = Arc::new(tables::changed(&now, number)),
-                "serve" => front.serve(next.clone()),
-                _ => bail!("unknown order {order}"),
+                "serve" => drivers.serve(next.clone()),
+                _ => bail!("unknown command {command}"),
             }
             println!("done");
             stdout().flush()?;
@@ -61,41 +61,41 @@ impl Host {
     }
 }
 
-/// The drivers of the product, one thread each.
-struct Front {
+/// The HTTP proxy and the port balancer, with one thread each.
+struct Drivers {
     http: DriverHandle,
     l4: L4,
 }
 
-impl Front {
-    fn open(listeners: &[(ListenKind, u16)]) -> Result<Front> {
+impl Drivers {
+    fn open(listeners: &[(ListenKind, u16)]) -> Result<Drivers> {
         let mut config = Config::new(Clock::new());
         config.workers = 1;
-        // All clients are at one address, and the peers are told to keep connections as well.
+        // All clients share one address, and the other proxies keep their connections open too.
         config.connections.client = usize::MAX;
         config.connections.young = 1 << 16;
         config.requests_per_connection = u64::MAX;
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let http = Driver::spawn(config, move |input| {
             if let Input::Listening { result, .. } = input {
-                // Nobody waits any more only when this process ends.
-                let _ = tell.send(result);
+                // The receiver is dropped once all listeners are open.
+                let _ = sender.send(result);
             }
         })?;
         for (kind, port) in listeners {
             let address = SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
             let key = ListenKey { kind: *kind, address };
             http.run(Effect::Listen { op: OpId(1), key });
-            let result = told.recv().context("no answer")?;
+            let result = receiver.recv().context("the driver stopped")?;
             ensure!(result.is_ok(), "port {port}: {result:?}");
         }
         let l4 = L4::start()?;
         for port in [Proxy::Jaco.source(), Proxy::Jaco.echo()] {
-            let (tell, told) = mpsc::channel();
-            l4.open(tables::port(port), move |result| drop(tell.send(result)));
-            told.recv()?.with_context(|| format!("port {port}"))?;
+            let (sender, receiver) = mpsc::channel();
+            l4.open(tables::port(port), move |result| drop(sender.send(result)));
+            receiver.recv()?.with_context(|| format!("port {port}"))?;
         }
-        Ok(Front { http, l4 })
+        Ok(Drivers { http, l4 })
     }
 
     fn serve(&self, table: Arc<Table>) {

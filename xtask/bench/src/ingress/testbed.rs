@@ -1,0 +1,197 @@
+//! The environment shared by all proxies: a namespace, CPU pinning, a certificate and an upstream.
+
+use std::ffi::OsString;
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use jaco_lab::until;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use super::proxies::{self, Programs};
+use crate::netns::{ChildGuard, Netns};
+
+/// Timeout for a process to start or a port to open.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The CPU of the measured proxy, and the CPU of everything else.
+const MEASURED_CPU: usize = 0;
+const OTHER_CPU: usize = 1;
+/// Open file limit of the measured processes.
+const FILES: u64 = 16_384;
+
+/// Dropping the testbed stops the upstream.
+pub(super) struct Testbed {
+    pub(super) netns: Netns,
+    pub(super) programs: Programs,
+    /// Holds configuration files and program output.
+    pub(super) directory: PathBuf,
+    _service: Process,
+}
+
+/// A program whose processes are all killed on drop, and also when this task is killed.
+pub(super) struct Process {
+    running: ChildGuard,
+    /// The pid of the program itself, not of its `unshare` wrapper.
+    pub(super) pid: u32,
+}
+
+impl Process {
+    /// Returns an error if the process has exited.
+    pub(super) fn check(&mut self) -> Result<()> {
+        self.running.check()
+    }
+}
+
+impl Testbed {
+    /// Creates the namespace and starts the upstream.
+    pub(super) fn new() -> Result<Testbed> {
+        let limit = getrlimit(Resource::Nofile);
+        let enough = limit.maximum.is_none_or(|most| most >= FILES);
+        ensure!(enough, "{FILES} open files are needed: raise the hard limit");
+        setrlimit(Resource::Nofile, Rlimit { current: Some(FILES), maximum: limit.maximum })?;
+        let netns = Netns::new()?;
+        // Tens of thousands of connections each need a local port.
+        netns.sysctl("ipv4/ip_local_port_range", "10000 65000")?;
+        let directory = crate::scratch_dir("ingress")?;
+        fs::create_dir_all(&directory)?;
+        let made = rcgen::generate_simple_self_signed(vec![proxies::NAME.to_owned()])?;
+        let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+        fs::write(directory.join("chain.pem"), &chain)?;
+        fs::write(directory.join("key.pem"), &key)?;
+        fs::write(directory.join("both.pem"), chain + &key)?;
+        let programs = Programs::fetch()?;
+        let command = proxies::service(&programs, &directory)?;
+        let service = start(&netns, OTHER_CPU, command)?;
+        let testbed = Testbed { netns, programs, directory, _service: service };
+        testbed.wait_for(proxies::SERVICE)?;
+        Ok(testbed)
+    }
+
+    /// Starts a program on the measured CPU.
+    pub(super) fn start_measured(&self, command: Command) -> Result<Process> {
+        start(&self.netns, MEASURED_CPU, command)
+    }
+
+    /// Starts a program on the other CPU.
+    pub(super) fn start_unmeasured(&self, command: Command) -> Result<Process> {
+        start(&self.netns, OTHER_CPU, command)
+    }
+
+    /// Runs `job` in the namespace, on the other CPU.
+    pub(super) fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.netns.pin(OTHER_CPU)?;
+        self.netns.run(job)
+    }
+
+    /// Runs a command that must succeed and returns its standard output.
+    pub(super) fn output(&self, mut command: Command) -> Result<String> {
+        self.run(move || {
+            let output = command.stdin(Stdio::null()).output()?;
+            let errors = String::from_utf8_lossy(&output.stderr);
+            ensure!(output.status.success(), "{:?}: {errors}", command.get_program());
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        })
+    }
+
+    /// Waits until `port` accepts connections.
+    pub(super) fn wait_for(&self, port: u16) -> Result<()> {
+        until(&format!("port {port}"), TIMEOUT, || {
+            self.run(move || Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok().map(drop)))
+        })
+    }
+}
+
+fn start(netns: &Netns, processor: usize, command: Command) -> Result<Process> {
+    netns.pin(processor)?;
+    let running = netns.start(in_pid_namespace(&command))?;
+    let pid = until("a program", TIMEOUT, || Ok(child_of(running.id())))?;
+    Ok(Process { running, pid })
+}
+
+/// Wraps a command in a PID namespace that is killed when this task exits.
+pub(super) fn in_pid_namespace(command: &Command) -> Command {
+    let mut words: Vec<OsString> =
+        ["--pdeathsig", "KILL", "unshare", "--pid", "--fork", "--kill-child"]
+            .into_iter()
+            .map(OsString::from)
+            .collect();
+    words.push(command.get_program().to_owned());
+    words.extend(command.get_args().map(OsString::from));
+    let mut wrapper = Command::new("setpriv");
+    wrapper.args(words);
+    for (name, value) in command.get_envs() {
+        if let Some(value) = value {
+            wrapper.env(name, value);
+        }
+    }
+    if let Some(directory) = command.get_current_dir() {
+        wrapper.current_dir(directory);
+    }
+    wrapper.stdout(Stdio::null());
+    wrapper
+}
+
+/// Returns the pid of any child of `parent`.
+pub(super) fn child_of(parent: u32) -> Option<u32> {
+    let parent = parent.to_string();
+    let processes = fs::read_dir("/proc").ok()?.flatten();
+    processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).find(|pid: &u32| {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        let fields = stat.rsplit_once(") ").map(|(_, fields)| fields);
+        fields.and_then(|fields| fields.split(' ').nth(1)) == Some(&parent)
+    })
+}
+
+pub(super) fn open_files(pid: u32) -> Result<usize> {
+    Ok(fs::read_dir(format!("/proc/{pid}/fd")).context("open files")?.count())
+}
+
+/// JACO's proxy process and its control pipes.
+pub(super) struct JacoProxy {
+    pub(super) started: Process,
+    stdin: ChildStdin,
+    stdout: BufReader<ChildStdout>,
+}
+
+impl JacoProxy {
+    /// Starts the proxy with one route.
+    pub(super) fn start(testbed: &Testbed) -> Result<JacoProxy> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.arg("ingress-host").arg(&testbed.directory);
+        let mut command = in_pid_namespace(&command);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        testbed.netns.pin(MEASURED_CPU)?;
+        let mut child = testbed.netns.run(move || Ok(command.spawn()?))?;
+        let pipes = child.stdin.take().zip(child.stdout.take());
+        let running = ChildGuard::from(child);
+        let pid = until("our proxy", TIMEOUT, || Ok(child_of(running.id())))?;
+        let (stdin, stdout) = pipes.context("no pipes")?;
+        let started = Process { running, pid };
+        let mut ours = JacoProxy { started, stdin, stdout: BufReader::new(stdout) };
+        ours.send("routes 1")?;
+        Ok(ours)
+    }
+
+    /// Sends a command and waits for its completion.
+    pub(super) fn send(&mut self, command: &str) -> Result<()> {
+        writeln!(self.stdin, "{command}")?;
+        let mut response = String::new();
+        self.stdout.read_line(&mut response)?;
+        ensure!(response.trim() == "done", "the proxy failed to execute `{command}`: {response}");
+        Ok(())
+    }
+}
+
+/// Writes a configuration file.
+pub(super) fn write(directory: &Path, name: &str, text: &str) -> Result<PathBuf> {
+    let path = directory.join(name);
+    fs::write(&path, text).with_context(|| format!("{}", path.display()))?;
+    Ok(path)
+}

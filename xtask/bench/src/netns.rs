@@ -1,0 +1,132 @@
+//! Anonymous network namespaces, each kept alive by a worker thread.
+
+use std::fs;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Sender, channel};
+
+use anyhow::{Context, Result, bail, ensure};
+use rustix::thread::{CpuSet, sched_setaffinity};
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// A network namespace with a thread that runs jobs in it.
+pub(crate) struct Netns {
+    jobs: Sender<Job>,
+    thread_id: i32,
+}
+
+impl Netns {
+    /// Creates a namespace with its loopback interface up.
+    pub(crate) fn new() -> Result<Netns> {
+        let (jobs, queue) = channel::<Job>();
+        let (sender, receiver) = channel();
+        std::thread::spawn(move || {
+            let created = nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET);
+            let created = created.map(|()| rustix::thread::gettid().as_raw_nonzero().get());
+            let is_created = created.is_ok();
+            if sender.send(created).is_ok() && is_created {
+                queue.into_iter().for_each(|job| job());
+            }
+        });
+        let thread_id = receiver.recv()?.context("a network namespace needs root")?;
+        let netns = Netns { jobs, thread_id };
+        netns.ip("link set lo up")?;
+        Ok(netns)
+    }
+
+    /// Runs `job` in the namespace and waits for its result.
+    pub(crate) fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (done, result) = channel();
+        let job = Box::new(move || drop(done.send(job())));
+        ensure!(self.jobs.send(job).is_ok(), "the thread of a namespace has ended");
+        result.recv().context("the thread of a namespace panicked")?
+    }
+
+    /// Runs `ip` with whitespace-separated arguments.
+    pub(crate) fn ip(&self, args: &str) -> Result<()> {
+        let args = args.to_owned();
+        self.run(move || run_program("ip", &args))
+    }
+
+    /// Sets a sysctl below `net`.
+    pub(crate) fn sysctl(&self, name: &str, value: &'static str) -> Result<()> {
+        let path = format!("/proc/sys/net/{name}");
+        self.run(move || fs::write(&path, value).with_context(|| path))
+    }
+
+    /// Pins the worker thread, and everything that it starts later, to one CPU.
+    pub(crate) fn pin(&self, processor: usize) -> Result<()> {
+        self.run(move || {
+            let mut only = CpuSet::new();
+            only.set(processor);
+            sched_setaffinity(None, &only).context("cannot set the CPU affinity")
+        })
+    }
+
+    /// Starts a program in the namespace.
+    pub(crate) fn start(&self, mut command: Command) -> Result<ChildGuard> {
+        let name = command.get_program().to_string_lossy().into_owned();
+        let child = self.run(move || Ok(command.stdin(Stdio::null()).spawn()?));
+        Ok(ChildGuard(child.with_context(|| format!("cannot start {name}"))?))
+    }
+
+    /// Connects two namespaces with a veth pair.
+    pub(crate) fn link(&self, name: &str, other: &Netns, peer_name: &str) -> Result<()> {
+        let to = other.thread_id;
+        self.ip(&format!("link add {name} type veth peer name {peer_name} netns {to}"))?;
+        self.ip(&format!("link set {name} up"))?;
+        other.ip(&format!("link set {peer_name} up"))
+    }
+}
+
+/// A child process that is killed on drop.
+pub(crate) struct ChildGuard(Child);
+
+impl ChildGuard {
+    pub(crate) fn id(&self) -> u32 {
+        self.0.id()
+    }
+
+    /// Returns an error if the process has exited.
+    pub(crate) fn check(&mut self) -> Result<()> {
+        match self.0.try_wait()? {
+            Some(status) => bail!("the process exited: {status}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl From<Child> for ChildGuard {
+    fn from(child: Child) -> ChildGuard {
+        ChildGuard(child)
+    }
+}
+
+impl Drop for ChildGuard {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Returns the receive packet counter of an interface in the current thread's namespace.
+pub(crate) fn received_packets(interface: &str) -> Result<u64> {
+    let text = fs::read_to_string("/proc/thread-self/net/dev")?;
+    let line = text.lines().find_map(|line| line.trim().strip_prefix(interface)?.strip_prefix(':'));
+    let packets = line.and_then(|line| line.split_whitespace().nth(1)?.parse().ok());
+    packets.with_context(|| format!("no counter of {interface}"))
+}
+
+fn run_program(name: &str, args: &str) -> Result<()> {
+    let output = Command::new(name)
+        .args(args.split_whitespace())
+        .stdin(Stdio::null())
+        .output()
+        .with_context(|| format!("cannot start {name}"))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{name} {args}: {errors}");
+    Ok(())
+}

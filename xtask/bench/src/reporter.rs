@@ -1,0 +1,120 @@
+//! Runs the parts of a suite and reports their figures.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use xtask_report::{Figure, Section};
+
+use crate::first_release;
+
+/// A part's name for `--part`, its identifier, and its method for docs/benchmarks.md.
+pub(crate) type PartSpec<P> = (&'static str, P, &'static str);
+
+/// Parses the value of `--part`.
+pub(crate) fn parse_part<P: Copy>(parts: &[PartSpec<P>], text: &str) -> Result<P, String> {
+    let found = parts.iter().find(|(name, ..)| *name == text);
+    found.map(|(_, part, _)| *part).ok_or_else(|| format!("unknown part {text}; see --help"))
+}
+
+/// Sends figures to standard output, and optionally to a JSON file and docs/benchmarks.md.
+pub(crate) struct Reporter {
+    suite: &'static str,
+    json: Option<File>,
+    write_docs: bool,
+    /// The figures of the current part.
+    figures: Vec<Figure>,
+}
+
+impl Reporter {
+    pub(crate) fn new(
+        suite: &'static str,
+        json: Option<PathBuf>,
+        write_docs: bool,
+    ) -> Result<Reporter> {
+        let create = |path: PathBuf| {
+            File::create(&path).with_context(|| format!("cannot write {}", path.display()))
+        };
+        Ok(Reporter { suite, json: json.map(create).transpose()?, write_docs, figures: Vec::new() })
+    }
+
+    pub(crate) fn record(&mut self, figure: &Figure) -> Result<()> {
+        let line = figure.to_json();
+        println!("{line}");
+        if let Some(file) = &mut self.json {
+            writeln!(file, "{line}")?;
+        }
+        self.figures.push(figure.clone());
+        Ok(())
+    }
+
+    /// Writes the current figures to docs/benchmarks.md if `--write` was given.
+    pub(crate) fn finish_section(&self, part: Option<&str>, method: &str) -> Result<()> {
+        if !self.write_docs || self.figures.is_empty() {
+            return Ok(());
+        }
+        let title = part.map_or(self.suite.to_owned(), |part| format!("{}: {part}", self.suite));
+        let args = args_for_part(std::env::args().skip(1), part);
+        let mut section = Section::new(&title, args.into_iter(), method);
+        for figure in &self.figures {
+            section.add(figure, first_release::ratio(figure));
+        }
+        section.write()
+    }
+
+    /// Measures the selected parts, or all if none is selected, and prints a summary.
+    ///
+    /// A failed part keeps its old section and does not stop the others. The error names it.
+    pub(crate) fn measure<P: Copy + PartialEq>(
+        mut self,
+        parts: &[PartSpec<P>],
+        selected: &[P],
+        mut run: impl FnMut(P, &mut Reporter) -> Result<()>,
+    ) -> Result<()> {
+        let (mut failed, mut all) = (Vec::new(), Vec::new());
+        for &(name, part, method) in parts {
+            if !selected.is_empty() && !selected.contains(&part) {
+                continue;
+            }
+            let result =
+                run(part, &mut self).and_then(|()| self.finish_section(Some(name), method));
+            if let Err(error) = result {
+                eprintln!("{name}: {error:#}");
+                failed.push(name);
+            }
+            all.append(&mut self.figures);
+        }
+        all.iter().for_each(|figure| eprintln!("{}", figure.summary()));
+        ensure!(failed.is_empty(), "failed parts: {}", failed.join(", "));
+        Ok(())
+    }
+}
+
+/// Returns the `cargo xtask` arguments that repeat only `part` of this run.
+fn args_for_part(mut args: impl Iterator<Item = String>, part: Option<&str>) -> Vec<String> {
+    let mut kept = vec!["bench".to_owned()];
+    while let Some(arg) = args.next() {
+        if arg == "--part" {
+            args.next();
+        } else {
+            kept.push(arg);
+        }
+    }
+    kept.extend(part.into_iter().flat_map(|part| ["--part", part]).map(str::to_owned));
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_of_a_section_selects_only_its_part() {
+        let args = "raft --part join --losses 5 --part loss".split(' ').map(str::to_owned);
+        assert_eq!(
+            args_for_part(args, Some("loss")).join(" "),
+            "bench raft --losses 5 --part loss"
+        );
+    }
+}

@@ -1,0 +1,12 @@
+//! Benchmark figures, and the writer of `docs/benchmarks.md`.
+//!
+//! This is a separate crate because `xtask` uses it too and must not link the product.
+
+#![forbid(unsafe_code)]
+
+mod figure;
+mod machine;
+mod section;
+
+pub use figure::{Figure, Goal};
+pub use section::Section;
