@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(view.issuer.as_deref(), Some("the in-house CA"));
         assert_eq!(view.names, ["shop.test"]);
         assert_eq!(view.not_after.as_deref(), Some("2024-10-04T00:00:00Z"));
-        assert_eq!(view.alarm.as_deref(), Some("it ends in 10 days"));
+        assert_eq!(view.alarm.as_deref(), Some("it expires in 10 days"));
         let late = custom(read(), "shop.test", "site-cert", WallMs(20_001 * DAY));
         assert_eq!(late.state, "expired");
     }

@@ -80,7 +80,7 @@ mod tests {
             validate(&whole, good, today).unwrap();
         }
         for bad in ["other.test", "a.b.shop.test", "test"] {
-            assert!(validate(&whole, bad, today).unwrap_err().contains("not of"), "{bad}");
+            assert!(validate(&whole, bad, today).unwrap_err().contains("not for"), "{bad}");
         }
         let (_, other) = pem(&["shop.test"]);
         let mixed = format!("{cert}{other}");

@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn an_old_pull_does_not_replace_the_running_image() {
-        let pin = ImagePin { reference: "app".to_owned(), digest: "v2".to_owned(), local: false };
+        let pin = ImagePin::registry("app", "v2");
         let base = Candidates {
             reference: "app",
             running: Some((&pin, WallMs(5))),

@@ -133,10 +133,6 @@ impl Images {
 }
 
 fn from_store(reference: &str, image: &StoredImage, warning: Option<String>) -> ResolvedImage {
-    let pin = ImagePin {
-        reference: reference.to_owned(),
-        digest: image.digest.clone(),
-        local: image.local,
-    };
+    let pin = ImagePin { local: image.local, ..ImagePin::registry(reference, image.digest.clone()) };
     ResolvedImage { warning, ..pin.into() }
 }

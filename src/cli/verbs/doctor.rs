@@ -300,7 +300,7 @@ mod tests {
         };
         let result = |row| certificate(&row).map(|check| check.result);
         assert_eq!(result(row("active", None)), None);
-        assert_eq!(result(row("active", Some("it ends in 3 days"))), Some("warn"));
+        assert_eq!(result(row("active", Some("it expires in 3 days"))), Some("warn"));
         assert_eq!(result(row("expired", Some("it has expired"))), Some("fail"));
         let failed = CertificateView { last_error: Some("no".into()), ..row("failed", None) };
         assert_eq!(result(failed), Some("warn"));

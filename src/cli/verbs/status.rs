@@ -258,7 +258,7 @@ DOMAIN  PATH  DEPLOYMENT  SERVICE  PORT  TLS  READY
             state: "pending".into(),
             last_error: Some("no such host".into()),
             next_attempt_at: Some("2026-02-20T00:01:00Z".into()),
-            alarm: Some("it ends in 3 days".into()),
+            alarm: Some("it expires in 3 days".into()),
             ..CertificateView::default()
         };
         let under = CertificateView {
@@ -280,7 +280,7 @@ a.shop.test  prod         -          -                ACTIVE   served by *.shop.
         let alarms: Vec<_> = alarms(&view.certs).collect();
         assert_eq!(
             alarms,
-            ["certificate of shop.test: it ends in 3 days (jaco why cert shop.test)"]
+            ["certificate of shop.test: it expires in 3 days (jaco why cert shop.test)"]
         );
     }
 

@@ -99,7 +99,7 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
                 let elsewhere = stack.dir().join("other").display().to_string();
                 let second = c.jaco(&["up", &stack.path(), "--data-dir", &elsewhere])?;
                 ensure!(second.code == Some(1), "{second:?}");
-                ensure!(second.stderr.contains("another daemon of JACO"), "{second:?}");
+                ensure!(second.stderr.contains("another JACO daemon"), "{second:?}");
                 let refused = c.fails(1, &["cluster", "init"])?;
                 ensure!(refused["code"] == "already_exists", "{refused}");
             }

@@ -209,7 +209,7 @@ fn an_unreachable_node_is_reported(c: &mut Cluster, from: &Endpoint, to: &Endpoi
         let replicas = link(&last, "replicas")?["detail"].to_string();
         let text = link(&last, "answer")?["detail"].to_string();
         let is_gone = !text.contains(&to.address().to_string());
-        Ok((replicas.contains("taken for dead") && is_gone).then_some(()))
+        Ok((replicas.contains("appears to be down") && is_gone).then_some(()))
     })
     .with_context(|| format!("{last:#}"))?;
     print(c, &args)?;

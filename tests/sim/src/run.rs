@@ -141,9 +141,9 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
 
 #[cfg(feature = "seeded-bugs")]
 fn seed_state_bug(bug: Option<Bug>) {
-    jaco_state::seed_bug(match bug {
-        Some(Bug::TokenTwice) => Some(jaco_state::SeededBug::TokenTwice),
-        Some(Bug::ForgetfulApply) => Some(jaco_state::SeededBug::ForgetfulApply),
+    jaco_state::inject_bug(match bug {
+        Some(Bug::TokenTwice) => Some(jaco_state::InjectedBug::ReusableJoinToken),
+        Some(Bug::ForgetfulApply) => Some(jaco_state::InjectedBug::NoDeduplication),
         _ => None,
     });
 }

@@ -217,11 +217,7 @@ impl Cluster {
 
     fn apply(&mut self, name: &str) -> Result<()> {
         let spec = spec(name)?;
-        let pin = |reference: &str| ImagePin {
-            reference: reference.to_owned(),
-            digest: format!("sha256:{reference}"),
-            local: false,
-        };
+        let pin = |reference: &str| ImagePin::registry(reference, format!("sha256:{reference}"));
         let images = spec.services.iter();
         let images = images.map(|(name, spec)| (name.clone(), pin(&spec.container.image)));
         self.send(Command::Apply(Box::new(ApplyDeployment {

@@ -9,7 +9,7 @@
 pub mod acme;
 pub mod request;
 
-mod build;
+mod build_table;
 mod core;
 mod custom_certificates;
 mod effect;

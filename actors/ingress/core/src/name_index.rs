@@ -2,7 +2,7 @@
 //!
 //! Each slot stores part of the hash, so a lookup usually reads one slot and compares one name.
 
-use jaco_kit_core::mix::{Fnv, mix};
+use jaco_kit_core::hash::{Fnv, mix};
 use std::fmt;
 use std::slice;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Load balancing and idle timeouts for published TCP and UDP ports.
 
 use crate::table::Endpoint;
-use jaco_kit_core::mix::{fnv, mix};
+use jaco_kit_core::hash::{fnv, mix};
 use jaco_model::InstanceId;
 use jaco_model::spec::{PortOptions, PortPolicy, Protocol};
 use std::cmp::Reverse;
@@ -83,6 +83,7 @@ mod tests {
             node: NodeId::new("n1"),
             is_local: *is_local,
             ready_since: WallMs(0),
+client_option: None,
         };
         locals.iter().enumerate().map(endpoint).collect()
     }

@@ -4,7 +4,7 @@
 use crate::http2_floods::{PREFACE, frame, next};
 use crate::support::{Proxy, TIMEOUT, certify, echo, read_all, table};
 use crate::tls;
-use jaco_kit_core::mix::draw;
+use jaco_kit_core::hash::draw;
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
 use std::process::Command;

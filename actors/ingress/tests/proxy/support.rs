@@ -98,6 +98,7 @@ pub(crate) fn table(
         node: NodeId::new("n1"),
         is_local: true,
         ready_since: WallMs(0),
+client_option: None,
     };
     let replicas = Service {
         deployment: deployment.clone(),

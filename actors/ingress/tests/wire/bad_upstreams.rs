@@ -4,7 +4,7 @@
 use crate::differential::{exchange, request};
 use crate::reference_parser::{Message, Messages};
 use crate::support::{Proxy, TIMEOUT, read_head, table};
-use jaco_kit_core::mix::draw;
+use jaco_kit_core::hash::draw;
 use jaco_model::Millis;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use crate::differential::{Fixture, exchange, reflects, request};
 use crate::reference_parser::{Kind, Message, Messages};
 use crate::servers::ServerKind;
 use crate::vectors;
-use jaco_kit_core::mix::draw;
+use jaco_kit_core::hash::draw;
 use jaco_model::Millis;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Exponential back-off with deterministic jitter.
 
-use crate::mix::draw;
+use crate::hash::draw;
 use std::time::Duration;
 
 /// Delays that double from `first` to `limit`, with ± 20 % jitter.

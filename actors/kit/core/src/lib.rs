@@ -9,7 +9,7 @@
 mod backoff;
 mod clocks;
 mod core;
-pub mod mix;
+pub mod hash;
 mod op;
 mod resolv_conf;
 

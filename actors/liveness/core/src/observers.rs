@@ -1,7 +1,7 @@
 //! Tracks the members and assigns observers to each by rendezvous hashing.
 
 use crate::{Peer, Settings};
-use jaco_kit_core::{Mono, mix};
+use jaco_kit_core::{Mono, hash};
 use jaco_model::NodeId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -174,7 +174,7 @@ fn ranked<'p>(mut candidates: Vec<&'p Peer>, of: &NodeId) -> impl Iterator<Item 
 /// FNV-1a over the zero-terminated strings, followed by the SplitMix64 finaliser.
 pub(crate) fn stable_hash(texts: &[&str], seed: u64) -> u64 {
     let bytes = texts.iter().flat_map(|text| text.bytes().chain([0]));
-    mix::mix(mix::fnv(bytes, seed))
+    hash::mix(hash::fnv(bytes, seed))
 }
 
 #[cfg(test)]
@@ -199,8 +199,8 @@ mod tests {
         let mut peers: BTreeMap<usize, Peer> = (0..30).map(|n| (n, peer(n, 0))).collect();
         let mut kept = Membership::new(id(0));
         for _ in 0..200 {
-            let n = 1 + mix::draw(&mut seed) as usize % 29;
-            match mix::draw(&mut seed) % 5 {
+            let n = 1 + hash::draw(&mut seed) as usize % 29;
+            match hash::draw(&mut seed) % 5 {
                 4 => peers.remove(&n),
                 kind => peers.insert(n, peer(n, kind)),
             };

@@ -84,11 +84,7 @@ impl Engine {
             } else {
                 self.query_registry(reference, lookup).await.ok()
             };
-            let pin = ImagePin {
-                reference: reference.to_owned(),
-                digest: digest.to_owned(),
-                local: false,
-            };
+            let pin = ImagePin::registry(reference, digest);
             return Ok(ResolvedImage { login: queried.and_then(|it| it.login), ..pin.into() });
         }
         match own {
@@ -186,7 +182,7 @@ impl Engine {
             .ok_or_else(|| PullFault::new(PullReason::Network, "the registry gave no digest"))?;
         Ok(ResolvedImage {
             login,
-            ..ImagePin { reference: reference.to_owned(), digest, local: false }.into()
+            ..ImagePin::registry(reference, digest).into()
         })
     }
 }
@@ -196,11 +192,7 @@ pub fn pin_of(reference: &str, image: &EngineImage) -> ImagePin {
     let mut digests = image.repo_digests.iter().filter_map(|it| it.split_once('@'));
     let digest =
         digests.find(|(name, _)| canonical_repository(name) == canonical_repository(reference));
-    ImagePin {
-        reference: reference.to_owned(),
-        digest: digest.map_or(image.id.as_str(), |(_, digest)| digest).to_owned(),
-        local: digest.is_none(),
-    }
+    ImagePin { local: digest.is_none(), ..ImagePin::registry(reference, digest.map_or(image.id.as_str(), |(_, digest)| digest)) }
 }
 
 fn is_image_id(text: &str) -> bool {

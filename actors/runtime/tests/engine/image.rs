@@ -83,7 +83,7 @@ async fn references_are_pinned_and_pulled_by_digest() {
         assert_eq!(fault.reason, PullReason::NotFound, "{fault:?}");
     }
     let reference = missing.to_owned();
-    let pin = ImagePin { reference, digest: found.pin.digest.clone(), local: false };
+    let pin = ImagePin::registry(reference, found.pin.digest.clone());
     let fault = pull(&mut harness, &pin, PullPolicy::Missing).await.unwrap_err();
     assert_eq!(fault.reason, PullReason::NotFound, "{fault:?}");
 

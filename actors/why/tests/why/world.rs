@@ -139,7 +139,7 @@ impl World {
     fn apply(&mut self, deployment: &str, networks: &[&str], services: &[ServiceSpec]) {
         let pin = |service: &ServiceSpec| {
             let reference = format!("{}:1", service.name);
-            (service.name.clone(), ImagePin { reference, digest: "sha256:1".into(), local: false })
+            (service.name.clone(), ImagePin::registry(reference, "sha256:1"))
         };
         let network = |key: &&str| {
             let internal = *key == "back";

@@ -310,11 +310,7 @@ mod tests {
 
     #[test]
     fn images_are_named_by_digest() {
-        let pin = |reference: &str, local| ImagePin {
-            reference: reference.to_owned(),
-            digest: "sha256:d".to_owned(),
-            local,
-        };
+        let pin = |reference: &str, local| ImagePin { local, ..ImagePin::registry(reference, "sha256:d") };
         for (reference, name) in [
             ("web", "web@sha256:d"),
             ("web:1.2", "web@sha256:d"),

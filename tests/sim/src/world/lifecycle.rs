@@ -148,13 +148,13 @@ impl World {
     #[cfg(feature = "seeded-bugs")]
     fn seed_bug(&self, config: &mut Config) {
         use crate::bug::Bug;
-        use jaco_raft_core::SeededBug;
-        config.seeded_bug = match self.plan.bug {
-            Some(Bug::AckBeforeFsync) => Some(SeededBug::AckBeforeFsync),
-            Some(Bug::CommitNotRaised) => Some(SeededBug::CommitNotRaisedWithSnapshot),
-            Some(Bug::MessagesEarly) => Some(SeededBug::PersistedMessagesEarly),
-            Some(Bug::SkipEmptyConf) => Some(SeededBug::SkipEmptyConfEntry),
-            Some(Bug::LeaseReads) => Some(SeededBug::LeaseReads),
+        use jaco_raft_core::InjectedBug;
+        config.injected_bug = match self.plan.bug {
+            Some(Bug::AckBeforeFsync) => Some(InjectedBug::AckBeforeFsync),
+            Some(Bug::CommitNotRaised) => Some(InjectedBug::CommitNotRaisedWithSnapshot),
+            Some(Bug::MessagesEarly) => Some(InjectedBug::PersistedMessagesEarly),
+            Some(Bug::SkipEmptyConf) => Some(InjectedBug::SkipEmptyConfEntry),
+            Some(Bug::LeaseReads) => Some(InjectedBug::LeaseReads),
             Some(
                 Bug::RaftIdReused
                 | Bug::TokenTwice

@@ -106,6 +106,7 @@ fn replicas(name: ServiceName) -> Service {
         node: NodeId::new("n1"),
         is_local: true,
         ready_since: WallMs(0),
+client_option: None,
     };
     Service {
         deployment: deployment(),

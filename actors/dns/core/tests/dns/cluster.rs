@@ -134,7 +134,7 @@ impl Cluster {
     ) {
         let pin = |service: &ServiceSpec| {
             let reference = format!("{}:1", service.name);
-            (service.name.clone(), ImagePin { reference, digest: "sha256:1".into(), local: false })
+            (service.name.clone(), ImagePin::registry(reference, "sha256:1"))
         };
         let network = |(key, external): &(&str, Option<&str>)| {
             let external = external.map(str::to_owned);

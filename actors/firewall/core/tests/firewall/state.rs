@@ -83,7 +83,7 @@ fn service() -> ServiceSpec {
 fn apply_command() -> Command {
     let service = service();
     let image =
-        ImagePin { reference: "web:1".to_owned(), digest: "sha256:1".to_owned(), local: false };
+        ImagePin::registry("web:1", "sha256:1");
     let back = NetworkSpec { internal: true, block_prefix: Some(24), ..NetworkSpec::default() };
     Command::Apply(Box::new(ApplyDeployment {
         images: [(service.name.clone(), image)].into(),

@@ -6,7 +6,7 @@ use super::core::AcmeCore;
 use super::effect::{Call, CallFailure, Effect};
 use super::in_flight::{Subject, Waiting};
 use super::schedule;
-use jaco_kit_core::{Now, mix};
+use jaco_kit_core::{Now, hash};
 use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{Certificate, IssuedCertificate, RenewalAdvice, RenewalWindow};
@@ -103,10 +103,10 @@ impl AcmeCore {
         let wall = self.wall(now);
         // Keep the time while the window is unchanged. Redrawing at each poll would bias it early.
         let kept = before.filter(|old| Some((old.start, old.end)) == window).cloned();
-        let seed = mix::fnv(domain.bytes(), self.settings.seed);
+        let seed = hash::fnv(domain.bytes(), self.settings.seed);
         let made = || {
             let (start, end) = window?;
-            let random = mix::mix(seed ^ start.0.rotate_left(32) ^ end.0 ^ issued.issued_at.0);
+            let random = hash::mix(seed ^ start.0.rotate_left(32) ^ end.0 ^ issued.issued_at.0);
             let chosen_at = pick_renewal_time(issued, (start, end), wall, random)?;
             Some(RenewalWindow { start, end, chosen_at, explanation })
         };

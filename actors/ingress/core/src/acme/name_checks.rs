@@ -20,7 +20,7 @@ use super::effect::{Call, Effect};
 use super::preflight::NameCheck;
 use super::reachability::ReachProbe;
 use super::schedule;
-use crate::build::ticket_secret;
+use crate::build_table::ticket_secret;
 use jaco_kit_core::{Now, OpId};
 use jaco_model::WallMs;
 use jaco_model::entity::CertificateFailure;

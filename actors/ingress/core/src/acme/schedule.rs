@@ -97,7 +97,7 @@ pub(super) fn after(now: WallMs, wait: Duration) -> WallMs {
 
 /// Returns a stable, seeded hash of a name (FNV).
 pub(super) fn hash(name: &str, seed: u64) -> u64 {
-    jaco_kit_core::mix::fnv(name.bytes(), seed)
+    jaco_kit_core::hash::fnv(name.bytes(), seed)
 }
 
 #[cfg(test)]

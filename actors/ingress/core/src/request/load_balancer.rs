@@ -4,7 +4,7 @@
 use super::upstream_health::EndpointState;
 use crate::table::Endpoint;
 use jaco_kit_core::Mono;
-use jaco_kit_core::mix::draw;
+use jaco_kit_core::hash::draw;
 use jaco_model::spec::{LbPolicy, LoadBalancing};
 use std::borrow::Borrow;
 

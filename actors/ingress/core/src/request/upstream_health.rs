@@ -2,7 +2,7 @@
 //! (outlier ejection) and slow start.
 
 use jaco_kit_core::Mono;
-use jaco_kit_core::mix::{fnv, mix};
+use jaco_kit_core::hash::{fnv, mix};
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;

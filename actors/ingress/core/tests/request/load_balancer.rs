@@ -3,7 +3,7 @@
 use crate::support::{NOW, address, balancing, eject, endpoints, later, loads, selection};
 use jaco_ingress_core::request::{EndpointState, NoReplica, Selection, choose};
 use jaco_kit_core::Mono;
-use jaco_kit_core::mix::mix;
+use jaco_kit_core::hash::mix;
 use jaco_model::spec::{LbPolicy, LoadBalancing};
 use proptest::prelude::*;
 use std::time::Duration;

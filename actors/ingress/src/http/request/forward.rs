@@ -24,7 +24,7 @@ use jaco_ingress_core::Route;
 use jaco_ingress_core::request::compress::accepts_gzip;
 use jaco_ingress_core::request::header_values::host_of;
 use jaco_ingress_core::request::{sticky, stripped};
-use jaco_kit_core::mix::fnv;
+use jaco_kit_core::hash::fnv;
 use jaco_model::spec::{
     HeaderRules, HostHeader, LbPolicy, RouteOptions, RouteTarget, UpstreamProtocol,
 };

@@ -10,7 +10,7 @@ use crate::http::telemetry::request_metrics::RequestMetrics;
 use jaco_ingress_core::request::{EndpointState, RateLimiter, RetryBudget, sticky};
 use jaco_ingress_core::{Endpoint, Route, Service, Table};
 use jaco_kit_core::Mono;
-use jaco_kit_core::mix::{fnv, mix};
+use jaco_kit_core::hash::{fnv, mix};
 use jaco_model::{DeploymentName, InstanceId, ServiceName};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};

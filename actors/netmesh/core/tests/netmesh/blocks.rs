@@ -96,7 +96,7 @@ fn service() -> ServiceSpec {
 fn deploy(state: &mut State, deployment: &str) {
     let web = ServiceName::from("web");
     let pin =
-        ImagePin { reference: "web:1".to_owned(), digest: "sha256:1".to_owned(), local: false };
+        ImagePin::registry("web:1", "sha256:1");
     let deployment = DeploymentName::from(deployment);
     let apply = ApplyDeployment {
         spec: DeploymentSpec {

@@ -191,11 +191,7 @@ fn hook(command: &str) -> Hook {
 
 /// Applies the services as the whole deployment.
 pub(crate) fn apply(services: &[ServiceSpec]) -> Command {
-    let pin = |service: &ServiceSpec| ImagePin {
-        reference: service.container.image.clone(),
-        digest: format!("sha256:{}", service.name),
-        local: false,
-    };
+    let pin = |service: &ServiceSpec| ImagePin::registry(service.container.image.clone(), format!("sha256:{}", service.name));
     let images = services.iter().map(|service| (service.name.clone(), pin(service))).collect();
     let keys = services.iter().flat_map(|service| &service.container.mounts);
     let volumes = keys.filter_map(|mount| match &mount.kind {
