@@ -1,11 +1,11 @@
 //! `apply --build`: images from source, by the caller's own Docker.
 
 use super::client::{Call, Client};
+use super::docker::Docker;
 use super::manifest::Checked;
 use super::output::notice;
 use super::{Failure, Globals};
 use jaco_manifest::{Build, Loaded};
-use super::docker::Docker;
 use jaco_model::entity::Node;
 use jaco_model::name::repository;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
@@ -68,7 +68,7 @@ pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Resu
 /// Returns a node with the fields that placement constraints read.
 fn node_of(view: NodeView) -> Node {
     let mut node = Node::new("".into(), view.host.as_str().into(), 0);
-node.voter = view.suffrage == "voter";
+    node.voter = view.suffrage == "voter";
     node.labels = view.labels;
     node.facts.platform = view.platform;
     node
@@ -80,9 +80,12 @@ fn targets(spec: &DeploymentSpec, service: &ServiceSpec, nodes: &[Node]) -> Vec<
     // A worker often runs the image that another service builds.
     let users = || spec.services.values().filter(|it| it.container.image == *image);
     let is_admitted = |node: &Node| users().any(|it| it.placement.admits(node));
-// The API lists no node ids, so a constraint on one admits no node here.
-let admits_none = !nodes.iter().any(is_admitted);
-let architectures: BTreeSet<_> = nodes.iter().filter(|node| admits_none || is_admitted(node)).map(|node| &node.facts.platform.arch)
+    // The API lists no node ids, so a constraint on one admits no node here.
+    let admits_none = !nodes.iter().any(is_admitted);
+    let architectures: BTreeSet<_> = nodes
+        .iter()
+        .filter(|node| admits_none || is_admitted(node))
+        .map(|node| &node.facts.platform.arch)
         .filter(|arch| !arch.is_empty())
         .collect();
     if service.container.platform.is_some() || architectures.is_empty() {
@@ -97,7 +100,8 @@ let architectures: BTreeSet<_> = nodes.iter().filter(|node| admits_none || is_ad
 }
 
 fn build_failed(service: &ServiceSpec, error: &io::Error) -> Fault {
-    let message = format!("docker build for service {}: {error}; nothing was applied", service.name);
+    let message =
+        format!("docker build for service {}: {error}; nothing was applied", service.name);
     Fault::new(ErrorCode::DockerError, message).with("op", "build").with("service", &service.name)
 }
 
@@ -108,12 +112,7 @@ fn cross_build_hint(platform: &str) -> String {
     )
 }
 
-fn run(
-    globals: &Globals,
-    loaded: &Loaded,
-    target: &Target,
-    build: &Build,
-) -> io::Result<()> {
+fn run(globals: &Globals, loaded: &Loaded, target: &Target, build: &Build) -> io::Result<()> {
     let mut command = Command::new("docker");
     command.current_dir(&loaded.compose_dir).args(["build", &format!("--tag={}", target.tag)]);
     // Attestations carry the time of the build, so every build would be another image.

@@ -6,7 +6,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use jaco_kit::Seeds;
+use jaco_kit::Entropy;
 use jaco_model::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
@@ -166,7 +166,7 @@ impl Client {
 
     /// Sends a request until it succeeds, fails permanently, or `RETRY_FOR` has passed.
     async fn with_retries(&self, call: &Call) -> Result<Response<Incoming>, Failure> {
-        let key = Seeds.id().map_err(|error| Failure::internal(error.to_string()))?;
+        let key = Entropy.id().map_err(|error| Failure::internal(error.to_string()))?;
         let key = format!("{key:032x}");
         let tries = RETRY_FOR.as_millis() / RETRY_EVERY.as_millis();
         let mut last = self.send_once(call, &key).await;

@@ -94,8 +94,7 @@ impl Globals {
     }
 
     /// Returns a copy that uses another socket.
-    //~ with_socket
-    pub(crate) fn at(&self, socket: PathBuf) -> Globals {
+    pub(crate) fn with_socket(&self, socket: PathBuf) -> Globals {
         Globals { socket, ..self.clone() }
     }
 

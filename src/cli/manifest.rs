@@ -6,8 +6,8 @@ use super::output::{eprint_line, notice};
 use super::{Failure, Globals};
 use jaco_manifest::node::Position;
 use jaco_manifest::{
-    FileKind, Files, Input, LoadOptions, Loaded, ObjectSource, Outcome, PathKind, Problem,
-    Problems, Site, Variables,
+    ClusterContext, FileKind, Files, Input, LoadOptions, Loaded, ObjectSource, Outcome, PathKind,
+    Problem, Problems, Variables,
 };
 use jaco_model::spec::{Mount, OBJECT_MAX, SecretText};
 use jaco_model::view::{ClusterView, DocumentsRequest, ProjectFiles, Warning};
@@ -149,7 +149,7 @@ struct Contents {
 fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Contents), Problems> {
     let mut contents = Contents::default();
     let outcome = compile(loaded, rules, &contents);
-    let needs_none = outcome.wanted.is_empty() && outcome.wanted_configs.is_empty();
+    let needs_none = outcome.needed_secrets.is_empty() && outcome.needed_configs.is_empty();
     if needs_none || !outcome.problems.errors.is_empty() {
         return Ok((outcome, contents));
     }
@@ -164,11 +164,11 @@ fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Con
             None
         }
     };
-    for (name, source) in &outcome.wanted {
+    for (name, source) in &outcome.needed_secrets {
         let text = read("secret", name, source);
         contents.secrets.extend(text.map(|(name, text)| (name, SecretText::new(text))));
     }
-    for (name, source) in &outcome.wanted_configs {
+    for (name, source) in &outcome.needed_configs {
         contents.configs.extend(read("config", name, source));
     }
     problems.finish();
@@ -219,12 +219,12 @@ fn compile(loaded: &Loaded, rules: &Rules, contents: &Contents) -> Outcome {
     let mut outcome = jaco_manifest::compile(&Input {
         overlay: loaded.overlay.as_ref(),
         name: Some(&name),
-        look: Some(&look),
+        path_kind: Some(&look),
         disabled: loaded.disabled_services.iter().cloned().collect(),
-        site: Site {
+        cluster: ClusterContext {
             level: rules.level,
             directory: loaded.compose_dir.to_str(),
-            ..Site::default()
+            ..ClusterContext::default()
         },
         bind_paths: rules.bind_paths.clone(),
         requires_label: rules.requires_label,
@@ -252,13 +252,13 @@ fn path_kind(path: &Path) -> PathKind {
 /// Loads and compiles the files for a verb that sends them to the server. Prints notices and
 /// warnings. Fails on errors, on unsupported features, and with `--strict` on warnings.
 pub(crate) fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
-    let checked = check(flags, &Rules::ask(globals));
+    let checked = check(flags, &Rules::fetch(globals));
     let mut checked = checked.map_err(|problems| Failure::manifest(problems.faults()))?;
     let problems = &mut checked.outcome.problems;
     if flags.strict {
         problems.errors.append(&mut problems.warnings);
     }
-    problems.errors.append(&mut checked.outcome.not_in_version);
+    problems.errors.append(&mut checked.outcome.unimplemented);
     problems.finish();
     if !problems.errors.is_empty() {
         return Err(Failure::manifest(problems.faults()));
@@ -317,8 +317,7 @@ impl Default for Rules {
 
 impl Rules {
     /// Fetches the daemon's rules, or returns those of a new cluster if it is unavailable.
-    //~ fetch
-    pub(crate) fn ask(globals: &Globals) -> Rules {
+    pub(crate) fn fetch(globals: &Globals) -> Rules {
         match Client::new(globals)
             .and_then(|client| client.call::<ClusterView>(&Call::get("/v1/cluster")))
         {

@@ -8,8 +8,8 @@ use crate::daemon::join::Joined;
 use crate::daemon::network_setup::forwarders;
 use crate::daemon::{inventory, why};
 use jaco_api::{
-    Admission, Asker, Backend, BoxFuture, Contacts, Inventory, InventoryRequest, LogQuery,
-    LogStream, Membership,
+    Admission, Backend, BoxFuture, Inventory, InventoryRequest, LogQuery, LogStream, Membership,
+    PeerReachability, Requester,
 };
 use jaco_content::Store;
 use jaco_images::Images;
@@ -25,7 +25,7 @@ use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_runtime::DriverHandle;
 use jaco_state::State;
-use jaco_why::{Case, Facts, Known, Look};
+use jaco_why::{Diagnosis, Facts, FactsRequest, Observations};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -40,14 +40,13 @@ pub(crate) enum Request {
     /// Wait until all acknowledged writes are applied (a consistent read).
     Read(oneshot::Sender<Result<u64, Fault>>),
     /// Issue a join token with the given lifetime.
-    IssueToken(Asker, Duration, oneshot::Sender<Result<JoinTokenView, Fault>>),
+    IssueToken(Requester, Duration, oneshot::Sender<Result<JoinTokenView, Fault>>),
     /// Join a cluster, or with `None` rejoin this node's cluster.
     Join(Option<JoinRequest>, oneshot::Sender<Result<JoinView, Fault>>),
     /// A join or rejoin has finished; start the member if it succeeded.
     Begin(Result<Box<Joined>, Fault>, oneshot::Sender<Result<JoinView, Fault>>),
     /// Collect local facts for `jaco why`.
-    //~ CollectFacts
-    Look(Box<Look>, oneshot::Sender<Result<Facts, Fault>>),
+    CollectFacts(Box<FactsRequest>, oneshot::Sender<Result<Facts, Fault>>),
     /// Store this node's first certificate and open the cluster ports.
     OpenPorts(NodeFiles),
 }
@@ -93,7 +92,7 @@ impl DaemonBackend {
             ],
         };
         let dns_providers = config.acme_dns.keys().cloned().collect();
-        let resolvers = Resolvers::chosen(forwarders(&config.dns.forwarders));
+        let resolvers = Resolvers::configured_or_system(forwarders(&config.dns.forwarders));
         DaemonBackend {
             requests,
             channels,
@@ -168,7 +167,7 @@ impl Backend for DaemonBackend {
 
     fn issue_join_token(
         &self,
-        asker: Asker,
+        asker: Requester,
         ttl: Duration,
     ) -> BoxFuture<Result<JoinTokenView, Fault>> {
         send_request(&self.requests, |reply_tx| Request::IssueToken(asker, ttl, reply_tx))
@@ -178,15 +177,20 @@ impl Backend for DaemonBackend {
         send_request(&self.requests, Request::Read)
     }
 
-    fn contacts(&self) -> Contacts {
+    fn peer_reachability(&self) -> PeerReachability {
         let suspects = self.channels.suspects.borrow().clone();
         let peers = self.channels.peers.borrow().clone();
         let nodes: Vec<NodeId> = self.channels.state.borrow().nodes.keys().cloned().collect();
-        let last_contact = |node: NodeId| Some((node.clone(), peers.as_ref()?.silence(&node)?));
+        let last_contact =
+            |node: NodeId| Some((node.clone(), peers.as_ref()?.since_last_contact(&node)?));
         let mesh = self.channels.mesh.borrow();
         let paths = mesh.paths.iter().map(|path| (path.node.clone(), path.condition.as_str()));
         let paths = paths.collect();
-        Contacts { suspects, ages: nodes.into_iter().filter_map(last_contact).collect(), paths }
+        PeerReachability {
+            suspects,
+            ages: nodes.into_iter().filter_map(last_contact).collect(),
+            paths,
+        }
     }
 
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>> {
@@ -219,21 +223,21 @@ impl Backend for DaemonBackend {
         without_nodes: Vec<NodeName>,
     ) -> Result<PlanView, Fault> {
         let without_nodes = without_nodes.into_iter().collect();
-        jaco_scheduler::preview(state, &jaco_scheduler::Preview { wish, without_nodes })
+        jaco_scheduler::preview(state, &jaco_scheduler::Preview { request: wish, without_nodes })
     }
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
-        let case = match Case::open(state.clone(), &question) {
+        let case = match Diagnosis::new(state.clone(), &question) {
             Ok(case) => case,
             Err(fault) => return Box::pin(async { Err(fault) }),
         };
-        let looks = case.looks().into_iter();
+        let looks = case.requests().into_iter();
         let me = self.channels.me();
         let peers = self.channels.peers.borrow().clone();
         let requests = looks.map(|(node, look)| match me.as_ref() == Some(&node) {
             true => {
                 let own = send_request(&self.requests, |reply_tx| {
-                    Request::Look(Box::new(look), reply_tx)
+                    Request::CollectFacts(Box::new(look), reply_tx)
                 });
                 why::local(node, own)
             }
@@ -243,14 +247,15 @@ impl Backend for DaemonBackend {
         let suspects = self.channels.suspects.borrow().clone();
         let now = WallMs(self.clock.wall().0);
         let host = case.host().map(str::to_owned);
-        let own_certificate = host.as_ref().and_then(|host| jaco_api::own_end(&state, host));
+        let own_certificate =
+            host.as_ref().and_then(|host| jaco_api::custom_certificate_expiry(&state, host));
         let resolvers = self.resolvers.clone();
         Box::pin(async move {
             let resolved = why::resolve(&resolvers, host.as_deref());
             let (facts, resolved) =
                 tokio::join!(futures_util::future::join_all(requests), resolved);
             let facts = facts.into_iter().collect();
-            Ok(case.explain(&Known { facts, suspects, resolved, own_certificate, now }))
+            Ok(case.explain(&Observations { facts, suspects, resolved, own_certificate, now }))
         })
     }
 

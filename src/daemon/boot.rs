@@ -16,7 +16,7 @@ use crate::daemon::socket_activation::InheritedSockets;
 use actix::Actor;
 use ipnet::Ipv4Net;
 use jaco_api::Membership;
-use jaco_kit::{Critical, Deliver, Perform, Seeds, Shell, Supervisor};
+use jaco_kit::{Deliver, EffectDriver, Entropy, Shell, StopPolicy, Supervisor};
 use jaco_kit_core::Core;
 use jaco_liveness_core::LivenessCore;
 use jaco_model::entity::Capacity;
@@ -29,7 +29,7 @@ use jaco_runtime::{Driver, DriverHandle, EngineConfig, Watchdog};
 use jaco_runtime_core::{Host, RuntimeCore, Settings};
 use jaco_scheduler::Scheduler;
 use jaco_state::State;
-use jaco_wiring::{ClockSettings, Me, Member, Start, decode_state};
+use jaco_wiring::{ClockSettings, EffectRouter, LocalMember, RouterInit, decode_state};
 use std::fmt;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -175,17 +175,17 @@ pub(crate) fn start(
 
     let node = NodeId::new(loaded.marker.node_id.clone());
     let cluster = ClusterId::new(crate::daemon::init::uuid_text(loaded.marker.cluster_id));
-    let start = Start {
+    let start = RouterInit {
         state: initial_state(&loaded)?,
         members: loaded.durable.snapshot.members.clone(),
         last_index: loaded.durable.last_command_index(),
         is_only_voter: loaded.durable.is_only_voter(loaded.marker.raft_id),
-        session: Seeds.seed()?,
+        session: Entropy.seed()?,
         clock: ClockSettings::default(),
     };
     let marker = loaded.marker.clone();
-    let me = Me { node: node.clone(), raft_id: loaded.marker.raft_id };
-    let mut raft_config = jaco_raft_core::Config::new(me.raft_id, Seeds.seed()?);
+    let me = LocalMember { node: node.clone(), raft_id: loaded.marker.raft_id };
+    let mut raft_config = jaco_raft_core::Config::new(me.raft_id, Entropy.seed()?);
     raft_config.tick = Duration::from_millis(config.raft_tick);
     let raft = RaftCore::new(raft_config, loaded.durable)?;
 
@@ -195,7 +195,7 @@ pub(crate) fn start(
     channels.membership.send_replace(Membership::CatchingUp);
     let hub = Hub::new(HubParts {
         me: node.clone(),
-        member: Member::new(supervisor.clock().now(), me, start),
+        member: EffectRouter::new(supervisor.clock().now(), me, start),
         disk,
         engine,
         watchdog: watchdog(config),
@@ -219,15 +219,15 @@ pub(crate) fn start(
     }
 
     let host = host(config, node.clone(), cluster, addresses.as_ref());
-    start_scheduler(&hub, supervisor, Seeds.seed()?, config);
+    start_scheduler(&hub, supervisor, Entropy.seed()?, config);
     let cluster = host.cluster.clone();
     actix::spawn(hub.clone().sample_load(cluster.clone(), config.sample_interval_ms()));
-    start_runtime(&hub, supervisor, host, &runtime_mailbox, Seeds.seed()?);
+    start_runtime(&hub, supervisor, host, &runtime_mailbox, Entropy.seed()?);
     if let Some(addresses) = addresses {
         let endpoint = config.wireguard.endpoint.clone();
         actix::spawn(hub.clone().watch_addresses(addresses, endpoint, config.wg_port));
     }
-    start_liveness(&hub, supervisor, node.clone(), Seeds.seed()?);
+    start_liveness(&hub, supervisor, node.clone(), Entropy.seed()?);
     let setup =
         NetworkSetup { config, supervisor, hub: &hub, node, cluster, opens_ports: *opens_ports };
     setup.start(inherited)?;
@@ -294,7 +294,7 @@ fn start_raft(
     core: RaftCore,
     mailbox: &Mailbox<jaco_raft_core::Input>,
 ) {
-    supervisor.supervise("raft", Critical::Exit(EXIT_STORAGE));
+    supervisor.supervise("raft", StopPolicy::Exit(EXIT_STORAGE));
     let address = Shell::new("raft", core, RaftDriver(hub.clone()), supervisor).start();
     set_mailbox(mailbox, address.clone().recipient());
     hub.link(|shells| shells.raft = Some(address.recipient()));
@@ -312,7 +312,7 @@ pub(crate) fn start_supervised<C, P>(
 ) where
     C: Core + Unpin + 'static,
     C::Input: fmt::Debug + Send + Unpin,
-    P: Perform<C::Effect> + Unpin,
+    P: EffectDriver<C::Effect> + Unpin,
 {
     let factory = {
         let (hub, supervisor) = (hub.clone(), supervisor.clone());
@@ -324,7 +324,7 @@ pub(crate) fn start_supervised<C, P>(
     };
     factory();
     let hub = hub.clone();
-    let rebuild = Critical::Rebuild(Box::new(move || {
+    let rebuild = StopPolicy::Rebuild(Box::new(move || {
         factory();
         hub.publish_state();
     }));

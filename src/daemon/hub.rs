@@ -33,13 +33,13 @@ use actix::Recipient;
 use jaco_api::Membership;
 use jaco_kit::{Clock, Deliver};
 use jaco_kit_core::Mono;
-use jaco_liveness_core::Word;
+use jaco_liveness_core::Heartbeat;
 use jaco_model::command::{Envelope, Reply};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::transport::Peers;
 use jaco_runtime::{DriverHandle, Watchdog};
 use jaco_state::State;
-use jaco_wiring::{Delivery, Io, Member, Peer, Step, Ticket};
+use jaco_wiring::{CallId, Delivery, EffectRouter, Io, Peer, Step};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -71,7 +71,7 @@ pub(crate) struct Hub {
 
 struct Inner {
     me: NodeId,
-    member: Member,
+    member: EffectRouter,
     shells: ShellAddresses,
     disk: Disk,
     engine: DriverHandle,
@@ -80,8 +80,8 @@ struct Inner {
     drivers: NetworkDrivers,
     scheduling: jaco_scheduler::Settings,
     channels: StatusChannels,
-    pending_commands: BTreeMap<Ticket, oneshot::Sender<CommandResult>>,
-    pending_reads: BTreeMap<Ticket, oneshot::Sender<Result<u64, Fault>>>,
+    pending_commands: BTreeMap<CallId, oneshot::Sender<CommandResult>>,
+    pending_reads: BTreeMap<CallId, oneshot::Sender<Result<u64, Fault>>>,
     last_ticket: u64,
     peers: Option<Peers>,
     /// The members according to the local log, kept because the transport may open later.
@@ -98,7 +98,7 @@ struct Inner {
     /// Snapshots from the leader that are being installed, by index.
     installing: Vec<(u64, oneshot::Sender<bool>)>,
     /// The last heartbeat sent, which is reused in replies to probes.
-    last_heartbeat: Word,
+    last_heartbeat: Heartbeat,
     /// The deadline that the timer is armed for.
     timer: Option<Mono>,
     clock: Clock,
@@ -122,9 +122,9 @@ impl Inner {
         }
     }
 
-    fn ticket(&mut self) -> Ticket {
+    fn call_id(&mut self) -> CallId {
         self.last_ticket += 1;
-        Ticket(self.last_ticket)
+        CallId(self.last_ticket)
     }
 
     /// Performs local I/O steps.
@@ -140,14 +140,14 @@ impl Inner {
             Io::Dns(effect) => self.dns(effect),
             Io::Ingress(effect) => self.ingress(effect),
             Io::Acme { op, at, call } => self.call_acme(op, at, call),
-            Io::Answer { ticket, index, answer } => {
-                if let Some(reply_tx) = self.pending_commands.remove(&ticket) {
+            Io::Reply { call_id, index, result: answer } => {
+                if let Some(reply_tx) = self.pending_commands.remove(&call_id) {
                     // The caller may have disconnected.
                     let _ = reply_tx.send((index, answer));
                 }
             }
-            Io::AnswerRead { ticket, result } => {
-                if let Some(reply_tx) = self.pending_reads.remove(&ticket) {
+            Io::ReplyToRead { call_id, result } => {
+                if let Some(reply_tx) = self.pending_reads.remove(&call_id) {
                     let _ = reply_tx.send(result);
                 }
             }
@@ -179,10 +179,10 @@ impl Inner {
             Io::Fatal(error) => self.fail(error),
             // Handled by `Hub::io`, because they spawn tasks that call other hosts.
             Io::Forward { .. }
-            | Io::AskRead { .. }
+            | Io::RequestReadIndex { .. }
             | Io::Probe { .. }
             | Io::ProbeWitness
-            | Io::TellRemoved(_) => {}
+            | Io::NotifyRemoved(_) => {}
         }
     }
 
@@ -214,7 +214,7 @@ pub(crate) struct HubParts {
     /// This node.
     pub(crate) me: NodeId,
     /// The state machine.
-    pub(crate) member: Member,
+    pub(crate) member: EffectRouter,
     /// The log writer.
     pub(crate) disk: Disk,
     /// The engine driver.
@@ -256,7 +256,7 @@ impl Hub {
             lookups: find_members::Lookups::default(),
             is_discovering: false,
             installing: Vec::new(),
-            last_heartbeat: Word::default(),
+            last_heartbeat: Heartbeat::default(),
             timer: None,
             clock,
             kernel_clock: KernelClock::new(),
@@ -275,16 +275,16 @@ impl Hub {
 
     /// Submits a local command and sends its result to `reply_tx`.
     pub(crate) fn submit(&self, envelope: &Envelope, reply_tx: oneshot::Sender<CommandResult>) {
-        if let Some(fault) = self.refusal() {
+        if let Some(fault) = self.storage_error() {
             let _ = reply_tx.send((0, Err(fault)));
             return;
         }
         let now = self.now();
         let steps = {
             let mut inner = self.inner.borrow_mut();
-            let ticket = inner.ticket();
-            inner.pending_commands.insert(ticket, reply_tx);
-            inner.member.submit(now, ticket, envelope)
+            let call_id = inner.call_id();
+            inner.pending_commands.insert(call_id, reply_tx);
+            inner.member.submit(now, call_id, envelope)
         };
         self.run(steps);
     }
@@ -302,18 +302,18 @@ impl Hub {
     /// Starts a consistent read, which sees all writes acknowledged before it. With `forwarded`,
     /// the caller expects this node to be the leader.
     pub(crate) fn read(&self, forwarded: bool, reply_tx: oneshot::Sender<Result<u64, Fault>>) {
-        if let Some(fault) = self.refusal() {
+        if let Some(fault) = self.storage_error() {
             let _ = reply_tx.send(Err(fault));
             return;
         }
         let now = self.now();
         let steps = {
             let mut inner = self.inner.borrow_mut();
-            let ticket = inner.ticket();
-            inner.pending_reads.insert(ticket, reply_tx);
+            let call_id = inner.call_id();
+            inner.pending_reads.insert(call_id, reply_tx);
             match forwarded {
-                true => inner.member.read_forwarded(ticket),
-                false => inner.member.read(now, ticket),
+                true => inner.member.read_forwarded(call_id),
+                false => inner.member.read(now, call_id),
             }
         };
         self.run(steps);
@@ -385,7 +385,7 @@ impl Hub {
     /// Sends the current state to all shells and watchers, for example after a shell was rebuilt.
     /// Does nothing during log replay.
     pub(crate) fn publish_state(&self) {
-        let steps = self.inner.borrow_mut().member.show();
+        let steps = self.inner.borrow_mut().member.publish_all();
         self.run(steps);
     }
 
@@ -419,10 +419,10 @@ impl Hub {
     fn io(&self, io: Io) {
         match io {
             Io::Forward { op, to, data } => self.forward(op, to, data),
-            Io::AskRead { op, to } => self.request_read_index(op, to),
-            Io::Probe { op, to, word } => self.probe(op, to, word),
+            Io::RequestReadIndex { op, to } => self.request_read_index(op, to),
+            Io::Probe { op, to, heartbeat } => self.probe(op, to, heartbeat),
             Io::ProbeWitness => self.probe_witness(),
-            Io::TellRemoved(node) => self.notify_removed(node),
+            Io::NotifyRemoved(node) => self.notify_removed(node),
             Io::PublishLeader(None) => {
                 self.inner.borrow_mut().io(Io::PublishLeader(None));
                 // The new leader may be a node that this one does not know yet.

@@ -6,14 +6,14 @@ use crate::daemon::config::Config;
 use crate::daemon::logging;
 use crate::daemon::membership::CERTIFICATE_TTL;
 use ipnet::Ipv4Net;
-use jaco_kit::{Clock, Seeds};
+use jaco_kit::{Clock, Entropy};
 use jaco_model::command::{Command, Envelope, InitCluster};
-use jaco_model::entity::{Ipam, Node, NodeFacts, Trust};
+use jaco_model::entity::{ClusterCaPem, Ipam, Node, NodeFacts};
 use jaco_model::view::InitView;
 use jaco_model::{ClusterId, Identity, NodeId, NodeName, RequestId, WallMs, level};
 use jaco_netmesh_core::InUse;
 use jaco_peers::NodeFiles;
-use jaco_peers::pki::{Authority, NodeKey};
+use jaco_peers::pki::{ClusterCa, NodeKey};
 use jaco_raft::{HostDisk, Loaded, Marker, Store};
 use jaco_raft_core::{Members, Position, SnapshotFile, SnapshotMeta};
 use jaco_state::State;
@@ -43,9 +43,9 @@ pub(crate) fn create_cluster(
     standalone: bool,
 ) -> Result<NewCluster, Error> {
     let cluster = uuid_v4()?;
-    let node_id = NodeId::new(format!("{:032x}", Seeds.id()?));
+    let node_id = NodeId::new(format!("{:032x}", Entropy.id()?));
     // raft-rs reserves id 0 as invalid.
-    let raft_id = Seeds.seed()?.max(1);
+    let raft_id = Entropy.seed()?.max(1);
     let now = WallMs(clock.wall().0);
     let marker = Marker {
         cluster_id: cluster,
@@ -59,7 +59,7 @@ pub(crate) fn create_cluster(
     let hostname = node_name(config);
     let cluster_id = ClusterId::new(uuid_text(cluster));
     let name = name.unwrap_or_else(|| hostname.to_string());
-    let hash_key: [u8; 32] = Seeds.bytes()?;
+    let hash_key: [u8; 32] = Entropy.bytes()?;
     let own = if standalone { None } else { Some(create_identity(&cluster_id, &node_id, now)?) };
     let serials = own.iter().map(|own| own.serial.clone()).collect();
     let command = Command::InitCluster(Box::new(InitCluster {
@@ -78,7 +78,7 @@ pub(crate) fn create_cluster(
         },
     }));
     let envelope = Envelope {
-        request_id: RequestId(Seeds.id()?),
+        request_id: RequestId(Entropy.id()?),
         at: now,
         identity: Identity::from("bootstrap"),
         os_user: None,
@@ -148,7 +148,7 @@ fn facts(config: &Config, standalone: bool) -> NodeFacts {
 
 /// A new cluster CA and the first member's certificate.
 struct FirstIdentity {
-    trust: Trust,
+    trust: ClusterCaPem,
     serial: String,
     files: NodeFiles,
 }
@@ -158,7 +158,7 @@ fn create_identity(
     node: &NodeId,
     now: WallMs,
 ) -> Result<FirstIdentity, jaco_peers::Error> {
-    let cluster_ca = Authority::create(cluster, now)?;
+    let cluster_ca = ClusterCa::create(cluster, now)?;
     let key = NodeKey::create()?;
     let signed = cluster_ca.sign_node(&key.csr_der, cluster, node, now, CERTIFICATE_TTL)?;
     let files = NodeFiles {
@@ -166,7 +166,7 @@ fn create_identity(
         certificate: signed.cert_pem,
         key: key.key_pem,
     };
-    let trust = Trust { certificate: cluster_ca.cert_pem, key: cluster_ca.key_pem };
+    let trust = ClusterCaPem { certificate: cluster_ca.cert_pem, key: cluster_ca.key_pem };
     Ok(FirstIdentity { trust, serial: signed.serial, files })
 }
 
@@ -199,7 +199,7 @@ pub(crate) fn node_name(config: &Config) -> NodeName {
 
 /// Generates a version 4 UUID (RFC 9562).
 fn uuid_v4() -> io::Result<[u8; 16]> {
-    let mut bytes: [u8; 16] = Seeds.bytes()?;
+    let mut bytes: [u8; 16] = Entropy.bytes()?;
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
     Ok(bytes)

@@ -5,7 +5,7 @@ use crate::daemon::membership::internal;
 use jaco_api::{BoxFuture, Inventory, InventoryRequest};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_runtime::Engine;
-use jaco_runtime::engine_away;
+use jaco_runtime::engine_unavailable;
 use jaco_wire::peer::Method;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(crate) async fn local(
     engine: Option<Engine>,
     request: InventoryRequest,
 ) -> Result<Inventory, Fault> {
-    let (engine, mut found) = (engine.ok_or_else(engine_away)?, Inventory::default());
+    let (engine, mut found) = (engine.ok_or_else(engine_unavailable)?, Inventory::default());
     for name in request.volumes {
         let in_use = engine
             .is_volume_in_use(&name)

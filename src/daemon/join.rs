@@ -120,7 +120,8 @@ async fn request_admission(
     let (mut tries, mut lost) = (0, 0);
     loop {
         let response = join_call(peer, token, "/v1/cluster/admit", body.clone()).await;
-        let is_lost = matches!(response, Err(JoinError::Timeout { .. } | JoinError::Answer { .. }));
+        let is_lost =
+            matches!(response, Err(JoinError::Timeout { .. } | JoinError::Response { .. }));
         let fault = match response.map_err(|error| join_fault(peer, &error)) {
             Ok((200, bytes)) => return serde_json::from_slice(&bytes).map_err(internal),
             Ok((status, bytes)) => match serde_json::from_slice::<ErrorBody>(&bytes) {
@@ -167,7 +168,7 @@ pub(crate) async fn rejoin(config: &Config, clock: &Clock) -> Result<Joined, Fau
         .map_err(|error| failed(&crate::daemon::logging::chain(&error)))?
         .ok_or_else(|| failed("this node's identity file is missing"))?;
     if single_node_recovery::is_single_node(config) {
-        let store = Store::revive(Arc::new(HostDisk), &config.data_dir)
+        let store = Store::recover_from_snapshot(Arc::new(HostDisk), &config.data_dir)
             .map_err(|error| failed(&crate::daemon::logging::chain(&error)))?;
         return Ok(Joined { store, view: view(config, &marker) });
     }

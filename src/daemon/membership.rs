@@ -5,13 +5,13 @@
 
 use crate::daemon::address::Addresses;
 use crate::daemon::hub::Hub;
-use jaco_kit::Seeds;
+use jaco_kit::Entropy;
 use jaco_model::command::{Command, Envelope, JoinNode, Reply};
-use jaco_model::entity::{Node, NodeFacts, NodeStatus, Trust};
+use jaco_model::entity::{ClusterCaPem, Node, NodeFacts, NodeStatus};
 use jaco_model::view::JoinTokenView;
 use jaco_model::{ClusterId, ErrorCode, Fault, Identity, NodeId, NodeName, RequestId, WallMs};
 use jaco_peers::NodeFiles;
-use jaco_peers::pki::{self, Authority, JoinToken};
+use jaco_peers::pki::{self, ClusterCa, JoinToken};
 use jaco_state::State;
 use jaco_wire::peer::Method;
 use serde::{Deserialize, Serialize};
@@ -108,7 +108,7 @@ fn records_of(state: &State) -> Vec<PeerRecord> {
 }
 
 /// Returns the cluster id, the epoch and the cluster CA.
-pub(crate) fn cluster_ca(state: &State) -> Result<(ClusterId, u64, Authority), Fault> {
+pub(crate) fn cluster_ca(state: &State) -> Result<(ClusterId, u64, ClusterCa), Fault> {
     let Some(cluster) = &state.cluster else {
         return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
     };
@@ -116,7 +116,7 @@ pub(crate) fn cluster_ca(state: &State) -> Result<(ClusterId, u64, Authority), F
         let message = "this cluster has no peer port, so no node can join; set cluster_addr";
         return Err(Fault::new(ErrorCode::Unsupported, message).with("feature", "join"));
     };
-    let cluster_ca = Authority::from_pem(&trust.certificate, &trust.key).map_err(internal)?;
+    let cluster_ca = ClusterCa::from_pem(&trust.certificate, &trust.key).map_err(internal)?;
     Ok((cluster.cluster_id.clone(), cluster.epoch, cluster_ca))
 }
 
@@ -141,7 +141,7 @@ pub(crate) async fn propose_as_leader(hub: &Hub, command: Command) -> Result<Rep
 /// Wraps a command in an envelope with the `system` identity.
 pub(crate) fn system_envelope(command: Command) -> Result<Envelope, Fault> {
     let (request_id, at) =
-        (RequestId(Seeds.id().map_err(random_error)?), WallMs(jaco_kit::Clock::new().wall().0));
+        (RequestId(Entropy.id().map_err(random_error)?), WallMs(jaco_kit::Clock::new().wall().0));
     Ok(Envelope { request_id, at, identity: Identity::from("system"), os_user: None, command })
 }
 
@@ -272,9 +272,9 @@ pub(crate) fn is_node_name(name: &str) -> bool {
 }
 
 fn new_node(request: &AdmitRequest) -> Result<Node, Fault> {
-    let id = NodeId::new(format!("{:032x}", Seeds.id().map_err(random_error)?));
+    let id = NodeId::new(format!("{:032x}", Entropy.id().map_err(random_error)?));
     // raft-rs reserves id 0 as invalid.
-    let raft_id = Seeds.seed().map_err(random_error)?.max(1);
+    let raft_id = Entropy.seed().map_err(random_error)?.max(1);
     let facts = NodeFacts {
         address: request.address.clone(),
         api_address: request.api_address.clone(),
@@ -303,7 +303,7 @@ pub(crate) async fn renew(hub: &Hub, node: &NodeId, csr: Vec<u8>) -> Result<Stri
 /// Assigns a new raft id to `node`, which has lost its log.
 pub(crate) async fn rejoin(hub: &Hub, node: NodeId, payload: Vec<u8>) -> Result<Vec<u8>, Fault> {
     let request: RejoinRequest = serde_json::from_slice(&payload).map_err(internal)?;
-    let raft_id = Seeds.seed().map_err(random_error)?.max(1);
+    let raft_id = Entropy.seed().map_err(random_error)?.max(1);
     let command = Command::RejoinNode { node, old_raft_id: request.old_raft_id, raft_id };
     let Reply::Joined { raft_id, .. } = propose_as_leader(hub, command).await? else {
         return Err(Fault::new(ErrorCode::Internal, "unexpected reply to the rejoin command"));
@@ -317,7 +317,7 @@ pub(crate) async fn rejoin(hub: &Hub, node: NodeId, payload: Vec<u8>) -> Result<
 /// Issues a join token. The cluster stores only the hash of its secret.
 pub(crate) async fn issue_token(
     hub: &Hub,
-    asker: jaco_api::Asker,
+    asker: jaco_api::Requester,
     ttl: Duration,
     addresses: Option<&Addresses>,
 ) -> Result<JoinTokenView, Fault> {
@@ -335,7 +335,7 @@ pub(crate) async fn issue_token(
     let secret_hash = token.secret_hash();
     let envelope = Envelope {
         // A retry generates a new secret, so it must not be deduplicated.
-        request_id: RequestId(Seeds.id().map_err(random_error)?),
+        request_id: RequestId(Entropy.id().map_err(random_error)?),
         at,
         identity: asker.identity,
         os_user: asker.os_user,
@@ -361,8 +361,8 @@ pub(crate) async fn create_cluster_ca(hub: &Hub, node: &NodeId) -> Result<NodeFi
     else {
         return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
     };
-    let new_ca = Authority::create(&cluster, WallMs(hub.now().wall.0)).map_err(internal)?;
-    let trust = Trust { certificate: new_ca.cert_pem, key: new_ca.key_pem };
+    let new_ca = ClusterCa::create(&cluster, WallMs(hub.now().wall.0)).map_err(internal)?;
+    let trust = ClusterCaPem { certificate: new_ca.cert_pem, key: new_ca.key_pem };
     propose_as_leader(hub, Command::EstablishTrust(trust)).await?;
     let key = pki::NodeKey::create().map_err(internal)?;
     let certificate = sign(hub, &key.csr_der, node).await?;

@@ -7,7 +7,7 @@ mod page;
 mod renewals;
 
 use crate::daemon::hub::StatusChannels;
-use jaco_ingress::{Durations, PortCounts, Reading};
+use jaco_ingress::{Durations, PortCounts, StatsSnapshot};
 use jaco_ingress_core::ListenKey;
 use jaco_state::{State, Wildcards, acme_domains};
 use page::Page;
@@ -40,11 +40,11 @@ pub(crate) fn text(channels: &StatusChannels) -> String {
     page.text()
 }
 
-fn requests(page: &mut Page, stats: &Reading) {
+fn requests(page: &mut Page, stats: &StatsSnapshot) {
     let mut sums: BTreeMap<(&str, &str, &str, &str), u64> = BTreeMap::new();
-    let unrouted = stats.strangers.answers.iter().map(|entry| (UNROUTED_DOMAIN, "", entry));
+    let unrouted = stats.unrouted.responses.iter().map(|entry| (UNROUTED_DOMAIN, "", entry));
     let routes = stats.routes.iter().flat_map(|route| {
-        let answers = route.requests.answers.iter();
+        let answers = route.requests.responses.iter();
         answers.map(|entry| (route.domain.as_str(), route.service.as_str(), entry))
     });
     for (domain, service, (method, code, count)) in routes.chain(unrouted) {
@@ -57,13 +57,13 @@ fn requests(page: &mut Page, stats: &Reading) {
     }
 }
 
-fn durations(page: &mut Page, stats: &Reading) {
+fn durations(page: &mut Page, stats: &StatsSnapshot) {
     let mut took: BTreeMap<&str, [Durations; 2]> = BTreeMap::new();
-    let unrouted = std::iter::once(("", &stats.strangers));
+    let unrouted = std::iter::once(("", &stats.unrouted));
     let routes = stats.routes.iter().map(|route| (route.service.as_str(), &route.requests));
     for (service, requests) in routes.chain(unrouted) {
         let [whole, upstream] = took.entry(service).or_default();
-        whole.add(&requests.took);
+        whole.add(&requests.total);
         upstream.add(&requests.upstream);
     }
     let families = [
@@ -78,7 +78,7 @@ fn durations(page: &mut Page, stats: &Reading) {
     }
 }
 
-fn ingress_counters(page: &mut Page, stats: &Reading) {
+fn ingress_counters(page: &mut Page, stats: &StatsSnapshot) {
     let counts = &stats.counts;
     let single = [
         ("jaco_ingress_connections_total", "counter", "Connections.", counts.connections),
@@ -105,9 +105,9 @@ fn ingress_counters(page: &mut Page, stats: &Reading) {
     }
     page.family("jaco_ingress_rejected_total", "counter", "Rejected requests and connections.");
     let own = [
-        ("crowded", counts.crowded),
+        ("crowded", counts.over_client_limit),
         ("flood", counts.floods),
-        ("no_proxy_header", counts.unproxied),
+        ("no_proxy_header", counts.no_proxy_header),
     ];
     let all = stats.rejected.iter().map(|(reason, count)| (*reason, *count)).chain(own);
     for (reason, count) in all.filter(|(_, count)| *count > 0) {
@@ -188,24 +188,24 @@ fn certificates(page: &mut Page, state: &State) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_ingress::{RequestCounts, RouteReading};
+    use jaco_ingress::{RequestCounts, RouteStats};
 
     fn counts(answers: &[(&'static str, &str, u64)]) -> RequestCounts {
         let answers = answers.iter().map(|(m, code, n)| (*m, (*code).to_owned(), *n));
-        RequestCounts { answers: answers.collect(), ..RequestCounts::default() }
+        RequestCounts { responses: answers.collect(), ..RequestCounts::default() }
     }
 
     #[test]
     fn routes_of_one_domain_and_service_are_one_series() {
-        let route = |answers| RouteReading {
+        let route = |answers| RouteStats {
             domain: "shop.test".to_owned(),
             service: "shop/web".to_owned(),
             requests: counts(answers),
         };
-        let stats = Reading {
+        let stats = StatsSnapshot {
             routes: vec![route(&[("GET", "200", 2)]), route(&[("GET", "200", 3)])],
-            strangers: counts(&[("GET", "404", 7)]),
-            ..Reading::default()
+            unrouted: counts(&[("GET", "404", 7)]),
+            ..StatsSnapshot::default()
         };
         let mut page = Page::default();
         requests(&mut page, &stats);
@@ -221,7 +221,7 @@ jaco_ingress_requests_total{domain=\"shop.test\",service=\"shop/web\",code=\"200
     fn ineligible_replicas_are_counted_separately() {
         let upstreams = BTreeMap::from([("shop/web".to_owned(), (1, 3))]);
         let rejected = BTreeMap::from([("rate_limited", 4)]);
-        let stats = Reading { upstreams, rejected, ..Reading::default() };
+        let stats = StatsSnapshot { upstreams, rejected, ..StatsSnapshot::default() };
         let mut page = Page::default();
         ingress_counters(&mut page, &stats);
         let text = page.text();

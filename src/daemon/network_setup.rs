@@ -15,7 +15,7 @@ use jaco_dns_core::DnsCore;
 use jaco_firewall_core::FirewallCore;
 use jaco_ingress_core::acme::AcmeCore;
 use jaco_ingress_core::{IngressCore, ListenKind};
-use jaco_kit::{Seeds, Supervisor};
+use jaco_kit::{Entropy, Supervisor};
 use jaco_model::entity::MeshKind;
 use jaco_model::name::MESH_INTERFACE;
 use jaco_model::spec::{AccessLog, DnsProvider, SecretText};
@@ -50,13 +50,13 @@ impl NetworkSetup<'_> {
     /// # Errors
     /// Fails if random bytes cannot be read from the kernel.
     pub(crate) fn start(&self, inherited: InheritedSockets) -> io::Result<()> {
-        self.firewall(Seeds.seed()?);
+        self.firewall(Entropy.seed()?);
         self.dns();
         self.ingress(inherited);
-        self.certificates(Seeds.seed()?);
+        self.certificates(Entropy.seed()?);
         if self.opens_ports {
             self.hub.expect_mesh();
-            self.netmesh(Seeds.seed()?);
+            self.netmesh(Entropy.seed()?);
         }
         actix::spawn(self.hub.clone().watch_host());
         Ok(())
@@ -191,12 +191,12 @@ impl NetworkSetup<'_> {
             if let Err(failure) = &result {
                 tracing::warn!(target: "ingress", ?failure, "a request to the ACME CA failed");
             }
-            post(&results, Input::Answered { op, result });
+            post(&results, Input::CallFinished { op, result });
         };
         let forwarders = forwarders(&config.dns.forwarders);
         let driver = jaco_ingress::acme::Config {
             roots,
-            resolvers: jaco_ingress::acme::Resolvers::chosen(forwarders),
+            resolvers: jaco_ingress::acme::Resolvers::configured_or_system(forwarders),
             providers: config.acme_dns.iter().map(with_secret).collect(),
             binding: binding(&config.acme_eab),
             clock: self.supervisor.clock(),
@@ -251,7 +251,7 @@ impl NetworkSetup<'_> {
                 "userspace" => Some(MeshKind::Userspace),
                 _ => None,
             },
-            helper: jaco_netmesh::HelperCommand::own(),
+            helper: jaco_netmesh::HelperCommand::current_exe(),
         };
         let settings = jaco_netmesh_core::Settings {
             me: self.node.clone(),

@@ -38,8 +38,7 @@ pub(crate) fn node_dir(data_dir: &Path) -> PathBuf {
 
 /// Deletes this node's identity and raft data. The log must go too, because it contains the cluster
 /// CA's key, which a removed node must not keep.
-//~ delete_membership
-pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
+pub(crate) fn delete_membership(data_dir: &Path) -> io::Result<()> {
     let node = node_dir(data_dir);
     // The marker goes first, so that the node is not a member even after a crash here. It is
     // renamed because `uninstall --purge` needs the cluster id to find leftover volumes.

@@ -3,7 +3,7 @@
 use crate::daemon::hub::{ForwardReply, Hub};
 use crate::daemon::membership;
 use crate::daemon::peer_server::PeerRequest;
-use jaco_liveness_core::Word;
+use jaco_liveness_core::Heartbeat;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_wire::peer::Method;
 use serde::Serialize;
@@ -17,10 +17,9 @@ pub(crate) enum Outcome {
 }
 
 /// Handles a request without blocking; slow requests reply from a spawned task.
-//~ handle
-pub(crate) fn take(hub: &Hub, request: PeerRequest) -> Outcome {
+pub(crate) fn handle(hub: &Hub, request: PeerRequest) -> Outcome {
     match request {
-        PeerRequest::Snapshot { message, installed } => hub.install(message, installed),
+        PeerRequest::Snapshot { message, installed } => hub.install_snapshot(message, installed),
         PeerRequest::Admit { payload, reply_tx } => {
             let hub = hub.clone();
             spawn_reply(reply_tx, async move { membership::admit(&hub, payload).await });
@@ -58,8 +57,9 @@ fn call(
     let hub = hub.clone();
     match method {
         Method::Ping => {
-            let heartbeat = Word::decode(&payload).map_err(|error| decode_error(&error));
-            let _ = reply_tx.send(heartbeat.map(|heartbeat| hub.heard(from, heartbeat).encode()));
+            let heartbeat = Heartbeat::decode(&payload).map_err(|error| decode_error(&error));
+            let _ = reply_tx
+                .send(heartbeat.map(|heartbeat| hub.handle_probe(from, heartbeat).encode()));
         }
         Method::Forward => {
             let (sender, outcome) = oneshot::channel();
@@ -94,7 +94,7 @@ fn call(
         }
         Method::Look => {
             let look = serde_json::from_slice(&payload).map_err(|error| decode_error(&error));
-            spawn_reply(reply_tx, async move { encode(&hub.look(look?).await) });
+            spawn_reply(reply_tx, async move { encode(&hub.collect_facts(look?).await) });
         }
         Method::Removed if !hub.accepts_removal_notice(&from) => {
             tracing::warn!(by = %from, "ignoring a removal notice from a non-leader");

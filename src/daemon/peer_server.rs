@@ -4,7 +4,7 @@ use crate::daemon::address::Addresses;
 use crate::daemon::boot::{Mailbox, post, try_post};
 use crate::daemon::membership::PeerRecord;
 use futures_util::stream::{BoxStream, StreamExt};
-use jaco_api::{BoxFuture, Doorkeeper, LogQuery};
+use jaco_api::{BoxFuture, JoinService, LogQuery};
 use jaco_model::entity::Instance;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, WallMs};
 use jaco_peers::NodeFiles;
@@ -185,8 +185,7 @@ type ReplySender = oneshot::Sender<Result<Vec<u8>, Fault>>;
 
 impl JoinHandler {
     /// Queues an unauthenticated request if a permit is available.
-    //~ submit
-    fn ask(
+    fn submit(
         &self,
         request: impl FnOnce(ReplySender) -> PeerRequest,
     ) -> BoxFuture<Result<Vec<u8>, Fault>> {
@@ -203,13 +202,13 @@ impl JoinHandler {
     }
 }
 
-impl Doorkeeper for JoinHandler {
+impl JoinService for JoinHandler {
     fn admit(&self, payload: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>> {
-        self.ask(|reply_tx| PeerRequest::Admit { payload, reply_tx })
+        self.submit(|reply_tx| PeerRequest::Admit { payload, reply_tx })
     }
 
-    fn standing(&self, payload: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>> {
-        self.ask(|reply_tx| PeerRequest::Standing { payload, reply_tx })
+    fn membership_status(&self, payload: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>> {
+        self.submit(|reply_tx| PeerRequest::Standing { payload, reply_tx })
     }
 }
 
@@ -275,7 +274,7 @@ impl PeerServer {
         let listener = TcpListener::bind(addresses.api).map_err(listen)?;
         listener.set_nonblocking(true).map_err(listen)?;
         let tls = api_server_config(&identity)?.as_ref().clone();
-        let server = jaco_api::serve_door(Arc::new(join_api), listener, tls)?;
+        let server = jaco_api::serve_join_api(Arc::new(join_api), listener, tls)?;
         let join_api = server.handle();
         actix::spawn(server);
         Ok(PeerServer { peers, identity, addresses: addresses.clone(), join_api })

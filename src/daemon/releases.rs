@@ -14,7 +14,7 @@ use jaco_raft_core::eraftpb::EntryType;
 use jaco_raft_core::{Config, Effect, Input, RaftCore};
 use jaco_state::State;
 use jaco_wire::decode_snapshot;
-use jaco_wiring::{Io, Me, Member, Start, Step, decode, encode, encode_state};
+use jaco_wiring::{EffectRouter, Io, LocalMember, RouterInit, Step, decode, encode, encode_state};
 use std::path::Path;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -67,8 +67,8 @@ fn replay(loaded: Loaded) -> State {
     let Loaded { marker, mut durable, .. } = loaded;
     // All three members have the last entry, so it is committed, although none recorded that.
     durable.hard_state.commit = durable.last_index();
-    let me = Me { node: NodeId::new(marker.node_id), raft_id: marker.raft_id };
-    let start = Start {
+    let me = LocalMember { node: NodeId::new(marker.node_id), raft_id: marker.raft_id };
+    let start = RouterInit {
         state,
         members: durable.snapshot.members.clone(),
         last_index: durable.last_command_index(),
@@ -77,7 +77,7 @@ fn replay(loaded: Loaded) -> State {
         clock: jaco_wiring::ClockSettings::default(),
     };
     let now = Now::default();
-    let mut member = Member::new(now, me, start);
+    let mut member = EffectRouter::new(now, me, start);
     let mut raft = RaftCore::new(Config::new(marker.raft_id, 1), durable).unwrap();
     let mut effects = raft.wake(now);
     while !effects.is_empty() {

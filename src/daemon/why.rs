@@ -5,7 +5,7 @@ use jaco_api::BoxFuture;
 use jaco_ingress::acme::Resolvers;
 use jaco_model::{Fault, NodeId};
 use jaco_peers::transport::{CallError, Peers};
-use jaco_why::{Facts, Look, Resolved};
+use jaco_why::{Facts, FactsRequest, Resolved};
 use jaco_wire::peer::Method;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +28,11 @@ pub(crate) fn local(node: NodeId, own: BoxFuture<Result<Facts, Fault>>) -> BoxFu
 }
 
 /// Requests a peer's facts.
-pub(crate) fn remote(node: NodeId, peers: Option<&Peers>, look: &Look) -> BoxFuture<NodeReport> {
+pub(crate) fn remote(
+    node: NodeId,
+    peers: Option<&Peers>,
+    look: &FactsRequest,
+) -> BoxFuture<NodeReport> {
     let payload = serde_json::to_vec(look).unwrap_or_default();
     let response = peers.map(|peers| peers.call(&node, Method::Look, payload, TIMEOUT));
     Box::pin(async move {

@@ -22,7 +22,7 @@ fn clear(docker_host: &str, cluster: &str, volumes: bool) -> Result<Vec<String>,
     let runtime = runtime.map_err(|error| error.to_string())?;
     runtime.block_on(async {
         let engine = Engine::connect(docker_host).await.map_err(|error| error.to_string())?;
-        let left = engine.clear(cluster, volumes).await.map_err(|fault| fault.reason)?;
+        let left = engine.purge(cluster, volumes).await.map_err(|fault| fault.reason)?;
         Ok(left.into_iter().map(|fault| format!("{}: {}", fault.op, fault.reason)).collect())
     })
 }

@@ -27,7 +27,7 @@ fn remove_mesh(data_dir: &Path) -> Result<(), String> {
         data_dir: data_dir.to_owned(),
         interface: MESH_INTERFACE.to_owned(),
         kind: None,
-        helper: HelperCommand::own(),
+        helper: HelperCommand::current_exe(),
     };
     runtime.block_on(async {
         let driver = Driver::spawn(config, |_| {}).await.map_err(|error| error.to_string())?;

@@ -17,7 +17,7 @@ pub(crate) fn check(list: &str, found: BTreeSet<String>) {
     let directory = above.map(|path| path.join("tests/interface")).find(|path| path.is_dir());
     let path = directory.unwrap().join(list);
     let known = std::fs::read_to_string(&path).unwrap_or_default();
-    let faults = faults(&known, &found);
+    let faults = breaking_changes(&known, &found);
     assert!(faults.is_empty(), "{list}: users rely on what this changes:\n{}", faults.join("\n"));
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         let lines = found.iter().map(|line| format!("{line}\n"));
@@ -26,8 +26,7 @@ pub(crate) fn check(list: &str, found: BTreeSet<String>) {
 }
 
 /// Returns the recorded lines that no longer hold, and the new lines that break existing users.
-//~ breaking_changes
-pub(crate) fn faults(known: &str, found: &BTreeSet<String>) -> Vec<String> {
+pub(crate) fn breaking_changes(known: &str, found: &BTreeSet<String>) -> Vec<String> {
     let without_limit = |line: &str| {
         LIMITS.iter().find_map(|limit| line.strip_suffix(limit)).unwrap_or(line).to_owned()
     };

@@ -49,7 +49,7 @@ impl Demo {
                 "==> start {} hosts, each with its own Docker Engine and a daemon",
                 self.nodes
             );
-            let mut site = Site::with_authority("demo", self.nodes, &binaries)?;
+            let mut site = Site::with_acme_ca("demo", self.nodes, &binaries)?;
             let outcome = cluster::run_demo(&mut site);
             (site, outcome)
         };

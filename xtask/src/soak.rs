@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use argh::FromArgs;
-use jaco_it::{Bounds, jaco_binary, siege, storm, with_cluster_of};
+use jaco_it::{Bounds, jaco_binary, run_cluster_kills, run_node_kills, with_cluster_of};
 use jaco_lab::{Artifact, build_binary};
 
 /// Kill daemons at random during changes and check that nothing is lost. With --applies, check for
@@ -60,14 +60,14 @@ impl Soak {
         let bounds = Bounds { kills: self.kills, length, seed: self.seed };
         if self.nodes == 1 {
             with_cluster_of(&jaco, "soak", 1, 1, |cluster| {
-                println!("{}", storm(cluster.node_mut(0), bounds)?.json());
+                println!("{}", run_node_kills(cluster.node_mut(0), bounds)?.json());
                 Ok(())
             })?;
             return Ok(ExitCode::SUCCESS);
         }
         with_cluster_of(&jaco, "soak", self.nodes, self.nodes.into(), |cluster| {
             // Print every round, so that an interrupted run still has results.
-            let toll = siege(cluster, bounds, |toll| eprintln!("{}", toll.json()))?;
+            let toll = run_cluster_kills(cluster, bounds, |toll| eprintln!("{}", toll.json()))?;
             println!("{}", toll.json());
             Ok(())
         })?;

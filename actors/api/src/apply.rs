@@ -9,7 +9,7 @@ use crate::{Membership, existing_data, project};
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data};
 use jaco_manifest::node::{FileId, Node};
-use jaco_manifest::{Input, Outcome, PathKind, Problems, Site, parse_document_of};
+use jaco_manifest::{ClusterContext, Input, Outcome, PathKind, Problems, parse_document_of};
 use jaco_model::client_address::ClientOption;
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::entity::{Documents, Origin};
@@ -120,10 +120,14 @@ fn client_address_warnings(state: &State, spec: &DeploymentSpec) -> impl Iterato
         let lossy_tunnel = || {
             let mut targets = meshed().filter(|it| service.placement.admits(it));
             let level = state.feature_level();
-            let node = targets.find(|to| meshed().any(|from| ClientOption::between(from, to, level).is_none()))?;
+            let node = targets
+                .find(|to| meshed().any(|from| ClientOption::between(from, to, level).is_none()))?;
             Some(format!("the kernel of {} has no WireGuard", node.name))
         };
-        let mut balanced = service.ports.iter().filter(|it| it.mode == PortMode::Ingress && it.options.proxy_protocol.is_none());
+        let mut balanced = service
+            .ports
+            .iter()
+            .filter(|it| it.mode == PortMode::Ingress && it.options.proxy_protocol.is_none());
         let (port, reason) = balanced.find_map(|port| {
             let reason = || spec.hides_clients(service, port).map(str::to_owned);
             Some((port.published?, reason().or_else(lossy_tunnel)?))
@@ -165,7 +169,11 @@ struct Accepted {
 
 /// Repeats the client's checks, then applies this node's admission rules and rejects unsupported
 /// features.
-fn compile(api: &Api, documents: &DocumentsRequest, site: Site<'_>) -> ApiResult<Accepted> {
+fn compile(
+    api: &Api,
+    documents: &DocumentsRequest,
+    site: ClusterContext<'_>,
+) -> ApiResult<Accepted> {
     for document in [&documents.compose, &documents.jaco] {
         if document.len() > DOCUMENT_MAX {
             let fault = Fault::new(ErrorCode::LimitExceeded, "a document is larger than 4 MiB");
@@ -180,8 +188,8 @@ fn compile(api: &Api, documents: &DocumentsRequest, site: Site<'_>) -> ApiResult
         .as_ref()
         .map(|it| |path: &str| it.paths.get(path).copied().unwrap_or(PathKind::Missing));
     let outcome = jaco_manifest::compile(&Input {
-        site,
-        look: look.as_ref().map(|look| look as _),
+        cluster: site,
+        path_kind: look.as_ref().map(|look| look as _),
         overlay: overlay.as_ref(),
         name: Some(&documents.name),
         bind_paths: admission.bind_paths.clone(),
@@ -191,7 +199,14 @@ fn compile(api: &Api, documents: &DocumentsRequest, site: Site<'_>) -> ApiResult
         ..Input::new(&compose, FILES.map(str::to_owned).to_vec())
     });
     let Outcome {
-        spec, problems, not_in_version, privileged, wanted, wanted_configs, builds, ..
+        spec,
+        problems,
+        unimplemented: not_in_version,
+        privileged,
+        needed_secrets: wanted,
+        needed_configs: wanted_configs,
+        builds,
+        ..
     } = outcome;
     let warnings = problems.warnings.iter().map(|p| p.fault(problems.file(p.at.file))).collect();
     if !problems.errors.is_empty() {

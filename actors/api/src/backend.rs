@@ -54,8 +54,7 @@ pub struct LogQuery {
 
 /// Reachability of the peers as seen from this node. It is not replicated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-//~ PeerReachability
-pub struct Contacts {
+pub struct PeerReachability {
     /// Nodes that this node or most observers cannot reach.
     pub suspects: BTreeSet<NodeId>,
     /// Time since the last contact with each peer.
@@ -66,8 +65,7 @@ pub struct Contacts {
 
 /// The originator of a command, for the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ Requester
-pub struct Asker {
+pub struct Requester {
     pub identity: Identity,
     /// The local user.
     pub os_user: Option<String>,
@@ -117,7 +115,7 @@ pub trait Backend: Send + Sync + 'static {
 
     fn issue_join_token(
         &self,
-        requester: Asker,
+        requester: Requester,
         ttl: Duration,
     ) -> BoxFuture<Result<JoinTokenView, Fault>>;
 
@@ -125,8 +123,7 @@ pub trait Backend: Send + Sync + 'static {
     /// the next read linearizable. Returns the log index.
     fn read(&self) -> BoxFuture<Result<u64, Fault>>;
 
-    //~ peer_reachability
-    fn contacts(&self) -> Contacts;
+    fn peer_reachability(&self) -> PeerReachability;
 
     /// Proposes a command and returns once it is durable and applied.
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>>;

@@ -13,8 +13,9 @@ use jaco_model::spec::{DeploymentSpec, TlsMode};
 use jaco_model::view::CertificateView;
 use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
 use jaco_state::{
-    CertificateRow, CertificateStatus, RouteOf, State, Wildcards, certificates as certificates_of,
-    own_certificate_alarm, owner_of, routed_specs, routes_of_host,
+    CertificateRow, CertificateStatus, DeploymentRoute, State, Wildcards,
+    certificates as certificates_of, custom_certificate_alarm, domain_owner, routed_specs,
+    routes_of_host,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +47,7 @@ pub(crate) fn rows(
     cache: &CertificateCache,
     now: WallMs,
 ) -> Vec<CertificateView> {
-    let mut domains: BTreeMap<&str, Vec<RouteOf<'_>>> = BTreeMap::new();
+    let mut domains: BTreeMap<&str, Vec<DeploymentRoute<'_>>> = BTreeMap::new();
     for spec in routed_specs(state) {
         for route in &spec.routes {
             domains.entry(&route.domain).or_default().push((spec, route));
@@ -58,7 +59,7 @@ pub(crate) fn rows(
     let wildcards = Wildcards::of(state);
     let views = domains.into_iter().filter_map(|(domain, routes)| {
         let is_of = of.is_none_or(|of| routes.iter().any(|(spec, _)| spec.name == *of));
-        let (owner, route) = owner_of(&routes)?;
+        let (owner, route) = domain_owner(&routes)?;
         let view = match &route.tls {
             TlsMode::Own(secret) => {
                 let text = owner.secrets.get(secret);
@@ -78,7 +79,7 @@ pub(crate) fn rows(
 }
 
 /// Deployments of a domain, its owner first.
-fn names(routes: &[RouteOf<'_>], owner: &DeploymentSpec) -> Vec<String> {
+fn names(routes: &[DeploymentRoute<'_>], owner: &DeploymentSpec) -> Vec<String> {
     let mut names = vec![owner.name.to_string()];
     for (spec, _) in routes {
         let name = spec.name.to_string();
@@ -98,7 +99,7 @@ fn wildcard(
     cache: &CertificateCache,
     now: WallMs,
 ) -> Option<CertificateView> {
-    let wildcard = wildcards.instead(state, domain, &owner.name, now)?;
+    let wildcard = wildcards.serving_or_pending(state, domain, &owner.name, now)?;
     let view = match wildcard.tls {
         TlsMode::Own(secret) => {
             let text = wildcard.owner.secrets.get(secret);
@@ -173,7 +174,7 @@ fn custom(
     };
     CertificateView {
         state: status.as_str().to_owned(),
-        alarm: own_certificate_alarm(leaf.not_after, now).map(|alarm| alarm.to_string()),
+        alarm: custom_certificate_alarm(leaf.not_after, now).map(|alarm| alarm.to_string()),
         not_after: Some(rfc3339(leaf.not_after)),
         not_before: Some(rfc3339(leaf.not_before)),
         issuer: Some(leaf.issuer.clone()),
@@ -184,9 +185,8 @@ fn custom(
 
 /// Returns the expiry time of the custom certificate for `host`, or its parse error. Returns `None`
 /// if the host has no custom certificate.
-//~ custom_certificate_expiry
-pub fn own_end(state: &State, host: &str) -> Option<Result<WallMs, String>> {
-    let (owner, route) = owner_of(&routes_of_host(state, host))?;
+pub fn custom_certificate_expiry(state: &State, host: &str) -> Option<Result<WallMs, String>> {
+    let (owner, route) = domain_owner(&routes_of_host(state, host))?;
     let TlsMode::Own(secret) = &route.tls else { return None };
     Some(custom_leaf(owner.secrets.get(secret)?.reveal()).map(|leaf| leaf.not_after))
 }

@@ -1,7 +1,7 @@
 //! Handlers for `/v1/cluster`: status, init, join and the feature level.
 
 use crate::admission::Admission;
-use crate::backend::{Contacts, Membership};
+use crate::backend::{Membership, PeerReachability};
 use crate::context::{Api, catching_up};
 use crate::nodes;
 use crate::request::{RequestContext, parse_body};
@@ -28,7 +28,7 @@ pub(crate) async fn inspect(api: Data<Api>) -> ApiResult<HttpResponse> {
     };
     let state = api.backend.state().borrow().clone();
     let Admission { bind_paths: free_bind_paths, requires_label, .. } = api.backend.admission();
-    let contacts = api.backend.contacts();
+    let contacts = api.backend.peer_reachability();
     let features = features(&state, api.backend.raises_level());
     let view = cluster_view(&state, leader.as_ref(), &contacts);
     let view = ClusterView { free_bind_paths, requires_label, features: Some(features), ..view };
@@ -64,7 +64,11 @@ pub(crate) async fn raise_level(
     Ok(HttpResponse::Ok().json(RaisedView { level }))
 }
 
-fn cluster_view(state: &State, leader: Option<&NodeId>, contacts: &Contacts) -> ClusterView {
+fn cluster_view(
+    state: &State,
+    leader: Option<&NodeId>,
+    contacts: &PeerReachability,
+) -> ClusterView {
     let voting = || state.nodes.values().filter(|node| node.voter);
     let is_healthy = |node: &&Arc<Node>| {
         node.status != NodeStatus::Down && !contacts.suspects.contains(&node.id)

@@ -9,14 +9,14 @@ use jaco_model::view::{ContentRequest, ContentView};
 
 /// `POST /v1/content/chunks`
 pub(crate) async fn add_chunk(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
-    api.member()?;
+    api.require_member()?;
     let id = api.backend.content()?.add_chunk(bytes.into()).await?;
     Ok(HttpResponse::Ok().json(ContentView { id }))
 }
 
 /// `POST /v1/content`
 pub(crate) async fn add(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
-    api.member()?;
+    api.require_member()?;
     let ContentRequest { chunks } = parse_body(&bytes)?;
     let id = api.backend.content()?.add(chunks).await?;
     Ok(HttpResponse::Ok().json(ContentView { id }))

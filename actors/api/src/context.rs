@@ -23,14 +23,14 @@ impl Api {
 
     /// Returns the local copy of the replicated state. Fails unless this daemon is a member.
     pub(crate) fn state(&self) -> ApiResult<Arc<State>> {
-        self.member()?;
+        self.require_member()?;
         Ok(self.backend.state().borrow().clone())
     }
 
     /// Like [`Api::state`], but with `consistent` the state includes every write acknowledged
     /// before the call.
     pub(crate) async fn read(&self, consistent: bool) -> ApiResult<Arc<State>> {
-        self.member()?;
+        self.require_member()?;
         if consistent {
             self.backend.read().await?;
         }
@@ -38,8 +38,7 @@ impl Api {
     }
 
     /// Fails unless this daemon is a member of a cluster and has replayed its log.
-    //~ require_member
-    pub(crate) fn member(&self) -> ApiResult<()> {
+    pub(crate) fn require_member(&self) -> ApiResult<()> {
         match &*self.backend.membership().borrow() {
             Membership::Member { .. } => Ok(()),
             Membership::Failed(fault) => Err(fault.clone().into()),
@@ -65,8 +64,7 @@ impl Api {
     }
 
     /// Proposes a resource change on behalf of the caller.
-    //~ change_resource
-    pub(crate) async fn change(
+    pub(crate) async fn change_resource(
         &self,
         request: &RequestContext,
         change: ResourceChange,

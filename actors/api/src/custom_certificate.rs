@@ -40,7 +40,7 @@ fn validate(text: &str, domain: &str, now: WallMs) -> Result<(), String> {
     if now > bundle.leaf.not_after {
         return Err(format!("it was valid until {}", bundle.leaf.not_after));
     }
-    if bundle.covers(domain) { Ok(()) } else { Err(bundle.not_of(domain)) }
+    if bundle.covers(domain) { Ok(()) } else { Err(bundle.mismatch_message(domain)) }
 }
 
 fn chain(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -58,7 +58,7 @@ pub(crate) fn first_leaf(pem: &str) -> Result<Leaf, String> {
     let chain = chain(pem.as_bytes())?;
     let first = chain.first().ok_or("it has no certificate")?;
     let (_, leaf) = X509Certificate::from_der(first).map_err(|error| error.to_string())?;
-    Leaf::of(&leaf)
+    Leaf::from_certificate(&leaf)
 }
 
 #[cfg(test)]

@@ -210,7 +210,7 @@ fn redact(document: &str, reveal: bool) -> (String, bool) {
     let Ok(mut tree) = jaco_manifest::parse_document(document, "compose.yaml") else {
         return (String::new(), true);
     };
-    if jaco_manifest::mask(&mut tree) {
+    if jaco_manifest::redact(&mut tree) {
         (jaco_manifest::emit(&tree), true)
     } else {
         (document.to_owned(), false)

@@ -109,7 +109,7 @@ fn new_volumes(
             .collect();
         let before = current.and_then(|it| it.spec.volumes.get(key));
         let is_held = |name: &&String| {
-            state.volumes_called(name).any(|it| it.deployment == spec.name && it.key == *key)
+            state.volumes_named(name).any(|it| it.deployment == spec.name && it.key == *key)
         };
         if let Some(before) = before
             .filter(|it| names.contains(&it.name) || is_derived && !it.adopted_from.is_empty())

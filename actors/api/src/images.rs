@@ -34,7 +34,7 @@ pub(crate) async fn push(
     request: RequestContext,
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
-    api.member()?;
+    api.require_member()?;
     let (images, mut rows) = (api.backend.images()?, Vec::new());
     let stored = match parse_body(&bytes)? {
         PushRequest::Engine { reference, id } => {
@@ -44,7 +44,7 @@ pub(crate) async fn push(
     };
     for image in stored {
         rows.extend(views(&api, &image).await?);
-        api.change(&request.another()?, ResourceChange::StoreImage(image)).await?;
+        api.change_resource(&request.with_new_id()?, ResourceChange::StoreImage(image)).await?;
     }
     Ok(HttpResponse::Ok().json(rows))
 }
@@ -56,11 +56,11 @@ pub(crate) async fn remove(
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
     let state = api.state()?;
-    let Some(image) = state.image_called(&name) else {
+    let Some(image) = state.image_by_reference(&name) else {
         let fault = Fault::new(ErrorCode::NotFound, format!("the cluster stores no image {name}"));
         return Err(fault.with("kind", "image").with("name", name).into());
     };
-    api.change(&request, ResourceChange::RemoveImageName(name.into_inner())).await?;
+    api.change_resource(&request, ResourceChange::RemoveImageName(name.into_inner())).await?;
     let is_gone = !api.state()?.images.contains_key(&image.digest);
     answer(&api, &state, Vec::from_iter(is_gone.then(|| image.digest.clone())), true).await
 }
@@ -75,7 +75,7 @@ pub(crate) async fn prune(
     let PruneRequest { all_unused, before, dry_run } = parse_body(&bytes)?;
     let unused = state.unused_images(WallMs(before.unwrap_or(u64::MAX)), all_unused);
     if !dry_run {
-        api.change(&request, ResourceChange::RemoveImages(unused.clone())).await?;
+        api.change_resource(&request, ResourceChange::RemoveImages(unused.clone())).await?;
     }
     answer(&api, &state, unused, !dry_run).await
 }

@@ -9,7 +9,7 @@ use jaco_model::entity::{Desired, Instance};
 use jaco_model::spec::{DeploymentSpec, RouteSpec, TlsMode};
 use jaco_model::view::{RouteEntry, RouteRow, RouteView, UpstreamRow};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
-use jaco_state::{RouteOf, State, owner_of};
+use jaco_state::{DeploymentRoute, State, domain_owner};
 use serde::Deserialize;
 
 /// Query of `GET /v1/routes`.
@@ -42,7 +42,7 @@ pub(crate) async fn inspect(api: Data<Api>, domain: Path<String>) -> ApiResult<H
         let domains = known.iter().map(|(_, route)| route.domain.as_str());
         return Err(suggest(fault.with("name", &domain), &domain, domains).into());
     }
-    let owner = owner_of(&all).map(|(spec, _)| spec.name.to_string()).unwrap_or_default();
+    let owner = domain_owner(&all).map(|(spec, _)| spec.name.to_string()).unwrap_or_default();
     // The longest path is tried first.
     all.sort_by(|(_, a), (_, b)| (b.path.len(), &a.path).cmp(&(a.path.len(), &b.path)));
     let routes = all.iter().map(|(spec, route)| entry(&state, spec, route, &owner)).collect();
@@ -54,7 +54,7 @@ pub(crate) fn rows(state: &State, of: Option<&DeploymentName>) -> Vec<RouteRow> 
     routed(state, of).into_iter().map(|(spec, route)| row(state, spec, route)).collect()
 }
 
-fn routed<'a>(state: &'a State, of: Option<&DeploymentName>) -> Vec<RouteOf<'a>> {
+fn routed<'a>(state: &'a State, of: Option<&DeploymentName>) -> Vec<DeploymentRoute<'a>> {
     let names = state.deployments.keys().filter(|name| of.is_none_or(|of| of == *name));
     let specs = names.filter_map(|name| state.current(name)).map(|record| &*record.spec);
     let mut all: Vec<_> =

@@ -23,25 +23,22 @@ const CONNECTIONS_MAX: usize = 1_024;
 
 /// Handles requests to the join API. Requests and responses are JSON that this crate does not
 /// parse.
-//~ JoinService
-pub trait Doorkeeper: Send + Sync + 'static {
+pub trait JoinService: Send + Sync + 'static {
     /// Handles a join request.
     fn admit(&self, request: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>>;
 
     /// Reports whether a node is still a member. A node that was removed while offline cannot ask
     /// on the peer port, which rejects it.
-    //~ membership_status
-    fn standing(&self, request: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>>;
+    fn membership_status(&self, request: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>>;
 }
 
 /// Serves the join API on a socket that is already bound.
-//~ serve_join_api
-pub fn serve_door(
-    service: Arc<dyn Doorkeeper>,
+pub fn serve_join_api(
+    service: Arc<dyn JoinService>,
     listener: TcpListener,
     tls: rustls::ServerConfig,
 ) -> Result<Server, Error> {
-    let service: Data<dyn Doorkeeper> = Data::from(service);
+    let service: Data<dyn JoinService> = Data::from(service);
     let server = HttpServer::new(move || {
         App::new()
             .app_data(service.clone())
@@ -66,15 +63,15 @@ pub fn serve_door(
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `POST /v1/cluster/admit`
-async fn admit(service: Data<dyn Doorkeeper>, payload: Payload) -> ApiResult<HttpResponse> {
+async fn admit(service: Data<dyn JoinService>, payload: Payload) -> ApiResult<HttpResponse> {
     let request = read(payload).await?;
     json_response(service.admit(request).await)
 }
 
 /// `POST /v1/cluster/standing`
-async fn standing(service: Data<dyn Doorkeeper>, payload: Payload) -> ApiResult<HttpResponse> {
+async fn standing(service: Data<dyn JoinService>, payload: Payload) -> ApiResult<HttpResponse> {
     let request = read(payload).await?;
-    json_response(service.standing(request).await)
+    json_response(service.membership_status(request).await)
 }
 
 /// Reads the body with limits on size and time, because the caller is not authenticated yet.

@@ -56,10 +56,10 @@ mod why;
 
 pub use admission::Admission;
 pub use backend::{
-    Asker, Backend, BoxFuture, Contacts, Inventory, InventoryRequest, LogQuery, LogStream,
-    Membership,
+    Backend, BoxFuture, Inventory, InventoryRequest, LogQuery, LogStream, Membership,
+    PeerReachability, Requester,
 };
 pub use caller::Caller;
-pub use certificates::own_end;
-pub use join_api::{Doorkeeper, serve_door};
+pub use certificates::custom_certificate_expiry;
+pub use join_api::{JoinService, serve_join_api};
 pub use server::{Error, serve, serve_metrics};

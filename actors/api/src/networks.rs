@@ -39,10 +39,10 @@ pub(crate) async fn create(
     request: RequestContext,
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
-    api.member()?;
+    api.require_member()?;
     let network: ClusterNetwork = parse_body(&bytes)?;
     let name = network.name.clone();
-    api.change(&request, ResourceChange::CreateNetwork(network)).await?;
+    api.change_resource(&request, ResourceChange::CreateNetwork(network)).await?;
     Ok(HttpResponse::Ok().json(views(&*api.state()?).find(|it| it.name == name)))
 }
 
@@ -52,9 +52,9 @@ pub(crate) async fn remove(
     name: Path<String>,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    api.member()?;
+    api.require_member()?;
     let name = name.into_inner();
-    api.change(&request, ResourceChange::RemoveNetwork(name.clone())).await?;
+    api.change_resource(&request, ResourceChange::RemoveNetwork(name.clone())).await?;
     Ok(HttpResponse::Ok().json(RemovedView { name }))
 }
 

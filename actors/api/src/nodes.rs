@@ -1,6 +1,6 @@
 //! Handlers for `/v1/nodes`: list, join tokens, remove, cordon, drain and labels.
 
-use crate::backend::{Asker, Contacts};
+use crate::backend::{PeerReachability, Requester};
 use crate::caller::Caller;
 use crate::context::Api;
 use crate::request::{RequestContext, parse_body};
@@ -26,7 +26,7 @@ const TOKEN_TTL_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// `GET /v1/nodes`
 pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
-    let contacts = api.backend.contacts();
+    let contacts = api.backend.peer_reachability();
     Ok(HttpResponse::Ok().json(NodesView { nodes: rows(&state, &contacts) }))
 }
 
@@ -37,14 +37,14 @@ pub(crate) async fn issue_join_token(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     let params: JoinTokenRequest = parse_body(&bytes)?;
-    api.member()?;
+    api.require_member()?;
     let ttl = params.ttl_ms.map_or(TOKEN_TTL, Duration::from_millis);
     if ttl.is_zero() || ttl > TOKEN_TTL_MAX {
         let message = "the lifetime of a join token must be above 0 and at most 30 days";
         let fault = Fault::new(ErrorCode::ValidationFailed, message);
         return Err(fault.with("field", "ttl").with("reason", "range").into());
     }
-    let requester = Asker { identity: Caller::identity(), os_user: request.caller.os_user() };
+    let requester = Requester { identity: Caller::identity(), os_user: request.caller.os_user() };
     Ok(HttpResponse::Ok().json(api.backend.issue_join_token(requester, ttl).await?))
 }
 
@@ -120,7 +120,7 @@ async fn manage(
     let node = find_node(&*api.state()?, name)?.id.clone();
     api.propose(request, Command::ManageNode { node, action }).await?;
     let state = api.read(true).await?;
-    let members = rows(&state, &api.backend.contacts());
+    let members = rows(&state, &api.backend.peer_reachability());
     let member = members.into_iter().find(|member| member.hostname == name);
     Ok(HttpResponse::Ok().json(member))
 }
@@ -137,18 +137,18 @@ fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node> {
 }
 
 /// Lists all nodes, sorted by hostname.
-pub(crate) fn rows(state: &State, contacts: &Contacts) -> Vec<NodeView> {
+pub(crate) fn rows(state: &State, contacts: &PeerReachability) -> Vec<NodeView> {
     let mut rows: Vec<_> = state.nodes.values().map(|one| row(state, one, contacts)).collect();
     rows.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     rows
 }
 
-fn row(state: &State, node: &Node, contacts: &Contacts) -> NodeView {
+fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
     let facts = &node.facts;
     let mut labels = facts.labels.clone();
     labels.extend(node.labels.clone());
     let mut conditions = facts.conditions.clone();
-    let flapping_until = node.steadiness.spared_until(state.cluster_time());
+    let flapping_until = node.steadiness.damped_until(state.cluster_time());
     conditions.extend(flapping_until.map(|_| "flapping".to_owned()));
     conditions.extend(node.drain.map(|_| {
         let is_empty = state.instances_on(&node.id).next().is_none();
@@ -176,7 +176,7 @@ fn row(state: &State, node: &Node, contacts: &Contacts) -> NodeView {
         last_contact_seconds: contacts.ages.get(&node.id).map(Duration::as_secs),
         down_since: node.down_since().map(rfc3339),
         flapping_until: flapping_until.map(rfc3339),
-        constraint_violated: jaco_state::misplaced(state, node)
+        constraint_violated: jaco_state::misplaced_replicas(state, node)
             .iter()
             .map(ToString::to_string)
             .collect(),

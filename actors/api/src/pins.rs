@@ -56,13 +56,17 @@ impl Pins {
                 }
             };
             answers.insert(key, image.pin.clone());
-if image.pin.local && state.feature_level() >= level::IMAGE_VARIANTS {
-    image.pin.variants = match caller.variants.get(&container.image) {
-        Some(_) => built_variants(&caller, &image.pin).map(|(_, it)| (it.arch.clone(), it.id.clone())).collect(),
-        // An apply without a build keeps the variants of an unchanged image.
-        None => old.filter(|it| it.digest == image.pin.digest).unwrap_or_default().variants,
-    };
-}
+            if image.pin.local && state.feature_level() >= level::IMAGE_VARIANTS {
+                image.pin.variants = match caller.variants.get(&container.image) {
+                    Some(_) => built_variants(&caller, &image.pin)
+                        .map(|(_, it)| (it.arch.clone(), it.id.clone()))
+                        .collect(),
+                    // An apply without a build keeps the variants of an unchanged image.
+                    None => {
+                        old.filter(|it| it.digest == image.pin.digest).unwrap_or_default().variants
+                    }
+                };
+            }
             found.insert(name.clone(), image);
         }
         Ok(Pins { found, caller })
@@ -101,12 +105,17 @@ if image.pin.local && state.feature_level() >= level::IMAGE_VARIANTS {
                 if api.state()?.credentials.get(&new.key).is_none_or(|old| {
                     (&old.username, &old.content) != (&new.username, &new.content)
                 }) {
-                    api.change(&request.another()?, ResourceChange::StoreCredential(new)).await?;
+                    api.change_resource(
+                        &request.with_new_id()?,
+                        ResourceChange::StoreCredential(new),
+                    )
+                    .await?;
                 }
             }
             match images.keep_available(&found, &spec.services[name], &self.caller).await {
                 Ok(Some(image)) => {
-                    api.change(&request.another()?, ResourceChange::StoreImage(image)).await?
+                    api.change_resource(&request.with_new_id()?, ResourceChange::StoreImage(image))
+                        .await?
                 }
                 Ok(None) => {}
                 Err(fault)
@@ -130,21 +139,27 @@ if image.pin.local && state.feature_level() >= level::IMAGE_VARIANTS {
                     .map(|text| warning(name, pin, &text)),
             );
         }
-        Ok(warnings) }
+        Ok(warnings)
+    }
 
-/// Returns each service's image, followed by the variants that the caller has just built.
-fn with_variants(&self) -> impl Iterator<Item = (&ServiceName, ResolvedImage)> {
-    self.found.iter().flat_map(|(name, found)| {
-        let variants = built_variants(&self.caller, &found.pin)
-            .filter(|(_, image)| found.pin.variants.contains_key(&image.arch))
-            .map(|(tag, image)| ImagePin { reference: tag.clone(), ..found.pin.for_arch(&image.arch) }.into());
-        std::iter::once(found.clone()).chain(variants).map(move |it| (name, it))
-    })
-}
+    /// Returns each service's image, followed by the variants that the caller has just built.
+    fn with_variants(&self) -> impl Iterator<Item = (&ServiceName, ResolvedImage)> {
+        self.found.iter().flat_map(|(name, found)| {
+            let variants = built_variants(&self.caller, &found.pin)
+                .filter(|(_, image)| found.pin.variants.contains_key(&image.arch))
+                .map(|(tag, image)| {
+                    ImagePin { reference: tag.clone(), ..found.pin.for_arch(&image.arch) }.into()
+                });
+            std::iter::once(found.clone()).chain(variants).map(move |it| (name, it))
+        })
+    }
 }
 
 /// Returns the caller's builds of an image for other architectures, each with its reference.
-fn built_variants<'a>(caller: &'a ProjectFiles, pin: &ImagePin) -> impl Iterator<Item = (&'a String, &'a EngineImage)> + use<'a> {
+fn built_variants<'a>(
+    caller: &'a ProjectFiles,
+    pin: &ImagePin,
+) -> impl Iterator<Item = (&'a String, &'a EngineImage)> + use<'a> {
     let references = caller.variants.get(&pin.reference).into_iter().flatten();
     references.filter_map(|it| caller.images.get_key_value(it))
 }
@@ -163,7 +178,7 @@ fn availability_warning(state: &State, service: &ServiceSpec, pin: &ImagePin) ->
         .nodes
         .values()
         .filter(|it| !pin.variants.contains_key(&it.facts.platform.arch))
-.find(|it| service.placement.admits(it) && it.facts.platform.arch != *arch)?;
+        .find(|it| service.placement.admits(it) && it.facts.platform.arch != *arch)?;
     Some(format!(
         "the cluster's copy of {} is for {arch}, and {} is {}; `platform` or a constraint keeps the service away",
         pin.reference, node.name, node.facts.platform.arch

@@ -1,6 +1,6 @@
 //! Binds an apply to the caller's project: the node that has its directory, and its uploaded files.
 
-use jaco_manifest::Site;
+use jaco_manifest::ClusterContext;
 use jaco_model::entity::Node;
 use jaco_model::spec::{DeploymentSpec, ObjectKind};
 use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
@@ -13,7 +13,7 @@ pub(crate) fn site<'a>(
     name: &DeploymentName,
     project: &'a ProjectFiles,
     home: Option<&Node>,
-) -> Site<'a> {
+) -> ClusterContext<'a> {
     let current = state.current(name).map(|record| &*record.spec);
     let kept =
         state.revisions.range((name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX)));
@@ -24,7 +24,7 @@ pub(crate) fn site<'a>(
         .values()
         .filter(|it| it.deployment == *name && !it.removing)
         .map(|it| &it.key);
-    Site {
+    ClusterContext {
         level: state.feature_level(),
         directory: home.map(|_| project.directory.as_str()),
         node: home.map(|node| node.name.clone()),
@@ -78,13 +78,17 @@ pub(crate) fn without_secrets(compose: String, spec: &DeploymentSpec) -> String 
     // Without mounted files, keep the document exactly as older nodes store it.
     let parsed = spec.files().next().and_then(|_| jaco_manifest::parse_document(&compose, "").ok());
     parsed
-        .and_then(|mut it| jaco_manifest::mask_secrets(&mut it).then(|| jaco_manifest::emit(&it)))
+        .and_then(|mut it| jaco_manifest::redact_secrets(&mut it).then(|| jaco_manifest::emit(&it)))
         .unwrap_or(compose)
 }
 
 /// Warns about services that a bound directory pins to a node, and about a bound directory that is
 /// not the caller's.
-pub(crate) fn warnings(state: &State, spec: &DeploymentSpec, site: &Site<'_>) -> Vec<Warning> {
+pub(crate) fn warnings(
+    state: &State,
+    spec: &DeploymentSpec,
+    site: &ClusterContext<'_>,
+) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for (name, service) in &spec.services {
         let bound = &service.placement.bound_paths;

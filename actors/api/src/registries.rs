@@ -36,7 +36,7 @@ pub(crate) async fn login(
     request: RequestContext,
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
-    api.member()?;
+    api.require_member()?;
     let (mut login, images) = (parse_body::<Login>(&bytes)?, api.backend.images()?);
     login.registry = registry_key(&login.registry);
     let invalid = |message| Err(Fault::new(ErrorCode::ValidationFailed, message).into());
@@ -54,7 +54,7 @@ pub(crate) async fn login(
     }
     let credential =
         Credential { updated_at: api.backend.now(), ..images.seal(&login, None).await? };
-    api.change(&request, ResourceChange::StoreCredential(credential.clone())).await?;
+    api.change_resource(&request, ResourceChange::StoreCredential(credential.clone())).await?;
     Ok(HttpResponse::Ok().json(view(&credential)))
 }
 
@@ -64,10 +64,10 @@ pub(crate) async fn logout(
     request: RequestContext,
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
-    api.member()?;
+    api.require_member()?;
     let key: CredentialKey = parse_body(&bytes)?;
     let name = registry_key(&key.registry);
-    api.change(
+    api.change_resource(
         &request,
         ResourceChange::RemoveCredential(CredentialKey { registry: name.clone(), ..key }),
     )

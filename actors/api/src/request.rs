@@ -5,7 +5,7 @@ use crate::response::{ApiError, ApiResult, bad_body};
 use actix_web::dev::Payload;
 use actix_web::web::Bytes;
 use actix_web::{FromRequest, HttpRequest};
-use jaco_kit::Seeds;
+use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault, RequestId};
 use serde::de::DeserializeOwned;
 use std::future::{Ready, ready};
@@ -20,8 +20,7 @@ pub(crate) struct RequestContext {
 
 impl RequestContext {
     /// The same caller with a fresh id, for an additional command that is safe to repeat.
-    //~ with_new_id
-    pub(crate) fn another(&self) -> ApiResult<RequestContext> {
+    pub(crate) fn with_new_id(&self) -> ApiResult<RequestContext> {
         Ok(RequestContext { caller: self.caller.clone(), id: random_id()? })
     }
 }
@@ -43,7 +42,7 @@ pub(crate) fn parse_body<T: DeserializeOwned>(bytes: &Bytes) -> ApiResult<T> {
 }
 
 fn random_id() -> ApiResult<RequestId> {
-    let drawn = Seeds.id().map_err(|error| {
+    let drawn = Entropy.id().map_err(|error| {
         Fault::new(
             ErrorCode::Internal,
             format!("cannot read random bytes from the kernel: {error}"),

@@ -81,7 +81,7 @@ pub(crate) async fn create(
 ) -> ApiResult<HttpResponse> {
     let ObjectRequest { content, labels, .. } = accept(&api, &bytes).await?;
     let change = ResourceChange::CreateObject { key: named.key.clone(), content, labels };
-    api.change(&request, change).await?;
+    api.change_resource(&request, change).await?;
     inspect(api, named).await
 }
 
@@ -94,7 +94,7 @@ pub(crate) async fn rotate(
 ) -> ApiResult<HttpResponse> {
     let ObjectRequest { content, no_roll, .. } = accept(&api, &bytes).await?;
     let change = ResourceChange::RotateObject { key: named.key.clone(), content, roll: !no_roll };
-    api.change(&request, change).await?;
+    api.change_resource(&request, change).await?;
     inspect(api, named).await
 }
 
@@ -104,15 +104,15 @@ pub(crate) async fn remove(
     ObjectRef { key, force }: ObjectRef,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    api.member()?;
+    api.require_member()?;
     let name = key.name.clone();
-    api.change(&request, ResourceChange::RemoveObject { key, force }).await?;
+    api.change_resource(&request, ResourceChange::RemoveObject { key, force }).await?;
     Ok(HttpResponse::Ok().json(RemovedView { name }))
 }
 
 /// Parses a request, checks the size of its value, and replicates the value to a second node.
 async fn accept(api: &Api, bytes: &Bytes) -> ApiResult<ObjectRequest> {
-    api.member()?;
+    api.require_member()?;
     let (request, store) = (parse_body::<ObjectRequest>(bytes)?, api.backend.content()?);
     // Read one byte past the limit to detect an oversized value.
     let size = store.read(request.content.clone(), OBJECT_MAX + 1).await?.len();

@@ -1,6 +1,8 @@
 //! A stub [`Backend`] for tests of routing and error responses.
 
-use crate::backend::{Asker, Backend, BoxFuture, Contacts, LogQuery, LogStream, Membership};
+use crate::backend::{
+    Backend, BoxFuture, LogQuery, LogStream, Membership, PeerReachability, Requester,
+};
 use jaco_model::command::{ApplyDeployment, Envelope, Reply};
 use jaco_model::entity::Instance;
 use jaco_model::view::{
@@ -60,7 +62,11 @@ impl Backend for UninitializedBackend {
         rejected()
     }
 
-    fn issue_join_token(&self, _: Asker, _: Duration) -> BoxFuture<Result<JoinTokenView, Fault>> {
+    fn issue_join_token(
+        &self,
+        _: Requester,
+        _: Duration,
+    ) -> BoxFuture<Result<JoinTokenView, Fault>> {
         rejected()
     }
 
@@ -68,8 +74,8 @@ impl Backend for UninitializedBackend {
         rejected()
     }
 
-    fn contacts(&self) -> Contacts {
-        Contacts::default()
+    fn peer_reachability(&self) -> PeerReachability {
+        PeerReachability::default()
     }
 
     fn propose(&self, _: Envelope) -> BoxFuture<Result<Reply, Fault>> {

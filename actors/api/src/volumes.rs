@@ -46,7 +46,7 @@ pub(crate) async fn remove(
 ) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let name = name.into_inner();
-    let holders: Vec<&NodeId> = state.volumes_called(&name).map(|volume| &volume.node).collect();
+    let holders: Vec<&NodeId> = state.volumes_named(&name).map(|volume| &volume.node).collect();
     let node = match &query.node {
         Some(host) => Some(holder(&state, &holders, &name, host)?),
         None => None,

@@ -8,7 +8,7 @@ use hpke::kdf::HkdfSha256;
 use hpke::kem::X25519HkdfSha256;
 use hpke::rand_core::{self, CryptoRng, RngCore};
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
-use jaco_kit::Seeds;
+use jaco_kit::Entropy;
 use jaco_model::ClusterId;
 use std::io;
 use std::path::Path;
@@ -33,7 +33,7 @@ impl SealKey {
     /// Reads the key's file, which is made if it is missing.
     pub(crate) fn open(path: &Path) -> io::Result<SealKey> {
         if !path.try_exists()? {
-            write_durably(path, &Seeds.bytes::<32>()?)?;
+            write_durably(path, &Entropy.bytes::<32>()?)?;
         }
         let damaged = |_| {
             io::Error::other(format!("{} is damaged; without it a new key is made", path.display()))
@@ -82,11 +82,12 @@ pub(crate) enum DecryptError {
 
 impl DataKeys {
     pub(crate) fn generate(cluster: &ClusterId) -> io::Result<DataKeys> {
-        DataKeys { cluster: cluster.clone(), naming: Seeds.bytes()?, sealing: Vec::new() }.rotated()
+        DataKeys { cluster: cluster.clone(), naming: Entropy.bytes()?, sealing: Vec::new() }
+            .rotated()
     }
 
     pub(crate) fn rotated(mut self) -> io::Result<DataKeys> {
-        self.sealing.push(Seeds.bytes()?);
+        self.sealing.push(Entropy.bytes()?);
         Ok(self)
     }
 
@@ -120,7 +121,7 @@ impl DataKeys {
 
     /// Encrypts `plain` so that it opens only in this cluster and under this name.
     pub(crate) fn seal(&self, name: &str, plain: &[u8]) -> io::Result<Vec<u8>> {
-        let (header, nonce) = (self.header(), Seeds.bytes::<NONCE>()?);
+        let (header, nonce) = (self.header(), Entropy.bytes::<NONCE>()?);
         let payload = Payload { msg: plain, aad: &self.associated_data(&header, name) };
         let sealed =
             self.cipher(&header).and_then(|cipher| cipher.encrypt(&nonce.into(), payload).ok());
@@ -149,7 +150,7 @@ impl DataKeys {
     }
 }
 
-/// [`Seeds`] in the shape that HPKE takes.
+/// [`Entropy`] in the shape that HPKE takes.
 struct KernelRng;
 
 impl CryptoRng for KernelRng {}
@@ -160,7 +161,7 @@ impl RngCore for KernelRng {
     }
 
     fn next_u64(&mut self) -> u64 {
-        Seeds.seed().expect("the kernel has given randomness since the daemon started")
+        Entropy.seed().expect("the kernel has given randomness since the daemon started")
     }
 
     fn fill_bytes(&mut self, bytes: &mut [u8]) {

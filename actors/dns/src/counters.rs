@@ -19,8 +19,7 @@ pub struct Counts {
     /// Messages that were not queries or did not come from a local container.
     pub ignored: u64,
     /// Queries dropped by the per-container rate limit.
-    //~ rate_limited
-    pub excess: u64,
+    pub rate_limited: u64,
     /// TCP connections closed by the per-container limit.
     pub connections_refused: u64,
 }
@@ -44,8 +43,7 @@ pub(crate) struct Counters {
     pub(crate) failed: AtomicU64,
     pub(crate) overloaded: AtomicU64,
     pub(crate) ignored: AtomicU64,
-    //~ rate_limited
-    pub(crate) excess: AtomicU64,
+    pub(crate) rate_limited: AtomicU64,
     pub(crate) connections_refused: AtomicU64,
 }
 
@@ -63,7 +61,7 @@ impl Counters {
             failed: read(&self.failed),
             overloaded: read(&self.overloaded),
             ignored: read(&self.ignored),
-            excess: read(&self.excess),
+            rate_limited: read(&self.rate_limited),
             connections_refused: read(&self.connections_refused),
         }
     }

@@ -6,8 +6,8 @@ use crate::handler::QueryHandler;
 use crate::upstreams::Upstreams;
 use crate::{sockets, tcp, udp};
 use arc_swap::ArcSwap;
-use jaco_dns_core::{Effect, Input, Told, Zones, tell};
-use jaco_kit::{Clock, Seeds};
+use jaco_dns_core::{Effect, Explanation, Input, Zones, explain};
+use jaco_kit::{Clock, Entropy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
@@ -90,7 +90,7 @@ impl Driver {
         let counters = Arc::new(Counters::default());
         let upstreams: Arc<ArcSwap<Vec<UpstreamView>>> = Arc::default();
         let listening = Listening::default();
-        let seed = Seeds.seed()?;
+        let seed = Entropy.seed()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let parts = (zones.clone(), counters.clone(), upstreams.clone(), listening.clone());
         let thread = std::thread::Builder::new().name("dns".to_owned());
@@ -124,9 +124,8 @@ impl DriverHandle {
     }
 
     /// Returns the answer that the container at `source` would currently get for `name`.
-    //~ explain
-    pub fn tell(&self, source: Ipv4Addr, name: &str) -> Told {
-        tell(&self.zones.load(), source, name)
+    pub fn explain(&self, source: Ipv4Addr, name: &str) -> Explanation {
+        explain(&self.zones.load(), source, name)
     }
 
     /// Returns the gateways with open sockets.

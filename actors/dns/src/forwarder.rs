@@ -9,7 +9,7 @@ use jaco_dns_core::{
     Cache, CacheKey, ConcurrencyLimiter, FORWARDS_PER_NODE, FORWARDS_PER_SOURCE, Query, Reply,
     ReplyAction, Request, Transport, UpstreamHealth, UpstreamOrder, rcode,
 };
-use jaco_kit::Seeds;
+use jaco_kit::Entropy;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -128,9 +128,9 @@ impl Forwarder {
     ) -> Option<Reply> {
         let mut resolvers = UpstreamOrder::new(handler.clock.mono(), list, &self.health.borrow());
         loop {
-            let (upstream, wait) = resolvers.ask(handler.clock.mono())?;
+            let (upstream, wait) = resolvers.next_attempt(handler.clock.mono())?;
             // A predictable id and letter case would allow spoofing, so fail without randomness.
-            let random = Seeds.bytes::<18>().ok()?;
+            let random = Entropy.bytes::<18>().ok()?;
             let (id, case) = random.split_first_chunk::<2>()?;
             let case = u128::from_le_bytes(case.try_into().ok()?);
             let query = Query::new(request, u16::from_le_bytes(*id), case);

@@ -63,8 +63,7 @@ impl QueryHandler {
     }
 
     /// Handles one message; `out` is replaced by the answer.
-    //~ handle
-    pub(crate) fn take(
+    pub(crate) fn handle(
         &self,
         source: Ipv4Addr,
         packet: &[u8],
@@ -80,7 +79,7 @@ impl QueryHandler {
         }
         self.prune_rate_limiter(&zones);
         if !self.rate_limiter.borrow_mut().admit(self.clock.mono(), source) {
-            count(&self.counters.excess);
+            count(&self.counters.rate_limited);
             return Outcome::Ignore;
         }
         let mut shuffler = self.shuffler.borrow_mut();

@@ -18,4 +18,4 @@ mod upstreams;
 
 pub use counters::{Counts, UpstreamView};
 pub use driver::{Config, Driver, DriverHandle, Error};
-pub use jaco_dns_core::{Transport, respond_alone};
+pub use jaco_dns_core::{Transport, respond_locally};

@@ -94,7 +94,7 @@ async fn read_queries(
         if !is_complete || !handler.is_known(source) {
             return;
         }
-        match handler.take(source, &packet, Transport::Tcp, &mut out) {
+        match handler.handle(source, &packet, Transport::Tcp, &mut out) {
             Outcome::Ignore => {}
             Outcome::Answered => {
                 if answers.send(std::mem::take(&mut out)).await.is_err() {

@@ -95,7 +95,7 @@ impl Batch {
             let (peer, client) = (SocketAddr::V4(*peer), SockaddrIn::from(*peer));
             let Some(source) = client_address(peer) else { continue };
             let out = &mut self.answers[self.clients.len()];
-            match handler.take(source, &packet[..*length], Transport::Udp, out) {
+            match handler.handle(source, &packet[..*length], Transport::Udp, out) {
                 Outcome::Ignore => {}
                 Outcome::Answered => self.clients.push(Some(client)),
                 Outcome::Forward(forward) => {

@@ -2,7 +2,7 @@
 
 use crate::upstream_client;
 use jaco_dns_core::{Query, Zones, check_upstream};
-use jaco_kit::{Clock, Seeds};
+use jaco_kit::{Clock, Entropy};
 use jaco_kit_core::{Mono, name_servers};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -123,7 +123,7 @@ impl Upstreams {
         self.loops.borrow_mut().clear();
         let list = self.usable(None, zones, own);
         for upstream in list.iter().copied() {
-            let Ok(random) = Seeds.id() else { continue };
+            let Ok(random) = Entropy.id() else { continue };
             let token = format!("{random:032x}");
             let name = format!("{token}.loop.jaco.internal");
             let Some(query) = Query::probe(&name, random as u16) else { continue };

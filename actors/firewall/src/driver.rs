@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::monitor::Monitor;
 use crate::readback;
 use crate::socket::{Batch, Socket};
-use jaco_firewall_core::{Effect, Fault, Input, Written};
+use jaco_firewall_core::{Effect, FirewallError, Input, Written};
 use rustix::event::{EventfdFlags, eventfd};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -93,13 +93,13 @@ fn execute(socket: &mut Socket, effect: Effect) -> Option<Input> {
         Effect::WriteElements { op, delta, generation } => {
             let written = socket.transact(Some(generation), encode::elements(&delta));
             let result = written.map(|()| Written { generation: next_generation(generation) });
-            Input::Written { op, result: result.map_err(Fault::from) }
+            Input::Written { op, result: result.map_err(FirewallError::from) }
         }
         Effect::ReadBack { op } => {
-            Input::ReadBack { op, result: readback::read(socket).map_err(Fault::from) }
+            Input::ReadBack { op, result: readback::read(socket).map_err(FirewallError::from) }
         }
         Effect::EndFlows { op, flows } => {
-            let result = conntrack::delete_matching(socket, &flows).map_err(Fault::from);
+            let result = conntrack::delete_matching(socket, &flows).map_err(FirewallError::from);
             Input::FlowsEnded { op, result }
         }
         Effect::Report(_) => return None,
@@ -107,7 +107,7 @@ fn execute(socket: &mut Socket, effect: Effect) -> Option<Input> {
 }
 
 /// Makes the write conditional on the current generation, so that the next one is known to be ours.
-fn write(socket: &mut Socket, batch: Batch) -> Result<Written, Fault> {
+fn write(socket: &mut Socket, batch: Batch) -> Result<Written, FirewallError> {
     let generation = socket.generation()?;
     socket.transact(Some(generation), batch)?;
     Ok(Written { generation: next_generation(generation) })

@@ -1,6 +1,6 @@
 //! Errors of the firewall driver.
 
-use jaco_firewall_core::{Fault, FaultKind};
+use jaco_firewall_core::{FirewallError, FirewallErrorKind};
 use std::io;
 
 /// A failure of the driver.
@@ -39,16 +39,16 @@ pub enum Error {
     Malformed(&'static str),
 }
 
-impl From<Error> for Fault {
-    fn from(error: Error) -> Fault {
+impl From<Error> for FirewallError {
+    fn from(error: Error) -> FirewallError {
         let kind = match error {
-            Error::Conflict => FaultKind::Overtaken,
-            _ => FaultKind::Refused,
+            Error::Conflict => FirewallErrorKind::Conflict,
+            _ => FirewallErrorKind::Rejected,
         };
         let message = match &error {
             Error::Socket { what, source } => format!("netlink: cannot {what}: {source}"),
             other => other.to_string(),
         };
-        Fault { kind, message }
+        FirewallError { kind, message }
     }
 }

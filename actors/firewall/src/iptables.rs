@@ -23,8 +23,7 @@ use std::process::{Command, Stdio};
 ///
 /// # Errors
 /// Fails if `iptables` exits with an error.
-//~ add_exemptions
-pub fn exempt() -> Result<usize, Error> {
+pub fn add_exemptions() -> Result<usize, Error> {
     let listed = match list_host_filter() {
         Err(Error::Program { source }) if source.kind() == ErrorKind::NotFound => return Ok(0),
         listed => listed?,

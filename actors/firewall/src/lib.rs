@@ -30,5 +30,5 @@ pub use counters::{DropCounter, drop_counters};
 pub use driver::{Driver, DriverHandle};
 pub use dump::read_table;
 pub use error::Error;
-pub use iptables::{exempt, list_host_filter, remove_exemptions};
+pub use iptables::{add_exemptions, list_host_filter, remove_exemptions};
 pub use remove::remove_table;

@@ -13,19 +13,19 @@ use crate::expr;
 use crate::socket::Socket;
 use crate::wire::{attributes, find, number, text};
 use jaco_firewall_core::{
-    Chain, ChainKind, Element, Field, Found, Hook, Rule, Ruleset, Set, TABLE,
+    Chain, ChainKind, Element, Field, Hook, Rule, Ruleset, Set, TABLE, TableSnapshot,
 };
 use std::collections::BTreeSet;
 
 /// Reads the whole table. Fails with `Error::Conflict` if the generation changes meanwhile.
-pub(crate) fn read(socket: &mut Socket) -> Result<Found, Error> {
+pub(crate) fn read(socket: &mut Socket) -> Result<TableSnapshot, Error> {
     let generation = socket.generation()?;
     let found = read_table(socket);
     // Checked before `found`, because a concurrent write may have caused its error.
     if socket.generation()? != generation {
         return Err(Error::Conflict);
     }
-    Ok(Found { ruleset: found?, generation })
+    Ok(TableSnapshot { ruleset: found?, generation })
 }
 
 fn read_table(socket: &mut Socket) -> Result<Option<Ruleset>, Error> {

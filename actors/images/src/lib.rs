@@ -57,7 +57,10 @@ impl Images {
     }
 
     fn engine(&self) -> Result<Engine, Fault> {
-        self.driver.get().and_then(DriverHandle::engine).ok_or_else(jaco_runtime::engine_away)
+        self.driver
+            .get()
+            .and_then(DriverHandle::engine)
+            .ok_or_else(jaco_runtime::engine_unavailable)
     }
 
     /// This engine's copy of a pinned image.

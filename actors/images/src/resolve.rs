@@ -43,7 +43,7 @@ impl Images {
                     .filter(|it| it.images.values().any(|other| other == pin));
                 Some((pin, with_it.map(|it| it.applied_at).min()?))
             });
-        let (callers, stored) = (caller.images.get(reference), state.image_called(reference));
+        let (callers, stored) = (caller.images.get(reference), state.image_by_reference(reference));
         let lookup = Lookup {
             logins: self.logins_for(deployment, reference, &caller.logins).await,
             ..lookup.clone()
@@ -133,6 +133,7 @@ impl Images {
 }
 
 fn from_store(reference: &str, image: &StoredImage, warning: Option<String>) -> ResolvedImage {
-    let pin = ImagePin { local: image.local, ..ImagePin::registry(reference, image.digest.clone()) };
+    let pin =
+        ImagePin { local: image.local, ..ImagePin::registry(reference, image.digest.clone()) };
     ResolvedImage { warning, ..pin.into() }
 }

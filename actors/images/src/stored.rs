@@ -91,7 +91,7 @@ impl Images {
     async fn is_needed_elsewhere(&self, pin: &ImagePin, service: &ServiceSpec) -> bool {
         let (state, me) = (self.state(), self.cluster.me());
         // A stored name must not go on standing for the build before.
-        if state.image_called(&pin.reference).is_some() {
+        if state.image_by_reference(&pin.reference).is_some() {
             return true;
         }
         // A node that has run the image has it, and a query would wait for one that is cut off.
@@ -101,8 +101,8 @@ impl Images {
                 .any(|it| it.image.digest == pin.digest && it.status.container_id.is_some())
         };
         let has_pin = |other: &ImagePin| other.digests().any(|it| *it == pin.digest);
-let users = state.revisions.values().filter(|it| it.images.values().any(has_pin));
-let first_use = users.map(|it| it.applied_at).min();
+        let users = state.revisions.values().filter(|it| it.images.values().any(has_pin));
+        let first_use = users.map(|it| it.applied_at).min();
         // The nodes that were members at the image's first apply were checked then.
         let unchecked: Vec<_> = state
             .nodes

@@ -9,14 +9,16 @@ mod http;
 mod l4;
 
 pub use http::{Config, Counts, Driver, DriverHandle, Error, Health, Limits};
-pub use http::{Durations, Meters, Reading, RequestCounts, RouteReading};
-pub use l4::{L4, L4Error, PortCounts, PortMeters};
+pub use http::{Durations, RequestCounts, RouteStats, StatsReader, StatsSnapshot};
+pub use l4::{L4, L4Error, PortCounts, PortStatsReader};
 
-use jaco_ingress_core::SocketFault;
+use jaco_ingress_core::ListenError;
 use std::io;
 
 /// Converts a bind error for the core.
-//~ listen_error
-pub fn socket_fault(error: &io::Error) -> SocketFault {
-    SocketFault { is_taken: error.kind() == io::ErrorKind::AddrInUse, why: error.to_string() }
+pub fn listen_error(error: &io::Error) -> ListenError {
+    ListenError {
+        is_address_in_use: error.kind() == io::ErrorKind::AddrInUse,
+        message: error.to_string(),
+    }
 }

@@ -58,7 +58,7 @@ impl Fixture {
             node: NodeId::new("n1"),
             is_local: *last == 2,
             ready_since: WallMs(0),
-client_option: None,
+            client_option: None,
         };
         let service = Service {
             deployment,

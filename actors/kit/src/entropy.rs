@@ -15,10 +15,9 @@ pub fn host_id() -> String {
 
 /// Random bytes from the kernel (`getrandom`). Each method fails if the system call does.
 #[derive(Clone, Copy, Debug, Default)]
-//~ Entropy
-pub struct Seeds;
+pub struct Entropy;
 
-impl Seeds {
+impl Entropy {
     /// Returns a seed for the pseudo-random generator of a core.
     pub fn seed(self) -> io::Result<u64> {
         Ok(u64::from_le_bytes(self.bytes()?))

@@ -14,8 +14,8 @@ mod supervisor;
 mod tls;
 
 pub use clock::Clock;
-pub use entropy::{Seeds, host_id};
+pub use entropy::{Entropy, host_id};
 pub use recorder::Recorder;
-pub use shell::{Broken, Deliver, Perform, Shell};
-pub use supervisor::{Critical, Supervisor};
+pub use shell::{Deliver, DriverFailed, EffectDriver, Shell};
+pub use supervisor::{StopPolicy, Supervisor};
 pub use tls::{ClientCertPolicy, PolicyVerifier, ServerCertPolicy, unverified_tls};

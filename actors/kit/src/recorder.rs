@@ -22,8 +22,7 @@ impl Recorder {
     const CAPACITY: usize = 64;
 
     /// Records an input. Only the variant name is kept, because the fields may hold secrets.
-    //~ record
-    pub fn note(&self, at: Mono, actor: &'static str, input: &dyn fmt::Debug) {
+    pub fn record(&self, at: Mono, actor: &'static str, input: &dyn fmt::Debug) {
         let mut kind = FirstWord(String::new());
         // The writer fails after the first word, which stops the formatting early.
         let _ = write!(kind, "{input:?}");
@@ -68,8 +67,8 @@ mod tests {
     #[test]
     fn only_the_kind_of_an_input_is_kept() {
         let recorder = Recorder::default();
-        recorder.note(Mono(5), "raft", &Input::Deliver { secret: "hush" });
-        recorder.note(Mono(7), "runtime", &Input::Tick);
+        recorder.record(Mono(5), "raft", &Input::Deliver { secret: "hush" });
+        recorder.record(Mono(7), "runtime", &Input::Tick);
         let tail = recorder.tail();
         assert!(tail.contains("raft       Deliver\n"), "{tail}");
         assert!(tail.contains("runtime    Tick\n"), "{tail}");
@@ -80,7 +79,7 @@ mod tests {
     fn old_steps_are_dropped() {
         let recorder = Recorder::default();
         for at in 0..100 {
-            recorder.note(Mono(at), "raft", &Input::Tick);
+            recorder.record(Mono(at), "raft", &Input::Tick);
         }
         assert_eq!(recorder.tail().lines().count(), Recorder::CAPACITY);
     }

@@ -14,14 +14,13 @@ use std::time::Duration;
 pub struct Deliver<I>(pub I);
 
 /// Performs the effects of a core, immediately or in the background.
-//~ EffectDriver
-pub trait Perform<E>: 'static {
+pub trait EffectDriver<E>: 'static {
     /// Performs an effect. A slow effect is only started here; its result arrives as an input.
     ///
     /// # Errors
     /// [`DriverFailed`] if the driver cannot continue. The shell then stops and the supervisor
     /// applies its stop policy.
-    fn perform(&mut self, effect: E) -> Result<(), Broken>;
+    fn perform(&mut self, effect: E) -> Result<(), DriverFailed>;
 
     /// Returns the time to pass to the core.
     fn now(&self, clock: Clock) -> Now {
@@ -32,8 +31,7 @@ pub trait Perform<E>: 'static {
 /// Fatal error of a driver.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-//~ DriverFailed
-pub struct Broken(pub String);
+pub struct DriverFailed(pub String);
 
 /// Feeds a core the inputs from its mailbox and performs the resulting effects.
 #[derive(Debug)]
@@ -61,7 +59,7 @@ impl<C, P> Shell<C, P>
 where
     C: Core + Unpin + 'static,
     C::Input: fmt::Debug + Send + Unpin,
-    P: Perform<C::Effect> + Unpin,
+    P: EffectDriver<C::Effect> + Unpin,
 {
     /// Creates a shell that notifies `supervisor`, under `name`, when it stops.
     pub fn new(name: &'static str, core: C, driver: P, supervisor: &Supervisor) -> Self {
@@ -111,7 +109,7 @@ impl<C, P> Actor for Shell<C, P>
 where
     C: Core + Unpin + 'static,
     C::Input: fmt::Debug + Send + Unpin,
-    P: Perform<C::Effect> + Unpin,
+    P: EffectDriver<C::Effect> + Unpin,
 {
     type Context = Context<Self>;
 
@@ -131,12 +129,12 @@ impl<C, P> Handler<Deliver<C::Input>> for Shell<C, P>
 where
     C: Core + Unpin + 'static,
     C::Input: fmt::Debug + Send + Unpin,
-    P: Perform<C::Effect> + Unpin,
+    P: EffectDriver<C::Effect> + Unpin,
 {
     type Result = ();
 
     fn handle(&mut self, Deliver(input): Deliver<C::Input>, ctx: &mut Self::Context) {
-        self.recorder.note(self.clock.mono(), self.name, &input);
+        self.recorder.record(self.clock.mono(), self.name, &input);
         self.inbox.push(input);
         if self.inbox.len() == 1 {
             // actix handles this notification only after it has drained the mailbox.
@@ -149,7 +147,7 @@ impl<C, P> Handler<MailboxDrained> for Shell<C, P>
 where
     C: Core + Unpin + 'static,
     C::Input: fmt::Debug + Send + Unpin,
-    P: Perform<C::Effect> + Unpin,
+    P: EffectDriver<C::Effect> + Unpin,
 {
     type Result = ();
 

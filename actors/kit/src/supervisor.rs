@@ -13,19 +13,18 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// Action to take when an actor stops.
-//~ StopPolicy
-pub enum Critical {
+pub enum StopPolicy {
     /// Exit with this code, because the actor's durable state may be inconsistent.
     Exit(u8),
     /// Call this factory to build and connect a new actor.
     Rebuild(Box<dyn FnMut()>),
 }
 
-impl fmt::Debug for Critical {
+impl fmt::Debug for StopPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Critical::Exit(code) => write!(f, "Exit({code})"),
-            Critical::Rebuild(_) => f.write_str("Rebuild"),
+            StopPolicy::Exit(code) => write!(f, "Exit({code})"),
+            StopPolicy::Rebuild(_) => f.write_str("Rebuild"),
         }
     }
 }
@@ -40,7 +39,7 @@ pub struct Supervisor {
 
 #[derive(Debug, Default)]
 struct Shared {
-    actors: BTreeMap<&'static str, Critical>,
+    actors: BTreeMap<&'static str, StopPolicy>,
     stopping: bool,
     exit: watch::Sender<Option<u8>>,
 }
@@ -64,7 +63,7 @@ impl Supervisor {
     }
 
     /// Sets the stop policy of the actor `name`.
-    pub fn supervise(&self, name: &'static str, policy: Critical) {
+    pub fn supervise(&self, name: &'static str, policy: StopPolicy) {
         self.shared.borrow_mut().actors.insert(name, policy);
     }
 
@@ -93,11 +92,11 @@ impl Supervisor {
             return;
         }
         match shared.actors.get(name) {
-            Some(&Critical::Exit(code)) => {
+            Some(&StopPolicy::Exit(code)) => {
                 tracing::error!(actor = name, "actor stopped, shutting down the daemon");
                 shared.exit.send_replace(Some(code));
             }
-            Some(Critical::Rebuild(_)) => {
+            Some(StopPolicy::Rebuild(_)) => {
                 tracing::warn!(actor = name, "actor stopped, rebuilding it");
                 drop(shared);
                 let supervisor = self.clone();
@@ -113,8 +112,8 @@ impl Supervisor {
     fn rebuild(&self, name: &'static str) {
         // Release the borrow before calling the factory, which may register actors.
         let taken = self.shared.borrow_mut().actors.remove(name);
-        let Some(Critical::Rebuild(mut factory)) = taken else { return };
+        let Some(StopPolicy::Rebuild(mut factory)) = taken else { return };
         factory();
-        self.shared.borrow_mut().actors.entry(name).or_insert(Critical::Rebuild(factory));
+        self.shared.borrow_mut().actors.entry(name).or_insert(StopPolicy::Rebuild(factory));
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of the shell: effect order, batching, the timer and rebuilding.
 
 use actix::{Actor, Addr};
-use jaco_kit::{Broken, Clock, Critical, Deliver, Perform, Shell, Supervisor};
+use jaco_kit::{Clock, Deliver, DriverFailed, EffectDriver, Shell, StopPolicy, Supervisor};
 use jaco_kit_core::{Core, Mono, Now};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -41,10 +41,10 @@ impl Core for Echo {
 /// Collects effects and fails on 13.
 struct Collect(Rc<RefCell<Vec<u32>>>);
 
-impl Perform<u32> for Collect {
-    fn perform(&mut self, effect: u32) -> Result<(), Broken> {
+impl EffectDriver<u32> for Collect {
+    fn perform(&mut self, effect: u32) -> Result<(), DriverFailed> {
         if effect == 13 {
-            return Err(Broken("thirteen".to_owned()));
+            return Err(DriverFailed("thirteen".to_owned()));
         }
         self.0.borrow_mut().push(effect);
         Ok(())
@@ -97,7 +97,7 @@ async fn a_broken_driver_stops_the_shell_and_the_factory_builds_a_new_one() {
         let (supervisor, seen, address) = (supervisor.clone(), seen.clone(), address.clone());
         move || *address.borrow_mut() = start(&supervisor, &seen)
     };
-    supervisor.supervise("echo", Critical::Rebuild(Box::new(factory)));
+    supervisor.supervise("echo", StopPolicy::Rebuild(Box::new(factory)));
 
     let first = address.borrow().clone();
     first.send(Deliver(12)).await.unwrap();

@@ -42,8 +42,7 @@ pub struct HelperCommand {
 
 impl HelperCommand {
     /// Runs the current executable as `jacod mesh-helper`, even if its file has been replaced.
-    //~ current_exe
-    pub fn own() -> HelperCommand {
+    pub fn current_exe() -> HelperCommand {
         HelperCommand {
             program: PathBuf::from("/proc/self/exe"),
             name: Some("jacod".into()),
@@ -113,7 +112,7 @@ impl DriverHandle {
         let inner = self.inner.clone();
         match effect {
             Effect::SendProbe { to, probe, size } => inner.send(to, &probe, size),
-            Effect::Notify(_) | Effect::Show(_) => {}
+            Effect::Notify(_) | Effect::PublishStatus(_) => {}
             Effect::Observe { op, towards } => {
                 self.runtime.spawn(async move {
                     let result = inner.observe(&towards).await.map_err(|e| e.fault("observe"));
@@ -139,8 +138,7 @@ impl DriverHandle {
     ///
     /// # Errors
     /// Fails if a request to the kernel or the helper fails.
-    //~ observe
-    pub async fn look(&self) -> Result<Installed, Error> {
+    pub async fn observe(&self) -> Result<Installed, Error> {
         self.inner.observe(&BTreeSet::new()).await
     }
 

@@ -1,6 +1,6 @@
 //! Errors of the mesh driver.
 
-use jaco_netmesh_core::MeshFault;
+use jaco_netmesh_core::MeshError;
 use std::io;
 
 /// A failure of the tunnel, the kernel or the helper.
@@ -44,13 +44,13 @@ impl Error {
     }
 
     /// Converts the error and its sources into a result for the core.
-    pub(crate) fn fault(&self, op: &'static str) -> MeshFault {
+    pub(crate) fn fault(&self, op: &'static str) -> MeshError {
         let mut reason = self.to_string();
         let mut cause = std::error::Error::source(self);
         while let Some(error) = cause {
             reason = format!("{reason}: {error}");
             cause = error.source();
         }
-        MeshFault { op, reason }
+        MeshError { op, reason }
     }
 }

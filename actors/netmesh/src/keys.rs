@@ -54,7 +54,7 @@ impl KeyPair {
         let path = key_path(data_dir);
         let directory = path.parent().unwrap_or(data_dir);
         create_private_directory(directory)?;
-        let bytes = jaco_kit::Seeds.bytes().map_err(Error::io("generate a mesh key"))?;
+        let bytes = jaco_kit::Entropy.bytes().map_err(Error::io("generate a mesh key"))?;
         let pair = KeyPair::new(StaticSecret::from(bytes));
         let next = path.with_extension("key.new");
         write_private(&next, &pair.secret.to_bytes()).map_err(Error::io("write the mesh key"))?;

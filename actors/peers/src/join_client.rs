@@ -54,8 +54,7 @@ pub enum JoinError {
     Setup(#[source] crate::Error),
     /// The response is malformed, too large or truncated. The request may have taken effect.
     #[error("{address} sent an invalid response")]
-    //~ Response
-    Answer {
+    Response {
         address: String,
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
@@ -82,7 +81,7 @@ pub async fn join_call(
     let stream = timeout(TIMEOUT, connect(address, token)).await.map_err(|_| timed_out())??;
     let response = exchange(stream, request);
     let response = timeout(TIMEOUT, response).await.map_err(|_| timed_out())?;
-    response.map_err(|source| JoinError::Answer { address: address.into(), source })
+    response.map_err(|source| JoinError::Response { address: address.into(), source })
 }
 
 /// Connects and verifies the server.

@@ -157,9 +157,9 @@ mod tests {
 
     use jaco_model::{ClusterId, NodeId, WallMs};
 
-    use crate::pki::{Authority, NODE_LIFETIME, NodeKey};
+    use crate::pki::{ClusterCa, NODE_LIFETIME, NodeKey};
 
-    fn issue(ca: &Authority) -> NodeFiles {
+    fn issue(ca: &ClusterCa) -> NodeFiles {
         let (cluster, node) = (ClusterId::from("c"), NodeId::from("n"));
         let key = NodeKey::create().unwrap();
         let now = WallMs(1_790_000_000_000);
@@ -168,8 +168,8 @@ mod tests {
         NodeFiles { roots: ca.cert_pem.clone(), certificate, key: key.key_pem }
     }
 
-    fn ca() -> Authority {
-        Authority::create(&ClusterId::from("c"), WallMs(1_790_000_000_000)).unwrap()
+    fn ca() -> ClusterCa {
+        ClusterCa::create(&ClusterId::from("c"), WallMs(1_790_000_000_000)).unwrap()
     }
 
     #[test]

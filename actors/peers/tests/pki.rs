@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jaco_model::{ClusterId, NodeId, WallMs};
 use jaco_peers::pki::{
-    Authority, BadToken, JoinToken, NODE_LIFETIME, NodeKey, PeerId, certificates_from_pem,
+    BadToken, ClusterCa, JoinToken, NODE_LIFETIME, NodeKey, PeerId, certificates_from_pem,
     csr_key_digest, spki_digest, validity,
 };
 use proptest::prelude::*;
@@ -23,17 +23,17 @@ fn node() -> NodeId {
     NodeId::from("00112233445566778899aabbccddeeff")
 }
 
-fn ca() -> Authority {
-    Authority::create(&cluster(), NOW).unwrap()
+fn ca() -> ClusterCa {
+    ClusterCa::create(&cluster(), NOW).unwrap()
 }
 
-fn sign(ca: &Authority, csr: &[u8]) -> Result<String, jaco_peers::Error> {
+fn sign(ca: &ClusterCa, csr: &[u8]) -> Result<String, jaco_peers::Error> {
     let signed = ca.sign_node(csr, &cluster(), &node(), NOW, NODE_LIFETIME)?;
     Ok(signed.cert_pem)
 }
 
 /// Checks the fields that every node certificate must have, regardless of the CSR.
-fn check_profile(pem: &str, ca: &Authority) {
+fn check_profile(pem: &str, ca: &ClusterCa) {
     let der = certificates_from_pem(pem).unwrap().swap_remove(0);
     let (_, leaf) = X509Certificate::from_der(&der).unwrap();
     let root_der = certificates_from_pem(&ca.cert_pem).unwrap().swap_remove(0);
@@ -86,13 +86,13 @@ fn the_root_is_a_ca_for_ten_years() {
 fn a_stored_root_is_checked() {
     let (one, other) = (ca(), ca());
     assert_ne!(spki_digest(&one.cert_pem).unwrap(), spki_digest(&other.cert_pem).unwrap());
-    assert!(Authority::from_pem(&one.cert_pem, &one.key_pem).is_ok());
-    assert!(Authority::from_pem(&one.cert_pem, &other.key_pem).is_err());
-    assert!(Authority::from_pem("", &one.key_pem).is_err());
-    assert!(Authority::from_pem(&one.cert_pem, "nonsense").is_err());
+    assert!(ClusterCa::from_pem(&one.cert_pem, &one.key_pem).is_ok());
+    assert!(ClusterCa::from_pem(&one.cert_pem, &other.key_pem).is_err());
+    assert!(ClusterCa::from_pem("", &one.key_pem).is_err());
+    assert!(ClusterCa::from_pem(&one.cert_pem, "nonsense").is_err());
     let key = NodeKey::create().unwrap();
     let leaf = sign(&one, &key.csr_der).unwrap();
-    assert!(Authority::from_pem(&leaf, &key.key_pem).is_err(), "a node is not a CA");
+    assert!(ClusterCa::from_pem(&leaf, &key.key_pem).is_err(), "a node is not a CA");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn names_and_times_that_do_not_fit_are_rejected() {
         let node = NodeId::from(bad);
         let refused = ca.sign_node(&csr, &cluster(), &node, NOW, NODE_LIFETIME);
         assert!(matches!(refused, Err(jaco_peers::Error::Name { .. })), "{bad}");
-        assert!(Authority::create(&ClusterId::from(bad), NOW).is_err(), "{bad}");
+        assert!(ClusterCa::create(&ClusterId::from(bad), NOW).is_err(), "{bad}");
     }
     for now in [u64::MAX, u64::MAX / 1_000, 253_402_300_799_000] {
         let refused = ca.sign_node(&csr, &cluster(), &node(), WallMs(now), NODE_LIFETIME);

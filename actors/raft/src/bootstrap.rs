@@ -63,8 +63,7 @@ pub(crate) fn replace(disk: &dyn Disk, data_dir: &Path, marker: &Marker) -> Resu
 /// directory as a backup. The raft id can stay, because no other member has seen its votes.
 ///
 /// A crash leaves either the old files or the new ones, in `raft.new` or `raft`.
-//~ recover_from_snapshot
-pub(crate) fn revive(
+pub(crate) fn recover_from_snapshot(
     disk: &dyn Disk,
     data_dir: &Path,
     marker: &Marker,

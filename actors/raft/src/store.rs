@@ -103,14 +103,16 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::StorageIncomplete`] if there is no such snapshot; otherwise as [`Store::open`].
-    //~ recover_from_snapshot
-    pub fn revive(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Store, Loaded), Error> {
+    pub fn recover_from_snapshot(
+        disk: Arc<dyn Disk>,
+        data_dir: &Path,
+    ) -> Result<(Store, Loaded), Error> {
         let lock = lock_dir(&*disk, data_dir)?;
         let (marker, file) = last_own_snapshot(&*disk, data_dir)?.ok_or_else(|| {
             let missing = raft_dir(data_dir).join("snap-*.snap");
             Error::StorageIncomplete { missing, present: "the node marker" }
         })?;
-        bootstrap::revive(&*disk, data_dir, &marker, file)?;
+        bootstrap::recover_from_snapshot(&*disk, data_dir, &marker, file)?;
         Store::reopen(disk, data_dir, lock)
     }
 

@@ -123,7 +123,7 @@ struct Inner {
 impl Inner {
     async fn execute(&self, effect: Effect) -> Option<Input> {
         Some(match effect {
-            Effect::Seated(_) | Effect::SetKillList(_) => return None,
+            Effect::LocalAddresses(_) | Effect::SetKillList(_) => return None,
             Effect::RenewLease { op } => Input::LeaseRenewed { op, is_current: false },
             Effect::Propose { op, .. } => Input::Proposed { op, result: Err(misrouted()) },
             Effect::Observe { op } => {
@@ -258,8 +258,7 @@ impl Inner {
 }
 
 /// The fault of a request while [`DriverHandle::engine`] is `None`.
-//~ engine_unavailable
-pub fn engine_away() -> Fault {
+pub fn engine_unavailable() -> Fault {
     Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer").with("op", "connect")
 }
 

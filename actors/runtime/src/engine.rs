@@ -71,7 +71,7 @@ impl Engine {
             .filter(|path| path.starts_with('/'))
             .ok_or_else(|| Error::Host(docker_host.to_owned()))?;
         let unreachable =
-            |error| Error::Silent { path: path.to_owned(), reason: error_message(&error) };
+            |error| Error::Unreachable { path: path.to_owned(), reason: error_message(&error) };
         let docker =
             Docker::connect_with_unix(path, QUERY_TIMEOUT.as_secs(), bollard::API_DEFAULT_VERSION)
                 .map_err(unreachable)?;

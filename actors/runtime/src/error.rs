@@ -13,8 +13,7 @@ pub enum Error {
     Host(String),
     /// The socket is missing or closed, or the engine does not respond.
     #[error("Docker Engine at {path} does not answer: {reason}; check: systemctl status docker")]
-    //~ Unreachable
-    Silent { path: String, reason: String },
+    Unreachable { path: String, reason: String },
     /// The engine and JACO have no API version in common.
     #[error(
         "Docker Engine {version} speaks API {oldest} to {newest}, but {} to {} is needed; \

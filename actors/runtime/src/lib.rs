@@ -26,7 +26,7 @@ mod saved_logs;
 mod watch;
 
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
-pub use driver::{Driver, DriverHandle, EngineConfig, engine_away};
+pub use driver::{Driver, DriverHandle, EngineConfig, engine_unavailable};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use files::Content;

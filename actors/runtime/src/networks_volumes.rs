@@ -42,8 +42,7 @@ impl Engine {
     }
 
     /// Returns true if a container of this cluster exists. Returns false if the engine fails.
-    //~ has_containers_of
-    pub async fn runs_any_of(&self, cluster_id: &str) -> bool {
+    pub async fn has_containers_of(&self, cluster_id: &str) -> bool {
         self.containers(cluster_id).await.is_ok_and(|containers| !containers.is_empty())
     }
 

@@ -15,14 +15,13 @@ impl Engine {
     ///
     /// # Errors
     /// Fails if the engine cannot list them.
-    //~ purge
-    pub async fn clear(
+    pub async fn purge(
         &self,
         cluster_id: &str,
         volumes: bool,
     ) -> Result<Vec<EngineFault>, EngineFault> {
         let found = self.observe(cluster_id).await?;
-        let ends = found.containers.iter().map(|container| self.end(&container.id));
+        let ends = found.containers.iter().map(|container| self.force_remove(&container.id));
         let mut outcomes = futures_util::future::join_all(ends).await;
         for network in &found.networks {
             outcomes.push(self.remove_network(&network.name).await);
@@ -34,8 +33,7 @@ impl Engine {
     }
 
     /// Stops and removes a container with its anonymous volumes.
-    //~ force_remove
-    async fn end(&self, container: &str) -> Result<(), EngineFault> {
+    async fn force_remove(&self, container: &str) -> Result<(), EngineFault> {
         // If the stop fails, the forced removal kills the container.
         let _ = self.stop(container, GRACE).await;
         let options = RemoveContainerOptionsBuilder::new().v(true).force(true).build();

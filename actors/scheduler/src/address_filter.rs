@@ -48,7 +48,7 @@ impl<'a> AddressAllocator<'a> {
     /// Reads the allocations at cluster time `at`.
     pub(crate) fn from_state(state: &'a State, at: WallMs) -> AddressAllocator<'a> {
         let has_ipam = state.cluster.as_ref().is_some_and(|cluster| cluster.ipam.is_some());
-        let free = state.free_space(at);
+        let free = state.free_blocks_at(at);
         AddressAllocator { state, at, has_ipam, free, new: BTreeMap::new() }
     }
 

@@ -65,7 +65,7 @@ impl<'a> ClusterCapacity<'a> {
             NodeCapacity {
                 node,
                 allocated,
-                is_flapping: node.steadiness.spared_until(at).is_some(),
+                is_flapping: node.steadiness.damped_until(at).is_some(),
                 rejection: filter::check_schedulable(node),
                 engine: filter::check_engine(node),
             }

@@ -48,7 +48,7 @@ impl<'a> Pass<'a> {
         // With a difference of one, a move would only swap the roles of the two nodes.
         let fits = |node: &&Node| {
             filter::check_node(node, service.spec).is_none()
-                && node.steadiness.spared_until(at).is_none()
+                && node.steadiness.damped_until(at).is_none()
                 && load(node) + 2 <= most
         };
         let nodes = self.state.nodes.values().map(AsRef::as_ref).filter(fits);

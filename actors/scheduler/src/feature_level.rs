@@ -39,6 +39,6 @@ impl FeatureLevelTimer {
             self.proposed = Some(now.mono);
         }
         self.update_deadline(state, now);
-        is_due.then(|| state.known_level())
+        is_due.then(|| state.supported_level())
     }
 }

@@ -27,8 +27,7 @@ const PASSES_MAX: usize = 20_000;
 /// Parameters of a preview.
 #[derive(Clone, Debug)]
 pub struct Preview {
-    //~ request
-    pub wish: ApplyDeployment,
+    pub request: ApplyDeployment,
     /// Nodes to treat as down.
     pub without_nodes: BTreeSet<NodeName>,
 }
@@ -39,11 +38,11 @@ pub struct Preview {
 ///
 /// Returns the error with which the real apply would be rejected.
 pub fn preview(state: &State, preview: &Preview) -> Result<PlanView, Fault> {
-    let name = preview.wish.spec.name.clone();
+    let name = preview.request.spec.name.clone();
     let before = state.deployments.get(&name).map_or(Revision(0), |deployment| deployment.revision);
     let mut dry_run = DryRun::of(state, &name);
     dry_run.mark_down(&preview.without_nodes);
-    dry_run.send(Command::Apply(Box::new(preview.wish.clone())))?;
+    dry_run.send(Command::Apply(Box::new(preview.request.clone())))?;
     dry_run.run();
     Ok(dry_run.report(state, before))
 }

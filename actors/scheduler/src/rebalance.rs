@@ -12,7 +12,7 @@ use crate::reconcile_service::Service;
 use crate::timers::LocalState;
 use jaco_kit_core::Mono;
 use jaco_model::NodeId;
-use jaco_model::command::{Command, Sight};
+use jaco_model::command::{Command, NodeEvent};
 use jaco_model::entity::{Instance, Node};
 use jaco_model::spec::PlacementPolicy;
 use std::cmp::Reverse;
@@ -117,14 +117,14 @@ impl<'a> Pass<'a> {
             let (Some(source), Some(usage)) = (state.nodes.get(&id), usage) else { continue };
             match self.relieve(source, usage) {
                 Ok(facts) => {
-                    events.push(audit_event(source, usage, Sight::RebalanceMoved, facts));
+                    events.push(audit_event(source, usage, NodeEvent::RebalanceMoved, facts));
                     break;
                 }
                 Err(skip) => {
                     // Audit each node and reason only once per `SKIP_AUDIT_EVERY`.
                     if *self.local.rebalancer.skipped.entry((id, skip)).or_insert(now) == now {
                         let facts = vec![("reason", skip.as_str().to_owned())];
-                        events.push(audit_event(source, usage, Sight::RebalanceSkipped, facts));
+                        events.push(audit_event(source, usage, NodeEvent::RebalanceSkipped, facts));
                     }
                 }
             }
@@ -254,7 +254,7 @@ impl<'a> Pass<'a> {
     }
 }
 
-fn audit_event(source: &Node, usage: Usage, kind: Sight, mut facts: Facts) -> Command {
+fn audit_event(source: &Node, usage: Usage, kind: NodeEvent, mut facts: Facts) -> Command {
     let dominant = if usage.cpu >= usage.memory { "cpu" } else { "memory" };
     facts.extend([
         ("src", source.name.to_string()),

@@ -99,7 +99,7 @@ impl<'a> SlotView<'a> {
         let Some(newest) = up_to_date.last().copied() else { return };
         let has_recovered = |old: &&Instance| {
             let Some(node) = state.nodes.get(&old.node) else { return false };
-            let is_steady = node.steadiness.spared_until(state.cluster_time()).is_none();
+            let is_steady = node.steadiness.damped_until(state.cluster_time()).is_none();
             let is_dated = state.feature_level() >= level::LIVENESS_TIMES;
             let since = node.liveness_since;
             let is_back = since.map_or(!is_dated, |since| since >= newest.created_at);

@@ -255,7 +255,7 @@ impl Script {
     /// Previews an apply of the spec, treating the nodes in `without` as down.
     fn plan(&self, without: &[&str]) -> String {
         let without_nodes = without.iter().map(|name| NodeName::new(*name)).collect();
-        let preview = Preview { wish: world::apply_request(self.spec.clone()), without_nodes };
+        let preview = Preview { request: world::apply_request(self.spec.clone()), without_nodes };
         let view = match jaco_scheduler::preview(&self.world.state, &preview) {
             Ok(view) => view,
             Err(fault) => return format!("refused: {fault}\n"),

@@ -7,7 +7,7 @@ use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
-    AcmeAccount, AcmeOrder, AcmeStanding, AuditEvent, Block, Certificate, ChallengeToken,
+    AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, Block, Certificate, ChallengeToken,
     ClusterMeta, ClusterNetwork, Credential, CredentialKey, Deployment, Instance, JoinToken,
     Keyring, Node, Object, ObjectKey, Quarantine, Replica, RevisionRecord, Rollout, Scope,
     ScopeRecord, Slot, SlotAddress, StoredImage, Tombstone, Volume,
@@ -63,8 +63,7 @@ pub struct State {
     /// ACME accounts by directory and contact.
     pub acme_accounts: OrdMap<(String, String), Arc<AcmeAccount>>,
     /// Registration failures, clock skew and order counts, by directory and contact.
-    //~ acme_directories
-    pub acme_standings: OrdMap<(String, String), Arc<AcmeStanding>>,
+    pub acme_directories: OrdMap<(String, String), Arc<AcmeDirectoryState>>,
     /// The running order of each domain.
     pub acme_orders: OrdMap<String, Arc<AcmeOrder>>,
     /// Responses to ACME challenges, by domain and token.
@@ -151,8 +150,7 @@ impl State {
     }
 
     /// Returns the running instance of `service` whose network namespace `instance` joins.
-    //~ namespace_owner
-    pub fn host_of(&self, instance: &Instance, service: &ServiceName) -> Option<&Instance> {
+    pub fn namespace_owner(&self, instance: &Instance, service: &ServiceName) -> Option<&Instance> {
         let is_host = |other: &&Instance| {
             other.deployment == instance.deployment
                 && other.service == *service
@@ -208,8 +206,7 @@ impl State {
     }
 
     /// Returns the volumes with this name, sorted by node.
-    //~ volumes_named
-    pub fn volumes_called<'a>(
+    pub fn volumes_named<'a>(
         &'a self,
         name: &'a str,
     ) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {

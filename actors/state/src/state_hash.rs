@@ -81,7 +81,7 @@ impl State {
         add_all(&mut sum, self.credentials.values());
         add_all(&mut sum, self.quarantine.values());
         add_all(&mut sum, self.acme_accounts.values());
-        add_all(&mut sum, self.acme_standings.values());
+        add_all(&mut sum, self.acme_directories.values());
         add_all(&mut sum, self.acme_orders.values());
         add_all(&mut sum, self.challenge_tokens.values());
         add_all(&mut sum, self.certificates.values());

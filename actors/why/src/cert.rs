@@ -6,20 +6,20 @@
 use crate::chain::{BrokenLink, Chain, Link};
 use crate::checks::Context;
 use crate::ingress::{dns_link, listener_links};
-use jaco_model::entity::ClockSuspicion;
+use jaco_model::entity::CaClockSkew;
 use jaco_model::spec::TlsMode;
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, WallMs};
 use jaco_state::{
-    AcmeBudget, CertificateAlarm, CertificateRow, RouteOf, Wildcards, acme_budget, acme_domains,
-    certificate, own_certificate_alarm, owner_of, routes_of_host,
+    AcmeBudget, CertificateAlarm, CertificateRow, DeploymentRoute, Wildcards, acme_budget,
+    acme_domains, certificate, custom_certificate_alarm, domain_owner, routes_of_host,
 };
 use std::collections::BTreeSet;
 
 pub(crate) fn explain(cx: Context<'_>, host: &str) -> WhyView {
     let mut chain = Chain::new("cert", host.to_owned());
     let routes = routes_of_host(cx.state, host);
-    let Some((owner, first)) = owner_of(&routes) else {
+    let Some((owner, first)) = domain_owner(&routes) else {
         dns_link(cx, &mut chain, host);
         let detail = format!("no route has the domain {host}, so no certificate is requested");
         let fix = "add a route to jaco.yaml and apply; `jaco get certs` lists all certificates";
@@ -38,8 +38,13 @@ pub(crate) fn explain(cx: Context<'_>, host: &str) -> WhyView {
 }
 
 /// Adds the certificate's links.
-pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, host: &str, routes: &[RouteOf<'_>]) {
-    let Some((owner, route)) = owner_of(routes) else { return };
+pub(crate) fn links(
+    cx: Context<'_>,
+    chain: &mut Chain,
+    host: &str,
+    routes: &[DeploymentRoute<'_>],
+) {
+    let Some((owner, route)) = domain_owner(routes) else { return };
     match &route.tls {
         TlsMode::Off => {
             let detail = "none: the route has `tls: off` and is served over plain HTTP";
@@ -79,7 +84,7 @@ fn wildcard_links(
 ) -> bool {
     let (state, now) = (cx.state, cx.observed.now);
     let wildcards = Wildcards::of(state);
-    let Some(found) = wildcards.instead(state, domain, owner, now) else { return false };
+    let Some(found) = wildcards.serving_or_pending(state, domain, owner, now) else { return false };
     let parent = found.domain;
     let detail = match found.validity {
         Some(_) => format!("the certificate of {parent} also covers {domain}"),
@@ -90,13 +95,13 @@ fn wildcard_links(
         (TlsMode::Own(secret), Some((_, end))) => {
             let detail = format!("from the secret {secret}, valid until {end}");
             let fix = replace_secret_fix(secret);
-            let alarm = own_certificate_alarm(end, now);
+            let alarm = custom_certificate_alarm(end, now);
             chain.add("certificate", "state", expiry_link(alarm, detail, fix));
         }
         _ => acme_links(cx, chain, parent),
     }
     // The wildcard's renewal is overdue, so the domain orders its own certificate.
-    if !found.suffices(now) {
+    if !found.covers_subdomains(now) {
         last_error_link(chain, &certificate(state, domain), now);
     }
     true
@@ -117,7 +122,7 @@ fn own_certificate_link(cx: Context<'_>, chain: &mut Chain, secret: &str) {
         }
         Some(Ok(end)) => {
             let detail = format!("from the secret {secret}, valid until {end}");
-            expiry_link(own_certificate_alarm(*end, now), detail, fix)
+            expiry_link(custom_certificate_alarm(*end, now), detail, fix)
         }
     };
     chain.add("certificate", "state", link);
@@ -247,7 +252,7 @@ fn last_error_link(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
 fn accounts(cx: Context<'_>, domain: &str) -> BTreeSet<(String, String)> {
     let Some(config) = acme_domains(cx.state).remove(domain) else { return BTreeSet::new() };
     let state = cx.state;
-    let all = state.acme_accounts.keys().chain(state.acme_standings.keys());
+    let all = state.acme_accounts.keys().chain(state.acme_directories.keys());
     let ours = |key: &&(String, String)| config.contact.is_empty() || key.1 == config.contact;
     all.filter(ours).cloned().collect()
 }
@@ -269,8 +274,8 @@ fn rate_limit_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
             let fix = "wait: orders resume automatically; existing certificates are still served";
             chain.add("hold", "state", Err(BrokenLink::new("rate_limited", detail, fix)));
         }
-        let clock = state.acme_standings.get(&key).and_then(|standing| standing.clock);
-        if let Some(ClockSuspicion { authority: theirs, cluster }) = clock {
+        let clock = state.acme_directories.get(&key).and_then(|standing| standing.clock);
+        if let Some(CaClockSkew { authority: theirs, cluster }) = clock {
             let detail = format!("the time at {ca} was {theirs} when cluster time was {cluster}");
             let fix = "synchronise the nodes' clocks (`timedatectl`, chrony); orders are paused \
                        until then";

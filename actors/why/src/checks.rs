@@ -2,7 +2,7 @@
 
 use crate::chain::{BrokenLink, Chain, Link, list};
 use crate::endpoint::{hostname, is_down};
-use crate::facts::{Facts, Filter, Flow, Known, Table};
+use crate::facts::{Facts, FirewallFacts, Flow, Observations, TableFacts};
 use jaco_model::entity::{Block, Scope};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_state::State;
@@ -15,7 +15,7 @@ pub(crate) type Service<'s> = (&'s DeploymentName, &'s ServiceName);
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub(crate) state: &'a State,
-    pub(crate) observed: &'a Known,
+    pub(crate) observed: &'a Observations,
 }
 
 impl<'a> Context<'a> {
@@ -83,7 +83,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    fn firewall(&self, node: &NodeId, filter: &Filter, flow: Flow) -> Link {
+    fn firewall(&self, node: &NodeId, filter: &FirewallFacts, flow: Flow) -> Link {
         let host = self.host(node);
         let (from, to) = (self.range(flow.from), self.range(flow.to));
         let table = firewall_table(&host, filter)?;
@@ -291,7 +291,7 @@ impl<'a> Context<'a> {
     }
 }
 
-fn firewall_table<'f>(host: &str, filter: &'f Filter) -> Result<&'f Table, BrokenLink> {
+fn firewall_table<'f>(host: &str, filter: &'f FirewallFacts) -> Result<&'f TableFacts, BrokenLink> {
     let detail = match (&filter.unread, &filter.table) {
         (None, Some(table)) => return Ok(table),
         (None, None) => format!("the firewall is not installed on {host}"),

@@ -26,7 +26,7 @@ impl<'s> Endpoint<'s> {
         let mode = service.container.network_mode.clone();
         let (holder, holder_spec) = match &mode {
             NetworkMode::Service(name) => {
-                (state.host_of(instance, name), spec.services.get(name).unwrap_or(service))
+                (state.namespace_owner(instance, name), spec.services.get(name).unwrap_or(service))
             }
             _ => (Some(instance), service),
         };

@@ -11,8 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 /// The facts to collect on one node, in addition to its general firewall, mesh and DNS status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ FactsRequest
-pub struct Look {
+pub struct FactsRequest {
     /// Flows to check against the firewall and the tunnel. Results have the same order.
     pub flows: Vec<Flow>,
     /// The mesh peer to report on.
@@ -50,35 +49,33 @@ pub struct Facts {
     pub index: u64,
     /// Peers that the node suspects to be down.
     pub suspects: BTreeSet<NodeId>,
-    pub filter: Filter,
-    pub mesh: Mesh,
+    pub filter: FirewallFacts,
+    pub mesh: MeshStatus,
     /// The requested bridges that exist.
-    pub bridges: BTreeMap<String, Bridge>,
-    pub names: Names,
+    pub bridges: BTreeMap<String, BridgeFacts>,
+    pub names: DnsFacts,
     /// `None` if not requested.
-    pub container: Option<Container>,
+    pub container: Option<ContainerStatus>,
     /// The ingress; `None` if not requested or not reported by this node's version.
-    pub door: Option<Door>,
+    pub door: Option<IngressFacts>,
 }
 
 /// The firewall status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ FirewallFacts
-pub struct Filter {
+pub struct FirewallFacts {
     /// The reason why isolation is unavailable; `None` if the last self-test passed.
     pub fault: Option<String>,
     /// The error from reading the table.
     pub unread: Option<String>,
     /// `None` if the table does not exist.
-    pub table: Option<Table>,
+    pub table: Option<TableFacts>,
 }
 
 /// A summary of the nftables table in the kernel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ TableFacts
-pub struct Table {
+pub struct TableFacts {
     /// Number of rules in all chains.
     pub rules: usize,
     /// For each requested flow, true if its pair of blocks is allowed.
@@ -96,8 +93,7 @@ pub struct Table {
 /// The mesh status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ MeshStatus
-pub struct Mesh {
+pub struct MeshStatus {
     /// `kernel` or `userspace`; empty when the driver could not start.
     pub kind: String,
     /// The error that prevents the mesh from being configured.
@@ -112,14 +108,13 @@ pub struct Mesh {
     /// Probe result for each peer: `ok`, `one_way` or `dead`.
     pub paths: BTreeMap<NodeId, String>,
     /// The requested peer; `None` if the tunnel does not have it.
-    pub peer: Option<Peer>,
+    pub peer: Option<PeerFacts>,
 }
 
 /// A WireGuard peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ PeerFacts
-pub struct Peer {
+pub struct PeerFacts {
     pub endpoint: Option<SocketAddr>,
     /// Seconds since the last handshake.
     pub handshake_seconds: Option<u64>,
@@ -130,8 +125,7 @@ pub struct Peer {
 /// The status of an existing bridge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ BridgeFacts
-pub struct Bridge {
+pub struct BridgeFacts {
     pub is_up: bool,
     pub mtu: u32,
 }
@@ -139,21 +133,19 @@ pub struct Bridge {
 /// The status of a node's DNS responder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ DnsFacts
-pub struct Names {
+pub struct DnsFacts {
     /// True if the responder is running.
     pub is_there: bool,
     /// Gateway addresses on which it listens.
     pub listening: BTreeSet<Ipv4Addr>,
     /// The answer to the requested query, if there was one.
-    pub told: Option<Told>,
+    pub told: Option<DnsAnswer>,
 }
 
 /// The responder's answer to a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-//~ DnsAnswer
-pub enum Told {
+pub enum DnsAnswer {
     /// The query is dropped, because its source address is unknown.
     Stranger,
     /// The name is not a valid DNS name.
@@ -171,13 +163,12 @@ pub enum Told {
     /// REFUSED.
     Refused,
     /// The query is forwarded to these resolvers, in order.
-    Forward(Vec<Upstream>),
+    Forward(Vec<UpstreamResolver>),
 }
 
 /// An upstream resolver for external names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-//~ UpstreamResolver
-pub struct Upstream {
+pub struct UpstreamResolver {
     pub address: SocketAddr,
     /// True if its last query failed or it causes a forwarding loop.
     pub is_failing: bool,
@@ -186,8 +177,7 @@ pub struct Upstream {
 /// A container's status according to the engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ ContainerStatus
-pub struct Container {
+pub struct ContainerStatus {
     /// The error from querying the engine.
     pub unread: Option<String>,
     /// `running`, `exited` and so on; `None` when there is no such container.
@@ -199,8 +189,7 @@ pub struct Container {
 /// The ingress status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ IngressFacts
-pub struct Door {
+pub struct IngressFacts {
     /// Addresses of the HTTP listeners, such as `0.0.0.0:80`.
     pub http: BTreeSet<String>,
     /// Addresses of the HTTPS listeners.
@@ -223,8 +212,7 @@ pub type Resolved = Result<BTreeSet<IpAddr>, String>;
 
 /// All data outside the replicated state that an explanation uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-//~ Observations
-pub struct Known {
+pub struct Observations {
     /// The facts or the request error of each queried node.
     pub facts: BTreeMap<NodeId, Result<Facts, String>>,
     /// Peers that the local node suspects to be down.

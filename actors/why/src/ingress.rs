@@ -3,7 +3,7 @@
 use crate::chain::{BrokenLink, Chain, Link, list};
 use crate::checks::Context;
 use crate::endpoint::is_down;
-use crate::facts::{Door, Look, Resolved};
+use crate::facts::{FactsRequest, IngressFacts, Resolved};
 use jaco_model::NodeId;
 use jaco_model::entity::Node;
 use jaco_model::spec::TlsMode;
@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 /// Queries all nodes, because every node serves every host.
-pub(crate) fn requests(state: &State, host: &str) -> BTreeMap<NodeId, Look> {
-    let request = Look { host: Some(host.to_owned()), ..Look::default() };
+pub(crate) fn requests(state: &State, host: &str) -> BTreeMap<NodeId, FactsRequest> {
+    let request = FactsRequest { host: Some(host.to_owned()), ..FactsRequest::default() };
     state.nodes.keys().map(|node| (node.clone(), request.clone())).collect()
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn listener_links(cx: Context<'_>, chain: &mut Chain, tls: Option<&Tl
     }
 }
 
-pub(crate) fn listener_link(host: &str, ingress: &Door, tls: Option<&TlsMode>) -> Link {
+pub(crate) fn listener_link(host: &str, ingress: &IngressFacts, tls: Option<&TlsMode>) -> Link {
     // For a route only the HTTP proxy's sockets matter; for a node (`tls` is `None`) all do. A
     // route still works if another process holds only the IPv6 port.
     let has_ipv4 = |key: &str| {
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn a_port_that_is_taken_for_ipv6_alone_breaks_no_route() {
         let closed = [("http [::]:80".to_owned(), "in use".to_owned())];
-        let mut ingress = Door { closed: closed.into(), ..Door::default() };
+        let mut ingress = IngressFacts { closed: closed.into(), ..IngressFacts::default() };
         ingress.http.insert("0.0.0.0:80".to_owned());
         assert!(listener_link("n1", &ingress, Some(&TlsMode::Off)).is_ok());
         assert!(listener_link("n1", &ingress, None).is_err(), "all sockets count for a node");

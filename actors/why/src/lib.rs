@@ -27,8 +27,9 @@ mod replica;
 mod route;
 
 pub use facts::{
-    Bridge, Container, DnsQuery, Door, Facts, Filter, Flow, Known, Look, Mesh, Names, Peer,
-    Resolved, Table, Told, Upstream,
+    BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, DnsQuery, Facts, FactsRequest,
+    FirewallFacts, Flow, IngressFacts, MeshStatus, Observations, PeerFacts, Resolved, TableFacts,
+    UpstreamResolver,
 };
 
 use jaco_model::view::{WhyQuestion, WhyView};
@@ -40,27 +41,24 @@ use subject::{Destination, Subject};
 
 /// A question resolved against one snapshot of the state.
 #[derive(Clone, Debug)]
-//~ Diagnosis
-pub struct Case {
+pub struct Diagnosis {
     state: Arc<State>,
     subject: Subject,
 }
 
-impl Case {
+impl Diagnosis {
     /// Resolves the subject of `question`.
     ///
     /// # Errors
     /// Returns `not_found`, with a suggestion, if the subject does not exist, and `usage` if the
     /// question is malformed.
-    //~ new
-    pub fn open(state: Arc<State>, question: &WhyQuestion) -> Result<Case, Fault> {
+    pub fn new(state: Arc<State>, question: &WhyQuestion) -> Result<Diagnosis, Fault> {
         let subject = Subject::read(&state, question)?;
-        Ok(Case { state, subject })
+        Ok(Diagnosis { state, subject })
     }
 
     /// Returns the facts to request from each node involved.
-    //~ requests
-    pub fn looks(&self) -> BTreeMap<NodeId, Look> {
+    pub fn requests(&self) -> BTreeMap<NodeId, FactsRequest> {
         let state = &self.state;
         let mut requests = match &self.subject {
             Subject::Replica(slot) => replica::requests(state, slot),
@@ -86,7 +84,7 @@ impl Case {
     }
 
     /// Builds the explanation from the collected facts.
-    pub fn explain(&self, observed: &Known) -> WhyView {
+    pub fn explain(&self, observed: &Observations) -> WhyView {
         let cx = checks::Context { state: &self.state, observed };
         match &self.subject {
             Subject::Replica(slot) => {

@@ -6,7 +6,7 @@
 use crate::chain::{BrokenLink, Chain, Link, list};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::{Endpoint, hostname, is_down};
-use crate::facts::{DnsQuery, Facts, Look, Told, Upstream};
+use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, UpstreamResolver};
 use crate::name_target::{NameKind, NameTarget, ServiceMatch, find_target};
 use crate::path::container_link;
 use crate::replica::fix_for;
@@ -22,11 +22,11 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAX_LISTED_REPLICAS: usize = 10;
 
 /// Requests the answer of the responder on the client's node.
-pub(crate) fn requests(state: &State, name: &str, from: &Slot) -> BTreeMap<NodeId, Look> {
+pub(crate) fn requests(state: &State, name: &str, from: &Slot) -> BTreeMap<NodeId, FactsRequest> {
     let Some(instance) = from.instance(state) else { return BTreeMap::new() };
     let endpoint = Endpoint::of(state, instance);
     let ask = endpoint.any_address().map(|source| DnsQuery { source, name: name.to_owned() });
-    [(instance.node.clone(), Look { ask, ..Look::default() })].into()
+    [(instance.node.clone(), FactsRequest { ask, ..FactsRequest::default() })].into()
 }
 
 pub(crate) fn explain(cx: Context<'_>, name: &str, from: &Slot) -> WhyView {
@@ -320,7 +320,7 @@ fn answer_link(
     endpoint: &Endpoint<'_>,
     target: &NameTarget<'_>,
     facts: &Facts,
-    answer: &Told,
+    answer: &DnsAnswer,
 ) -> Link {
     let host = cx.host(endpoint.node());
     let behind = facts.index.saturating_add(1) < cx.state.applied_index;
@@ -333,37 +333,37 @@ fn answer_link(
     };
     let is_outside = matches!(target, NameTarget::External | NameTarget::Reverse);
     match answer {
-        Told::Addresses(addresses) => Ok(list(addresses)),
-        Told::Services(targets) => {
+        DnsAnswer::Addresses(addresses) => Ok(list(addresses)),
+        DnsAnswer::Services(targets) => {
             let texts = targets.iter().map(|(port, target)| format!("{target}:{port}"));
             Ok(list(texts.collect::<BTreeSet<String>>()))
         }
-        Told::Pointer(name) => Ok(name.clone()),
-        Told::Forward(upstreams) if is_outside => forwarded(&host, upstreams),
-        Told::Forward(_) => {
+        DnsAnswer::Pointer(name) => Ok(name.clone()),
+        DnsAnswer::Forward(upstreams) if is_outside => forwarded(&host, upstreams),
+        DnsAnswer::Forward(_) => {
             let detail = "forwarded upstream, because its last label is a top-level domain";
             let fix = "add .jaco.internal to the name";
             Err(BrokenLink::new("dns_forwarded", detail, fix))
         }
-        Told::Stranger => {
+        DnsAnswer::Stranger => {
             let detail = format!("no answer: {host} does not recognise the client's address");
             Err(BrokenLink::new("dns_stranger", detail, stale_fix()))
         }
-        Told::Empty => {
+        DnsAnswer::Empty => {
             let detail = "no address (NOERROR without an answer)";
             Err(BrokenLink::new("dns_no_data", detail, stale_fix()))
         }
-        Told::Missing => {
+        DnsAnswer::Missing => {
             Err(BrokenLink::new("dns_no_name", "there is no such name (NXDOMAIN)", stale_fix()))
         }
-        Told::NoName | Told::Refused => {
+        DnsAnswer::NoName | DnsAnswer::Refused => {
             let detail = "refused: not a valid DNS name";
             Err(BrokenLink::new("unknown_name", detail, "use a name of dot-separated labels"))
         }
     }
 }
 
-fn forwarded(host: &str, upstreams: &[Upstream]) -> Link {
+fn forwarded(host: &str, upstreams: &[UpstreamResolver]) -> Link {
     let resolvers = upstreams.iter().map(|one| match one.is_failing {
         true => format!("{} (failing)", one.address),
         false => one.address.to_string(),

@@ -4,7 +4,7 @@
 use crate::chain::{BrokenLink, Chain, Link, list};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::is_down;
-use crate::facts::{Facts, Look};
+use crate::facts::{Facts, FactsRequest};
 use crate::ingress::listener_link;
 use jaco_model::entity::Node;
 use jaco_model::view::WhyView;
@@ -12,8 +12,8 @@ use jaco_model::{ErrorCode, NodeId};
 use std::collections::BTreeMap;
 
 /// Queries only the node itself. The empty `host` requests the ingress listeners without a route.
-pub(crate) fn requests(id: &NodeId) -> BTreeMap<NodeId, Look> {
-    [(id.clone(), Look { host: Some(String::new()), ..Look::default() })].into()
+pub(crate) fn requests(id: &NodeId) -> BTreeMap<NodeId, FactsRequest> {
+    [(id.clone(), FactsRequest { host: Some(String::new()), ..FactsRequest::default() })].into()
 }
 
 pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {

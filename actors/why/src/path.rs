@@ -8,7 +8,7 @@ use crate::address;
 use crate::chain::{BrokenLink, Chain, Link, list};
 use crate::checks::Context;
 use crate::endpoint::{Endpoint, endpoint_at};
-use crate::facts::{Flow, Look};
+use crate::facts::{FactsRequest, Flow};
 use crate::replica::fix_for;
 use crate::subject::{Destination, Port, Slot};
 use jaco_model::entity::Scope;
@@ -91,30 +91,36 @@ fn resolve_path<'s>(state: &'s State, from: &Slot, to: &Destination) -> Option<R
 }
 
 /// Requests facts from the nodes of the source and the target.
-pub(crate) fn requests(state: &State, from: &Slot, to: &Destination) -> BTreeMap<NodeId, Look> {
+pub(crate) fn requests(
+    state: &State,
+    from: &Slot,
+    to: &Destination,
+) -> BTreeMap<NodeId, FactsRequest> {
     if let (Destination::Domain(_), Some(source)) = (to, from.instance(state)) {
-        return [(source.node.clone(), Look::default())].into();
+        return [(source.node.clone(), FactsRequest::default())].into();
     }
     match resolve_path(state, from, to) {
         None => BTreeMap::new(),
         Some(ResolvedPath::Address(source, at)) => {
             let flows = source.any_address().map(|from| Flow { from, to: at });
-            let request = Look { flows: flows.into_iter().collect(), ..Look::default() };
+            let request =
+                FactsRequest { flows: flows.into_iter().collect(), ..FactsRequest::default() };
             [(source.node().clone(), request)].into()
         }
         Some(ResolvedPath::Container(path)) => {
             let bridge = path.scope.as_ref().and_then(|scope| state.scope(scope));
-            let request = Look {
+            let request = FactsRequest {
                 flows: path.flow.into_iter().collect(),
                 bridges: bridge.map(|record| record.bridge.clone()).into_iter().collect(),
-                ..Look::default()
+                ..FactsRequest::default()
             };
             let (source, target) = (path.source.node(), path.target.node());
             let peer = |node: &NodeId| (!path.is_local()).then(|| node.clone());
             let mut requests = BTreeMap::new();
-            requests.insert(source.clone(), Look { peer: peer(target), ..request.clone() });
+            requests.insert(source.clone(), FactsRequest { peer: peer(target), ..request.clone() });
             let container = Some(path.target.name());
-            requests.insert(target.clone(), Look { peer: peer(source), container, ..request });
+            requests
+                .insert(target.clone(), FactsRequest { peer: peer(source), container, ..request });
             requests
         }
     }

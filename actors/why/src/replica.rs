@@ -6,7 +6,7 @@
 use crate::chain::{BrokenLink, Chain, Link, list};
 use crate::checks::Context;
 use crate::endpoint::Endpoint;
-use crate::facts::{DnsQuery, Facts, Flow, Look, Told};
+use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
 use crate::path::engine_link;
 use crate::subject::Slot;
 use jaco_model::entity::{Desired, Instance, InstanceState, Replica};
@@ -16,12 +16,12 @@ use jaco_state::State;
 use std::collections::BTreeMap;
 
 /// Requests facts from the replica's node.
-pub(crate) fn requests(state: &State, slot: &Slot) -> BTreeMap<NodeId, Look> {
+pub(crate) fn requests(state: &State, slot: &Slot) -> BTreeMap<NodeId, FactsRequest> {
     let Some(instance) = slot.instance(state) else { return BTreeMap::new() };
     let endpoint = Endpoint::of(state, instance);
     let records = endpoint.networks.keys().filter_map(|scope| state.scope(scope));
     let name = instance.service.to_string();
-    let request = Look {
+    let request = FactsRequest {
         // A flow to itself checks that the firewall has the container's block.
         flows: endpoint.any_address().map(|at| Flow { from: at, to: at }).into_iter().collect(),
         bridges: records.map(|record| record.bridge.clone()).collect(),
@@ -294,7 +294,7 @@ fn dns_link(endpoint: &Endpoint<'_>, facts: &Facts) -> Option<Link> {
     let service = &endpoint.instance.service;
     let own: Vec<_> = endpoint.networks.values().flatten().collect();
     let link = match facts.names.told.as_ref()? {
-        Told::Addresses(all) if own.iter().any(|at| all.contains(at)) => {
+        DnsAnswer::Addresses(all) if own.iter().any(|at| all.contains(at)) => {
             Ok(format!("{service} resolves to {}", list(all)))
         }
         _ if !endpoint.instance.status.state.is_ready() => {

@@ -12,7 +12,9 @@ use jaco_model::entity::{Desired, Instance, Replica};
 use jaco_model::suggest::closest;
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, ServiceName};
-use jaco_state::{RouteOf, owner_of, route_of_path, routed_specs, routes_of_host, shown_instance};
+use jaco_state::{
+    DeploymentRoute, domain_owner, route_of_path, routed_specs, routes_of_host, shown_instance,
+};
 
 pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
     let shown = if path == "/" { host.to_owned() } else { format!("{host}{path}") };
@@ -66,9 +68,9 @@ fn route<'a>(
     chain: &mut Chain,
     host: &str,
     path: &str,
-    routes: &[RouteOf<'a>],
-) -> Option<RouteOf<'a>> {
-    let Some((owner, first)) = owner_of(routes) else {
+    routes: &[DeploymentRoute<'a>],
+) -> Option<DeploymentRoute<'a>> {
+    let Some((owner, first)) = domain_owner(routes) else {
         chain.add("route", "state", Err(unknown(cx, host)));
         return None;
     };

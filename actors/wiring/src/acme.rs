@@ -1,11 +1,11 @@
 //! Routes inputs and effects of the ACME core.
 
 use crate::propose::Origin;
-use crate::router::{Member, deliver};
+use crate::router::{EffectRouter, deliver};
 use crate::step::{Delivery, Io, Step};
 use jaco_ingress_core::acme::{Effect, Input, PeerProgress};
 use jaco_kit_core::Now;
-use jaco_liveness_core::Word;
+use jaco_liveness_core::Heartbeat;
 use jaco_model::NodeId;
 use jaco_model::command::Command;
 use jaco_state::State;
@@ -23,14 +23,14 @@ pub(crate) struct AcmeState {
     applied: BTreeMap<NodeId, u64>,
 }
 
-impl Member {
+impl EffectRouter {
     /// Routes an effect of the ACME core.
     pub fn from_acme(&mut self, now: Now, effect: Effect) -> Vec<Step> {
         match effect {
             Effect::Propose { op, step } => {
                 self.propose_own(now, Origin::Acme(op), Command::Acme(Box::new(step)))
             }
-            Effect::Ask { op, at, call } => vec![Step::Io(Io::Acme { op, at, call })],
+            Effect::Call { op, at, call } => vec![Step::Io(Io::Acme { op, at, call })],
         }
     }
 
@@ -60,7 +60,11 @@ impl Member {
 
     /// Records a peer's applied index. The core needs it during an order, because the CA may
     /// validate a challenge only after every node has the token.
-    pub(crate) fn record_peer_progress(&mut self, from: &NodeId, heartbeat: &Word) -> Option<Step> {
+    pub(crate) fn record_peer_progress(
+        &mut self,
+        from: &NodeId,
+        heartbeat: &Heartbeat,
+    ) -> Option<Step> {
         self.certificates.applied.insert(from.clone(), heartbeat.applied_index);
         self.certificates.applied.retain(|node, _| self.state.nodes.contains_key(node));
         if self.certificates.term.is_none() || self.state.acme_orders.is_empty() {

@@ -15,7 +15,7 @@
 //! the cluster was off.
 
 use crate::propose::Origin;
-use crate::router::Member;
+use crate::router::EffectRouter;
 use crate::step::Step;
 use jaco_kit_core::{Mono, Now, Wall};
 use jaco_liveness_core::ClockReading;
@@ -207,11 +207,10 @@ fn wall_offset(now: Now) -> i64 {
     signed(now.wall.0) - signed(now.mono.0)
 }
 
-impl Member {
+impl EffectRouter {
     /// Records the host's clocks and the kernel's synchronisation status. Call it before any method
     /// that depends on the time.
-    //~ observe_local_clock
-    pub fn tell_clock(&mut self, now: Now, is_synchronised: bool) {
+    pub fn observe_local_clock(&mut self, now: Now, is_synchronised: bool) {
         self.clock.observe_local(now, is_synchronised);
     }
 

@@ -1,8 +1,8 @@
 //! Detects state divergence by comparing state hashes, so that a diverged node can be fenced.
 
-use crate::router::Member;
+use crate::router::EffectRouter;
 use crate::step::{Io, Step};
-use jaco_liveness_core::{Checkpoint, Word};
+use jaco_liveness_core::{Checkpoint, Heartbeat};
 use jaco_model::NodeId;
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(crate) struct Checkpoints {
     reported: u64,
 }
 
-impl Member {
+impl EffectRouter {
     /// Call before applying the entry at `index`.
     pub(crate) fn checkpoint_before(&mut self, index: u64) {
         let boundary = index / CHECKPOINT_INTERVAL * CHECKPOINT_INTERVAL;
@@ -42,7 +42,7 @@ impl Member {
     }
 
     /// Compares a peer's state hash with ours and reports a mismatch.
-    pub(crate) fn compare_checkpoint(&mut self, from: &NodeId, heartbeat: &Word) -> Vec<Step> {
+    pub(crate) fn compare_checkpoint(&mut self, from: &NodeId, heartbeat: &Heartbeat) -> Vec<Step> {
         let Some(theirs) = &heartbeat.checkpoint else { return Vec::new() };
         self.checkpoints.others.insert(from.clone(), theirs.clone());
         self.checkpoints.others.retain(|node, _| self.state.nodes.contains_key(node));

@@ -1,10 +1,10 @@
 //! Fills in outgoing heartbeats and distributes the data of incoming ones: state hash, clock
 //! reading, applied index and load sample.
 
-use crate::router::{Member, deliver};
+use crate::router::{EffectRouter, deliver};
 use crate::step::{Delivery, Step};
 use jaco_kit_core::Now;
-use jaco_liveness_core::Word;
+use jaco_liveness_core::Heartbeat;
 use jaco_model::NodeId;
 use jaco_model::load::NodeLoad;
 use std::time::Duration;
@@ -12,12 +12,11 @@ use std::time::Duration;
 /// A load sample is sent for two probe rounds only, which keeps the other heartbeats small.
 const LOAD_SAMPLE_TTL: Duration = Duration::from_secs(1);
 
-impl Member {
+impl EffectRouter {
     /// Adds this member's state hash, clock reading and load to an outgoing heartbeat.
-    //~ complete_heartbeat
-    pub fn complete(&self, now: Now, heartbeat: Word) -> Word {
+    pub fn complete_heartbeat(&self, now: Now, heartbeat: Heartbeat) -> Heartbeat {
         let checkpoint = self.checkpoints.local.clone();
-        Word {
+        Heartbeat {
             checkpoint,
             clock: Some(self.clock.reading(now)),
             load: self.fresh_load(now),
@@ -26,8 +25,12 @@ impl Member {
     }
 
     /// Handles a heartbeat from a peer.
-    //~ heartbeat_received
-    pub fn heard(&mut self, now: Now, from: &NodeId, heartbeat: &Word) -> Vec<Step> {
+    pub fn heartbeat_received(
+        &mut self,
+        now: Now,
+        from: &NodeId,
+        heartbeat: &Heartbeat,
+    ) -> Vec<Step> {
         self.observe_peer_clock(now, from, heartbeat.clock);
         let mut steps = self.correct_clock(now);
         steps.extend(self.record_peer_progress(from, heartbeat));

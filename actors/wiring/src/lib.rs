@@ -25,6 +25,6 @@ mod router;
 
 pub use cluster_time::ClockSettings;
 pub use entry::{decode, encode};
-pub use router::{Me, Member, Start};
+pub use router::{EffectRouter, LocalMember, RouterInit};
 pub use snapshot::{decode_state, encode_state};
-pub use step::{Answer, Delivery, Error, Io, Peer, Step, Ticket};
+pub use step::{CallId, Delivery, Error, Io, Peer, ProposalResult, Step};

@@ -1,7 +1,7 @@
 //! Publishes the member list and drives the removal of nodes.
 
 use crate::propose::Origin;
-use crate::router::{Member, deliver};
+use crate::router::{EffectRouter, deliver};
 use crate::step::{Delivery, Io, Peer, Step};
 use jaco_kit_core::Now;
 use jaco_model::NodeId;
@@ -20,7 +20,7 @@ const VOTER_REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
 /// be retried for the same period.
 const ABANDONED_JOIN_AFTER_MS: u64 = 15 * 60 * 1_000;
 
-impl Member {
+impl EffectRouter {
     /// Sends the member list to the transport, raft and liveness.
     pub(crate) fn publish_members(&self) -> Vec<Step> {
         let roster = Roster {
@@ -44,7 +44,7 @@ impl Member {
         vec![
             Step::Io(Io::Peers(peers.collect())),
             deliver(Delivery::Raft(jaco_raft_core::Input::Roster(roster))),
-            deliver(Delivery::Liveness(jaco_liveness_core::Input::Roster(watched.collect()))),
+            deliver(Delivery::Liveness(jaco_liveness_core::Input::Members(watched.collect()))),
         ]
     }
 
@@ -128,12 +128,11 @@ impl Member {
             .map(|node| node.id.clone())
             .collect();
         self.removing.extend(over.iter().cloned());
-        over.into_iter().map(|node| Step::Io(Io::TellRemoved(node))).collect()
+        over.into_iter().map(|node| Step::Io(Io::NotifyRemoved(node))).collect()
     }
 
     /// Proposes `ForgetNode` once a removed node was notified or found unreachable.
-    //~ removal_notified
-    pub fn told_removed(&mut self, now: Now, node: NodeId) -> Vec<Step> {
+    pub fn removal_notified(&mut self, now: Now, node: NodeId) -> Vec<Step> {
         let has_left_raft =
             self.state.nodes.get(&node).is_some_and(|node| self.has_left_raft(node));
         if !self.leads || !has_left_raft {

@@ -2,11 +2,11 @@
 //! cluster network is ready for containers.
 
 use crate::propose::Origin;
-use crate::router::{Member, deliver, set_condition};
+use crate::router::{EffectRouter, deliver, set_condition};
 use crate::step::{Delivery, Io, Step};
 use jaco_firewall_core::{Isolation, Reason, Report};
 use jaco_kit_core::Now;
-use jaco_model::command::{Command, Sight};
+use jaco_model::command::{Command, NodeEvent};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, InstanceId};
 use jaco_netmesh_core::MeshView;
@@ -21,8 +21,7 @@ pub(crate) struct NetworkState {
     /// The state last sent to the network cores.
     last_sent: Option<Arc<State>>,
     /// Firewall status; `None` until the first report.
-    //~ firewall
-    filter: Option<Result<(), Fault>>,
+    firewall: Option<Result<(), Fault>>,
     /// True if this node runs a mesh, even without peers.
     expects_mesh: bool,
     /// Mesh status; `None` until the first report.
@@ -33,13 +32,13 @@ pub(crate) struct NetworkState {
     addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
 }
 
-impl Member {
+impl EffectRouter {
     /// Routes an effect of the firewall core.
     pub fn from_firewall(&mut self, now: Now, effect: jaco_firewall_core::Effect) -> Vec<Step> {
         let mut steps = Vec::new();
         if let jaco_firewall_core::Effect::Report(report) = &effect {
             if let Report::Isolation(isolation) = report {
-                self.network.filter = Some(match isolation {
+                self.network.firewall = Some(match isolation {
                     Isolation::Available => Ok(()),
                     Isolation::Unavailable { reason, .. } => {
                         Err(unavailable("nftables", reason.to_string()))
@@ -62,10 +61,10 @@ impl Member {
                 | Isolation::Unavailable { reason: Reason::Starting | Reason::Changed, .. },
             ) => return Vec::new(),
             Report::Isolation(Isolation::Unavailable { reason, .. }) => {
-                (Sight::IsolationUnavailable, vec![("reason", reason.to_string())])
+                (NodeEvent::IsolationUnavailable, vec![("reason", reason.to_string())])
             }
             Report::SelfTestFailed { difference } => {
-                (Sight::IsolationSelfTestFailed, vec![("difference", difference.clone())])
+                (NodeEvent::IsolationSelfTestFailed, vec![("difference", difference.clone())])
             }
             Report::Reconciled { difference, by, took, count } => {
                 let by = by.clone().unwrap_or_else(|| "unknown".to_owned());
@@ -76,7 +75,7 @@ impl Member {
                     ("ms", took.as_millis().to_string()),
                     ("count", count.to_string()),
                 ];
-                (Sight::IsolationRulesetReconciled, facts)
+                (NodeEvent::IsolationRulesetReconciled, facts)
             }
         };
         let facts = facts.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
@@ -86,15 +85,14 @@ impl Member {
 
     /// Returns the firewall status: `Ok` once its self-test has passed, `None` before the first
     /// report.
-    //~ firewall_status
-    pub fn filter(&self) -> Option<&Result<(), Fault>> {
-        self.network.filter.as_ref()
+    pub fn firewall_status(&self) -> Option<&Result<(), Fault>> {
+        self.network.firewall.as_ref()
     }
 
     /// Routes an effect of the mesh core.
     pub fn from_netmesh(&mut self, effect: jaco_netmesh_core::Effect) -> Vec<Step> {
         let mut steps = Vec::new();
-        if let jaco_netmesh_core::Effect::Show(view) = &effect {
+        if let jaco_netmesh_core::Effect::PublishStatus(view) = &effect {
             self.network.mesh = Some(view.clone());
             // The runtime needs the MTU before it is allowed to start containers.
             steps.extend(self.send_mesh_status());
@@ -123,8 +121,8 @@ impl Member {
     /// Routes an effect of the ingress core.
     pub fn from_ingress(&mut self, effect: jaco_ingress_core::Effect) -> Vec<Step> {
         let mut steps = Vec::new();
-        if let jaco_ingress_core::Effect::ShowClosed(closed) = &effect {
-            let is_taken = closed.values().any(|fault| fault.is_taken);
+        if let jaco_ingress_core::Effect::ReportListenErrors(closed) = &effect {
+            let is_taken = closed.values().any(|fault| fault.is_address_in_use);
             steps.push(set_condition(Condition::PortInUse, is_taken));
         }
         steps.push(Step::Io(Io::Ingress(effect)));
@@ -144,9 +142,9 @@ impl Member {
     pub(crate) fn send_addresses(&self) -> [Step; 3] {
         let addresses = &self.network.addresses;
         [
-            Delivery::Firewall(jaco_firewall_core::Input::Seated(addresses.clone())),
-            Delivery::Dns(jaco_dns_core::Input::Seated(addresses.clone())),
-            Delivery::Ingress(jaco_ingress_core::Input::Seated(addresses.clone())),
+            Delivery::Firewall(jaco_firewall_core::Input::LocalAddressesChanged(addresses.clone())),
+            Delivery::Dns(jaco_dns_core::Input::LocalAddresses(addresses.clone())),
+            Delivery::Ingress(jaco_ingress_core::Input::LocalAddresses(addresses.clone())),
         ]
         .map(deliver)
     }
@@ -189,7 +187,7 @@ impl Member {
     /// Notifies the runtime when the permission to start containers changes. Sends nothing until
     /// both firewall and mesh have reported.
     fn update_isolation(&mut self) -> Option<Step> {
-        let firewall = self.network.filter.clone()?;
+        let firewall = self.network.firewall.clone()?;
         let is_known = |view: &Arc<MeshView>| view.fault.is_some() || view.mtu.is_some();
         if self.awaits_mesh() && !self.network.mesh.as_ref().is_some_and(is_known) {
             return None;
@@ -235,7 +233,7 @@ fn unavailable(reason: &str, why: String) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::router::{Me, Start};
+    use crate::router::{LocalMember, RouterInit};
     use jaco_model::entity::{Node, NodeStatus};
     use jaco_model::{NodeId, NodeName};
     use jaco_netmesh_core::InUse;
@@ -243,8 +241,8 @@ mod tests {
     use std::net::Ipv4Addr;
     use std::time::Duration;
 
-    fn router() -> Member {
-        let start = Start {
+    fn router() -> EffectRouter {
+        let start = RouterInit {
             state: State::default(),
             members: Members::default(),
             last_index: 0,
@@ -252,7 +250,11 @@ mod tests {
             session: 1,
             clock: crate::ClockSettings::default(),
         };
-        Member::new(Now::default(), Me { node: NodeId::from("n1"), raft_id: 1 }, start)
+        EffectRouter::new(
+            Now::default(),
+            LocalMember { node: NodeId::from("n1"), raft_id: 1 },
+            start,
+        )
     }
 
     fn isolation(steps: &[Step]) -> Option<&Result<(), Fault>> {
@@ -292,7 +294,7 @@ mod tests {
         let available = || report(Report::Isolation(Isolation::Available));
         assert_eq!(isolation(&router.from_firewall(now, available())), Some(&Ok(())));
         assert_eq!(isolation(&router.from_firewall(now, available())), None);
-        let reason = Reason::Refused("no".to_owned());
+        let reason = Reason::Rejected("no".to_owned());
         let failing = report(Report::Isolation(Isolation::Unavailable { reason, exposed: false }));
         let steps = router.from_firewall(now, failing);
         let Some(Err(fault)) = isolation(&steps) else { panic!("{steps:?}") };
@@ -304,7 +306,7 @@ mod tests {
     fn a_node_alone_needs_no_mesh() {
         let mut router = router();
         let view = MeshView { fault: Some("no tunnel".to_owned()), ..MeshView::default() };
-        router.from_netmesh(jaco_netmesh_core::Effect::Show(Arc::new(view)));
+        router.from_netmesh(jaco_netmesh_core::Effect::PublishStatus(Arc::new(view)));
         let available = report(Report::Isolation(Isolation::Available));
         assert_eq!(isolation(&router.from_firewall(Now::default(), available)), Some(&Ok(())));
     }
@@ -314,7 +316,7 @@ mod tests {
         let mut router = router();
         router.expect_mesh();
         router.state.nodes.insert(NodeId::from("n1"), Arc::new(node("n1")));
-        let show = |view| jaco_netmesh_core::Effect::Show(Arc::new(view));
+        let show = |view| jaco_netmesh_core::Effect::PublishStatus(Arc::new(view));
         let available = report(Report::Isolation(Isolation::Available));
         assert_eq!(isolation(&router.from_firewall(Now::default(), available)), None);
         assert_eq!(isolation(&router.from_netmesh(show(MeshView::default()))), None);
@@ -353,8 +355,8 @@ mod tests {
                 ))
             )
         };
-        let first = router.from_netmesh(jaco_netmesh_core::Effect::Show(Arc::new(view)));
-        for steps in [first, router.show()] {
+        let first = router.from_netmesh(jaco_netmesh_core::Effect::PublishStatus(Arc::new(view)));
+        for steps in [first, router.publish_all()] {
             assert!(steps.iter().any(is_mtu), "{steps:?}");
             assert!(steps.iter().any(is_conflict), "{steps:?}");
         }
@@ -371,16 +373,17 @@ mod tests {
         let addresses_changed = |steps: &[Step]| {
             let is_it = |step: &Step| {
                 let Step::Deliver(delivery) = step else { return false };
-                let Delivery::Dns(jaco_dns_core::Input::Seated(status)) = delivery.as_ref() else {
+                let Delivery::Dns(jaco_dns_core::Input::LocalAddresses(status)) = delivery.as_ref()
+                else {
                     return false;
                 };
                 *status == addresses
             };
             steps.iter().any(is_it)
         };
-        let effect = jaco_runtime_core::Effect::Seated(addresses.clone());
+        let effect = jaco_runtime_core::Effect::LocalAddresses(addresses.clone());
         assert!(addresses_changed(&router.from_runtime(Now::default(), effect)));
-        assert!(addresses_changed(&router.show()));
+        assert!(addresses_changed(&router.publish_all()));
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use crate::authorize;
 use crate::entry::{decode, encode_at};
-use crate::router::{Member, deliver};
-use crate::step::{Answer, Delivery, Io, Step, Ticket};
+use crate::router::{EffectRouter, deliver};
+use crate::step::{CallId, Delivery, Io, ProposalResult, Step};
 use jaco_kit_core::{Now, OpId};
 use jaco_model::command::{Command, Envelope};
 use jaco_model::{ErrorCode, Fault, Identity, NodeId, RequestId, WallMs, level};
@@ -23,17 +23,17 @@ pub(crate) enum Origin {
     /// An audit log entry. The result is ignored, because the event is also in the daemon's log.
     Audit,
     /// An API request or a peer's call.
-    Call(Ticket),
+    Call(CallId),
 }
 
-impl Member {
+impl EffectRouter {
     /// Proposes a command from the API.
-    pub fn submit(&mut self, now: Now, call: Ticket, envelope: &Envelope) -> Vec<Step> {
+    pub fn submit(&mut self, now: Now, call: CallId, envelope: &Envelope) -> Vec<Step> {
         self.propose(now, Origin::Call(call), envelope)
     }
 
     /// Proposes a command that a follower forwarded.
-    pub fn forwarded(&mut self, now: Now, from: &NodeId, call: Ticket, data: &[u8]) -> Vec<Step> {
+    pub fn forwarded(&mut self, now: Now, from: &NodeId, call: CallId, data: &[u8]) -> Vec<Step> {
         match self.check_forwarded(from, data) {
             Ok(envelope) => self.propose(now, Origin::Call(call), &envelope),
             Err(fault) => self.reply(Origin::Call(call), 0, Err(fault)),
@@ -51,11 +51,10 @@ impl Member {
     }
 
     /// Handles the leader's reply to a forwarded command.
-    //~ forward_completed
-    pub fn forward_answered(
+    pub fn forward_completed(
         &mut self,
         op: OpId,
-        outcome: Result<(u64, Answer), Fault>,
+        outcome: Result<(u64, ProposalResult), Fault>,
     ) -> Vec<Step> {
         let Some(origin) = self.pending.remove(&op) else { return Vec::new() };
         match outcome {
@@ -199,8 +198,13 @@ impl Member {
     }
 
     /// Delivers the result of a command to its origin.
-    pub(crate) fn reply(&mut self, origin: Origin, index: u64, outcome: Answer) -> Vec<Step> {
-        let result = |outcome: Answer| outcome.map(|_| ());
+    pub(crate) fn reply(
+        &mut self,
+        origin: Origin,
+        index: u64,
+        outcome: ProposalResult,
+    ) -> Vec<Step> {
+        let result = |outcome: ProposalResult| outcome.map(|_| ());
         vec![match origin {
             Origin::Scheduler(op) => {
                 let result = result(outcome);
@@ -227,7 +231,7 @@ impl Member {
                 return Vec::new();
             }
             Origin::Audit => return Vec::new(),
-            Origin::Call(call) => Step::Io(Io::Answer { ticket: call, index, answer: outcome }),
+            Origin::Call(call) => Step::Io(Io::Reply { call_id: call, index, result: outcome }),
         }]
     }
 }

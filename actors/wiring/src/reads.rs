@@ -2,8 +2,8 @@
 //!
 //! Both get a read index from the leader and wait until it is applied locally.
 
-use crate::router::{Member, deliver};
-use crate::step::{Delivery, Io, Step, Ticket};
+use crate::router::{EffectRouter, deliver};
+use crate::step::{CallId, Delivery, Io, Step};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::{Fault, NodeId};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reader {
     /// An API request or a peer's call.
-    Call(Ticket),
+    Call(CallId),
     /// The catch-up after startup.
     CatchUp,
     /// The runtime, which renews the node's lease.
@@ -22,7 +22,7 @@ pub(crate) enum Reader {
 impl Reader {
     fn reply(self, result: Result<u64, Fault>) -> Option<Step> {
         match self {
-            Reader::Call(call) => Some(Step::Io(Io::AnswerRead { ticket: call, result })),
+            Reader::Call(call) => Some(Step::Io(Io::ReplyToRead { call_id: call, result })),
             Reader::Lease(op) => {
                 let input =
                     jaco_runtime_core::Input::LeaseRenewed { op, is_current: result.is_ok() };
@@ -59,29 +59,33 @@ pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(30);
 /// stale.
 fn notify_stale(is_stale: bool) -> [Step; 2] {
     [
-        deliver(Delivery::Runtime(jaco_runtime_core::Input::Doubted(is_stale))),
-        deliver(Delivery::Netmesh(jaco_netmesh_core::Input::Doubted(is_stale))),
+        deliver(Delivery::Runtime(jaco_runtime_core::Input::StateMayBeStale(is_stale))),
+        deliver(Delivery::Netmesh(jaco_netmesh_core::Input::StateMayBeStale(is_stale))),
     ]
 }
 
-impl Member {
+impl EffectRouter {
     /// Starts a linearizable read for the API. It completes with `Io::ReplyToRead`.
-    pub fn read(&mut self, now: Now, call: Ticket) -> Vec<Step> {
+    pub fn read(&mut self, now: Now, call: CallId) -> Vec<Step> {
         self.request_read_index(now, Reader::Call(call))
     }
 
     /// Handles a follower's request for a read index.
-    pub fn read_forwarded(&mut self, call: Ticket) -> Vec<Step> {
+    pub fn read_forwarded(&mut self, call: CallId) -> Vec<Step> {
         if self.leads {
             return self.request_local_read_index(Reader::Call(call));
         }
         let result = Err(self.no_leader());
-        vec![Step::Io(Io::AnswerRead { ticket: call, result })]
+        vec![Step::Io(Io::ReplyToRead { call_id: call, result })]
     }
 
     /// Handles the leader's reply to a read index request.
-    //~ read_index_received
-    pub fn read_answered(&mut self, now: Now, op: OpId, result: Result<u64, Fault>) -> Vec<Step> {
+    pub fn read_index_received(
+        &mut self,
+        now: Now,
+        op: OpId,
+        result: Result<u64, Fault>,
+    ) -> Vec<Step> {
         match result {
             Ok(index) => self.read_ready(op, index),
             Err(fault) => self.read_failed(now, op, fault),
@@ -98,7 +102,7 @@ impl Member {
         };
         let op = self.ops.next_id();
         self.reads.insert(op, reader);
-        vec![Step::Io(Io::AskRead { op, to })]
+        vec![Step::Io(Io::RequestReadIndex { op, to })]
     }
 
     fn request_local_read_index(&mut self, reader: Reader) -> Vec<Step> {
@@ -178,7 +182,7 @@ impl Member {
         if waited && self.state.cluster.is_some() && !self.is_stale {
             self.is_stale = true;
             let mut steps = Vec::from(notify_stale(true));
-            steps.extend(self.show());
+            steps.extend(self.publish_all());
             return steps;
         }
         self.request_catch_up(now)
@@ -197,7 +201,7 @@ impl Member {
                 let was_stale = std::mem::take(&mut self.is_stale);
                 let mut steps: Vec<Step> =
                     was_stale.then(|| notify_stale(false)).into_iter().flatten().collect();
-                steps.extend(self.show());
+                steps.extend(self.publish_all());
                 steps
             }
             CatchUp::Until(_) | CatchUp::Requesting { .. } | CatchUp::Done => Vec::new(),

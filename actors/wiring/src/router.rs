@@ -9,7 +9,7 @@ use crate::network::NetworkState;
 use crate::propose::Origin;
 use crate::reads::{CatchUp, LEADER_WAIT, Reader};
 use crate::snapshot::decode_state;
-use crate::step::{Answer, Delivery, Error, Io, Step};
+use crate::step::{Delivery, Error, Io, ProposalResult, Step};
 use jaco_kit_core::{Mono, Now, OpId, OpIds};
 use jaco_model::NodeId;
 use jaco_model::event::Event;
@@ -23,8 +23,7 @@ use std::sync::Arc;
 
 /// The ids of this node.
 #[derive(Clone, Debug)]
-//~ LocalMember
-pub struct Me {
+pub struct LocalMember {
     /// Identity in the replicated state.
     pub node: NodeId,
     /// Identity in the raft group.
@@ -33,8 +32,7 @@ pub struct Me {
 
 /// Initial state of an [`EffectRouter`], loaded from disk.
 #[derive(Debug)]
-//~ RouterInit
-pub struct Start {
+pub struct RouterInit {
     /// State from the latest snapshot; the default for a joining node.
     pub state: State,
     /// The member list of that snapshot.
@@ -53,16 +51,15 @@ pub struct Start {
 /// The host passes each effect to the matching `from_*` method and runs the returned steps in
 /// order. It calls `wake` when `deadline` has passed.
 #[derive(Debug)]
-//~ EffectRouter
-pub struct Member {
-    pub(crate) me: Me,
+pub struct EffectRouter {
+    pub(crate) me: LocalMember,
     pub(crate) state: State,
     /// The member list of the raft group at the last applied entry.
     pub(crate) members: Members,
     pub(crate) ops: OpIds,
     pub(crate) pending: BTreeMap<OpId, Origin>,
     /// Replies from the leader, by log index, held until that index is applied locally.
-    pub(crate) held_replies: BTreeMap<u64, Vec<(Origin, Answer)>>,
+    pub(crate) held_replies: BTreeMap<u64, Vec<(Origin, ProposalResult)>>,
     pub(crate) reads: BTreeMap<OpId, Reader>,
     /// Reads, by read index, held until that index is applied locally.
     pub(crate) held_reads: BTreeMap<u64, Vec<Reader>>,
@@ -91,20 +88,20 @@ pub struct Member {
     pub(crate) load: Option<(NodeLoad, Mono)>,
 }
 
-impl Member {
+impl EffectRouter {
     /// Creates the router from durable state.
     ///
     /// A sole voter is caught up once it has replayed its log. Other members need the leader's read
     /// index.
-    pub fn new(now: Now, me: Me, start: Start) -> Member {
-        let Start { state, members, last_index, is_only_voter, session, clock } = start;
+    pub fn new(now: Now, me: LocalMember, start: RouterInit) -> EffectRouter {
+        let RouterInit { state, members, last_index, is_only_voter, session, clock } = start;
         let clock = ClusterClock::new(now, clock, state.cluster_time());
         let catch_up = if is_only_voter {
             CatchUp::Until(last_index)
         } else {
             CatchUp::Requesting { in_flight: false, at: now.mono.plus(LEADER_WAIT) }
         };
-        Member {
+        EffectRouter {
             me,
             state,
             members,
@@ -156,8 +153,7 @@ impl Member {
 
     /// Sends the current state and leadership to all cores, at startup or after a core was rebuilt.
     /// The member list is sent even if the state is stale, because catching up needs the peers.
-    //~ publish_all
-    pub fn show(&mut self) -> Vec<Step> {
+    pub fn publish_all(&mut self) -> Vec<Step> {
         let mut steps = vec![
             deliver(Delivery::Scheduler(jaco_scheduler::Input::Leadership(self.leads))),
             deliver(Delivery::Liveness(jaco_liveness_core::Input::Leadership(self.leads))),
@@ -193,7 +189,9 @@ impl Member {
             jaco_runtime_core::Effect::Propose { op, command } => {
                 self.propose_own(now, Origin::Runtime(op), command)
             }
-            jaco_runtime_core::Effect::Seated(addresses) => self.addresses_changed(addresses),
+            jaco_runtime_core::Effect::LocalAddresses(addresses) => {
+                self.addresses_changed(addresses)
+            }
             jaco_runtime_core::Effect::RenewLease { op } => {
                 self.request_read_index(now, Reader::Lease(op))
             }
@@ -205,8 +203,12 @@ impl Member {
     /// Routes an effect of the liveness core.
     pub fn from_liveness(&mut self, now: Now, effect: jaco_liveness_core::Effect) -> Vec<Step> {
         match effect {
-            jaco_liveness_core::Effect::Probe { op, peer, word } => {
-                vec![Step::Io(Io::Probe { op, to: peer, word: self.complete(now, word) })]
+            jaco_liveness_core::Effect::Probe { op, peer, heartbeat } => {
+                vec![Step::Io(Io::Probe {
+                    op,
+                    to: peer,
+                    heartbeat: self.complete_heartbeat(now, heartbeat),
+                })]
             }
             jaco_liveness_core::Effect::Suspects(suspects) => {
                 self.suspects.clone_from(&suspects);
@@ -300,7 +302,7 @@ impl Member {
                 let mut steps = self.try_finish_catch_up();
                 // Completing the catch-up already publishes everything.
                 if steps.is_empty() {
-                    steps = self.show();
+                    steps = self.publish_all();
                 }
                 // The previous state may not have had a node for the leader's raft id.
                 steps.push(self.publish_leader());

@@ -33,12 +33,10 @@ pub enum Delivery {
 
 /// Identifies a pending API request or peer call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-//~ CallId
-pub struct Ticket(pub u64);
+pub struct CallId(pub u64);
 
 /// The result of a command.
-//~ ProposalResult
-pub type Answer = Result<Reply, Fault>;
+pub type ProposalResult = Result<Reply, Fault>;
 
 /// A member's entry in the transport's roster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,21 +87,16 @@ pub enum Io {
         call: jaco_ingress_core::acme::Call,
     },
     /// Reply to the call that submitted a command.
-    //~ Reply
-    Answer {
-        //~ call_id
-        ticket: Ticket,
+    Reply {
+        call_id: CallId,
         /// Log index of the command; 0 if nothing was written.
         index: u64,
-        //~ result
-        answer: Answer,
+        result: ProposalResult,
     },
     /// Reply to a linearizable read. On success the published state has every write that was
     /// acknowledged before the request.
-    //~ ReplyToRead
-    AnswerRead {
-        //~ call_id
-        ticket: Ticket,
+    ReplyToRead {
+        call_id: CallId,
         /// The index that is applied.
         result: Result<u64, Fault>,
     },
@@ -116,8 +109,7 @@ pub enum Io {
         data: Vec<u8>,
     },
     /// Request a read index from the leader, then call `EffectRouter::read_index_received`.
-    //~ RequestReadIndex
-    AskRead {
+    RequestReadIndex {
         op: OpId,
         /// The leader.
         to: NodeId,
@@ -126,14 +118,12 @@ pub enum Io {
     Probe {
         op: OpId,
         to: NodeId,
-        //~ heartbeat
-        word: jaco_liveness_core::Word,
+        heartbeat: jaco_liveness_core::Heartbeat,
     },
     /// Probe the witness of a two-node cluster, then reply to the liveness core.
     ProbeWitness,
     /// Try to notify a node of its removal, then call `EffectRouter::removal_notified`.
-    //~ NotifyRemoved
-    TellRemoved(NodeId),
+    NotifyRemoved(NodeId),
     /// Publish the suspected nodes, which routing should avoid.
     PublishSuspects(BTreeSet<NodeId>),
     /// Replace the transport's roster.

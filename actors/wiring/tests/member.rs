@@ -6,7 +6,7 @@ mod clocks;
 mod levels;
 
 use jaco_kit_core::{Core, Mono, Now, Wall};
-use jaco_liveness_core::{Checkpoint, Word};
+use jaco_liveness_core::{Checkpoint, Heartbeat};
 use jaco_model::command::{Command, Envelope, InitCluster, JoinNode};
 use jaco_model::entity::Node;
 use jaco_model::{ClusterId, ErrorCode, Identity, NodeId, NodeName, RequestId, WallMs};
@@ -18,8 +18,8 @@ use jaco_runtime_core::{Host, RuntimeCore, Settings};
 use jaco_scheduler::Scheduler;
 use jaco_state::State;
 use jaco_wiring::{
-    Answer, ClockSettings, Delivery, Io, Me, Member, Start, Step, Ticket, decode_state,
-    encode_state,
+    CallId, ClockSettings, Delivery, EffectRouter, Io, LocalMember, ProposalResult, RouterInit,
+    Step, decode_state, encode_state,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ struct World {
     now: u64,
     /// Offset of the wall clock in milliseconds.
     wall_offset: u64,
-    router: Member,
+    router: EffectRouter,
     raft: RaftCore,
     scheduler: Scheduler,
     runtime: RuntimeCore,
@@ -43,7 +43,7 @@ struct World {
     disk_on: bool,
     unwritten: Vec<u64>,
     published: Arc<State>,
-    replies: Vec<(Ticket, Answer, u64)>,
+    replies: Vec<(CallId, ProposalResult, u64)>,
     /// Nodes that were notified of their removal.
     notified: Vec<NodeId>,
     /// Check invariants after each step. Long tests turn this off for speed.
@@ -77,12 +77,12 @@ impl World {
             truncated: FIRST,
             entries: Vec::new(),
         };
-        let me = Me { node: node_id(), raft_id: RAFT_ID };
+        let me = LocalMember { node: node_id(), raft_id: RAFT_ID };
         World {
             now: 0,
             wall_offset: 0,
             published: Arc::new(state.clone()),
-            router: Member::new(Now::default(), me, start(state, FIRST.index)),
+            router: EffectRouter::new(Now::default(), me, start(state, FIRST.index)),
             raft: RaftCore::new(Config::new(RAFT_ID, 1), durable).expect("the log is valid"),
             scheduler: Scheduler::new(jaco_scheduler::Settings::default(), 1),
             runtime: RuntimeCore::new(host(), Settings::default(), 1),
@@ -131,7 +131,7 @@ impl World {
     /// Completes all pending removal notifications.
     fn confirm_removals(&mut self) {
         for node in std::mem::take(&mut self.notified) {
-            let steps = self.router.told_removed(self.now(), node);
+            let steps = self.router.removal_notified(self.now(), node);
             self.steps.extend(steps);
         }
         self.run(100);
@@ -200,14 +200,14 @@ impl World {
             Io::Persist(batch) if self.disk_on => self.written(batch.seq),
             Io::Persist(batch) => self.unwritten.push(batch.seq),
             Io::Publish { state, .. } => self.published = state,
-            Io::Answer { ticket, answer, .. } => {
-                self.replies.push((ticket, answer, self.published.applied_index));
+            Io::Reply { call_id, result: answer, .. } => {
+                self.replies.push((call_id, answer, self.published.applied_index));
             }
             // The fake engine never replies, and no test reads the leader or roster.
             Io::Runtime(_) | Io::PublishLeader(_) | Io::Peers(_) => {}
             // There are no peers.
             Io::Send(_) | Io::EncodeSnapshot { .. } => {}
-            Io::TellRemoved(node) => self.notified.push(node),
+            Io::NotifyRemoved(node) => self.notified.push(node),
             Io::SetKillList(list) if list.is_empty() => {}
             other => panic!("a single member asks for {other:?}"),
         }
@@ -219,7 +219,7 @@ impl World {
         self.raft_effects(effects);
     }
 
-    fn submit(&mut self, ticket: u64, request: u128, command: Command) {
+    fn submit(&mut self, call_id: u64, request: u128, command: Command) {
         let envelope = Envelope {
             request_id: RequestId(request),
             at: WallMs(2_000_000),
@@ -227,17 +227,17 @@ impl World {
             os_user: None,
             command,
         };
-        let steps = self.router.submit(self.now(), Ticket(ticket), &envelope);
+        let steps = self.router.submit(self.now(), CallId(call_id), &envelope);
         self.steps.extend(steps);
         self.drain();
     }
 }
 
 /// Returns the initial state of a sole voter.
-fn start(state: State, last_index: u64) -> Start {
+fn start(state: State, last_index: u64) -> RouterInit {
     let members = Members { voters: vec![RAFT_ID], learners: Vec::new() };
     let clock = ClockSettings::default();
-    Start { state, members, last_index, is_only_voter: true, session: 99, clock }
+    RouterInit { state, members, last_index, is_only_voter: true, session: 99, clock }
 }
 
 fn node_id() -> NodeId {
@@ -289,8 +289,8 @@ fn a_sole_member_leads_at_once_and_answers_after_it_shows_the_state() {
     let mut world = World::new();
     world.run(50);
     world.submit(1, 11, unknown_delete());
-    let [(ticket, answer, published)] = &world.replies[..] else { panic!("{:?}", world.replies) };
-    assert_eq!(*ticket, Ticket(1));
+    let [(call_id, answer, published)] = &world.replies[..] else { panic!("{:?}", world.replies) };
+    assert_eq!(*call_id, CallId(1));
     let fault = answer.as_ref().unwrap_err();
     assert_eq!(fault.code, ErrorCode::DeploymentNotFound);
     assert_eq!(*published, world.router.state().applied_index, "shown before it was answered");
@@ -309,7 +309,7 @@ fn nothing_is_answered_before_it_is_durable() {
         world.written(seq);
         world.drain();
     }
-    let tickets: Vec<u64> = world.replies.iter().map(|(ticket, ..)| ticket.0).collect();
+    let tickets: Vec<u64> = world.replies.iter().map(|(call_id, ..)| call_id.0).collect();
     assert_eq!(tickets, [1, 2]);
 }
 
@@ -356,9 +356,9 @@ fn published(steps: &[Step]) -> usize {
 fn a_restarted_member_shows_nothing_older_than_what_it_had_acknowledged() {
     let mut state = State::default();
     jaco_state::apply(&mut state, FIRST.index, &init()).result.unwrap();
-    let me = Me { node: node_id(), raft_id: RAFT_ID };
-    let mut router = Member::new(Now::default(), me, start(state, 5));
-    assert_eq!(published(&router.show()), 0);
+    let me = LocalMember { node: node_id(), raft_id: RAFT_ID };
+    let mut router = EffectRouter::new(Now::default(), me, start(state, 5));
+    assert_eq!(published(&router.publish_all()), 0);
     let mut entry = |index| {
         let envelope = Envelope { request_id: RequestId(u128::from(index)), ..init() };
         let committed = Committed {
@@ -405,10 +405,10 @@ fn a_node_that_joined_and_never_came_is_removed() {
 fn a_voter_among_others_shows_nothing_by_its_own_log_alone() {
     let mut state = State::default();
     jaco_state::apply(&mut state, FIRST.index, &init()).result.unwrap();
-    let me = Me { node: node_id(), raft_id: RAFT_ID };
+    let me = LocalMember { node: node_id(), raft_id: RAFT_ID };
     // The snapshot predates the other voters.
-    let among_others = Start { is_only_voter: false, ..start(state, 3) };
-    let mut router = Member::new(Now::default(), me, among_others);
+    let among_others = RouterInit { is_only_voter: false, ..start(state, 3) };
+    let mut router = EffectRouter::new(Now::default(), me, among_others);
     let committed = Committed {
         index: 3,
         term: 2,
@@ -442,7 +442,9 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
         let join = JoinNode { secret_hash, key_digest: "6".repeat(64), node };
         world.submit(n * 10 + 1, u128::from(n) * 10 + 1, Command::JoinNode(Box::new(join)));
     }
-    let checkpoint = |world: &World| world.router.complete(world.now(), Word::default()).checkpoint;
+    let checkpoint = |world: &World| {
+        world.router.complete_heartbeat(world.now(), Heartbeat::default()).checkpoint
+    };
     assert_eq!(checkpoint(&world), None, "nothing to compare yet");
     let before = world.router.state().applied_index;
     world.checks = false;
@@ -453,12 +455,20 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
     assert_eq!(mine.index, 1_024);
     let heartbeat = |hash: &str, index| {
         let checkpoint = Some(Checkpoint { index, hash: hash.to_owned() });
-        Word { checkpoint, ..Word::default() }
+        Heartbeat { checkpoint, ..Heartbeat::default() }
     };
     let (second, third) = (NodeId::from("n2"), NodeId::from("n3"));
-    assert!(world.router.heard(world.now(), &second, &heartbeat(&mine.hash, 1_024)).is_empty());
     assert!(
-        world.router.heard(world.now(), &second, &heartbeat("other", 2_048)).is_empty(),
+        world
+            .router
+            .heartbeat_received(world.now(), &second, &heartbeat(&mine.hash, 1_024))
+            .is_empty()
+    );
+    assert!(
+        world
+            .router
+            .heartbeat_received(world.now(), &second, &heartbeat("other", 2_048))
+            .is_empty(),
         "another index"
     );
     let found = |steps: Vec<Step>| match &steps[..] {
@@ -466,16 +476,24 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
         other => panic!("{other:?}"),
     };
     assert!(
-        !found(world.router.heard(world.now(), &second, &heartbeat("other", 1_024))),
+        !found(world.router.heartbeat_received(world.now(), &second, &heartbeat("other", 1_024))),
         "one against one"
     );
     assert!(
-        world.router.heard(world.now(), &second, &heartbeat("other", 1_024)).is_empty(),
+        world
+            .router
+            .heartbeat_received(world.now(), &second, &heartbeat("other", 1_024))
+            .is_empty(),
         "reported once"
     );
-    assert!(world.router.heard(world.now(), &third, &heartbeat("a third one", 1_024)).is_empty());
     assert!(
-        found(world.router.heard(world.now(), &third, &heartbeat("other", 1_024))),
+        world
+            .router
+            .heartbeat_received(world.now(), &third, &heartbeat("a third one", 1_024))
+            .is_empty()
+    );
+    assert!(
+        found(world.router.heartbeat_received(world.now(), &third, &heartbeat("other", 1_024))),
         "two of three"
     );
 }

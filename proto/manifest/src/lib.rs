@@ -20,13 +20,13 @@ mod yaml;
 
 pub use canonical::{canonical, to_json};
 pub use compile::{
-    ALLOW_LABEL, Build, DEFAULT_BIND_PATHS, Field, Input, ObjectSource, Outcome, PathKind, Site,
-    Treatment, Upload, UploadSource, compile, gated_fields, parse_duration,
+    ALLOW_LABEL, Build, ClusterContext, DEFAULT_BIND_PATHS, Field, Input, ObjectSource, Outcome,
+    PathKind, Treatment, Upload, UploadSource, compile, gated_fields, parse_duration,
 };
 pub use emit::emit;
 pub use load::{
     FileKind, Files, LoadOptions, Loaded, MemFiles, NameChoice, Variables, check_resolved, load,
 };
 pub use problem::{Problem, Problems, Reason};
-pub use redact::{MASKED, looks_secret, mask, mask_secrets};
+pub use redact::{REDACTED, looks_secret, redact, redact_secrets};
 pub use yaml::{MAX_BYTES, MAX_DEPTH, MAX_NODES, parse_document, parse_document_of};

@@ -3,20 +3,17 @@
 use crate::node::{Entry, Node, Value};
 
 /// The replacement for a redacted value.
-//~ REDACTED
-pub const MASKED: &str = "***";
+pub const REDACTED: &str = "***";
 
 /// Redacts inline secrets, passwords in URLs, and variables whose names look secret in a compose
 /// document. Returns true if anything was redacted.
-//~ redact
-pub fn mask(document: &mut Node) -> bool {
+pub fn redact(document: &mut Node) -> bool {
     // `|` rather than `||`, because both passes must run.
-    mask_secrets(document) | redact_values(document, false)
+    redact_secrets(document) | redact_values(document, false)
 }
 
 /// Redacts only inline secrets (`content`). Returns true if there were any.
-//~ redact_secrets
-pub fn mask_secrets(document: &mut Node) -> bool {
+pub fn redact_secrets(document: &mut Node) -> bool {
     let mut hidden = false;
     let secrets = entry_mut(document, "secrets").and_then(entries_mut);
     for content in secrets.into_iter().flatten().filter_map(|one| entry_mut(one, "content")) {
@@ -41,7 +38,7 @@ fn redact_values(node: &mut Node, are_variables: bool) -> bool {
         Value::Scalar { text, .. } => {
             let shown = match text.split_once('=') {
                 Some((name, _)) if is_secret(name) => {
-                    without_passwords(&format!("{name}={MASKED}"))
+                    without_passwords(&format!("{name}={REDACTED}"))
                 }
                 Some(_) | None => without_passwords(text),
             };
@@ -72,7 +69,7 @@ fn without_passwords(text: &str) -> String {
     let hide = |part: &str| {
         let (login, _) = part.split(char::is_whitespace).next()?.rsplit_once('@')?;
         let (user, _) = login.split_once(':').filter(|(user, _)| !user.contains('/'))?;
-        Some(format!("{user}:{MASKED}{}", part.strip_prefix(login)?))
+        Some(format!("{user}:{REDACTED}{}", part.strip_prefix(login)?))
     };
     let mut parts: Vec<String> = text.split("://").map(str::to_owned).collect();
     for part in parts.iter_mut().skip(1) {
@@ -84,7 +81,7 @@ fn without_passwords(text: &str) -> String {
 }
 
 fn redacted_value() -> Value {
-    Value::Scalar { text: MASKED.to_owned(), plain: false }
+    Value::Scalar { text: REDACTED.to_owned(), plain: false }
 }
 
 fn entry_mut<'a>(node: &'a mut Node, key: &str) -> Option<&'a mut Node> {
@@ -112,7 +109,7 @@ mod tests {
     fn inline_secrets_are_redacted() {
         let text = "secrets: {cert: {content: hush}, other: {file: ./x}}";
         let mut document = parse_document(text, "compose.yaml").unwrap();
-        assert!(mask(&mut document));
+        assert!(redact(&mut document));
         let shown = emit(&document);
         assert!(!shown.contains("hush") && shown.contains("./x"), "{shown}");
     }
@@ -124,7 +121,7 @@ mod tests {
                     command: 'run redis://:hush@cache http://web:80 a@b', \
                     build: {args: [KEY=hush]}}}";
         let mut document = parse_document(text, "compose.yaml").unwrap();
-        assert!(mask(&mut document));
+        assert!(redact(&mut document));
         let shown = emit(&document);
         assert!(!shown.contains("hush"), "{shown}");
         for kept in ["pg://u:***@db/x", "a:1@sha256:0", "@cache http://web:80 a@b"] {

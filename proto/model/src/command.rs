@@ -14,8 +14,8 @@ pub use report::{InstanceReport, VolumeReport};
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 
 use crate::entity::{
-    Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Origin, RevisionStatus,
-    Rollout, Scope, Slot, Trust,
+    ClusterCaPem, Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Origin,
+    RevisionStatus, Rollout, Scope, Slot,
 };
 use crate::spec::DeploymentSpec;
 use crate::{
@@ -94,7 +94,7 @@ pub enum Command {
         serial: String,
     },
     /// Sets the cluster CA of a cluster that was created without one.
-    EstablishTrust(Trust),
+    EstablishTrust(ClusterCaPem),
     /// Sets the address plan of a cluster that was created without one. Otherwise a no-op.
     EstablishAddresses(Ipam),
     /// Raises the [feature level](crate::level). This is irreversible: from then on, only versions
@@ -150,7 +150,7 @@ pub enum Command {
     /// Records a node's event in the audit log.
     Witness {
         node: NodeId,
-        sight: Sight,
+        sight: NodeEvent,
         /// Payload of the audit event.
         facts: BTreeMap<String, String>,
     },
@@ -218,8 +218,7 @@ impl Command {
 /// An event that a node reports for the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-//~ NodeEvent
-pub enum Sight {
+pub enum NodeEvent {
     /// The firewall cannot be confirmed to work.
     IsolationUnavailable,
     /// The ruleset read back from the kernel differed from the one written.
@@ -232,15 +231,15 @@ pub enum Sight {
     RebalanceSkipped,
 }
 
-impl Sight {
+impl NodeEvent {
     /// Returns the audit event type.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Sight::IsolationUnavailable => "isolation_unavailable",
-            Sight::IsolationSelfTestFailed => "isolation_self_test_failed",
-            Sight::IsolationRulesetReconciled => "isolation_ruleset_reconciled",
-            Sight::RebalanceMoved => "rebalance_moved",
-            Sight::RebalanceSkipped => "rebalance_skipped",
+            NodeEvent::IsolationUnavailable => "isolation_unavailable",
+            NodeEvent::IsolationSelfTestFailed => "isolation_self_test_failed",
+            NodeEvent::IsolationRulesetReconciled => "isolation_ruleset_reconciled",
+            NodeEvent::RebalanceMoved => "rebalance_moved",
+            NodeEvent::RebalanceSkipped => "rebalance_skipped",
         }
     }
 }
@@ -259,7 +258,7 @@ pub struct InitCluster {
     pub node: Node,
     /// The cluster CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub trust: Option<Trust>,
+    pub trust: Option<ClusterCaPem>,
     /// The address plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipam: Option<Ipam>,

@@ -15,8 +15,8 @@ mod revision;
 mod rollout;
 
 pub use acme::{
-    AccountFailure, AcmeAccount, AcmeOrder, AcmeStanding, CaKind, ChallengeRecord, ChallengeToken,
-    ClockSuspicion, OrderState,
+    AccountFailure, AcmeAccount, AcmeDirectoryState, AcmeOrder, CaClockSkew, CaKind,
+    ChallengeRecord, ChallengeToken, OrderState,
 };
 pub use address::{
     Block, CLUSTER_OWNER, DEFAULT_NETWORK, IMPLICIT_KEY, Ipam, MeshFacts, MeshKind, Quarantine,
@@ -31,8 +31,8 @@ pub use instance::{
 };
 pub use keyring::{Keyring, KeyringMember};
 pub use node::{
-    Capacity, ClusterMeta, Drain, FlapDamping, JoinToken, JoinTokenUse, Leaving, Node, NodeFacts,
-    NodeStatus, Platform, Tombstone, Trust,
+    Capacity, ClusterCaPem, ClusterMeta, Drain, FlapDamping, JoinToken, JoinTokenUse, Leaving,
+    Node, NodeFacts, NodeStatus, Platform, Tombstone,
 };
 pub use resource::{ClusterNetwork, Object, ObjectKey};
 pub use revision::{

@@ -12,7 +12,7 @@
 //! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53; stored images and credentials; endpoints and other addresses of nodes |
 //! | 5 | 0.5.0 | images built for several architectures; client addresses through userspace tunnels |
 
-use crate::command::{Command, Sight};
+use crate::command::{Command, NodeEvent};
 use crate::spec::{DnsMethod, RouteTimeouts};
 
 /// The highest level that this version supports.
@@ -93,15 +93,17 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
             ));
         }
         Command::ChangeKeyring { .. } => return Some(("the content store", COMPOSE)),
-        Command::Witness { sight: Sight::RebalanceMoved | Sight::RebalanceSkipped, .. } => {
+        Command::Witness {
+            sight: NodeEvent::RebalanceMoved | NodeEvent::RebalanceSkipped, ..
+        } => {
             return Some(("an audit event of the rebalancer", REBALANCING));
         }
         _ => return None,
     };
     // The checks are ordered by descending level, so the first match is the strictest.
-if apply.images.values().any(|pin| !pin.variants.is_empty()) {
-    return Some(("an image for several architectures", IMAGE_VARIANTS));
-}
+    if apply.images.values().any(|pin| !pin.variants.is_empty()) {
+        return Some(("an image for several architectures", IMAGE_VARIANTS));
+    }
     if apply.spec.services.values().flat_map(|service| &service.ports).any(|port| port.is_shared())
     {
         return Some(("a service on port 80, 443 or 53", COMPOSE));
@@ -133,9 +135,14 @@ mod tests {
 
     #[test]
     fn versions_have_levels() {
-        for (version, level) in
-            [("v0.1.0", 1), ("0.1.9", 1), ("v0.2.0", 2), ("v0.2.0-rc1", 2), ("v1.0.0", NEWEST), ("", 1)]
-        {
+        for (version, level) in [
+            ("v0.1.0", 1),
+            ("0.1.9", 1),
+            ("v0.2.0", 2),
+            ("v0.2.0-rc1", 2),
+            ("v1.0.0", NEWEST),
+            ("", 1),
+        ] {
             assert_eq!(of_version(version), level, "{version}");
         }
         assert_eq!(SINCE.last().map(|(_, level)| *level), Some(NEWEST));

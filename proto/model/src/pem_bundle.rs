@@ -31,8 +31,7 @@ impl Leaf {
     ///
     /// # Errors
     /// Fails if the subject alternative name extension is malformed.
-    //~ from_certificate
-    pub fn of(certificate: &X509Certificate<'_>) -> Result<Leaf, String> {
+    pub fn from_certificate(certificate: &X509Certificate<'_>) -> Result<Leaf, String> {
         let names = certificate.subject_alternative_name().map_err(|error| error.to_string())?;
         let names = names.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
         let names = names.iter().filter_map(|name| match name {
@@ -112,8 +111,7 @@ impl PemBundle {
     }
 
     /// Returns the error message for a domain that the certificate does not cover.
-    //~ mismatch_message
-    pub fn not_of(&self, domain: &str) -> String {
+    pub fn mismatch_message(&self, domain: &str) -> String {
         format!("the certificate is for {}, not for {domain}", self.leaf.names.join(", "))
     }
 
@@ -141,7 +139,7 @@ impl PemBundle {
         Ok(PemBundle {
             chain: chain.iter().map(|cert| cert.pem).collect(),
             key: String::new(),
-            leaf: Leaf::of(leaf)?,
+            leaf: Leaf::from_certificate(leaf)?,
             warnings,
         })
     }

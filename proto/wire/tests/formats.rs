@@ -76,7 +76,8 @@ fn snapshot_format_1_is_what_it_was() {
 
 /// Formats from 2 on add only the `needs` field.
 #[test]
-fn later_formats_are_unchanged() { for level in 2..=jaco_model::level::NEWEST {
+fn later_formats_are_unchanged() {
+    for level in 2..=jaco_model::level::NEWEST {
         let command = json!({"type": "node_cordon", "node": "n1"});
         let entry = encode_entry(&header(), &command, level).unwrap();
         check_golden(&format!("entry-v{level}.bin"), &entry);

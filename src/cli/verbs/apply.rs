@@ -89,11 +89,12 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let origin = origin::of(&checked.loaded.compose_dir);
     confirm(globals, &client, &checked, &origin)?;
     confirm_routes(globals, &client, &checked)?;
-    let built = if verb.build { build::all(globals, &client, &checked)? } else { build::Built::default() };
+    let built =
+        if verb.build { build::all(globals, &client, &checked)? } else { build::Built::default() };
     let mut documents = upload::project(&client, &checked, volumes)?;
     if let Some(project) = &mut documents.project {
-    built.add_to(&client, project);
-}
+        built.add_to(&client, project);
+    }
     let request = ApplyRequest {
         origin,
         documents,

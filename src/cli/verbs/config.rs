@@ -103,7 +103,7 @@ fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
     if let Some(overlay) = loaded.overlay {
         document.set(&["x-overlay"], overlay.value);
     }
-    jaco_manifest::mask(&mut document);
+    jaco_manifest::redact(&mut document);
     match globals.output {
         Format::Json => print(&format!("{}\n", json(&jaco_manifest::to_json(&document)))),
         Format::Table | Format::Yaml => print(&jaco_manifest::emit(&document)),

@@ -130,7 +130,7 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
     };
     // The server masks its side, so unmasked local secrets would show up as differences.
     if !verb.reveal {
-        jaco_manifest::mask(&mut checked.loaded.compose);
+        jaco_manifest::redact(&mut checked.loaded.compose);
     }
     let to = Side {
         deployment: name,

@@ -71,8 +71,7 @@ impl Check {
         Check { result: "fail", hint: Some(hint.to_owned()), ..Check::ok(id, message) }
     }
 
-    //~ for_node
-    fn of(self, node: &NodeView) -> Check {
+    fn for_node(self, node: &NodeView) -> Check {
         Check { host: node.hostname.clone(), node: node.hostname.clone(), ..self }
     }
 }
@@ -213,7 +212,7 @@ fn ports(node: &NodeView) -> Option<Check> {
         let message = "an ingress port is in use by another process";
         Check::warn("ports", message, "`jaco why node HOST` shows the port, `ss -ltnp` the process")
     })?;
-    Some(check.of(node))
+    Some(check.for_node(node))
 }
 
 /// The node condition that `ports` reports; `engine` reports all others.
@@ -232,7 +231,7 @@ fn engine(node: &NodeView) -> Check {
         (false, true) => Check::ok("engine", format!("Docker Engine {}", node.engine_version)),
         (false, false) => Check::warn("engine", conditions.join(", "), remedy(conditions[0])),
     };
-    check.of(node)
+    check.for_node(node)
 }
 
 fn remedy(condition: &str) -> &'static str {

@@ -5,7 +5,7 @@ mod fill;
 use super::{Jaco, audit, doctor, node, plan, validate, wait};
 use crate::cli::{OPTIONS, SWITCHES};
 use crate::install::{Installed, Removed};
-use crate::interface::{check, faults};
+use crate::interface::{breaking_changes, check};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, Optionality};
 use fill::Fill;
 use jaco_model::ErrorCode;
@@ -21,13 +21,13 @@ fn lists_grow_and_never_shrink() {
     let known = "a: one\na: two optional\na: three required\nb body: four";
     let found = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect();
     let same = ["a: one", "a: two optional", "a: three required", "b body: four"];
-    let added = |lines: &[&str]| faults(known, &found(&[&same, lines].concat()));
+    let added = |lines: &[&str]| breaking_changes(known, &found(&[&same, lines].concat()));
     let good = ["a: new", "a: newer optional", "c: new required", "b body: new optional"];
     assert_eq!(added(&good), Vec::<String>::new());
     assert_eq!(added(&["a: new required"]), ["not optional: a: new required"]);
     assert_eq!(added(&["b body: new"]), ["not optional: b body: new"]);
     let changed = ["a: one optional", "a: two", "a: three", "b body: four"];
-    assert_eq!(faults(known, &found(&changed)), ["gone: a: one"]);
+    assert_eq!(breaking_changes(known, &found(&changed)), ["gone: a: one"]);
 }
 
 #[test]

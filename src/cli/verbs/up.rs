@@ -93,7 +93,7 @@ impl Session {
         let daemon = Embedded::start(config)?;
         notice(globals, &format!("Socket: {} (jaco --socket {0} …)", socket.display()));
         notice(globals, "One node: no mesh; the firewall isolates the networks.");
-        let globals = globals.at(socket);
+        let globals = globals.with_socket(socket);
         let client = Client::new(&globals)?;
         let run = || {
             wait_for_engine(&client)?;
@@ -102,7 +102,7 @@ impl Session {
         };
         let outcome = run();
         // Clean up after a failure too, and before the daemon stops.
-        let removed = self.end(&globals, &client);
+        let removed = self.clean_up(&globals, &client);
         daemon.stop();
         removed.and(outcome)
     }
@@ -135,7 +135,7 @@ impl Session {
             self.follow_until_interrupt(globals, client, applied.revision)
         };
         let outcome = run();
-        self.end(globals, client).and(outcome)
+        self.clean_up(globals, client).and(outcome)
     }
 
     fn apply(&self, globals: &Globals, client: &Client) -> Result<AppliedView, Failure> {
@@ -179,8 +179,7 @@ impl Session {
         })
     }
 
-    //~ clean_up
-    fn end(&self, globals: &Globals, client: &Client) -> Result<(), Failure> {
+    fn clean_up(&self, globals: &Globals, client: &Client) -> Result<(), Failure> {
         if self.verb.keep {
             return Ok(());
         }

@@ -76,7 +76,7 @@ pub(crate) fn run(globals: &Globals, verb: Validate) -> Outcome {
 }
 
 fn report(globals: &Globals, flags: &InputFlags) -> Report {
-    let mut checked = match check(flags, &Rules::ask(globals)) {
+    let mut checked = match check(flags, &Rules::fetch(globals)) {
         Ok(checked) => checked,
         Err(problems) => {
             return Report {
@@ -108,7 +108,7 @@ fn report(globals: &Globals, flags: &InputFlags) -> Report {
         errors: problems.faults(),
         warnings: faults(problems, &problems.warnings),
         fields: rows.collect(),
-        not_in_this_version: faults(problems, &checked.outcome.not_in_version),
+        not_in_this_version: faults(problems, &checked.outcome.unimplemented),
     }
 }
 

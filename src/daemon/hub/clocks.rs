@@ -8,7 +8,7 @@ impl Hub {
     pub(crate) fn now(&self) -> Now {
         let mut inner = self.inner.borrow_mut();
         let (now, is_synchronised) = (inner.clock.now(), inner.kernel_clock.is_synchronised());
-        inner.member.tell_clock(now, is_synchronised);
+        inner.member.observe_local_clock(now, is_synchronised);
         now
     }
 

@@ -2,7 +2,7 @@
 //! wiring.
 
 use super::{Hub, StatusChannels};
-use jaco_kit::{Broken, Clock, Perform};
+use jaco_kit::{Clock, DriverFailed, EffectDriver};
 use jaco_kit_core::Now;
 use jaco_model::event::Event;
 use jaco_state::State;
@@ -11,8 +11,8 @@ use std::sync::Arc;
 /// Performs the effects of the raft core.
 pub(crate) struct RaftDriver(pub(crate) Hub);
 
-impl Perform<jaco_raft_core::Effect> for RaftDriver {
-    fn perform(&mut self, effect: jaco_raft_core::Effect) -> Result<(), Broken> {
+impl EffectDriver<jaco_raft_core::Effect> for RaftDriver {
+    fn perform(&mut self, effect: jaco_raft_core::Effect) -> Result<(), DriverFailed> {
         let now = self.0.now();
         let arrived = match &effect {
             jaco_raft_core::Effect::Restore { at, .. } => Some(at.index),
@@ -23,17 +23,17 @@ impl Perform<jaco_raft_core::Effect> for RaftDriver {
         let steps = self.0.inner.borrow_mut().member.from_raft(now, effect);
         self.0.run(steps);
         if let Some(index) = arrived {
-            self.0.inner.borrow_mut().installed(index);
+            self.0.inner.borrow_mut().acknowledge_snapshots(index);
         }
-        self.0.broken()
+        self.0.take_fatal_error()
     }
 }
 
 /// Performs the effects of the scheduler.
 pub(crate) struct SchedulerDriver(pub(crate) Hub);
 
-impl Perform<jaco_scheduler::Effect> for SchedulerDriver {
-    fn perform(&mut self, effect: jaco_scheduler::Effect) -> Result<(), Broken> {
+impl EffectDriver<jaco_scheduler::Effect> for SchedulerDriver {
+    fn perform(&mut self, effect: jaco_scheduler::Effect) -> Result<(), DriverFailed> {
         let now = self.0.now();
         let steps = self.0.inner.borrow_mut().member.from_scheduler(now, effect);
         self.0.run(steps);
@@ -48,8 +48,8 @@ impl Perform<jaco_scheduler::Effect> for SchedulerDriver {
 /// Performs the effects of the runtime core.
 pub(crate) struct RuntimeDriver(pub(crate) Hub);
 
-impl Perform<jaco_runtime_core::Effect> for RuntimeDriver {
-    fn perform(&mut self, effect: jaco_runtime_core::Effect) -> Result<(), Broken> {
+impl EffectDriver<jaco_runtime_core::Effect> for RuntimeDriver {
+    fn perform(&mut self, effect: jaco_runtime_core::Effect) -> Result<(), DriverFailed> {
         let now = self.0.now();
         let steps = self.0.inner.borrow_mut().member.from_runtime(now, effect);
         self.0.run(steps);
@@ -60,8 +60,8 @@ impl Perform<jaco_runtime_core::Effect> for RuntimeDriver {
 /// Performs the effects of the liveness core.
 pub(crate) struct LivenessDriver(pub(crate) Hub);
 
-impl Perform<jaco_liveness_core::Effect> for LivenessDriver {
-    fn perform(&mut self, effect: jaco_liveness_core::Effect) -> Result<(), Broken> {
+impl EffectDriver<jaco_liveness_core::Effect> for LivenessDriver {
+    fn perform(&mut self, effect: jaco_liveness_core::Effect) -> Result<(), DriverFailed> {
         let now = self.0.now();
         let steps = self.0.inner.borrow_mut().member.from_liveness(now, effect);
         self.0.run(steps);

@@ -2,7 +2,7 @@
 
 use super::{Hub, Inner};
 use crate::daemon::node_files::Fence;
-use jaco_kit::Broken;
+use jaco_kit::DriverFailed;
 use jaco_model::{ErrorCode, Fault};
 use jaco_raft_core::Error as RaftError;
 use jaco_wiring::Error;
@@ -12,7 +12,7 @@ impl Inner {
     pub(super) fn fail(&mut self, error: Error) {
         let fence = match &error {
             Error::Diverged { index } => Some(Fence::Diverged(index.to_string())),
-            Error::Raft(RaftError::Forgotten { acknowledged, .. }) => {
+            Error::Raft(RaftError::LogRolledBack { acknowledged, .. }) => {
                 Some(Fence::OldCopy(acknowledged.to_string()))
             }
             _ => None,
@@ -33,17 +33,15 @@ impl Inner {
 
 impl Hub {
     /// Takes the pending fatal error, if any.
-    //~ take_fatal_error
-    pub(super) fn broken(&self) -> Result<(), Broken> {
+    pub(super) fn take_fatal_error(&self) -> Result<(), DriverFailed> {
         match self.inner.borrow_mut().fatal.take() {
-            Some(error) => Err(Broken(crate::daemon::logging::chain(&error))),
+            Some(error) => Err(DriverFailed(crate::daemon::logging::chain(&error))),
             None => Ok(()),
         }
     }
 
     /// Returns the error for writes and consistent reads after a disk write has failed.
-    //~ storage_error
-    pub(super) fn refusal(&self) -> Option<Fault> {
+    pub(super) fn storage_error(&self) -> Option<Fault> {
         self.has_write_failed().then(|| {
             let message = "a disk write failed on this node: it accepts no changes until space \
                            is free";

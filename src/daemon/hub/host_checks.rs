@@ -14,7 +14,7 @@ impl Hub {
     /// node conditions that other programs cause.
     pub(crate) async fn watch_host(self) {
         let mut logged = None;
-        while let Ok(outcome) = spawn_blocking(jaco_firewall::exempt).await {
+        while let Ok(outcome) = spawn_blocking(jaco_firewall::add_exemptions).await {
             let error = outcome.err().map(|error| logging::chain(&error));
             if error.is_some() && error != logged {
                 tracing::warn!(target: "firewall", error, "overlay_exempt_failed");
@@ -40,7 +40,9 @@ impl Hub {
         while let Ok(outcome) = spawn_blocking(locate.clone()).await {
             let was_failing = std::mem::replace(&mut is_failing, outcome.is_err());
             match outcome {
-                Ok((endpoints, others)) => self.send_to_runtime(Input::Located(endpoints, others)),
+                Ok((endpoints, others)) => {
+                    self.send_to_runtime(Input::HostAddresses(endpoints, others))
+                }
                 Err(_) if was_failing => {}
                 Err(error) => tracing::warn!(%error, "cannot resolve the name of this node"),
             }

@@ -4,7 +4,7 @@ use super::{Hub, Inner, push_to};
 use crate::daemon::boot::{Mailbox, post};
 use crate::daemon::{sd_notify, socket_activation};
 use jaco_firewall_core::{Isolation, Report};
-use jaco_kit::{Broken, Clock, Perform};
+use jaco_kit::{Clock, DriverFailed, EffectDriver};
 use jaco_kit_core::Now;
 use jaco_netmesh_core::{MeshView, Notice};
 use jaco_wiring::Step;
@@ -36,8 +36,8 @@ pub(crate) struct NetworkDrivers {
 /// Performs the effects of the mesh core.
 pub(crate) struct NetmeshDriver(pub(crate) Hub);
 
-impl Perform<jaco_netmesh_core::Effect> for NetmeshDriver {
-    fn perform(&mut self, effect: jaco_netmesh_core::Effect) -> Result<(), Broken> {
+impl EffectDriver<jaco_netmesh_core::Effect> for NetmeshDriver {
+    fn perform(&mut self, effect: jaco_netmesh_core::Effect) -> Result<(), DriverFailed> {
         let steps = self.0.inner.borrow_mut().member.from_netmesh(effect);
         self.0.run(steps);
         Ok(())
@@ -47,8 +47,8 @@ impl Perform<jaco_netmesh_core::Effect> for NetmeshDriver {
 /// Performs the effects of the firewall core.
 pub(crate) struct FirewallDriver(pub(crate) Hub);
 
-impl Perform<jaco_firewall_core::Effect> for FirewallDriver {
-    fn perform(&mut self, effect: jaco_firewall_core::Effect) -> Result<(), Broken> {
+impl EffectDriver<jaco_firewall_core::Effect> for FirewallDriver {
+    fn perform(&mut self, effect: jaco_firewall_core::Effect) -> Result<(), DriverFailed> {
         let now = self.0.now();
         let steps = self.0.inner.borrow_mut().member.from_firewall(now, effect);
         self.0.run(steps);
@@ -59,8 +59,8 @@ impl Perform<jaco_firewall_core::Effect> for FirewallDriver {
 /// Performs the effects of the DNS core.
 pub(crate) struct DnsDriver(pub(crate) Hub);
 
-impl Perform<jaco_dns_core::Effect> for DnsDriver {
-    fn perform(&mut self, effect: jaco_dns_core::Effect) -> Result<(), Broken> {
+impl EffectDriver<jaco_dns_core::Effect> for DnsDriver {
+    fn perform(&mut self, effect: jaco_dns_core::Effect) -> Result<(), DriverFailed> {
         let steps: Vec<Step> = self.0.inner.borrow_mut().member.from_dns(effect);
         self.0.run(steps);
         Ok(())
@@ -70,8 +70,8 @@ impl Perform<jaco_dns_core::Effect> for DnsDriver {
 /// Performs the effects of the ingress core.
 pub(crate) struct IngressDriver(pub(crate) Hub);
 
-impl Perform<jaco_ingress_core::Effect> for IngressDriver {
-    fn perform(&mut self, effect: jaco_ingress_core::Effect) -> Result<(), Broken> {
+impl EffectDriver<jaco_ingress_core::Effect> for IngressDriver {
+    fn perform(&mut self, effect: jaco_ingress_core::Effect) -> Result<(), DriverFailed> {
         let steps: Vec<Step> = self.0.inner.borrow_mut().member.from_ingress(effect);
         self.0.run(steps);
         Ok(())
@@ -81,8 +81,8 @@ impl Perform<jaco_ingress_core::Effect> for IngressDriver {
 /// Performs the effects of the ACME core.
 pub(crate) struct AcmeShellDriver(pub(crate) Hub);
 
-impl Perform<jaco_ingress_core::acme::Effect> for AcmeShellDriver {
-    fn perform(&mut self, effect: jaco_ingress_core::acme::Effect) -> Result<(), Broken> {
+impl EffectDriver<jaco_ingress_core::acme::Effect> for AcmeShellDriver {
+    fn perform(&mut self, effect: jaco_ingress_core::acme::Effect) -> Result<(), DriverFailed> {
         let now = self.0.now();
         let steps = self.0.inner.borrow_mut().member.from_acme(now, effect);
         self.0.run(steps);
@@ -102,8 +102,8 @@ impl Hub {
     /// Publishes the metrics handles of the HTTP proxy and the port balancer.
     pub(crate) fn publish_meters(&self) {
         let inner = self.inner.borrow();
-        let proxy = inner.drivers.ingress.as_ref().map(jaco_ingress::DriverHandle::meters);
-        let ports = inner.drivers.ports.as_ref().map(|(l4, _)| l4.meters());
+        let proxy = inner.drivers.ingress.as_ref().map(jaco_ingress::DriverHandle::stats_reader);
+        let ports = inner.drivers.ports.as_ref().map(|(l4, _)| l4.stats_reader());
         inner.channels.meters.send_replace(Some((proxy, ports)));
     }
 
@@ -166,7 +166,7 @@ impl Inner {
     pub(super) fn netmesh(&self, effect: jaco_netmesh_core::Effect) {
         match (&effect, &self.drivers.netmesh) {
             (jaco_netmesh_core::Effect::Notify(notice), _) => log_notice(notice),
-            (jaco_netmesh_core::Effect::Show(view), Some(driver)) => {
+            (jaco_netmesh_core::Effect::PublishStatus(view), Some(driver)) => {
                 self.publish_mesh(view, driver)
             }
             (_, Some(driver)) => driver.run(effect),
@@ -223,7 +223,7 @@ impl Inner {
         call: jaco_ingress_core::acme::Call,
     ) {
         if let Some(driver) = &self.drivers.acme {
-            driver.ask(op, at, call);
+            driver.start_call(op, at, call);
         }
     }
 
@@ -235,20 +235,20 @@ impl Inner {
                 Effect::Listen { op, key } if matches!(key.kind, ListenKind::Port(_)) => {
                     let (op, mailbox) = (*op, mailbox.clone());
                     l4.open(*key, move |result| {
-                        let result = result.map_err(|error| jaco_ingress::socket_fault(&error));
+                        let result = result.map_err(|error| jaco_ingress::listen_error(&error));
                         post(&mailbox, Input::Listening { op, result });
                     });
                 }
                 Effect::Unlisten { key } => l4.close(*key),
-                Effect::Listen { .. } | Effect::ShowClosed(_) => {}
+                Effect::Listen { .. } | Effect::ReportListenErrors(_) => {}
             }
         }
-        if let Effect::ShowClosed(closed) = &effect {
+        if let Effect::ReportListenErrors(closed) = &effect {
             // The map includes earlier failures, so log only the changes.
             let before = self.channels.closed.borrow().clone();
             for (key, fault) in closed.iter().filter(|(key, fault)| before.get(key) != Some(fault))
             {
-                let (key, why) = (key.to_string(), &fault.why);
+                let (key, why) = (key.to_string(), &fault.message);
                 tracing::warn!(target: "ingress", key, why, "cannot listen on an address");
             }
             self.channels.closed.send_replace(closed.clone());
@@ -269,7 +269,7 @@ impl Inner {
                     sd_notify::remove_socket(&socket_activation::name(key));
                 }
             }
-            Effect::Serve(_) | Effect::ShowClosed(_) => driver.run(effect),
+            Effect::Serve(_) | Effect::ReportListenErrors(_) => driver.run(effect),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use super::{CommandResult, Hub, Inner, push_to};
 use jaco_kit_core::OpId;
-use jaco_liveness_core::Word;
+use jaco_liveness_core::Heartbeat;
 use jaco_model::command::Reply;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::tls::RosterEntry;
@@ -24,36 +24,36 @@ impl Hub {
         let now = self.now();
         let steps = {
             let mut inner = self.inner.borrow_mut();
-            let ticket = inner.ticket();
-            inner.pending_commands.insert(ticket, reply_tx);
-            inner.member.forwarded(now, from, ticket, data)
+            let call_id = inner.call_id();
+            inner.pending_commands.insert(call_id, reply_tx);
+            inner.member.forwarded(now, from, call_id, data)
         };
         self.run(steps);
     }
 
     /// Handles a peer's probe and returns this node's heartbeat.
-    //~ handle_probe
-    pub(crate) fn heard(&self, from: NodeId, word: Word) -> Word {
-        self.observe_heartbeat(&from, &word);
+    pub(crate) fn handle_probe(&self, from: NodeId, heartbeat: Heartbeat) -> Heartbeat {
+        self.observe_heartbeat(&from, &heartbeat);
         let now = self.now();
         let inner = self.inner.borrow();
-        let input = jaco_liveness_core::Input::Heard { from, word };
+        let input = jaco_liveness_core::Input::ProbeReceived { from, heartbeat };
         push_to(inner.shells.liveness.as_ref(), input);
         let applied_index = inner.member.state().applied_index;
-        inner.member.complete(now, Word { applied_index, ..inner.last_heartbeat.clone() })
+        inner
+            .member
+            .complete_heartbeat(now, Heartbeat { applied_index, ..inner.last_heartbeat.clone() })
     }
 
     /// Passes a peer's heartbeat to the wiring, which compares the state hashes.
-    fn observe_heartbeat(&self, from: &NodeId, word: &Word) {
+    fn observe_heartbeat(&self, from: &NodeId, heartbeat: &Heartbeat) {
         let now = self.now();
-        let steps = self.inner.borrow_mut().member.heard(now, from, word);
+        let steps = self.inner.borrow_mut().member.heartbeat_received(now, from, heartbeat);
         self.run(steps);
     }
 
     /// Installs a snapshot from the leader. `installed` receives true once it is durable and
     /// applied.
-    //~ install_snapshot
-    pub(crate) fn install(
+    pub(crate) fn install_snapshot(
         &self,
         message: Box<jaco_raft_core::eraftpb::Message>,
         installed: oneshot::Sender<bool>,
@@ -106,7 +106,7 @@ impl Hub {
                 let reply: ForwardReply = serde_json::from_slice(&bytes).map_err(decode_error)?;
                 Ok((reply.index, reply.result))
             });
-            let steps = hub.inner.borrow_mut().member.forward_answered(op, outcome);
+            let steps = hub.inner.borrow_mut().member.forward_completed(op, outcome);
             hub.run(steps);
         });
     }
@@ -118,23 +118,23 @@ impl Hub {
             let result =
                 response.and_then(|bytes| serde_json::from_slice(&bytes).map_err(decode_error));
             let now = hub.now();
-            let steps = hub.inner.borrow_mut().member.read_answered(now, op, result);
+            let steps = hub.inner.borrow_mut().member.read_index_received(now, op, result);
             hub.run(steps);
         });
     }
 
-    pub(super) fn probe(&self, op: OpId, to: NodeId, word: Word) {
+    pub(super) fn probe(&self, op: OpId, to: NodeId, heartbeat: Heartbeat) {
         let hub = self.clone();
-        self.inner.borrow_mut().last_heartbeat = word.clone();
+        self.inner.borrow_mut().last_heartbeat = heartbeat.clone();
         actix::spawn(async move {
-            let response = hub.call(&to, Method::Ping, word.encode(), PROBE_TIMEOUT).await;
-            let response = response.ok().and_then(|bytes| Word::decode(&bytes).ok());
-            if let Some(word) = &response {
-                hub.observe_heartbeat(&to, word);
+            let response = hub.call(&to, Method::Ping, heartbeat.encode(), PROBE_TIMEOUT).await;
+            let response = response.ok().and_then(|bytes| Heartbeat::decode(&bytes).ok());
+            if let Some(heartbeat) = &response {
+                hub.observe_heartbeat(&to, heartbeat);
             }
             let input = match response {
-                Some(word) => jaco_liveness_core::Input::Answered { op, word },
-                None => jaco_liveness_core::Input::Failed { op },
+                Some(heartbeat) => jaco_liveness_core::Input::ProbeSucceeded { op, heartbeat },
+                None => jaco_liveness_core::Input::ProbeFailed { op },
             };
             push_to(hub.inner.borrow().shells.liveness.as_ref(), input);
         });
@@ -147,7 +147,7 @@ impl Hub {
                 tracing::info!(%node, %fault, "cannot notify the removed node");
             }
             let now = hub.now();
-            let steps = hub.inner.borrow_mut().member.told_removed(now, node);
+            let steps = hub.inner.borrow_mut().member.removal_notified(now, node);
             hub.run(steps);
         });
     }
@@ -155,8 +155,7 @@ impl Hub {
 
 impl Inner {
     /// Acknowledges all pending snapshots up to `index`.
-    //~ acknowledge_snapshots
-    pub(super) fn installed(&mut self, index: u64) {
+    pub(super) fn acknowledge_snapshots(&mut self, index: u64) {
         let waiting = std::mem::take(&mut self.installing);
         for (at, installed) in waiting {
             if at <= index {

@@ -1,8 +1,8 @@
 //! Watch channels through which the main thread publishes its status to other threads.
 
 use jaco_api::Membership;
-use jaco_ingress::{Meters, PortMeters};
-use jaco_ingress_core::{ListenKey, SocketFault};
+use jaco_ingress::{PortStatsReader, StatsReader};
+use jaco_ingress_core::{ListenError, ListenKey};
 use jaco_model::NodeId;
 use jaco_netmesh_core::MeshView;
 use jaco_peers::transport::Peers;
@@ -29,9 +29,9 @@ pub(crate) struct StatusChannels {
     /// The state of this node's mesh.
     pub(crate) mesh: watch::Sender<MeshView>,
     /// Ingress sockets that could not be opened.
-    pub(crate) closed: watch::Sender<BTreeMap<ListenKey, SocketFault>>,
+    pub(crate) closed: watch::Sender<BTreeMap<ListenKey, ListenError>>,
     /// Metrics handles of the HTTP proxy and the port balancer, once they have started.
-    pub(crate) meters: watch::Sender<Option<(Option<Meters>, Option<PortMeters>)>>,
+    pub(crate) meters: watch::Sender<Option<(Option<StatsReader>, Option<PortStatsReader>)>>,
     pub(crate) renewals: watch::Sender<crate::daemon::metrics::Renewals>,
     /// The peer transport, once it has started.
     pub(crate) peers: watch::Sender<Option<Peers>>,

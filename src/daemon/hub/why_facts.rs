@@ -2,13 +2,14 @@
 //! the engine instead of from cached state.
 
 use super::Hub;
-use jaco_dns_core::Told as DnsExplanation;
+use jaco_dns_core::Explanation as DnsExplanation;
 use jaco_firewall_core::Ruleset;
-use jaco_ingress_core::{ListenKey, ListenKind, SocketFault};
+use jaco_ingress_core::{ListenError, ListenKey, ListenKind};
 use jaco_netmesh_core::{Installed, MeshView, PublicKey, Route};
 use jaco_runtime::DriverHandle;
 use jaco_why::{
-    Bridge, Container, Door, Facts, Filter, Look, Mesh, Names, Peer, Table, Told, Upstream,
+    BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, Facts, FactsRequest, FirewallFacts,
+    IngressFacts, MeshStatus, PeerFacts, TableFacts, UpstreamResolver,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -19,7 +20,7 @@ struct Sources {
     dns: Option<jaco_dns::DriverHandle>,
     engine: DriverHandle,
     ingress: Option<jaco_ingress::DriverHandle>,
-    closed: BTreeMap<ListenKey, SocketFault>,
+    closed: BTreeMap<ListenKey, ListenError>,
     orders: Option<bool>,
     mesh: MeshView,
     /// Set if the firewall is not known to work.
@@ -30,13 +31,15 @@ struct Sources {
 
 impl Hub {
     /// Collects the requested facts. Hub state is copied before the future is returned.
-    //~ collect_facts
-    pub(crate) fn look(&self, look: Look) -> impl Future<Output = Facts> + 'static {
+    pub(crate) fn collect_facts(
+        &self,
+        look: FactsRequest,
+    ) -> impl Future<Output = Facts> + 'static {
         let inner = self.inner.borrow();
         let state = inner.member.state();
         let peer = look.peer.as_ref().and_then(|node| state.nodes.get(node));
         let peer = peer.and_then(|node| node.facts.mesh.as_ref()?.public_key.parse().ok());
-        let fault = match inner.member.filter() {
+        let fault = match inner.member.firewall_status() {
             Some(Ok(())) => None,
             Some(Err(fault)) => Some(fault.message.clone()),
             None => Some("the firewall was not written yet".to_owned()),
@@ -71,7 +74,7 @@ impl Hub {
     }
 }
 
-async fn firewall_facts(look: &Look, fault: Option<String>) -> Filter {
+async fn firewall_facts(look: &FactsRequest, fault: Option<String>) -> FirewallFacts {
     let read = tokio::task::spawn_blocking(jaco_firewall::read_table).await;
     let found = match read {
         Ok(Ok(found)) => Ok(found),
@@ -79,32 +82,32 @@ async fn firewall_facts(look: &Look, fault: Option<String>) -> Filter {
         Err(error) => Err(error.to_string()),
     };
     let unread = found.as_ref().err().cloned();
-    Filter { fault, unread, table: found.ok().flatten().map(|found| table(look, &found)) }
+    FirewallFacts { fault, unread, table: found.ok().flatten().map(|found| table(look, &found)) }
 }
 
-fn table(look: &Look, found: &Ruleset) -> Table {
+fn table(look: &FactsRequest, found: &Ruleset) -> TableFacts {
     let ends = look.flows.iter().flat_map(|flow| [flow.from, flow.to]);
     let [host_ports, published_tcp, published_udp] = found.open_ports();
-    Table {
+    TableFacts {
         host_ports,
         published_tcp,
         published_udp,
         rules: found.rule_count(),
         allowed: look.flows.iter().map(|flow| found.allows(flow.from, flow.to)).collect(),
-        fenced: ends.filter(|address| found.fences(*address)).collect(),
+        fenced: ends.filter(|address| found.is_blocked(*address)).collect(),
     }
 }
 
-async fn mesh(look: &Look, sources: &Sources) -> Mesh {
+async fn mesh(look: &FactsRequest, sources: &Sources) -> MeshStatus {
     let Some(driver) = &sources.netmesh else {
-        return Mesh { fault: sources.mesh.fault.clone(), ..Mesh::default() };
+        return MeshStatus { fault: sources.mesh.fault.clone(), ..MeshStatus::default() };
     };
-    let (installed, unread) = match driver.look().await {
+    let (installed, unread) = match driver.observe().await {
         Ok(installed) => (installed, None),
         Err(error) => (Installed::default(), Some(crate::daemon::logging::chain(&error))),
     };
     let paths = sources.mesh.paths.iter();
-    Mesh {
+    MeshStatus {
         kind: driver.kind().as_str().to_owned(),
         fault: sources.mesh.fault.clone(),
         unread,
@@ -116,67 +119,70 @@ async fn mesh(look: &Look, sources: &Sources) -> Mesh {
     }
 }
 
-fn peer(look: &Look, installed: &Installed, key: PublicKey) -> Option<Peer> {
+fn peer(look: &FactsRequest, installed: &Installed, key: PublicKey) -> Option<PeerFacts> {
     let found = installed.peers.get(&key)?;
     let carries = look.flows.iter().map(|flow| {
         found.allowed.iter().any(|net| net.contains(&flow.from) || net.contains(&flow.to))
     });
-    Some(Peer {
+    Some(PeerFacts {
         endpoint: found.endpoint,
         handshake_seconds: found.handshake_age.map(|age| age.as_secs()),
         carries: carries.collect(),
     })
 }
 
-async fn bridges(wanted: &BTreeSet<String>) -> BTreeMap<String, Bridge> {
+async fn bridges(wanted: &BTreeSet<String>) -> BTreeMap<String, BridgeFacts> {
     let mut found = BTreeMap::new();
     for name in wanted {
         if let Ok(Some(link)) = jaco_netmesh::link(name).await {
-            found.insert(name.clone(), Bridge { is_up: link.is_up, mtu: link.mtu });
+            found.insert(name.clone(), BridgeFacts { is_up: link.is_up, mtu: link.mtu });
         }
     }
     found
 }
 
-async fn container(look: &Look, driver: &DriverHandle) -> Option<Container> {
+async fn container(look: &FactsRequest, driver: &DriverHandle) -> Option<ContainerStatus> {
     let name = look.container.as_ref()?;
     let pull = name.parse().ok().and_then(|instance| driver.pulls().progress(&instance));
     let pull = pull.map(|far| format!("{}/{} layers", far.layers_done, far.layers_total));
     let Some(engine) = driver.engine() else {
         let unread = Some("the Docker Engine does not answer".to_owned());
-        return Some(Container { unread, state: None, pull });
+        return Some(ContainerStatus { unread, state: None, pull });
     };
     Some(match engine.container_state(name).await {
-        Ok(state) => Container { unread: None, state, pull },
-        Err(fault) => Container { unread: Some(fault.reason), state: None, pull },
+        Ok(state) => ContainerStatus { unread: None, state, pull },
+        Err(fault) => ContainerStatus { unread: Some(fault.reason), state: None, pull },
     })
 }
 
-fn dns_facts(look: &Look, dns: Option<&jaco_dns::DriverHandle>) -> Names {
-    let Some(dns) = dns else { return Names::default() };
-    let told = look.ask.as_ref().map(|query| dns_answer(dns, dns.tell(query.source, &query.name)));
-    Names { is_there: true, listening: dns.listening().as_ref().clone(), told }
+fn dns_facts(look: &FactsRequest, dns: Option<&jaco_dns::DriverHandle>) -> DnsFacts {
+    let Some(dns) = dns else { return DnsFacts::default() };
+    let told =
+        look.ask.as_ref().map(|query| dns_answer(dns, dns.explain(query.source, &query.name)));
+    DnsFacts { is_there: true, listening: dns.listening().as_ref().clone(), told }
 }
 
-fn ingress_facts(host: &str, sources: &Sources) -> Door {
+fn ingress_facts(host: &str, sources: &Sources) -> IngressFacts {
     let orders = sources.orders;
-    let Some(driver) = &sources.ingress else { return Door { orders, ..Door::default() } };
+    let Some(driver) = &sources.ingress else {
+        return IngressFacts { orders, ..IngressFacts::default() };
+    };
     let open = |kind| {
         let all = driver.open().into_iter().filter(move |key| key.kind == kind);
         all.map(|key| key.address.to_string()).collect()
     };
     let (table, closed) = (driver.table(), sources.closed.iter());
-    let site = driver.site(host);
+    let site = driver.virtual_host(host);
     let targets = site.iter().flat_map(|site| &site.routes);
     let upstreams = targets.filter_map(|route| {
         let key = (route.deployment.clone(), route.spec.target.as_ref()?.service.clone());
         let chosen = table.services.get(&key).map_or(0, |service| service.endpoints.len());
         Some((format!("{}/{}", key.0, key.1), chosen))
     });
-    Door {
+    IngressFacts {
         http: open(ListenKind::Http),
         https: open(ListenKind::Https),
-        closed: closed.map(|(key, fault)| (key.to_string(), fault.why.clone())).collect(),
+        closed: closed.map(|(key, fault)| (key.to_string(), fault.message.clone())).collect(),
         knows_host: site.is_some(),
         has_certificate: site.as_ref().is_some_and(|site| site.certificate.is_some()),
         upstreams: upstreams.collect(),
@@ -184,16 +190,16 @@ fn ingress_facts(host: &str, sources: &Sources) -> Door {
     }
 }
 
-fn dns_answer(dns: &jaco_dns::DriverHandle, explanation: DnsExplanation) -> Told {
+fn dns_answer(dns: &jaco_dns::DriverHandle, explanation: DnsExplanation) -> DnsAnswer {
     match explanation {
-        DnsExplanation::NoName => Told::NoName,
-        DnsExplanation::Stranger => Told::Stranger,
-        DnsExplanation::Addresses(addresses) => Told::Addresses(addresses),
-        DnsExplanation::Services(targets) => Told::Services(targets),
-        DnsExplanation::Pointer(name) => Told::Pointer(name),
-        DnsExplanation::Empty => Told::Empty,
-        DnsExplanation::Missing => Told::Missing,
-        DnsExplanation::Refused => Told::Refused,
+        DnsExplanation::InvalidName => DnsAnswer::NoName,
+        DnsExplanation::UnknownClient => DnsAnswer::Stranger,
+        DnsExplanation::Addresses(addresses) => DnsAnswer::Addresses(addresses),
+        DnsExplanation::Services(targets) => DnsAnswer::Services(targets),
+        DnsExplanation::Pointer(name) => DnsAnswer::Pointer(name),
+        DnsExplanation::NoData => DnsAnswer::Empty,
+        DnsExplanation::NxDomain => DnsAnswer::Missing,
+        DnsExplanation::Refused => DnsAnswer::Refused,
         DnsExplanation::Forward(own) => {
             let known = dns.upstreams();
             let failing = |address| {
@@ -203,8 +209,8 @@ fn dns_answer(dns: &jaco_dns::DriverHandle, explanation: DnsExplanation) -> Told
                 Some(list) => list.to_vec(),
                 None => known.iter().map(|one| one.address).collect(),
             };
-            let upstream = |address| Upstream { address, is_failing: failing(address) };
-            Told::Forward(list.into_iter().map(upstream).collect())
+            let upstream = |address| UpstreamResolver { address, is_failing: failing(address) };
+            DnsAnswer::Forward(list.into_iter().map(upstream).collect())
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::daemon::config::{self, Config};
 use crate::daemon::{Options, boot, run};
 use jaco_model::ClusterId;
 use jaco_model::command::Command;
-use jaco_peers::pki::{Authority, PeerId, certificates_from_pem, validity};
+use jaco_peers::pki::{ClusterCa, PeerId, certificates_from_pem, validity};
 use jaco_wiring::{decode, decode_state};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -99,7 +99,7 @@ fn a_daemon_renews_a_certificate_that_is_due_or_over() {
     let state = decode_state(index, &loaded.snapshot).unwrap();
     let cluster = state.cluster.as_ref().unwrap();
     let trust = cluster.trust.as_ref().expect("a cluster CA");
-    let cluster_ca = Authority::from_pem(&trust.certificate, &trust.key).unwrap();
+    let cluster_ca = ClusterCa::from_pem(&trust.certificate, &trust.key).unwrap();
 
     let dir = copied(dir.path());
     let data_dir = dir.path().join("data");

@@ -25,7 +25,7 @@ impl Daemon {
     /// Handles a peer's request. Returns an exit code if this node was removed.
     pub(super) async fn peer_request(&mut self, request: PeerRequest) -> Option<u8> {
         let member = self.member.as_ref()?;
-        match peer_requests::take(&member.hub, request) {
+        match peer_requests::handle(&member.hub, request) {
             peer_requests::Outcome::Handled => None,
             peer_requests::Outcome::Removed => {
                 self.leave().await;
@@ -46,7 +46,7 @@ impl Daemon {
         if let Some(engine) = engine {
             let cluster = init::uuid_text(member.marker.cluster_id);
             let gone = async {
-                while engine.runs_any_of(&cluster).await {
+                while engine.has_containers_of(&cluster).await {
                     tokio::time::sleep(Duration::from_millis(500)).await;
                 }
             };
@@ -66,7 +66,7 @@ impl Daemon {
             tracing::warn!(error = logging::chain(&error), "cannot remove the firewall");
         }
         self.supervisor.shutting_down();
-        if let Err(error) = node_files::forget(&self.config.data_dir)
+        if let Err(error) = node_files::delete_membership(&self.config.data_dir)
             .and(jaco_content::wipe(&self.config.data_dir, self.config.run_dir()))
         {
             tracing::error!(%error, "cannot remove the old data of this node");
@@ -101,9 +101,9 @@ impl Daemon {
                 }
                 Err(fault) => drop(reply_tx.send(Err(fault))),
             },
-            Request::Look(look, reply_tx) => match self.hub() {
+            Request::CollectFacts(look, reply_tx) => match self.hub() {
                 Ok(hub) => {
-                    let facts = hub.look(*look);
+                    let facts = hub.collect_facts(*look);
                     actix::spawn(async move { drop(reply_tx.send(Ok(facts.await))) });
                 }
                 Err(fault) => drop(reply_tx.send(Err(fault))),

@@ -89,8 +89,7 @@ impl ClusterKillReport {
 ///
 /// # Errors
 /// Returns the first violated invariant, with the seed.
-//~ run_cluster_kills
-pub fn siege(
+pub fn run_cluster_kills(
     cluster: &mut Cluster,
     bounds: Bounds,
     on_round: impl FnMut(&ClusterKillReport),

@@ -89,8 +89,7 @@ impl NodeKillReport {
 ///
 /// # Errors
 /// Returns the first violated invariant, with the seed.
-//~ run_node_kills
-pub fn storm(node: &mut Node, bounds: Bounds) -> Result<NodeKillReport> {
+pub fn run_node_kills(node: &mut Node, bounds: Bounds) -> Result<NodeKillReport> {
     let seed = bounds.seed;
     run(node, bounds).with_context(|| format!("node crash test with seed {seed}"))
 }

@@ -37,8 +37,8 @@ pub use cluster::{
 pub use container::Container;
 pub use image_files::with_libraries;
 pub use json_checks::{has_keys, list, only};
-pub use kill_cluster::{ClusterKillReport, siege};
-pub use kill_node::{Bounds, NodeKillReport, storm};
+pub use kill_cluster::{ClusterKillReport, run_cluster_kills};
+pub use kill_node::{Bounds, NodeKillReport, run_node_kills};
 pub use node::{Caller, IMAGE, Node, row_of};
 pub use pause::{pause, unix_ms};
 pub use random::Random;

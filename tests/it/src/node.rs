@@ -102,7 +102,7 @@ impl Node {
 
     /// Waits for a removed node's daemon to exit, restarts it, and checks that it is uninitialized.
     pub fn restart_after_removal(&mut self) -> Result<()> {
-        let code = until("the end of a removed daemon", EXIT_TIMEOUT, || self.daemon.ended())?;
+        let code = until("the end of a removed daemon", EXIT_TIMEOUT, || self.daemon.exit_code())?;
         ensure!(code == EXIT_REMOVED, "the removed daemon ended with {code}");
         self.daemon.start_again()?;
         let view = self.view()?;

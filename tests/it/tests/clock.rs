@@ -35,10 +35,10 @@ impl Clocks {
             clocks.set(node, 0)?;
             let file = clocks.file(node);
             let daemon = c.node_mut(node).daemon();
-            daemon.set("LD_PRELOAD", text(&clocks.library)?);
-            daemon.set("FAKETIME_TIMESTAMP_FILE", text(&file)?);
-            daemon.set("FAKETIME_CACHE_DURATION", "1");
-            daemon.set("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+            daemon.set_env("LD_PRELOAD", text(&clocks.library)?);
+            daemon.set_env("FAKETIME_TIMESTAMP_FILE", text(&file)?);
+            daemon.set_env("FAKETIME_CACHE_DURATION", "1");
+            daemon.set_env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
             daemon.stop()?;
         }
         ALL.iter().try_for_each(|node| c.node_mut(*node).daemon().start_again())?;

@@ -48,8 +48,8 @@ fn wait(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
 fn restart_with(c: &mut Cluster, node: usize, reserved_memory: &str) -> Result<()> {
     let daemon = c.node_mut(node).daemon();
     daemon.kill()?;
-    daemon.set("JACO_NODE_STATUS_INTERVAL", "5s");
-    daemon.set("JACO_RESERVED_MEMORY", reserved_memory);
+    daemon.set_env("JACO_NODE_STATUS_INTERVAL", "5s");
+    daemon.set_env("JACO_RESERVED_MEMORY", reserved_memory);
     daemon.start_again()
 }
 

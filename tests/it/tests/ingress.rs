@@ -268,8 +268,8 @@ fn a_stopping_daemon_drains_its_clients() -> Result<()> {
         let health = request(&node.host().name().to_lowercase(), "/.well-known/jaco/health")?;
         let requests = request("shop.test", "/")?;
         pause(Duration::from_secs(2));
-        node.daemon().ask_to_end()?;
-        let code = until("the daemon's end", TIMEOUT, || node.daemon().ended())?;
+        node.daemon().terminate()?;
+        let code = until("the daemon's end", TIMEOUT, || node.daemon().exit_code())?;
         ensure!(code == 0, "it ended with {code}");
         let health = String::from_utf8(health.wait_with_output()?.stdout)?;
         ensure!(health.contains(&format!("ready\n{STATUS}200\n")), "{health}");
@@ -295,7 +295,7 @@ fn connections_queue_while_a_daemon_restarts() -> Result<()> {
         node.ok(&["apply", &stack.path()])?;
         wait_for_status(node, "shop.test", "/", 200)?;
         node.daemon().stop()?;
-        node.daemon().set("NOTIFY_SOCKET", &store.path().display().to_string());
+        node.daemon().set_env("NOTIFY_SOCKET", &store.path().display().to_string());
         node.daemon().start_again()?;
         let socket = store.take("http@0.0.0.0_80")?;
         wait_for_status(node, "shop.test", "/", 200)?;
@@ -306,7 +306,7 @@ fn connections_queue_while_a_daemon_restarts() -> Result<()> {
         curl.args(request).args(["--write-out", "\n%{http_code}", "http://127.0.0.1/"]);
         let waiting = curl.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
         pause(Duration::from_millis(500));
-        node.daemon().pass("http@0.0.0.0_80", socket);
+        node.daemon().pass_socket("http@0.0.0.0_80", socket);
         node.daemon().start_again()?;
         let answer = String::from_utf8(waiting.wait_with_output()?.stdout)?;
         ensure!(answer.ends_with("\n200"), "{answer}");

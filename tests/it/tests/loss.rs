@@ -105,7 +105,7 @@ fn move_host(c: &mut Cluster, node: usize, from: Ipv4Addr, to: Ipv4Addr) -> Resu
         let args = ["address", verb, &format!("{address}/24"), "dev", "eth0"];
         Run::of(c.node(node).host().command("ip").args(args))?.exits(0)?;
     }
-    let code = until("the end of the daemon", TIMEOUT, || c.node_mut(node).daemon().ended())?;
+    let code = until("the end of the daemon", TIMEOUT, || c.node_mut(node).daemon().exit_code())?;
     ensure!(code == 75, "it ended with {code}");
     Ok(())
 }
@@ -129,14 +129,14 @@ fn all_hosts_get_other_addresses(c: &mut Cluster) -> Result<()> {
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
     for node in ALL {
         let daemon = c.node_mut(node).daemon();
-        daemon.become_version(&script);
+        daemon.set_binary(&script);
         daemon.start_again()?;
     }
     c.healthy(&ALL)?;
     ensure!(running(c, "db")? == before, "the database was touched");
     ALL.iter().try_for_each(|node| {
         let daemon = c.node_mut(*node).daemon();
-        daemon.become_version(&jaco);
+        daemon.set_binary(&jaco);
         daemon.stop()
     })
 }

@@ -76,7 +76,7 @@ fn form_by_names(c: &mut Cluster) -> Result<()> {
         let name = c.node(node).host().address().to_bits().to_string();
         let daemon = c.node_mut(node).daemon();
         daemon.stop()?;
-        daemon.set("JACO_ADVERTISE_ADDR", &name);
+        daemon.set_env("JACO_ADVERTISE_ADDR", &name);
         daemon.start_again()?;
     }
     c.node(0).init("networks")?;

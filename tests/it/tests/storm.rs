@@ -4,7 +4,7 @@ use std::env;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
-use jaco_it::{Bounds, siege, storm, with_cluster, with_node};
+use jaco_it::{Bounds, run_cluster_kills, run_node_kills, with_cluster, with_node};
 
 /// Default numbers of kills.
 const KILLS: u32 = 40;
@@ -30,7 +30,7 @@ fn kills_lose_and_duplicate_nothing() -> Result<()> {
     let bounds = bounds(KILLS)?;
     eprintln!("seed {}", bounds.seed);
     with_node("storm", |cluster| {
-        let summary = storm(cluster, bounds)?;
+        let summary = run_node_kills(cluster, bounds)?;
         println!("{:#}", summary.json());
         Ok(())
     })
@@ -41,7 +41,7 @@ fn kills_of_members_lose_and_double_no_write() -> Result<()> {
     let bounds = bounds(KILLS_IN_CLUSTER)?;
     eprintln!("seed {}", bounds.seed);
     with_cluster("siege", 3, 3, |cluster| {
-        let report = siege(cluster, bounds, |_| {})?;
+        let report = run_cluster_kills(cluster, bounds, |_| {})?;
         println!("{:#}", report.json());
         Ok(())
     })

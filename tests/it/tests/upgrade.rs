@@ -38,7 +38,7 @@ fn replace(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
     pause(Duration::from_secs(1));
     let daemon = c.node_mut(node).daemon();
     daemon.stop()?;
-    daemon.become_version(binary);
+    daemon.set_binary(binary);
     daemon.start_again()?;
     c.healthy(&ALL)?;
     let output = load.wait_with_output()?;
@@ -109,7 +109,7 @@ fn a_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
         for node in ALL {
             let daemon = c.node_mut(node).daemon();
             daemon.stop()?;
-            daemon.become_version(&new);
+            daemon.set_binary(&new);
             daemon.start_again()?;
         }
         c.healthy(&ALL)?;
@@ -130,14 +130,14 @@ fn a_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
 fn no_way_back(c: &mut Cluster, old: &Path, new: &Path) -> Result<()> {
     let daemon = c.node_mut(2).daemon();
     daemon.stop()?;
-    daemon.become_version(old);
+    daemon.set_binary(old);
     daemon.spawn()?;
     pause(Duration::from_secs(5));
     let daemon = c.node_mut(2).daemon();
     let log = std::fs::read_to_string(daemon.log())?;
     ensure!(log.contains("format 4"), "the old version says nothing of the newer data");
     daemon.kill()?;
-    daemon.become_version(new);
+    daemon.set_binary(new);
     daemon.start_again()?;
     c.healthy(&ALL).map(drop)
 }

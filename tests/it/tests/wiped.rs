@@ -119,9 +119,9 @@ fn a_full_disk_stops_one_member_and_no_write() -> Result<()> {
         ensure!(writes.unknown() == 0, "{} writes failed", writes.unknown());
         ensure!(writes.acknowledged() > 10, "{} writes only", writes.acknowledged());
         // The daemon keeps serving its last state, and exits for a restart once there is space.
-        ensure!(c.node_mut(2).daemon().ended()?.is_none(), "a full disk ended the daemon");
+        ensure!(c.node_mut(2).daemon().exit_code()?.is_none(), "a full disk ended the daemon");
         disk.free()?;
-        let code = until("the end of the daemon", TIMEOUT, || c.node_mut(2).daemon().ended())?;
+        let code = until("the end of the daemon", TIMEOUT, || c.node_mut(2).daemon().exit_code())?;
         ensure!(code == EXIT_DISK, "the daemon ended with {code}");
         c.node_mut(2).daemon().start_again()?;
         c.caught_up(&ALL)?;

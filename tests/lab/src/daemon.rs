@@ -83,20 +83,17 @@ impl Daemon {
     }
 
     /// Sets an environment variable for all later starts.
-    //~ set_env
-    pub fn set(&mut self, name: &str, value: &str) {
+    pub fn set_env(&mut self, name: &str, value: &str) {
         self.env.push((name.to_owned(), value.to_owned()));
     }
 
     /// Sets the binary for all later starts.
-    //~ set_binary
-    pub fn become_version(&mut self, binary: &Path) {
+    pub fn set_binary(&mut self, binary: &Path) {
         self.binary = binary.to_owned();
     }
 
     /// Passes a named socket to the next start, like systemd's socket activation.
-    //~ pass_socket
-    pub fn pass(&mut self, name: &str, socket: OwnedFd) {
+    pub fn pass_socket(&mut self, name: &str, socket: OwnedFd) {
         self.passed = Some((name.to_owned(), socket));
     }
 
@@ -153,8 +150,7 @@ impl Daemon {
 
     /// Returns the exit code (-1 after a signal), or `None` while the daemon runs. Fails if it was
     /// not started.
-    //~ exit_code
-    pub fn ended(&mut self) -> Result<Option<i32>> {
+    pub fn exit_code(&mut self) -> Result<Option<i32>> {
         let child = self.child.as_mut().context("the daemon was not started")?;
         let status = child.try_wait().context("cannot wait for the daemon")?;
         if status.is_some() {
@@ -174,8 +170,7 @@ impl Daemon {
     }
 
     /// Sends SIGTERM without waiting.
-    //~ terminate
-    pub fn ask_to_end(&self) -> Result<()> {
+    pub fn terminate(&self) -> Result<()> {
         self.signal(Signal::TERM)
     }
 

@@ -63,7 +63,7 @@ pub use host::Host;
 pub use inventory::{Owner, Record, list};
 pub use lab::{Lab, LabOptions};
 pub use layout::NUMBERS;
-pub use mock_dns::{Names, loopback};
+pub use mock_dns::{MockDns, loopback};
 pub use pebble::{Pebble, PebbleOptions};
 pub use server::Server;
 pub use tools::{ensure_test_tools, ensure_tools};

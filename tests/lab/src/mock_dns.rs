@@ -36,13 +36,12 @@ pub fn loopback() -> Ipv4Addr {
 
 /// A running mock DNS server, killed on drop.
 #[derive(Debug)]
-//~ MockDns
-pub struct Names {
+pub struct MockDns {
     address: Ipv4Addr,
     child: Child,
 }
 
-impl Names {
+impl MockDns {
     /// Starts a server in this process's namespace. Unknown names resolve to `default`, if set.
     pub fn start_here(address: Ipv4Addr, default: Option<Ipv4Addr>, log: &Path) -> Result<Self> {
         Self::start(Command::new("pebble-challtestsrv"), address, default, log)
@@ -81,12 +80,11 @@ impl Names {
 
     /// Adds A records for `name`.
     pub fn resolve(&self, name: &str, to: &[Ipv4Addr]) -> Result<()> {
-        self.tell("add-a", &json!({ "host": format!("{name}."), "addresses": to }))
+        self.post("add-a", &json!({ "host": format!("{name}."), "addresses": to }))
     }
 
     /// Posts to the management API, for example to `add-caa` or `set-servfail`.
-    //~ post
-    pub fn tell(&self, path: &str, body: &Value) -> Result<()> {
+    pub fn post(&self, path: &str, body: &Value) -> Result<()> {
         let (body, length) = (body.to_string(), body.to_string().len());
         let mut stream = TcpStream::connect((self.address, MANAGEMENT))?;
         write!(
@@ -101,7 +99,7 @@ impl Names {
     }
 }
 
-impl Drop for Names {
+impl Drop for MockDns {
     fn drop(&mut self) {
         // The process may have exited already.
         let _ = self.child.kill();

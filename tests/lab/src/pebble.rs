@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::debian::Program;
 use crate::host::Host;
-use crate::mock_dns::{Names, spawn};
+use crate::mock_dns::{MockDns, spawn};
 use crate::run::output;
 use crate::wait::until;
 
@@ -60,7 +60,7 @@ impl Default for PebbleOptions {
 pub struct Pebble {
     address: Ipv4Addr,
     dir: PathBuf,
-    names: Names,
+    names: MockDns,
     child: Child,
 }
 
@@ -72,21 +72,21 @@ impl Pebble {
         fs::create_dir_all(&dir)?;
         // Run both in the host's namespace, so that lab teardown finds them if this process dies.
         let names = host.command("pebble-challtestsrv");
-        let names = Names::start(names, address, None, &dir.join("challtestsrv.log"))?;
+        let names = MockDns::start(names, address, None, &dir.join("challtestsrv.log"))?;
         Self::launch(host.command("pebble"), names, address, dir, options)
     }
 
     /// Starts a recent Pebble in this process's namespace, on a dedicated loopback address. All
     /// names resolve to that address.
     pub fn start_here(address: Ipv4Addr, dir: &Path, options: &PebbleOptions) -> Result<Self> {
-        let names = Names::start_here(address, Some(address), &dir.join("challtestsrv.log"))?;
+        let names = MockDns::start_here(address, Some(address), &dir.join("challtestsrv.log"))?;
         let command = Program::pebble()?.command();
         Self::launch(command, names, address, dir.to_owned(), options)
     }
 
     fn launch(
         mut command: Command,
-        names: Names,
+        names: MockDns,
         address: Ipv4Addr,
         dir: PathBuf,
         options: &PebbleOptions,
@@ -167,8 +167,7 @@ impl Pebble {
 
     /// Sets a certificate's ARI renewal window (RFC 9773), as RFC 3339 times. Debian 12's Pebble
     /// does not support this.
-    //~ set_renewal_window
-    pub fn advise(&self, certificate: &str, start: &str, end: &str) -> Result<()> {
+    pub fn set_renewal_window(&self, certificate: &str, start: &str, end: &str) -> Result<()> {
         let url = format!("https://{}:{MANAGEMENT}/set-renewal-info/", self.address);
         let window = json!({ "suggestedWindow": { "start": start, "end": end } });
         let body = json!({ "certificate": certificate, "ariResponse": window.to_string() });
@@ -180,7 +179,7 @@ impl Pebble {
 
     /// Returns the mock DNS server.
     #[must_use]
-    pub fn names(&self) -> &Names {
+    pub fn names(&self) -> &MockDns {
         &self.names
     }
 

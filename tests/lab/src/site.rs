@@ -69,8 +69,7 @@ impl Site {
     }
 
     /// Like [`Site::of_hosts`], with a Pebble ACME CA that the daemons use.
-    //~ with_acme_ca
-    pub fn with_authority(name: &str, hosts: u8, binaries: &Binaries) -> Result<Site> {
+    pub fn with_acme_ca(name: &str, hosts: u8, binaries: &Binaries) -> Result<Site> {
         ensure_tools()?;
         let lab = Lab::up(LabOptions::new(name, hosts))?;
         let first = lab.hosts().first().context("a lab without hosts")?;
@@ -90,8 +89,7 @@ impl Site {
     }
 
     /// Returns the ACME CA. Fails if the site was started without one.
-    //~ acme_ca
-    pub fn authority(&self) -> Result<&Pebble> {
+    pub fn acme_ca(&self) -> Result<&Pebble> {
         self.ca.as_ref().context("the site has no ACME CA")
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The network path to it is in `world/certificates.rs`.
 
-use jaco_ingress_core::acme::{Answer, Call, CallFailure, NameCheck};
+use jaco_ingress_core::acme::{Call, CallFailure, CallResponse, NameCheck};
 use jaco_model::WallMs;
 use jaco_model::spec::SecretText;
 
@@ -53,11 +53,11 @@ impl AcmeCa {
     pub(crate) fn serve(
         &mut self,
         arrived: Arrived<'_>,
-    ) -> Result<Result<Answer, CallFailure>, String> {
+    ) -> Result<Result<CallResponse, CallFailure>, String> {
         let Arrived { call, term, is_answered, now } = arrived;
         let found = match call {
             Call::Challenge { order, .. }
-            | Call::Tell { order, .. }
+            | Call::StartValidation { order, .. }
             | Call::Poll { order, .. }
             | Call::Finalize { order, .. } => number(order).filter(|at| *at < self.orders.len()),
             _ => None,
@@ -67,29 +67,34 @@ impl AcmeCa {
             Call::NewAccount { .. } => {
                 self.n_accounts += 1;
                 let url = format!("account/{}", self.n_accounts);
-                Answer::Account { credentials: SecretText::new(url.clone()), url }
+                CallResponse::Account { credentials: SecretText::new(url.clone()), url }
             }
-            Call::NewOrder { domain, look, .. } => self.order(domain, term, *look)?,
-            Call::NewKey => Answer::Key(SecretText::new(format!("key of {}", now.0))),
-            Call::RenewalInfo { .. } => {
-                Answer::Advice { id: None, window: None, explanation: None, retry_after: None }
+            Call::NewOrder { domain, find_existing: look, .. } => {
+                self.order(domain, term, *look)?
             }
-            Call::Preflight { .. } | Call::Propagated(_) => Answer::Proven,
+            Call::NewKey => CallResponse::Key(SecretText::new(format!("key of {}", now.0))),
+            Call::RenewalInfo { .. } => CallResponse::RenewalInfo {
+                id: None,
+                window: None,
+                explanation: None,
+                retry_after: None,
+            },
+            Call::Preflight { .. } | Call::Propagated(_) => CallResponse::Verified,
             // Public DNS is not simulated.
-            Call::CheckName { .. } => Answer::NameChecked(NameCheck::Unknown),
-            Call::Clock { .. } | Call::Publish(_) | Call::Unpublish(_) => Answer::Told,
+            Call::CheckName { .. } => CallResponse::NameChecked(NameCheck::Unknown),
+            Call::Clock { .. } | Call::Publish(_) | Call::Unpublish(_) => CallResponse::Done,
             _ if found.is_none() => return Ok(Err(no_order())),
             Call::Challenge { order, .. } => self.challenge(at, order),
-            Call::Tell { .. } => {
+            Call::StartValidation { .. } => {
                 if let Stage::Pending = self.orders[at].stage {
                     let stage = if is_answered { Stage::Ready } else { Stage::Invalid };
                     self.orders[at].stage = stage;
                 }
-                Answer::Told
+                CallResponse::Done
             }
             Call::Poll { .. } => match self.orders[at].stage {
                 Stage::Pending => waiting(),
-                Stage::Ready | Stage::Valid(_) => Answer::Proven,
+                Stage::Ready | Stage::Valid(_) => CallResponse::Verified,
                 Stage::Invalid => unproven(),
             },
             Call::Finalize { order, key, .. } => self.finalize(at, order, key, now)?,
@@ -98,36 +103,36 @@ impl AcmeCa {
 
     /// Returns the domain and token to validate, if `call` triggers a validation.
     pub(crate) fn token_of(&self, call: &Call) -> Option<(String, String)> {
-        let Call::Tell { order, .. } = call else { return None };
+        let Call::StartValidation { order, .. } = call else { return None };
         let known = self.orders.get(number(order)?)?;
         Some((known.domain.clone(), token(order)))
     }
 
-    fn order(&mut self, domain: &str, term: u64, look: bool) -> Result<Answer, String> {
+    fn order(&mut self, domain: &str, term: u64, look: bool) -> Result<CallResponse, String> {
         let is_open = |order: &Order| {
             order.domain == domain && matches!(order.stage, Stage::Pending | Stage::Ready)
         };
         let open = self.orders.iter().position(is_open);
         if let Some(at) = open.filter(|_| look) {
-            return Ok(Answer::Order { url: url(at) });
+            return Ok(CallResponse::Order { url: url(at) });
         }
         if self.orders.iter().any(|order| is_open(order) && order.term == term) {
             return Err(format!("the leader of term {term} makes a second order of {domain}"));
         }
         let order = Order { domain: domain.to_owned(), term, stage: Stage::Pending };
         self.orders.push(order);
-        Ok(Answer::Order { url: url(self.orders.len() - 1) })
+        Ok(CallResponse::Order { url: url(self.orders.len() - 1) })
     }
 
-    fn challenge(&self, at: usize, order: &str) -> Answer {
+    fn challenge(&self, at: usize, order: &str) -> CallResponse {
         match self.orders[at].stage {
-            Stage::Pending => Answer::Challenge {
+            Stage::Pending => CallResponse::Challenge {
                 url: format!("{order}/challenge"),
                 token: token(order),
                 key_authorisation: format!("{}.thumbprint", token(order)),
                 record: None,
             },
-            Stage::Ready | Stage::Valid(_) => Answer::Proven,
+            Stage::Ready | Stage::Valid(_) => CallResponse::Verified,
             Stage::Invalid => unproven(),
         }
     }
@@ -138,7 +143,7 @@ impl AcmeCa {
         order: &str,
         key: &SecretText,
         now: WallMs,
-    ) -> Result<Answer, String> {
+    ) -> Result<CallResponse, String> {
         let domain = self.orders[at].domain.clone();
         match &self.orders[at].stage {
             Stage::Pending => return Ok(waiting()),
@@ -158,7 +163,7 @@ impl AcmeCa {
             }
         }
         let chain = format!("chain of {order}");
-        Ok(Answer::Certificate { chain, not_before: now, not_after: WallMs(now.0 + LIFE) })
+        Ok(CallResponse::Certificate { chain, not_before: now, not_after: WallMs(now.0 + LIFE) })
     }
 }
 
@@ -174,13 +179,13 @@ fn token(order: &str) -> String {
     format!("token-of-{}", order.replace('/', "-"))
 }
 
-fn waiting() -> Answer {
-    Answer::Waiting { retry_after: None, detail: String::new() }
+fn waiting() -> CallResponse {
+    CallResponse::Waiting { retry_after: None, detail: String::new() }
 }
 
-fn unproven() -> Answer {
+fn unproven() -> CallResponse {
     let detail = "the node that was looked at did not answer".to_owned();
-    Answer::Invalid { kind: "unauthorized".to_owned(), detail }
+    CallResponse::Invalid { kind: "unauthorized".to_owned(), detail }
 }
 
 fn no_order() -> CallFailure {

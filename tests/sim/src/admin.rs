@@ -140,7 +140,7 @@ impl World {
     fn lose_disk(&mut self, host: HostId) -> Option<Disk> {
         self.kill(host);
         // The WireGuard key was on the disk.
-        self.host_mut(host).kernel.tunnel.lose_device();
+        self.host_mut(host).kernel.tunnel.delete_device();
         self.host_mut(host).disk.take()
     }
 

@@ -4,11 +4,11 @@ use crate::host::ReportedMembers;
 use crate::queue::Key;
 use crate::world::AcmeRequest;
 use jaco_kit_core::OpId;
-use jaco_liveness_core::Word;
+use jaco_liveness_core::Heartbeat;
 use jaco_model::{Fault, NodeId};
 use jaco_raft_core::eraftpb::Message;
 use jaco_runtime_core::Effect;
-use jaco_wiring::{Answer, Delivery};
+use jaco_wiring::{Delivery, ProposalResult};
 
 /// Index of a host in the world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,16 +54,16 @@ pub(crate) enum Call {
     /// Requests the member list.
     Members,
     /// A liveness probe with its heartbeat.
-    Probe(Word),
+    Probe(Heartbeat),
 }
 
 /// The result of a [`Call`].
 #[derive(Clone, Debug)]
 pub(crate) enum Return {
-    Forwarded(Result<(u64, Answer), Fault>),
+    Forwarded(Result<(u64, ProposalResult), Fault>),
     Read(Result<u64, Fault>),
     Members(ReportedMembers),
-    Probed(Word),
+    Probed(Heartbeat),
     ProbeFailed,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct EngineOp {
 /// A response to a client.
 #[derive(Clone, Debug)]
 pub(crate) enum Response {
-    Command(Answer),
+    Command(ProposalResult),
     /// Result of a linearizable read: revision and value, if the deployment exists.
     Read(Result<Option<(u64, u64)>, Fault>),
 }

@@ -19,7 +19,7 @@ use jaco_raft_core::RaftCore;
 use jaco_runtime_core::RuntimeCore;
 use jaco_scheduler::Scheduler;
 use jaco_state::State;
-use jaco_wiring::{Delivery, Member, Peer, Ticket};
+use jaco_wiring::{CallId, Delivery, EffectRouter, Peer};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -123,7 +123,7 @@ pub(crate) struct Process {
     pub(crate) me: NodeId,
     pub(crate) raft_id: u64,
     pub(crate) is_old: bool,
-    pub(crate) member: Member,
+    pub(crate) member: EffectRouter,
     pub(crate) raft: RaftCore,
     pub(crate) scheduler: Scheduler,
     pub(crate) runtime: RuntimeCore,
@@ -147,7 +147,7 @@ pub(crate) struct Process {
     pub(crate) reported: ReportedMembers,
     /// The peers that the transport accepts, with their raft IDs.
     pub(crate) peers: BTreeMap<NodeId, u64>,
-    pub(crate) callers: BTreeMap<Ticket, Caller>,
+    pub(crate) callers: BTreeMap<CallId, Caller>,
     pub(crate) last_ticket: u64,
     pub(crate) calls: BTreeMap<OpId, OpenCall>,
     pub(crate) alarm: Option<Key>,
@@ -161,11 +161,11 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn ticket(&mut self, caller: Caller) -> Ticket {
+    pub(crate) fn call_id(&mut self, caller: Caller) -> CallId {
         self.last_ticket += 1;
-        let ticket = Ticket(self.last_ticket);
-        self.callers.insert(ticket, caller);
-        ticket
+        let call_id = CallId(self.last_ticket);
+        self.callers.insert(call_id, caller);
+        call_id
     }
 }
 

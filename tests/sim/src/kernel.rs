@@ -2,7 +2,9 @@
 //! daemon.
 
 use crate::queue::Micros;
-use jaco_firewall_core::{Delta, Fault, FaultKind, Found, Ruleset, Written};
+use jaco_firewall_core::{
+    Delta, FirewallError, FirewallErrorKind, Ruleset, TableSnapshot, Written,
+};
 use jaco_netmesh_core::Installed;
 
 /// Grace period in which containers may still start after the table was deleted. It covers the
@@ -39,19 +41,19 @@ impl Kernel {
         &mut self,
         delta: &Delta,
         generation: u32,
-    ) -> Result<Written, Fault> {
+    ) -> Result<Written, FirewallError> {
         let table = self.table.as_mut().filter(|_| generation == self.generation);
         let Some(table) = table else {
             let message = "somebody else wrote in between".to_owned();
-            return Err(Fault { kind: FaultKind::Overtaken, message });
+            return Err(FirewallError { kind: FirewallErrorKind::Conflict, message });
         };
         delta.apply(table);
         self.generation += 1;
         Ok(Written { generation: self.generation })
     }
 
-    pub(crate) fn read(&self) -> Found {
-        Found { ruleset: self.table.clone(), generation: self.generation }
+    pub(crate) fn read(&self) -> TableSnapshot {
+        TableSnapshot { ruleset: self.table.clone(), generation: self.generation }
     }
 
     /// Deletes the table. The daemon can detect this from `detectable_at` on.

@@ -144,16 +144,16 @@ impl World {
             return self.respond(attempt, reject(ErrorCode::NoLeader, "catching up"));
         }
         let leads = process.leader.as_ref() == Some(&process.me);
-        let ticket = process.ticket(Caller::Client(attempt));
+        let call_id = process.call_id(Caller::Client(attempt));
         let command = match kind {
             RequestKind::Read(_) => {
-                let steps = process.member.read(now, ticket);
+                let steps = process.member.read(now, call_id);
                 self.run_steps(host, now, steps);
                 return self.run_daemon(host);
             }
             RequestKind::Command(command) => command,
             RequestKind::Join { .. } | RequestKind::Rejoin { .. } if !leads => {
-                process.callers.remove(&ticket);
+                process.callers.remove(&call_id);
                 return self.respond(attempt, reject(ErrorCode::NoLeader, "not the leader"));
             }
             RequestKind::Join { name, secret_hash, key_digest } => {
@@ -174,7 +174,7 @@ impl World {
             command,
         };
         let Some(process) = self.process_mut(host) else { return };
-        let steps = process.member.submit(now, ticket, &envelope);
+        let steps = process.member.submit(now, call_id, &envelope);
         self.run_steps(host, now, steps);
         self.run_daemon(host);
     }

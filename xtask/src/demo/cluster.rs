@@ -233,7 +233,7 @@ fn leave_and_join(site: &mut Site) -> Result<()> {
     println!("\n==> remove {name}: its replicas move away first");
     site.member(other).show(&["node", "remove", &name])?;
     let daemon = site.member_mut(leaving).daemon();
-    let code = until("the end of the removed daemon", LIMIT, || daemon.ended())?;
+    let code = until("the end of the removed daemon", LIMIT, || daemon.exit_code())?;
     println!("its daemon exited with {code}; restarting it, as systemd would");
     daemon.start_again()?;
     site.member(leaving).show(&["cluster", "status"])?;

@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Applies the example, waits for its certificate, and sends a request through every node.
 pub(super) fn run_demo(site: &Site) -> Result<()> {
     println!("\n==> ingress: a domain with a certificate from an ACME CA (Pebble)");
-    let ca = site.authority()?;
+    let ca = site.acme_ca()?;
     let addresses: Vec<_> = site.members().iter().map(Member::address).collect();
     ca.names().resolve(DOMAIN, &addresses)?;
     let path = example(DEPLOYMENT)?;

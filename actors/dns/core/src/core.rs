@@ -7,7 +7,7 @@ use crate::from_state::{LocalFacts, bridges, zone_input};
 use crate::input::Input;
 use crate::listeners::Listeners;
 use crate::settings::Settings;
-use crate::zone_input::Description;
+use crate::zone_input::ZoneInput;
 use crate::zones::Zones;
 use jaco_kit_core::{Core, Mono, Now, OpIds};
 use jaco_model::NodeId;
@@ -23,7 +23,7 @@ pub struct DnsCore {
     state: Arc<State>,
     facts: LocalFacts,
     /// The input from which the current zones were built.
-    served: Option<Description>,
+    served: Option<ZoneInput>,
     /// The SOA serial; increases with each change.
     serial: u32,
     listeners: Listeners,
@@ -65,7 +65,7 @@ impl DnsCore {
                 self.facts.suspects = suspects;
                 self.refresh()
             }
-            Input::Seated(local_addresses) => {
+            Input::LocalAddresses(local_addresses) => {
                 self.facts.local_addresses = local_addresses;
                 self.refresh()
             }

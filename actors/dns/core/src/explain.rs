@@ -8,14 +8,11 @@ use std::sync::Arc;
 
 /// The answer that a container would get, in an owned and readable form.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ Explanation
-pub enum Told {
+pub enum Explanation {
     /// The text is not a valid domain name.
-    //~ InvalidName
-    NoName,
+    InvalidName,
     /// No answer: the client is not a container of this node.
-    //~ UnknownClient
-    Stranger,
+    UnknownClient,
     /// A records.
     Addresses(Vec<Ipv4Addr>),
     /// Port and target of each SRV record.
@@ -23,11 +20,9 @@ pub enum Told {
     /// The target of a PTR record.
     Pointer(String),
     /// The name exists but has no record of this type.
-    //~ NoData
-    Empty,
+    NoData,
     /// The name does not exist.
-    //~ NxDomain
-    Missing,
+    NxDomain,
     Refused,
     /// The query is forwarded to these upstream resolvers, or to those of the node if `None`.
     Forward(Option<Arc<[SocketAddr]>>),
@@ -35,28 +30,27 @@ pub enum Told {
 
 /// Looks up a name as the container at `source`: PTR for a reverse name, SRV if the name starts
 /// with `_`, otherwise A.
-//~ explain
-pub fn tell(zones: &Zones, source: Ipv4Addr, name: &str) -> Told {
-    let Some(query_name) = QueryName::from_text(name) else { return Told::NoName };
-    let Some(client) = zones.source(source) else { return Told::Stranger };
+pub fn explain(zones: &Zones, source: Ipv4Addr, name: &str) -> Explanation {
+    let Some(query_name) = QueryName::from_text(name) else { return Explanation::InvalidName };
+    let Some(client) = zones.source(source) else { return Explanation::UnknownClient };
     let kind = match query_name.tail(2) {
         b"\x07in-addr\x04arpa" => kind::PTR,
         _ if query_name.label(0).starts_with(b"_") => kind::SRV,
         _ => kind::A,
     };
     match answer(zones, source, Question { name: &query_name, kind }) {
-        Answer::Dropped => Told::Stranger,
+        Answer::Dropped => Explanation::UnknownClient,
         Answer::Addresses(addresses) => {
-            Told::Addresses(addresses.iter().map(|it| client.visible_address(*it)).collect())
+            Explanation::Addresses(addresses.iter().map(|it| client.visible_address(*it)).collect())
         }
         Answer::Services(targets) => {
-            Told::Services(targets.iter().map(|one| (one.port, text(&one.name))).collect())
+            Explanation::Services(targets.iter().map(|one| (one.port, text(&one.name))).collect())
         }
-        Answer::Pointer(name) => Told::Pointer(text(name)),
-        Answer::Soa | Answer::MinimalAny | Answer::Empty { .. } => Told::Empty,
-        Answer::Missing { .. } => Told::Missing,
-        Answer::Refused => Told::Refused,
-        Answer::Forward(source) => Told::Forward(source.forwarders().cloned()),
+        Answer::Pointer(name) => Explanation::Pointer(text(name)),
+        Answer::Soa | Answer::MinimalAny | Answer::NoData { .. } => Explanation::NoData,
+        Answer::NxDomain { .. } => Explanation::NxDomain,
+        Answer::Refused => Explanation::Refused,
+        Answer::Forward(source) => Explanation::Forward(source.forwarders().cloned()),
     }
 }
 
@@ -88,7 +82,7 @@ mod tests {
     #[test]
     fn empty_zones_have_no_clients() {
         let zones = Zones::default();
-        assert_eq!(tell(&zones, Ipv4Addr::LOCALHOST, "web"), Told::Stranger);
-        assert_eq!(tell(&zones, Ipv4Addr::LOCALHOST, "a..b"), Told::NoName);
+        assert_eq!(explain(&zones, Ipv4Addr::LOCALHOST, "web"), Explanation::UnknownClient);
+        assert_eq!(explain(&zones, Ipv4Addr::LOCALHOST, "a..b"), Explanation::InvalidName);
     }
 }

@@ -3,7 +3,7 @@
 //! Only services and containers that share a network with a local container are included, so a node
 //! of a large cluster builds no records for unrelated deployments.
 
-use crate::zone_input::{Attachment, ContainerEntry, Description, NamedPort, ServiceEntry};
+use crate::zone_input::{Attachment, ContainerEntry, NamedPort, ServiceEntry, ZoneInput};
 use jaco_model::entity::{Block, Instance, InstanceState, NodeStatus, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortSpec, ServiceSpec};
 use jaco_model::{InstanceId, NodeId};
@@ -30,18 +30,18 @@ pub(crate) fn bridges(state: &State, me: &NodeId) -> BTreeMap<Ipv4Addr, String> 
 }
 
 /// Collects the services and containers that are visible to this node's containers.
-pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u32) -> Description {
+pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u32) -> ZoneInput {
     let mut local = BTreeSet::new();
     for instance in state.instances_on(me) {
         if let Some((spec, service)) = state.specs_of(instance) {
             local.extend(scopes_of(spec, service));
         }
     }
-    let mut input = Description {
+    let mut input = ZoneInput {
         pool: Some(state.pool()),
         ttl,
         deployments: state.deployments.keys().cloned().collect(),
-        ..Description::default()
+        ..ZoneInput::default()
     };
     if local.is_empty() {
         return input;
@@ -130,7 +130,7 @@ fn container_entry(
     let local_addresses = facts.local_addresses.get(&instance.id).filter(|_| is_local);
 
     let host = match &service.container.network_mode {
-        NetworkMode::Service(name) => state.host_of(instance, name),
+        NetworkMode::Service(name) => state.namespace_owner(instance, name),
         _ => None,
     };
     let holder = host.unwrap_or(instance);
@@ -158,7 +158,7 @@ fn container_entry(
         is_running: is_up && status.has_process(),
         is_ready: is_up && status.is_ready(),
         is_local: is_local && (local_addresses.is_some() || !has_ended(status)),
-        is_lodger: matches!(service.container.network_mode, NetworkMode::Service(_)),
+        shares_namespace: matches!(service.container.network_mode, NetworkMode::Service(_)),
         manages_routes: is_local && spec.manages_routes(service),
         forwarders: forwarders(&service.container.dns),
     }

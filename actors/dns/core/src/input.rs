@@ -15,8 +15,7 @@ pub enum Input {
     Suspects(BTreeSet<NodeId>),
     /// The addresses of local containers by network key; replaces the previous map. They arrive
     /// ahead of the replicated state, so a container can send queries as soon as it starts.
-    //~ LocalAddresses
-    Seated(BTreeMap<InstanceId, BTreeMap<String, String>>),
+    LocalAddresses(BTreeMap<InstanceId, BTreeMap<String, String>>),
     /// Host interfaces were added or removed, so a socket may be bound to a deleted interface.
     LinksChanged,
     /// Result of [`crate::Effect::Listen`].

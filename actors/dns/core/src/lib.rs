@@ -29,7 +29,7 @@ mod zones;
 
 pub use crate::core::DnsCore;
 pub use effect::Effect;
-pub use explain::{Told, tell};
+pub use explain::{Explanation, explain};
 pub use forward::{
     Cache, CacheKey, Query, Reply, ReplyAction, ReplyError, UnusableUpstream, UpstreamHealth,
     UpstreamOrder, check_upstream,
@@ -41,9 +41,9 @@ pub use parse::{Request, rcode};
 pub use rate_limit::{
     CONNECTIONS_PER_SOURCE, ConcurrencyLimiter, FORWARDS_PER_NODE, FORWARDS_PER_SOURCE, RateLimiter,
 };
-pub use respond::{Response, Transport, respond, respond_alone};
+pub use respond::{Response, Transport, respond, respond_locally};
 pub use settings::Settings;
 pub use shuffle::RecordShuffler;
 pub use view::Target;
-pub use zone_input::{Attachment, ContainerEntry, Description, NamedPort, ServiceEntry};
+pub use zone_input::{Attachment, ContainerEntry, NamedPort, ServiceEntry, ZoneInput};
 pub use zones::{Client, Zones};

@@ -49,14 +49,12 @@ pub enum Answer<'z> {
     /// A single HINFO record in response to ANY (RFC 8482).
     MinimalAny,
     /// The name exists but has no record of this type: NOERROR with an SOA record.
-    //~ NoData
-    Empty {
+    NoData {
         /// Number of trailing labels of the name that form the zone apex.
         apex: usize,
     },
     /// The name does not exist: NXDOMAIN with an SOA record.
-    //~ NxDomain
-    Missing {
+    NxDomain {
         /// Number of trailing labels of the name that form the zone apex.
         apex: usize,
     },
@@ -82,7 +80,7 @@ pub fn answer<'z>(zones: &'z Zones, source: Ipv4Addr, question: Question<'_>) ->
         return answer_reverse(zones, source, range, kind);
     }
     if is_internal(zones, &source.view, name) {
-        return Answer::Missing { apex };
+        return Answer::NxDomain { apex };
     }
     match kind {
         kind::ANY => Answer::MinimalAny,
@@ -101,7 +99,7 @@ fn answer_from_records<'z>(
         kind::SRV if !records.services.is_empty() => Answer::Services(&records.services),
         kind::SOA if is_under_zone(name) && name.labels() == 2 => Answer::Soa,
         kind::ANY => Answer::MinimalAny,
-        _ => Answer::Empty { apex },
+        _ => Answer::NoData { apex },
     }
 }
 
@@ -177,12 +175,12 @@ fn answer_reverse<'z>(
     let apex = 2 + octets.min(2);
     if octets < 4 {
         // An empty non-terminal: NXDOMAIN would deny every name below it (RFC 8020).
-        return Answer::Empty { apex };
+        return Answer::NoData { apex };
     }
     match source.view.reverse(range.addr()).filter(|_| !below) {
         Some(name) if kind == kind::PTR => Answer::Pointer(name),
         Some(_) if kind == kind::ANY => Answer::MinimalAny,
-        Some(_) => Answer::Empty { apex },
-        None => Answer::Missing { apex },
+        Some(_) => Answer::NoData { apex },
+        None => Answer::NxDomain { apex },
     }
 }

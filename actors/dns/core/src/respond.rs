@@ -78,8 +78,7 @@ pub fn respond<'z>(
 
 /// Like [`respond`], but allocates the buffer. Returns `None` if the message would be ignored or
 /// forwarded.
-//~ respond_locally
-pub fn respond_alone(
+pub fn respond_locally(
     zones: &Zones,
     source: Ipv4Addr,
     packet: &[u8],
@@ -175,7 +174,7 @@ struct Writer<'a, 'p> {
 impl Writer<'_, '_> {
     /// Writes the answer. If it exceeds `max_len`, omits the records and sets TC.
     fn write(&mut self, answer: &Answer<'_>, max_len: usize) {
-        let is_missing = matches!(answer, Answer::Missing { .. });
+        let is_missing = matches!(answer, Answer::NxDomain { .. });
         let rcode = if is_missing { rcode::NXDOMAIN } else { rcode::NOERROR };
         let flags = response_flags(self.request.flags) | flag::AUTHORITATIVE | rcode;
         write_header(self.out, self.request.id, flags, [1, 0, 0, 0]);
@@ -222,7 +221,7 @@ impl Writer<'_, '_> {
                 self.rdata(&[b"\x07RFC8482", &[0]]);
                 [1, 0, 0]
             }
-            Answer::Empty { apex } | Answer::Missing { apex } => {
+            Answer::NoData { apex } | Answer::NxDomain { apex } => {
                 let apex = HEADER_LEN + self.request.name.tail_start(*apex);
                 self.soa(&(POINTER | apex as u16).to_be_bytes(), NEGATIVE_TTL);
                 [0, 1, 0]

@@ -13,7 +13,7 @@ impl RecordShuffler {
     }
 
     fn next_u64(&mut self) -> u64 {
-        jaco_kit_core::hash::draw(&mut self.0)
+        jaco_kit_core::hash::splitmix64(&mut self.0)
     }
 
     /// Returns a number in `0..bound`, or 0 if `bound` is 0.

@@ -122,10 +122,10 @@ impl ViewBuilder<'_> {
             self.add(&format!("tasks.{service}"), deployment, |records| {
                 records.addresses.insert(address);
             });
-            if let Some(name) = full_name.as_ref().filter(|_| !container.is_lodger) {
+            if let Some(name) = full_name.as_ref().filter(|_| !container.shares_namespace) {
                 pointers.insert(address, name.clone());
             }
-            if let Some(slot) = attachment.slot_address.filter(|_| !container.is_lodger) {
+            if let Some(slot) = attachment.slot_address.filter(|_| !container.shares_namespace) {
                 // Servers that use forward-confirmed reverse DNS need a PTR target that resolves
                 // back to the slot address.
                 let name = format!("{replica}.{service}.{deployment}.{ZONE}");

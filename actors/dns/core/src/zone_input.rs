@@ -12,8 +12,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 /// All data needed to build the zones of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ ZoneInput
-pub struct Description {
+pub struct ZoneInput {
     /// The pool of container addresses. Reverse lookups within it are never forwarded.
     pub pool: Option<Ipv4Net>,
     /// TTL of answers in seconds, 0 to 5.
@@ -26,9 +25,9 @@ pub struct Description {
     pub containers: Vec<ContainerEntry>,
 }
 
-impl Default for Description {
-    fn default() -> Description {
-        Description {
+impl Default for ZoneInput {
+    fn default() -> ZoneInput {
+        ZoneInput {
             pool: None,
             ttl: 5,
             deployments: BTreeSet::new(),
@@ -72,8 +71,7 @@ pub struct ContainerEntry {
     /// The container is on this node and may therefore send queries.
     pub is_local: bool,
     /// The container uses the network namespace, and so the addresses, of another container.
-    //~ shares_namespace
-    pub is_lodger: bool,
+    pub shares_namespace: bool,
     /// The container may change its routes, so its answers never contain slot addresses.
     pub manages_routes: bool,
     /// Upstream resolvers from the service's `dns:` key; empty to use those of the node.

@@ -8,7 +8,7 @@
 use crate::name::{Key, key};
 use crate::tlds::is_top_level;
 use crate::view::View;
-use crate::zone_input::{ContainerEntry, Description};
+use crate::zone_input::{ContainerEntry, ZoneInput};
 use ipnet::Ipv4Net;
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
@@ -51,19 +51,20 @@ impl Client {
 
 impl Default for Zones {
     fn default() -> Zones {
-        Zones::build(&Description::default(), 0)
+        Zones::build(&ZoneInput::default(), 0)
     }
 }
 
 impl Zones {
     /// Builds the zones. `serial` is the SOA serial and should increase with each build.
-    pub fn build(input: &Description, serial: u32) -> Zones {
+    pub fn build(input: &ZoneInput, serial: u32) -> Zones {
         let mut views: BTreeMap<(&DeploymentName, BTreeSet<&Scope>), Arc<View>> = BTreeMap::new();
         let mut lists: BTreeMap<&[SocketAddr], Arc<[SocketAddr]>> = BTreeMap::new();
         let mut sources = BTreeMap::new();
         let by_scope = ScopeIndex::of(input);
         // A container in another's namespace sends its queries from the owner's addresses.
-        let is_client = |container: &&ContainerEntry| container.is_local && !container.is_lodger;
+        let is_client =
+            |container: &&ContainerEntry| container.is_local && !container.shares_namespace;
         for container in input.containers.iter().filter(is_client) {
             let addresses = addresses(container);
             if addresses.is_empty() {
@@ -113,7 +114,7 @@ impl Zones {
 ///
 /// Replicas of one service see each other's container addresses: Kafka and ZooKeeper bind to the
 /// address that their name resolves to, and must not reach one replica under another's address.
-fn direct_addresses(input: &Description, client: &ContainerEntry) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
+fn direct_addresses(input: &ZoneInput, client: &ContainerEntry) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
     let is_sibling = |other: &ContainerEntry| {
         other.service == client.service && other.deployment == client.deployment
     };
@@ -132,13 +133,13 @@ fn addresses(container: &ContainerEntry) -> Vec<Ipv4Addr> {
 
 /// An index from each network to the positions of its services and containers in the input.
 struct ScopeIndex<'d> {
-    input: &'d Description,
+    input: &'d ZoneInput,
     services: BTreeMap<&'d Scope, Vec<usize>>,
     containers: BTreeMap<&'d Scope, Vec<usize>>,
 }
 
 impl<'d> ScopeIndex<'d> {
-    fn of(input: &'d Description) -> ScopeIndex<'d> {
+    fn of(input: &'d ZoneInput) -> ScopeIndex<'d> {
         let mut services: BTreeMap<&Scope, Vec<usize>> = BTreeMap::new();
         for (at, service) in input.services.iter().enumerate() {
             for scope in service.networks.keys() {

@@ -104,7 +104,7 @@ fn the_rate_limit_applies_per_container() {
     let packet = question(1, "web A").to_vec().unwrap();
     let mut sent = 0_u64;
     // Send until the rate and the burst are exceeded, however slow the machine is.
-    while world.handle.counts().excess == 0 {
+    while world.handle.counts().rate_limited == 0 {
         for _ in 0..500 {
             drop(socket.send(&packet));
         }

@@ -6,7 +6,7 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::A;
 use hickory_proto::rr::{Name, RData, Record};
 use jaco_dns::{Config, Driver, DriverHandle};
-use jaco_dns_core::{Attachment, ContainerEntry, Description, Effect, Input, ServiceEntry, Zones};
+use jaco_dns_core::{Attachment, ContainerEntry, Effect, Input, ServiceEntry, ZoneInput, Zones};
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
 use jaco_model::DeploymentName;
@@ -60,7 +60,7 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
         is_running: true,
         is_ready,
         is_local: true,
-        is_lodger: false,
+        shares_namespace: false,
         manages_routes: false,
         forwarders: forwarders.to_vec(),
     };
@@ -70,13 +70,13 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
         networks: [(scope.clone(), Vec::new())].into(),
         ports: Vec::new(),
     };
-    let zone_input = Description {
+    let zone_input = ZoneInput {
         // Upstreams of the tests are at 128 and above.
         pool: Some(format!("{}/25", local_ip(0)).parse().unwrap()),
         deployments: [DeploymentName::new("webshop")].into(),
         services: vec![service],
         containers: vec![container(0, true), container(1, true), container(2, false)],
-        ..Description::default()
+        ..ZoneInput::default()
     };
     Arc::new(Zones::build(&zone_input, 1))
 }

@@ -18,7 +18,7 @@ use crate::debounce::Debounce;
 use crate::diff::{Change, diff};
 use crate::drift::{Drift, RepairReporter, difference};
 use crate::effect::{Effect, Report};
-use crate::input::{Fault, FaultKind, Found, Input, Written};
+use crate::input::{FirewallError, FirewallErrorKind, Input, TableSnapshot, Written};
 use crate::isolation::{Isolation, Reason};
 use crate::policy::Policy;
 use crate::policy_source::PolicySource;
@@ -132,7 +132,7 @@ impl FirewallCore {
                 self.source.set_policy(policy);
                 self.pending.record_change(now);
             }
-            Input::Seated(local_addresses) => {
+            Input::LocalAddressesChanged(local_addresses) => {
                 self.source.local_addresses = local_addresses;
                 self.pending.record_change(now);
             }
@@ -169,7 +169,12 @@ impl FirewallCore {
         }
     }
 
-    fn on_written(&mut self, now: Mono, operation: Operation, result: Result<Written, Fault>) {
+    fn on_written(
+        &mut self,
+        now: Mono,
+        operation: Operation,
+        result: Result<Written, FirewallError>,
+    ) {
         let (is_full, target) = match operation {
             Operation::WriteTable(target) => (true, target),
             Operation::WriteElements(target) => (false, target),
@@ -202,14 +207,14 @@ impl FirewallCore {
         }
     }
 
-    fn on_write_failed(&mut self, now: Mono, is_full: bool, error: Fault) {
+    fn on_write_failed(&mut self, now: Mono, is_full: bool, error: FirewallError) {
         let since = *self.failing_since.get_or_insert(now);
         // The next attempt needs the current table and generation.
         self.schedule_drift_check(now, None);
         if !is_full && now.since(since) >= self.settings.rewrite_after {
             self.rewrite = true;
-        } else if error.kind != FaultKind::Overtaken || !self.may_retry_immediately() {
-            self.fail(now, Reason::Refused(error.message));
+        } else if error.kind != FirewallErrorKind::Conflict || !self.may_retry_immediately() {
+            self.fail(now, Reason::Rejected(error.message));
         }
     }
 
@@ -217,13 +222,13 @@ impl FirewallCore {
         &mut self,
         now: Mono,
         reason: ReadReason,
-        result: Result<Found, Fault>,
+        result: Result<TableSnapshot, FirewallError>,
     ) -> Vec<Effect> {
         let found = match result {
             Ok(found) => found,
             Err(error) => {
                 self.next_read = Some(reason);
-                if error.kind != FaultKind::Overtaken || !self.may_retry_immediately() {
+                if error.kind != FirewallErrorKind::Conflict || !self.may_retry_immediately() {
                     self.fail(now, Reason::Unreadable(error.message));
                 }
                 return Vec::new();

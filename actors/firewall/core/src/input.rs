@@ -3,7 +3,7 @@
 use crate::policy::Policy;
 use crate::types::Ruleset;
 use jaco_kit_core::OpId;
-use jaco_state::{Seats, State};
+use jaco_state::{LocalAddresses, State};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -16,8 +16,7 @@ pub enum Input {
     /// Overrides the policy until the next `StateChanged`. Used by tests.
     PolicyChanged(Arc<Policy>),
     /// Addresses of all containers of this node, by network key. Sent before a container starts.
-    //~ LocalAddressesChanged
-    Seated(Seats),
+    LocalAddressesChanged(LocalAddresses),
     /// The complete set of local containers to block.
     Blocked(BTreeSet<Ipv4Addr>),
     /// Another process changed our table, or netlink notifications were lost.
@@ -26,14 +25,14 @@ pub enum Input {
         by: Option<String>,
     },
     /// The outcome of `Write` or `WriteElements`.
-    Written { op: OpId, result: Result<Written, Fault> },
+    Written { op: OpId, result: Result<Written, FirewallError> },
     /// The outcome of `ReadBack`.
-    ReadBack { op: OpId, result: Result<Found, Fault> },
+    ReadBack { op: OpId, result: Result<TableSnapshot, FirewallError> },
     /// The outcome of `EndFlows`.
     FlowsEnded {
         op: OpId,
         /// Number of deleted conntrack entries.
-        result: Result<usize, Fault>,
+        result: Result<usize, FirewallError>,
     },
 }
 
@@ -46,8 +45,7 @@ pub struct Written {
 
 /// The result of a read-back.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ TableSnapshot
-pub struct Found {
+pub struct TableSnapshot {
     /// `None` if the table does not exist.
     pub ruleset: Option<Ruleset>,
     /// The nftables generation id at the time of the read.
@@ -56,21 +54,17 @@ pub struct Found {
 
 /// The error of a failed operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ FirewallError
-pub struct Fault {
-    pub kind: FaultKind,
+pub struct FirewallError {
+    pub kind: FirewallErrorKind,
     /// The kernel's error and the part of the request that caused it.
     pub message: String,
 }
 
 /// The cause of a failed operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-//~ FirewallErrorKind
-pub enum FaultKind {
+pub enum FirewallErrorKind {
     /// Another process changed nftables concurrently, so the last read is out of date.
-    //~ Conflict
-    Overtaken,
+    Conflict,
     /// The kernel rejected the request, or the socket failed.
-    //~ Rejected
-    Refused,
+    Rejected,
 }

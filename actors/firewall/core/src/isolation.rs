@@ -23,8 +23,7 @@ pub enum Reason {
     /// Another process changed the table, and the repair is pending.
     Changed,
     /// The kernel rejected a write.
-    //~ Rejected
-    Refused(String),
+    Rejected(String),
     /// The kernel accepted the table, but the read-back differs.
     SelfTest(String),
     /// The table cannot be read.
@@ -43,7 +42,7 @@ impl fmt::Display for Reason {
         match self {
             Reason::Starting => f.write_str("the firewall is not installed yet"),
             Reason::Changed => f.write_str("another program changed the firewall"),
-            Reason::Refused(why) => write!(f, "the kernel rejected the firewall rules: {why}"),
+            Reason::Rejected(why) => write!(f, "the kernel rejected the firewall rules: {why}"),
             Reason::SelfTest(what) => {
                 write!(f, "the firewall differs from what was written: {what}")
             }

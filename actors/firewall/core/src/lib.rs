@@ -36,7 +36,7 @@ pub use conntrack::{Flow, FlowFilter, ended_flows};
 pub use diff::{Change, Delta, diff};
 pub use effect::{Effect, Report};
 pub use expr::{AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Register, Verdict};
-pub use input::{Fault, FaultKind, Found, Input, Written};
+pub use input::{FirewallError, FirewallErrorKind, Input, TableSnapshot, Written};
 pub use isolation::{Isolation, Reason};
 pub use policy::{Bridge, Policy, ScopeBlocks};
 pub use prefix::Prefix;

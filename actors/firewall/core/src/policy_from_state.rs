@@ -6,7 +6,7 @@ use crate::settings::Options;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, InstanceState, Node, Scope};
 use jaco_model::spec::{PortMode, PortSpec, Protocol};
-use jaco_state::{Seats, State, routed_specs};
+use jaco_state::{LocalAddresses, State, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -17,7 +17,7 @@ type Container<'a> = (&'a Instance, BTreeMap<Scope, Ipv4Addr>);
 pub(crate) fn policy(
     state: &State,
     me: &NodeId,
-    local_addresses: &Seats,
+    local_addresses: &LocalAddresses,
     options: &Options,
 ) -> Option<Policy> {
     let plan = state.cluster.as_ref()?.ipam?;
@@ -121,14 +121,14 @@ fn multi_network_rules(
 
 /// Returns the containers that hold addresses. A `pending` instance with addresses is being
 /// restarted.
-fn containers<'a>(state: &'a State, local_addresses: &Seats) -> Vec<Container<'a>> {
+fn containers<'a>(state: &'a State, local_addresses: &LocalAddresses) -> Vec<Container<'a>> {
     let container = |instance: &'a Instance| {
         let status = &instance.status;
         let may_run = status.state.has_process() || status.state == InstanceState::Pending;
         // Local addresses take precedence: they are known before the state has them.
         let addresses =
             local_addresses.get(&instance.id).or(may_run.then_some(&status.addresses))?;
-        Some((instance, state.by_scope(instance, addresses)))
+        Some((instance, state.addresses_by_scope(instance, addresses)))
     };
     state.instances.values().filter_map(|instance| container(instance)).collect()
 }

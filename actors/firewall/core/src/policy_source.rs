@@ -4,7 +4,7 @@ use crate::policy::Policy;
 use crate::policy_from_state;
 use crate::settings::Options;
 use jaco_model::NodeId;
-use jaco_state::{Seats, State};
+use jaco_state::{LocalAddresses, State};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub(crate) struct PolicySource {
     options: Options,
     latest: Option<Latest>,
 
-    pub(crate) local_addresses: Seats,
+    pub(crate) local_addresses: LocalAddresses,
     blocked: BTreeSet<Ipv4Addr>,
 }
 
@@ -32,7 +32,7 @@ impl PolicySource {
             me,
             options,
             latest: None,
-            local_addresses: Seats::new(),
+            local_addresses: LocalAddresses::new(),
             blocked: BTreeSet::new(),
         }
     }

@@ -3,8 +3,8 @@
 use crate::Prefix;
 use crate::expr::{AddressField, Compare, CtKey, Expr, HeaderBase, MetaKey, Register, Verdict};
 use crate::types::{Rule, interface_key};
-use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
 use jaco_model::client_address::{self, ClientOption};
+use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
 
 /// IANA protocol numbers.
 pub(crate) const ICMP: u8 = 1;
@@ -175,11 +175,11 @@ impl RuleBuilder {
     /// NAT.
     pub(crate) fn restore_client_address(self, pool: Prefix) -> Rule {
         self.payload(VERSION_AND_LENGTH, FIRST)
-    .compare(Compare::Equal, vec![client_address::VERSION_AND_LENGTH])
-    .payload(OPTION, FIRST)
-    .with(Expr::Mask { at: FIRST, mask: ClientOption::PREFIX_MASK.to_vec() })
-    .compare(Compare::Equal, ClientOption::Plain.prefix().to_vec())
-    .address(CLIENT, pool, Compare::NotEqual)
+            .compare(Compare::Equal, vec![client_address::VERSION_AND_LENGTH])
+            .payload(OPTION, FIRST)
+            .with(Expr::Mask { at: FIRST, mask: ClientOption::PREFIX_MASK.to_vec() })
+            .compare(Compare::Equal, ClientOption::Plain.prefix().to_vec())
+            .address(CLIENT, pool, Compare::NotEqual)
             .payload(CLIENT, MAPPED)
             .translate(AddressField::Source)
     }

@@ -119,8 +119,7 @@ impl Ruleset {
     }
 
     /// Returns true if the container with this address is blocked.
-    //~ is_blocked
-    pub fn fences(&self, address: Ipv4Addr) -> bool {
+    pub fn is_blocked(&self, address: Ipv4Addr) -> bool {
         let blocked = self.sets.get(BLOCKED);
         blocked.is_some_and(|set| set.elements.contains(address.octets().as_slice()))
     }

@@ -2,7 +2,9 @@
 
 use crate::namespace::TIMEOUT;
 use jaco_firewall::{Driver, DriverHandle};
-use jaco_firewall_core::{Delta, Effect, Fault, FlowFilter, Found, Input, Ruleset, Written};
+use jaco_firewall_core::{
+    Delta, Effect, FirewallError, FlowFilter, Input, Ruleset, TableSnapshot, Written,
+};
 use jaco_kit_core::OpId;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -20,7 +22,7 @@ impl SyncDriver {
         SyncDriver { driver, inputs }
     }
 
-    pub(crate) fn write(&self, ruleset: &Ruleset) -> Result<Written, Fault> {
+    pub(crate) fn write(&self, ruleset: &Ruleset) -> Result<Written, FirewallError> {
         let ruleset = Arc::new(ruleset.clone());
         match self.execute(Effect::Write { op: OpId(1), ruleset }) {
             Input::Written { op: OpId(1), result } => result,
@@ -28,14 +30,18 @@ impl SyncDriver {
         }
     }
 
-    pub(crate) fn write_elements(&self, delta: Delta, generation: u32) -> Result<Written, Fault> {
+    pub(crate) fn write_elements(
+        &self,
+        delta: Delta,
+        generation: u32,
+    ) -> Result<Written, FirewallError> {
         match self.execute(Effect::WriteElements { op: OpId(2), delta, generation }) {
             Input::Written { op: OpId(2), result } => result,
             other => panic!("{other:?}"),
         }
     }
 
-    pub(crate) fn read(&self) -> Found {
+    pub(crate) fn read(&self) -> TableSnapshot {
         match self.execute(Effect::ReadBack { op: OpId(3) }) {
             Input::ReadBack { op: OpId(3), result } => result.unwrap(),
             other => panic!("{other:?}"),

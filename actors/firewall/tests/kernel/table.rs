@@ -3,7 +3,7 @@
 use crate::fixture::{add_scope, policy};
 use crate::namespace::{Namespace, nft};
 use crate::sync_driver::SyncDriver;
-use jaco_firewall_core::{Change, Expr, FaultKind, Register, Rule, diff, ruleset};
+use jaco_firewall_core::{Change, Expr, FirewallErrorKind, Register, Rule, diff, ruleset};
 
 #[test]
 fn the_whole_table_is_read_as_written() {
@@ -84,9 +84,9 @@ fn elements_change_alone() {
         // Repeat the update: first with a stale generation, then for elements that are already
         // deleted.
         let late = driver.write_elements(delta.clone(), generation).unwrap_err();
-        assert_eq!(late.kind, FaultKind::Overtaken);
+        assert_eq!(late.kind, FirewallErrorKind::Conflict);
         let gone = driver.write_elements(delta, written.generation).unwrap_err();
-        assert_eq!(gone.kind, FaultKind::Refused);
+        assert_eq!(gone.kind, FirewallErrorKind::Rejected);
         assert!(gone.message.contains("delete from set allow_26"), "{}", gone.message);
     });
 }
@@ -99,7 +99,7 @@ fn a_refused_transaction_changes_nothing_and_names_its_part() {
         let mut bad = good.clone();
         let lookup = Expr::Lookup { set: "nowhere".to_owned(), at: Register(0), inverted: false };
         bad.chains.get_mut("input").unwrap().rules.insert(2, Rule(vec![lookup]));
-        assert_eq!(driver.write(&bad).unwrap_err().kind, FaultKind::Refused);
+        assert_eq!(driver.write(&bad).unwrap_err().kind, FirewallErrorKind::Rejected);
         assert_eq!(driver.read().ruleset, None);
         driver.write(&good).unwrap();
         let fault = driver.write(&bad).unwrap_err();

@@ -7,10 +7,12 @@ use crate::custom_certificates::{CustomCertificates, custom_certificate};
 use crate::endpoints::{LocalView, service_of};
 use crate::listeners::{ListenKey, ListenKind};
 use crate::request::canonical_route_path;
-use crate::table::{PortTarget, Route, ServedCertificate, Service, Site, Table, TicketSecret};
+use crate::table::{
+    PortTarget, Route, ServedCertificate, Service, Table, TicketSecret, VirtualHost,
+};
 use jaco_model::spec::{DeploymentSpec, PortMode, RouteOptions, TlsMode};
 use jaco_model::{DeploymentName, ServiceName};
-use jaco_state::{RouteOf, State, Wildcard, Wildcards, owner_of, routed_specs};
+use jaco_state::{DeploymentRoute, State, Wildcard, Wildcards, domain_owner, routed_specs};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -27,10 +29,13 @@ impl Table {
             own: CustomCertificates::new(),
         };
         let ports = build_ports(state, before);
-        let fallbacks = ports.iter().filter_map(|(key, port)| Site::of_fallback(*key, port));
-        let fallbacks = fallbacks.map(|vhost| reuse(before.sites.get(&vhost.domain), vhost));
+        let fallbacks = ports.iter().filter_map(|(key, port)| VirtualHost::of_fallback(*key, port));
+        let fallbacks =
+            fallbacks.map(|vhost| reuse(before.virtual_hosts.get(&vhost.domain), vhost));
         let mut table = Table {
-            sites: fallbacks.chain(build_virtual_hosts(state, before, &mut certificates)).collect(),
+            virtual_hosts: fallbacks
+                .chain(build_virtual_hosts(state, before, &mut certificates))
+                .collect(),
             ports,
             tokens: state
                 .challenge_tokens
@@ -43,7 +48,7 @@ impl Table {
             ticket_secret: ticket_secret(state),
             custom_certificates: certificates.own,
         };
-        let routed = table.sites.iter().flat_map(|vhost| &vhost.routes);
+        let routed = table.virtual_hosts.iter().flat_map(|vhost| &vhost.routes);
         let mut targeted: BTreeSet<(DeploymentName, ServiceName)> = routed
             .filter_map(|route| {
                 let target = route.spec.target.as_ref()?;
@@ -79,8 +84,8 @@ impl Table {
 
     /// Compares two tables by pointer. The result is exact if one was built from the other.
     pub(crate) fn is_same(&self, other: &Table) -> bool {
-        let mut sites = self.sites.iter().zip(&other.sites);
-        self.sites.len() == other.sites.len()
+        let mut sites = self.virtual_hosts.iter().zip(&other.virtual_hosts);
+        self.virtual_hosts.len() == other.virtual_hosts.len()
             && sites.all(|(one, other)| Arc::ptr_eq(one, other))
             && maps_ptr_eq(&self.services, &other.services)
             && maps_ptr_eq(&self.ports, &other.ports)
@@ -120,8 +125,8 @@ fn build_virtual_hosts(
     state: &State,
     before: &Table,
     certificates: &mut CertificateSelector<'_>,
-) -> Vec<Arc<Site>> {
-    let mut by_domain: BTreeMap<&str, Vec<RouteOf<'_>>> = BTreeMap::new();
+) -> Vec<Arc<VirtualHost>> {
+    let mut by_domain: BTreeMap<&str, Vec<DeploymentRoute<'_>>> = BTreeMap::new();
     for spec in routed_specs(state) {
         for route in &spec.routes {
             by_domain.entry(&route.domain).or_default().push((spec, route));
@@ -129,9 +134,9 @@ fn build_virtual_hosts(
     }
     let mut options = OptionsInterner::default();
     let vhost = |(domain, routes): (&str, Vec<_>)| {
-        let before = before.sites.get(domain);
+        let before = before.virtual_hosts.get(domain);
         let mut now = build_virtual_host(domain, &routes, before.map(AsRef::as_ref), &mut options)?;
-        let (owner, first) = owner_of(&routes)?;
+        let (owner, first) = domain_owner(&routes)?;
         let previous = before.and_then(|vhost| vhost.certificate.as_ref());
         now.certificate = certificates.select(state, domain, owner, &first.tls, previous);
         Some(reuse(before, now))
@@ -143,11 +148,11 @@ fn build_virtual_hosts(
 /// deployments in `shared_with`.
 fn build_virtual_host(
     domain: &str,
-    routes: &[RouteOf<'_>],
-    before: Option<&Site>,
+    routes: &[DeploymentRoute<'_>],
+    before: Option<&VirtualHost>,
     options: &mut OptionsInterner,
-) -> Option<Site> {
-    let (owner, first) = owner_of(routes)?;
+) -> Option<VirtualHost> {
+    let (owner, first) = domain_owner(routes)?;
     let may_add = |name: &DeploymentName| {
         let mut own = routes.iter().filter(|(spec, _)| spec.name == owner.name);
         *name == owner.name || own.any(|(_, route)| route.shared_with.contains(name))
@@ -175,7 +180,7 @@ fn build_virtual_host(
         };
         served.insert(path, route_now);
     }
-    Some(Site {
+    Some(VirtualHost {
         domain: domain.to_owned(),
         owner: owner.name.clone(),
         tls: first.tls.clone(),

@@ -9,7 +9,7 @@ use crate::listeners::{Listeners, Settings};
 use crate::table::Table;
 use imbl::ordmap::DiffItem;
 use jaco_kit_core::{Core, Mono, Now, OpIds};
-use jaco_model::entity::Trust;
+use jaco_model::entity::ClusterCaPem;
 use jaco_model::{DeploymentName, InstanceId};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +67,7 @@ impl IngressCore {
                 self.local.suspects = suspects;
                 self.rebuild()
             }
-            Input::Seated(local_addresses) => {
+            Input::LocalAddresses(local_addresses) => {
                 let touched = self.deployments_with_new_addresses(&local_addresses);
                 self.local.local_addresses = local_addresses;
                 self.refresh(&touched)
@@ -127,7 +127,7 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
         && before.certificates.ptr_eq(&now.certificates)
         && before.challenge_tokens.ptr_eq(&now.challenge_tokens)
         && have_same_node_status(before, now)
-&& before.feature_level() == now.feature_level()
+        && before.feature_level() == now.feature_level()
         && cluster_ca(before) == cluster_ca(now);
     if !is_same {
         return None;
@@ -143,7 +143,7 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
     Some(touched)
 }
 
-fn cluster_ca(state: &State) -> Option<&Trust> {
+fn cluster_ca(state: &State) -> Option<&ClusterCaPem> {
     state.cluster.as_ref()?.trust.as_ref()
 }
 
@@ -153,7 +153,9 @@ fn have_same_node_status(before: &State, now: &State) -> bool {
     let mut pairs = before.nodes.iter().zip(now.nodes.iter());
     before.nodes.ptr_eq(&now.nodes)
         || (before.nodes.len() == now.nodes.len()
-            && pairs.all(|(a, b)| a.0 == b.0 && a.1.status == b.1.status && a.1.facts.mesh == b.1.facts.mesh))
+            && pairs.all(|(a, b)| {
+                a.0 == b.0 && a.1.status == b.1.status && a.1.facts.mesh == b.1.facts.mesh
+            }))
 }
 
 impl Core for IngressCore {
@@ -190,7 +192,7 @@ mod tests {
     use jaco_model::{ClusterId, NodeId, WallMs};
 
     fn state(time: u64, key: Option<&str>) -> Input {
-        let trust = key.map(|key| Trust { certificate: String::new(), key: key.to_owned() });
+        let trust = key.map(|key| ClusterCaPem { certificate: String::new(), key: key.to_owned() });
         let cluster = ClusterMeta {
             cluster_id: ClusterId::new("c"),
             name: "home".to_owned(),

@@ -1,6 +1,6 @@
 //! Effects of the ingress core.
 
-use crate::listeners::{ListenKey, SocketFault};
+use crate::listeners::{ListenError, ListenKey};
 use crate::table::Table;
 use jaco_kit_core::OpId;
 use std::collections::BTreeMap;
@@ -21,6 +21,5 @@ pub enum Effect {
     Unlisten { key: ListenKey },
     /// Report all sockets whose last bind failed. Emitted once at startup and on every change. The
     /// core keeps retrying them.
-    //~ ReportListenErrors
-    ShowClosed(BTreeMap<ListenKey, SocketFault>),
+    ReportListenErrors(BTreeMap<ListenKey, ListenError>),
 }

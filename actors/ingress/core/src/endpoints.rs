@@ -1,10 +1,10 @@
 //! Computes the endpoints of a service: the addresses of the replicas that may take requests.
 
 use crate::table::{Endpoint, Service};
+use jaco_model::client_address::ClientOption;
 use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use jaco_model::{InstanceId, NodeId};
-use jaco_model::client_address::ClientOption;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -72,14 +72,15 @@ fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<
     if !is_up || !instance.status.state.is_ready() {
         return None;
     }
-let nodes = state.nodes.get(&local.me).zip(state.nodes.get(&instance.node));
+    let nodes = state.nodes.get(&local.me).zip(state.nodes.get(&instance.node));
     Some(Endpoint {
         instance: instance.id.clone(),
         address: address_of(state, local, instance)?,
         node: instance.node.clone(),
         is_local,
         ready_since: instance.status.since,
-client_option: nodes.and_then(|(from, to)| ClientOption::between(from, to, state.feature_level())),
+        client_option: nodes
+            .and_then(|(from, to)| ClientOption::between(from, to, state.feature_level())),
     })
 }
 
@@ -93,7 +94,9 @@ fn is_alive(state: &State, node: &NodeId, suspects: &BTreeSet<NodeId>) -> bool {
 fn address_of(state: &State, local: &LocalView, instance: &Instance) -> Option<Ipv4Addr> {
     let (spec, service) = state.specs_of(instance)?;
     let (owner_spec, owner) = match &service.container.network_mode {
-        NetworkMode::Service(name) => (spec.services.get(name)?, state.host_of(instance, name)?),
+        NetworkMode::Service(name) => {
+            (spec.services.get(name)?, state.namespace_owner(instance, name)?)
+        }
         _ => (service, instance),
     };
     let scopes = spec.scopes_of(owner_spec);

@@ -5,7 +5,7 @@
 //! `Host` value.
 
 use crate::listeners::{ListenKey, ListenKind};
-use crate::table::{PortTarget, Route, Site, Table, Terms};
+use crate::table::{PortTarget, Route, RouteConfig, Table, VirtualHost};
 use jaco_model::Millis;
 use jaco_model::spec::{PortSpec, Protocol, RouteOptions, RouteTarget, TlsMode, UpstreamProtocol};
 use std::net::{IpAddr, Ipv4Addr};
@@ -15,8 +15,8 @@ const TCP: ListenKind = ListenKind::Port(Protocol::Tcp);
 
 impl Table {
     /// Returns the fallback virtual host for plain HTTP requests to the address `local`.
-    pub fn http_fallback(&self, local: IpAddr) -> Option<&Arc<Site>> {
-        self.sites.get(&vhost_name(self.published(local, PortSpec::HTTP)?))
+    pub fn http_fallback(&self, local: IpAddr) -> Option<&Arc<VirtualHost>> {
+        self.virtual_hosts.get(&vhost_name(self.published(local, PortSpec::HTTP)?))
     }
 
     /// Returns the fallback port for TLS connections to the address `local`.
@@ -39,9 +39,9 @@ impl ListenKey {
     }
 }
 
-impl Site {
+impl VirtualHost {
     /// Builds the virtual host of a published port 80. Returns `None` for other ports.
-    pub fn of_fallback(key: ListenKey, port: &PortTarget) -> Option<Site> {
+    pub fn of_fallback(key: ListenKey, port: &PortTarget) -> Option<VirtualHost> {
         if (key.kind, key.address.port()) != (TCP, PortSpec::HTTP) {
             return None;
         }
@@ -55,7 +55,7 @@ impl Site {
             protocol: UpstreamProtocol::Http,
             verify: false,
         };
-        let spec = Terms {
+        let spec = RouteConfig {
             domain: vhost_name(key),
             path: String::new(),
             target: Some(target),
@@ -63,7 +63,7 @@ impl Site {
             options: Arc::new(options),
         };
         let route = Arc::new(Route { deployment: port.deployment.clone(), spec });
-        Some(Site {
+        Some(VirtualHost {
             domain: vhost_name(key),
             owner: port.deployment.clone(),
             tls: TlsMode::Off,

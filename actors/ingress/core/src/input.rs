@@ -1,6 +1,6 @@
 //! Inputs of the ingress core.
 
-use crate::listeners::SocketFault;
+use crate::listeners::ListenError;
 use jaco_kit_core::OpId;
 use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
@@ -16,11 +16,10 @@ pub enum Input {
     Suspects(BTreeSet<NodeId>),
     /// Addresses of the local containers by network key, available before they are replicated.
     /// Replaces the previous value.
-    //~ LocalAddresses
-    Seated(BTreeMap<InstanceId, BTreeMap<String, String>>),
+    LocalAddresses(BTreeMap<InstanceId, BTreeMap<String, String>>),
     /// Outcome of [`crate::Effect::Listen`].
     Listening {
         op: OpId,
-        result: Result<(), SocketFault>,
+        result: Result<(), ListenError>,
     },
 }

@@ -32,12 +32,13 @@ pub use http2::flood::{Flood, FloodGuard};
 pub use http2::parser_rejections::ParserRejection;
 pub use http2::path_escaper::PathEscaper;
 pub use input::Input;
-pub use listeners::{ListenKey, ListenKind, Settings, SocketFault};
+pub use listeners::{ListenError, ListenKey, ListenKind, Settings};
 pub use name_index::{NameIndex, Named};
 pub use port_balancer::{choose as choose_for_port, idle_timeout};
 pub use proxy_protocol::{ConnectionAddrs, InvalidProxyHeader, ProxyHeader, read_proxy_header};
 pub use routes::HostRoutes;
 pub use table::{
-    Endpoint, PortTarget, Route, ServedCertificate, Service, Site, Table, Terms, TicketSecret,
+    Endpoint, PortTarget, Route, RouteConfig, ServedCertificate, Service, Table, TicketSecret,
+    VirtualHost,
 };
 pub use websocket::{WebSocketScanner, going_away};

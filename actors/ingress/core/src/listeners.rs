@@ -48,12 +48,9 @@ impl fmt::Display for ListenKey {
 
 /// The error from opening a listening socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ ListenError
-pub struct SocketFault {
-    //~ is_address_in_use
-    pub is_taken: bool,
-    //~ message
-    pub why: String,
+pub struct ListenError {
+    pub is_address_in_use: bool,
+    pub message: String,
 }
 
 /// Node-local settings of the ingress core.
@@ -84,14 +81,14 @@ impl Settings {
 pub(crate) struct Listeners {
     by_key: BTreeMap<ListenKey, Listener>,
     /// The errors last reported.
-    reported: Option<BTreeMap<ListenKey, SocketFault>>,
+    reported: Option<BTreeMap<ListenKey, ListenError>>,
 }
 
 #[derive(Debug)]
 struct Listener {
     phase: Phase,
     /// The error of the last attempt.
-    fault: Option<SocketFault>,
+    fault: Option<ListenError>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -124,7 +121,7 @@ impl Listeners {
         &mut self,
         now: Mono,
         op: OpId,
-        result: Result<(), SocketFault>,
+        result: Result<(), ListenError>,
         retry: Duration,
     ) {
         // Results also arrive for sockets that were removed in the meantime.
@@ -168,7 +165,7 @@ impl Listeners {
             return None;
         }
         self.reported = Some(closed.clone());
-        Some(Effect::ShowClosed(closed))
+        Some(Effect::ReportListenErrors(closed))
     }
 }
 
@@ -194,12 +191,12 @@ mod tests {
         let (mut listeners, mut ops) = (Listeners::default(), OpIds::default());
         assert!(listeners.set_wanted(Mono(0), &[key(80)].into()).is_empty());
         assert!(
-            matches!(listeners.report_changes(), Some(Effect::ShowClosed(all)) if all.is_empty())
+            matches!(listeners.report_changes(), Some(Effect::ReportListenErrors(all)) if all.is_empty())
         );
         let op = listen_op(&listeners.open_due(Mono(0), &mut ops));
-        let fault = SocketFault { is_taken: true, why: "in use".to_owned() };
+        let fault = ListenError { is_address_in_use: true, message: "in use".to_owned() };
         listeners.on_result(Mono(0), op, Err(fault.clone()), RETRY);
-        let Some(Effect::ShowClosed(reported)) = listeners.report_changes() else {
+        let Some(Effect::ReportListenErrors(reported)) = listeners.report_changes() else {
             panic!("nothing shown")
         };
         assert_eq!(reported, [(key(80), fault.clone())].into());
@@ -213,7 +210,7 @@ mod tests {
         let op = listen_op(&listeners.open_due(latest, &mut ops));
         listeners.on_result(latest, op, Ok(()), RETRY);
         assert!(
-            matches!(listeners.report_changes(), Some(Effect::ShowClosed(all)) if all.is_empty())
+            matches!(listeners.report_changes(), Some(Effect::ReportListenErrors(all)) if all.is_empty())
         );
         assert!(listeners.report_changes().is_none());
     }
@@ -224,13 +221,13 @@ mod tests {
         let (ipv4, ipv6) = (key(80), ListenKey { address: "[::]:80".parse().unwrap(), ..key(80) });
         let wanted = [ipv4, ipv6].into();
         assert!(listeners.set_wanted(Mono(0), &wanted).is_empty());
-        let fault = SocketFault { is_taken: true, why: "in use".to_owned() };
+        let fault = ListenError { is_address_in_use: true, message: "in use".to_owned() };
         for effect in listeners.open_due(Mono(0), &mut ops) {
             let Effect::Listen { op, key } = effect else { panic!("{effect:?}") };
             let result = if key == ipv6 { Err(fault.clone()) } else { Ok(()) };
             listeners.on_result(Mono(0), op, result, RETRY);
         }
-        let Some(Effect::ShowClosed(reported)) = listeners.report_changes() else {
+        let Some(Effect::ReportListenErrors(reported)) = listeners.report_changes() else {
             panic!("nothing shown")
         };
         assert_eq!(reported, [(ipv6, fault)].into());

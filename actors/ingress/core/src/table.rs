@@ -5,9 +5,9 @@ use crate::listeners::ListenKey;
 use crate::name_index::{NameIndex, Named};
 use crate::request::canonical_route_path;
 use crate::routes::HostRoutes;
+use jaco_model::client_address::ClientOption;
 use jaco_model::spec::{PortOptions, RouteOptions, RouteSpec, RouteTarget, TlsMode};
 use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName, WallMs};
-use jaco_model::client_address::ClientOption;
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -18,8 +18,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct Table {
     /// Virtual hosts by domain. Wildcards start with `*.`; `*` is the catch-all.
-    //~ virtual_hosts
-    pub sites: NameIndex<Arc<Site>>,
+    pub virtual_hosts: NameIndex<Arc<VirtualHost>>,
     /// Endpoints of the services that a route or a port targets.
     pub services: BTreeMap<(DeploymentName, ServiceName), Arc<Service>>,
     /// Targets of TCP and UDP listeners.
@@ -97,8 +96,7 @@ impl std::fmt::Debug for TicketSecret {
 
 /// A domain with its certificate and routes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ VirtualHost
-pub struct Site {
+pub struct VirtualHost {
     /// Lower case, optionally starting with `*.`.
     pub domain: String,
     /// The deployment that owns the domain.
@@ -108,7 +106,7 @@ pub struct Site {
     pub routes: HostRoutes,
 }
 
-impl Named for Site {
+impl Named for VirtualHost {
     fn name(&self) -> &str {
         &self.domain
     }
@@ -133,13 +131,12 @@ impl std::fmt::Debug for ServedCertificate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub deployment: DeploymentName,
-    pub spec: Terms,
+    pub spec: RouteConfig,
 }
 
 /// The parts of a [`RouteSpec`] that are needed to serve requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ RouteConfig
-pub struct Terms {
+pub struct RouteConfig {
     pub domain: String,
     /// Percent-encoded in the same way as request paths.
     pub path: String,
@@ -153,7 +150,7 @@ pub struct Terms {
 impl Route {
     /// Creates a route. `options` must equal `spec.options`.
     pub fn new(deployment: DeploymentName, spec: &RouteSpec, options: Arc<RouteOptions>) -> Route {
-        let spec = Terms {
+        let spec = RouteConfig {
             domain: spec.domain.clone(),
             path: canonical_route_path(&spec.path).into_owned(),
             target: spec.target.clone(),
@@ -215,8 +212,8 @@ pub struct Endpoint {
     pub is_local: bool,
     /// In cluster time.
     pub ready_since: WallMs,
-/// The form in which a client's address reaches the endpoint's node, if any does.
-pub client_option: Option<ClientOption>,
+    /// The form in which a client's address reaches the endpoint's node, if any does.
+    pub client_option: Option<ClientOption>,
 }
 
 /// The service behind a published port.
@@ -233,11 +230,15 @@ pub struct PortTarget {
 
 impl PortTarget {
     /// Returns the IPv4 option that passes a client's address to `endpoint`. It is empty if the
-/// replica is to see the node's address.
-pub fn client_option(&self, client: IpAddr, endpoint: &Endpoint) -> Vec<u8> {
-    match (client.to_canonical(), endpoint.client_option) {
-        (IpAddr::V4(ip), Some(option)) if self.shows_client && !ip.is_loopback() && !ip.is_unspecified() => option.encode(ip),
-        _ => Vec::new(),
+    /// replica is to see the node's address.
+    pub fn client_option(&self, client: IpAddr, endpoint: &Endpoint) -> Vec<u8> {
+        match (client.to_canonical(), endpoint.client_option) {
+            (IpAddr::V4(ip), Some(option))
+                if self.shows_client && !ip.is_loopback() && !ip.is_unspecified() =>
+            {
+                option.encode(ip)
+            }
+            _ => Vec::new(),
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::ca_requests::kind;
 use super::http::Session;
 use instant_acme::{CertificateIdentifier, Error, Problem};
-use jaco_ingress_core::acme::Answer;
+use jaco_ingress_core::acme::CallResponse;
 use jaco_model::WallMs;
 use rustls::pki_types::Der;
 use serde_json::Value;
@@ -17,8 +17,9 @@ pub(super) async fn fetch(
     session: &Session,
     directory: &str,
     chain: &str,
-) -> Result<Answer, Error> {
-    let none = Answer::Advice { id: None, window: None, explanation: None, retry_after: None };
+) -> Result<CallResponse, Error> {
+    let none =
+        CallResponse::RenewalInfo { id: None, window: None, explanation: None, retry_after: None };
     let recorded = session.get(directory).await?;
     let endpoints: Value = serde_json::from_slice(&recorded.body)?;
     let Some(base) = endpoints.get("renewalInfo").and_then(Value::as_str) else { return Ok(none) };
@@ -39,7 +40,7 @@ pub(super) async fn fetch(
         let text = body.get("suggestedWindow")?.get(name)?.as_str()?;
         WallMs::parse_rfc3339(text)
     };
-    Ok(Answer::Advice {
+    Ok(CallResponse::RenewalInfo {
         id: Some(id),
         window: time("start").zip(time("end")),
         explanation: body.get("explanationURL").and_then(Value::as_str).map(str::to_owned),

@@ -7,7 +7,7 @@ use instant_acme::{
     ChallengeType, Error, ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus,
     Problem,
 };
-use jaco_ingress_core::acme::{AccountRef, Answer, Call};
+use jaco_ingress_core::acme::{AccountRef, Call, CallResponse};
 use jaco_model::spec::SecretText;
 use std::time::Duration;
 
@@ -50,21 +50,21 @@ pub(super) async fn run(
     session: Session,
     call: Call,
     binding: Option<&ExternalAccountKey>,
-) -> Result<Answer, Error> {
+) -> Result<CallResponse, Error> {
     let retry_after = || session.last_response().retry_after;
     match call {
-        Call::NewKey => csr::new_key().map(Answer::Key).map_err(other_error),
-        Call::Clock { directory } => session.get(&directory).await.map(|_| Answer::Told),
+        Call::NewKey => csr::new_key().map(CallResponse::Key).map_err(other_error),
+        Call::Clock { directory } => session.get(&directory).await.map(|_| CallResponse::Done),
         Call::RenewalInfo { directory, chain } => ari::fetch(&session, &directory, &chain).await,
         Call::NewAccount { directory, contact } => {
             new_account(&session, &directory, &contact, binding).await
         }
-        Call::NewOrder { account, account_url, domain, replaces, look } => {
+        Call::NewOrder { account, account_url, domain, replaces, find_existing } => {
             let account = load_account(&session, &account).await?;
-            if look {
+            if find_existing {
                 let found = recover_order::find(&session, &account, &account_url, &domain).await?;
                 if let Some(url) = found {
-                    return Ok(Answer::Order { url });
+                    return Ok(CallResponse::Order { url });
                 }
             }
             new_order(&session, &account, domain, replaces).await
@@ -74,7 +74,7 @@ pub(super) async fn run(
                 (fetch_order(&session, &account, &order).await?, challenge_type(dns));
             challenge(&mut order, kind, false).await
         }
-        Call::Tell { account, order, dns } => {
+        Call::StartValidation { account, order, dns } => {
             let (mut order, kind) =
                 (fetch_order(&session, &account, &order).await?, challenge_type(dns));
             challenge(&mut order, kind, true).await
@@ -83,7 +83,7 @@ pub(super) async fn run(
             let mut order = fetch_order(&session, &account, &order).await?;
             match order.state().status {
                 OrderStatus::Ready | OrderStatus::Processing | OrderStatus::Valid => {
-                    Ok(Answer::Proven)
+                    Ok(CallResponse::Verified)
                 }
                 OrderStatus::Pending => Ok(waiting(retry_after())),
                 OrderStatus::Invalid => invalid_reason(&mut order).await,
@@ -102,7 +102,7 @@ pub(super) async fn run(
                     let chain = retry_bad_nonce(async || order.certificate().await).await?;
                     let chain = chain.ok_or(Error::Str("certificate"))?;
                     let verify_chain = csr::verify_chain(chain, &domain, &key);
-                    Ok(verify_chain.unwrap_or_else(|detail| Answer::Invalid {
+                    Ok(verify_chain.unwrap_or_else(|detail| CallResponse::Invalid {
                         kind: "mismatch".to_owned(),
                         detail,
                     }))
@@ -119,8 +119,8 @@ pub(super) async fn run(
     }
 }
 
-fn waiting(retry_after: Option<Duration>) -> Answer {
-    Answer::Waiting { retry_after, detail: String::new() }
+fn waiting(retry_after: Option<Duration>) -> CallResponse {
+    CallResponse::Waiting { retry_after, detail: String::new() }
 }
 
 fn challenge_type(dns: bool) -> ChallengeType {
@@ -132,7 +132,7 @@ async fn new_account(
     directory: &str,
     contact: &str,
     binding: Option<&ExternalAccountKey>,
-) -> Result<Answer, Error> {
+) -> Result<CallResponse, Error> {
     let mail = format!("mailto:{contact}");
     let contacts = [mail.as_str()];
     let account = NewAccount {
@@ -146,7 +146,7 @@ async fn new_account(
     };
     let (account, credentials) = retry_bad_nonce(create).await?;
     let credentials = SecretText::new(serde_json::to_string(&credentials)?);
-    Ok(Answer::Account { url: account.id().to_owned(), credentials })
+    Ok(CallResponse::Account { url: account.id().to_owned(), credentials })
 }
 
 async fn load_account(session: &Session, account: &AccountRef) -> Result<Account, Error> {
@@ -165,7 +165,7 @@ async fn new_order(
     account: &Account,
     domain: String,
     replaces: Option<String>,
-) -> Result<Answer, Error> {
+) -> Result<CallResponse, Error> {
     let names = [Identifier::Dns(domain)];
     let id = replaces.as_deref().and_then(|id| id.split_once('.'));
     let submit = async || {
@@ -178,13 +178,13 @@ async fn new_order(
         account.new_order(&order).await
     };
     match retry_bad_nonce(submit).await {
-        Ok(order) => Ok(Answer::Order { url: order.url().to_owned() }),
+        Ok(order) => Ok(CallResponse::Order { url: order.url().to_owned() }),
         Err(error) => {
             // `instant_acme` rejects a response that does not echo `replaces`, although the CA has
             // created the order.
             let recorded = session.last_response();
             match (recorded.status, recorded.location) {
-                (201, Some(url)) => Ok(Answer::Order { url }),
+                (201, Some(url)) => Ok(CallResponse::Order { url }),
                 _ => Err(error),
             }
         }
@@ -196,12 +196,12 @@ async fn challenge(
     order: &mut Order,
     kind: ChallengeType,
     set_ready: bool,
-) -> Result<Answer, Error> {
+) -> Result<CallResponse, Error> {
     if order.state().status == OrderStatus::Invalid {
         return invalid_reason(order).await;
     }
     if order.state().status != OrderStatus::Pending {
-        return Ok(Answer::Proven);
+        return Ok(CallResponse::Verified);
     }
     retry_bad_nonce(async || match order.authorizations().next().await {
         Some(authorization) => authorization.map(|_| ()),
@@ -213,7 +213,7 @@ async fn challenge(
     let authorization = authorizations.next().await;
     let mut authorization = authorization.ok_or(Error::Str("authorization"))??;
     if authorization.status == AuthorizationStatus::Valid {
-        return Ok(Answer::Proven);
+        return Ok(CallResponse::Verified);
     }
     let is_dns = kind == ChallengeType::Dns01;
     let name = if is_dns { "DNS-01" } else { "HTTP-01" };
@@ -225,19 +225,21 @@ async fn challenge(
         let record = is_dns.then(|| proof.dns_value());
         let key_authorisation = proof.as_str().to_owned();
         let (url, token) = (challenge.url.clone(), challenge.token.clone());
-        return Ok(Answer::Challenge { url, token, key_authorisation, record });
+        return Ok(CallResponse::Challenge { url, token, key_authorisation, record });
     }
     // A previous leader may already have started the validation.
     if challenge.status == ChallengeStatus::Pending {
         retry_bad_nonce(async || challenge.set_ready().await).await?;
     }
-    Ok(Answer::Told)
+    Ok(CallResponse::Done)
 }
 
 /// Returns the reason why an order is invalid: the challenge's error, or else the order's.
-async fn invalid_reason(order: &mut Order) -> Result<Answer, Error> {
-    let invalid =
-        |problem: &Problem| Answer::Invalid { kind: kind(problem), detail: problem.to_string() };
+async fn invalid_reason(order: &mut Order) -> Result<CallResponse, Error> {
+    let invalid = |problem: &Problem| CallResponse::Invalid {
+        kind: kind(problem),
+        detail: problem.to_string(),
+    };
     let own = order.state().error.as_ref().map(invalid);
     retry_bad_nonce(async || order.authorizations().next().await.transpose().map(|_| ())).await?;
     let mut authorizations = order.authorizations();
@@ -250,6 +252,6 @@ async fn invalid_reason(order: &mut Order) -> Result<Answer, Error> {
     }
     Ok(own.unwrap_or_else(|| {
         let detail = "the CA gave no reason".to_owned();
-        Answer::Invalid { kind: String::new(), detail }
+        CallResponse::Invalid { kind: String::new(), detail }
     }))
 }

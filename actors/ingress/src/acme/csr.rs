@@ -1,6 +1,6 @@
 //! Generates private keys and CSRs, and verifies that an issued certificate matches them.
 
-use jaco_ingress_core::acme::Answer;
+use jaco_ingress_core::acme::CallResponse;
 use jaco_model::WallMs;
 use jaco_model::spec::SecretText;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PublicKeyData};
@@ -28,7 +28,7 @@ pub(super) fn verify_chain(
     chain: String,
     domain: &str,
     key: &SecretText,
-) -> Result<Answer, String> {
+) -> Result<CallResponse, String> {
     let (_, leaf) = x509_parser::pem::parse_x509_pem(chain.as_bytes())
         .map_err(|error| format!("the chain is not PEM: {error}"))?;
     let leaf = leaf.parse_x509().map_err(|error| format!("the leaf is unreadable: {error}"))?;
@@ -48,5 +48,5 @@ pub(super) fn verify_chain(
     let millis = |seconds: i64| WallMs(u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
     let not_before = millis(leaf.validity().not_before.timestamp());
     let not_after = millis(leaf.validity().not_after.timestamp());
-    Ok(Answer::Certificate { chain, not_before, not_after })
+    Ok(CallResponse::Certificate { chain, not_before, not_after })
 }

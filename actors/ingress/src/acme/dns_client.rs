@@ -35,8 +35,7 @@ pub enum Resolvers {
 
 impl Resolvers {
     /// Uses the configured resolvers, or the host's if the list is empty.
-    //~ configured_or_system
-    pub fn chosen(configured: Vec<SocketAddr>) -> Resolvers {
+    pub fn configured_or_system(configured: Vec<SocketAddr>) -> Resolvers {
         match configured.is_empty() {
             true => Resolvers::File(PathBuf::from(RESOLV_CONF)),
             false => Resolvers::Listed(configured),

@@ -6,10 +6,10 @@ use super::dns::{DnsError, Propagation, Publisher, PublisherContext};
 use super::dns_client::Resolvers;
 use super::http::{Connections, RecordedResponse, Session, connections, error_chain};
 use super::preflight::{addresses, caa_identities, check_caa};
-use super::reachability::{self, leads_here};
+use super::reachability::{self, points_to_cluster};
 use instant_acme::{Error, ExternalAccountKey};
 use jaco_ingress_core::acme::{
-    Answer, CaaRequest, Call, CallFailure, NameCheck, PreflightFailure, ReachProbe, Record,
+    CaaRequest, Call, CallFailure, CallResponse, NameCheck, PreflightFailure, ReachProbe, Record,
 };
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
@@ -45,7 +45,7 @@ pub struct Config {
 impl Config {
     /// Returns the defaults: the host's trust store and resolvers, and no DNS providers.
     pub fn new(clock: Clock) -> Config {
-        let resolvers = Resolvers::chosen(Vec::new());
+        let resolvers = Resolvers::configured_or_system(Vec::new());
         Config { roots: None, resolvers, providers: BTreeMap::new(), binding: None, clock }
     }
 }
@@ -72,7 +72,7 @@ impl AcmeDriver {
     /// Fails if the thread or its runtime cannot be created.
     pub fn spawn(
         config: Config,
-        deliver: impl Fn(OpId, Result<Answer, CallFailure>) + Send + Sync + 'static,
+        deliver: impl Fn(OpId, Result<CallResponse, CallFailure>) + Send + Sync + 'static,
     ) -> std::io::Result<AcmeDriver> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (calls, mut queue) = unbounded_channel::<(OpId, WallMs, Call)>();
@@ -97,8 +97,7 @@ impl AcmeDriver {
     }
 
     /// Starts a call at cluster time `at`. The result is passed to `deliver`.
-    //~ start_call
-    pub fn ask(&self, op: OpId, at: WallMs, call: Call) {
+    pub fn start_call(&self, op: OpId, at: WallMs, call: Call) {
         if self.calls.send((op, at, call)).is_err() {
             tracing::error!(op = op.0, "acme thread has stopped");
         }
@@ -137,17 +136,17 @@ impl Client {
         Client { config, publishers, identities: Mutex::default() }
     }
 
-    async fn perform(&self, at: WallMs, call: Call) -> Result<Answer, CallFailure> {
+    async fn perform(&self, at: WallMs, call: Call) -> Result<CallResponse, CallFailure> {
         match call {
             Call::Preflight { directory, account, domain, challenge } => {
                 let found = self.preflight(at, &directory, Some(&account), &domain, &challenge);
                 match found.await? {
-                    Ok(()) => Ok(Answer::Proven),
+                    Ok(()) => Ok(CallResponse::Verified),
                     Err(PreflightFailure { cause, detail }) if cause.is_transient() => {
                         Err(CallFailure::Provider { detail })
                     }
                     Err(PreflightFailure { cause, detail }) => {
-                        Ok(Answer::Invalid { kind: cause.reason().to_owned(), detail })
+                        Ok(CallResponse::Invalid { kind: cause.reason().to_owned(), detail })
                     }
                 }
             }
@@ -162,17 +161,17 @@ impl Client {
                 };
                 // Report `Unknown`: a failure would be logged every minute for each domain.
                 let found = tokio::time::timeout(CHECK_TIMEOUT, found).await;
-                Ok(Answer::NameChecked(found.unwrap_or(NameCheck::Unknown)))
+                Ok(CallResponse::NameChecked(found.unwrap_or(NameCheck::Unknown)))
             }
             Call::Publish(record) => {
                 let publisher = self.publisher(&record)?;
                 let done = publisher.publish(&record.name, &record.value).await;
-                done.map(|()| Answer::Told).map_err(|error| provider_error(&error))
+                done.map(|()| CallResponse::Done).map_err(|error| provider_error(&error))
             }
             Call::Unpublish(record) => {
                 let publisher = self.publisher(&record)?;
                 let done = publisher.remove(&record.name, &record.value).await;
-                done.map(|()| Answer::Told).map_err(|error| provider_error(&error))
+                done.map(|()| CallResponse::Done).map_err(|error| provider_error(&error))
             }
             Call::Propagated(record) => self.propagated(&record).await,
             call => {
@@ -205,12 +204,14 @@ impl Client {
         made.as_ref().map(Arc::clone).map_err(provider_error)
     }
 
-    async fn propagated(&self, record: &Record) -> Result<Answer, CallFailure> {
+    async fn propagated(&self, record: &Record) -> Result<CallResponse, CallFailure> {
         let publisher = self.publisher(record)?;
         Ok(match publisher.check_propagation(&record.name, &record.value).await {
-            Ok(Propagation::Complete) => Answer::Proven,
-            Ok(Propagation::Pending { detail }) => Answer::Waiting { retry_after: None, detail },
-            Err(error) => Answer::Waiting { retry_after: None, detail: error.to_string() },
+            Ok(Propagation::Complete) => CallResponse::Verified,
+            Ok(Propagation::Pending { detail }) => {
+                CallResponse::Waiting { retry_after: None, detail }
+            }
+            Err(error) => CallResponse::Waiting { retry_after: None, detail: error.to_string() },
         })
     }
 
@@ -261,8 +262,9 @@ impl Client {
     async fn check_reachability(&self, domain: &str, probe: &ReachProbe) -> NameCheck {
         match addresses(&self.config.resolvers, domain).await {
             Ok(addresses) => {
-                let leads_here = leads_here(domain, &addresses, reachability::PORT, probe).await;
-                NameCheck::Clear { addresses, leads_here }
+                let points_here =
+                    points_to_cluster(domain, &addresses, reachability::PORT, probe).await;
+                NameCheck::Clear { addresses, points_here }
             }
             Err(failure) => to_name_check(Err(failure)),
         }
@@ -271,15 +273,15 @@ impl Client {
 
 fn to_name_check(found: Result<(), PreflightFailure>) -> NameCheck {
     match found {
-        Ok(()) => NameCheck::Clear { addresses: BTreeSet::new(), leads_here: false },
+        Ok(()) => NameCheck::Clear { addresses: BTreeSet::new(), points_here: false },
         Err(failure) if failure.cause.is_transient() => NameCheck::Unknown,
         Err(failure) => NameCheck::Blocked { detail: failure.detail },
     }
 }
 
 fn classify_error(error: &Error, recorded: RecordedResponse) -> CallFailure {
-    if let Some(authority) = recorded.clock {
-        return CallFailure::Clock { authority };
+    if let Some(ca_time) = recorded.clock {
+        return CallFailure::Clock { ca_time };
     }
     match error {
         Error::Api(problem) => CallFailure::Problem {

@@ -17,4 +17,4 @@ pub use account_binding::AccountBinding;
 pub use dns_client::{LookupError, Resolvers};
 pub use driver::{AcmeDriver, Config};
 pub use preflight::{caa_identities, preflight};
-pub use reachability::leads_here;
+pub use reachability::points_to_cluster;

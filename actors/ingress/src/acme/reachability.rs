@@ -26,8 +26,7 @@ const BODY_MAX: usize = 1024;
 
 /// Returns true if every address responds with the cluster's proof. Addresses without a route from
 /// this host, such as IPv6 ones, are skipped. Redirects are not followed, so false is inconclusive.
-//~ points_to_cluster
-pub async fn leads_here(
+pub async fn points_to_cluster(
     domain: &str,
     addresses: &BTreeSet<IpAddr>,
     port: u16,

@@ -8,16 +8,16 @@ use super::shared::Shared;
 use super::telemetry::access_log::AccessLogger;
 use super::telemetry::counters::{Counters, Counts, Rejections, increment};
 use super::telemetry::request_metrics::RequestMetrics;
-use super::telemetry::stats::Meters;
+use super::telemetry::stats::StatsReader;
 use super::tls::certificates::CertificateResolver;
 use super::tls::session_tickets::Ticketer;
 use super::upstream::connect::UpstreamTls;
 use super::upstream::registry::UpstreamRegistry;
 use super::worker::{self, Command};
-use crate::socket_fault;
+use crate::listen_error;
 use arc_swap::ArcSwap;
-use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, Site, Table};
-use jaco_kit::Seeds;
+use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, Table, VirtualHost};
+use jaco_kit::Entropy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
@@ -73,14 +73,14 @@ impl Driver {
             rejections: Rejections::default(),
             access_log,
             registry: UpstreamRegistry::default(),
-            authenticator: Authenticator::new(Seeds.bytes()?),
+            authenticator: Authenticator::new(Entropy.bytes()?),
             health: AtomicU8::new(Health::Starting as u8),
         });
         let (sender, phase) = watch::channel(Phase::Serving);
         let mut workers = Vec::new();
         for _ in 0..count {
             let (commands, inbox) = mpsc::unbounded_channel();
-            worker::start(shared.clone(), inbox, phase.clone(), Seeds.seed()?)?;
+            worker::start(shared.clone(), inbox, phase.clone(), Entropy.seed()?)?;
             workers.push(commands);
         }
         drop(phase);
@@ -104,7 +104,7 @@ impl DriverHandle {
         match effect {
             Effect::Serve(table) => self.serve(table),
             Effect::Listen { op, key } if is_http(&key) => {
-                let result = self.listen(key).map_err(|error| socket_fault(&error));
+                let result = self.listen(key).map_err(|error| listen_error(&error));
                 let deliver = self.deliver.lock().unwrap_or_else(PoisonError::into_inner);
                 deliver(Input::Listening { op, result });
             }
@@ -112,7 +112,7 @@ impl DriverHandle {
                 self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
                 self.broadcast(|| Command::Unlisten(key));
             }
-            Effect::Listen { .. } | Effect::Unlisten { .. } | Effect::ShowClosed(_) => {}
+            Effect::Listen { .. } | Effect::Unlisten { .. } | Effect::ReportListenErrors(_) => {}
         }
     }
 
@@ -177,9 +177,8 @@ impl DriverHandle {
     }
 
     /// Returns the virtual host that serves `host`: the exact name, its wildcard or the catch-all.
-    //~ virtual_host
-    pub fn site(&self, host: &str) -> Option<Arc<Site>> {
-        self.shared.table.load().site(host).cloned()
+    pub fn virtual_host(&self, host: &str) -> Option<Arc<VirtualHost>> {
+        self.shared.table.load().virtual_host(host).cloned()
     }
 
     /// Returns the current routing table.
@@ -194,9 +193,8 @@ impl DriverHandle {
     }
 
     /// Returns a reader of all statistics.
-    //~ stats_reader
-    pub fn meters(&self) -> Meters {
-        Meters(self.shared.clone())
+    pub fn stats_reader(&self) -> StatsReader {
+        StatsReader(self.shared.clone())
     }
 
     /// Returns the proxy-wide counters.
@@ -207,7 +205,7 @@ impl DriverHandle {
     /// Returns true if the proxy has a route and an open socket.
     pub fn serves(&self) -> bool {
         let is_open = !self.open.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
-        is_open && !self.shared.table.load().sites.is_empty()
+        is_open && !self.shared.table.load().virtual_hosts.is_empty()
     }
 
     /// Directs traffic away through the health endpoint, `Connection: close` and GOAWAY. New

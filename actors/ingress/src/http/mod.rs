@@ -48,4 +48,4 @@ pub use driver::{Driver, DriverHandle};
 pub use lifecycle::{Error, Health};
 pub use telemetry::counters::Counts;
 pub use telemetry::request_metrics::{Durations, RequestCounts};
-pub use telemetry::stats::{Meters, Reading, RouteReading};
+pub use telemetry::stats::{RouteStats, StatsReader, StatsSnapshot};

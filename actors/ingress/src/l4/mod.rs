@@ -14,7 +14,7 @@ mod udp;
 use counters::Counters;
 pub use counters::PortCounts;
 use jaco_ingress_core::{ListenKey, ListenKind, Table};
-use jaco_kit::Seeds;
+use jaco_kit::Entropy;
 use jaco_model::spec::{PortSpec, Protocol};
 use listener::{Listener, NodeLimit};
 use rustix::io::Errno;
@@ -45,10 +45,9 @@ pub struct L4 {
 
 /// Reads the counters of the open listeners.
 #[derive(Clone, Debug)]
-//~ PortStatsReader
-pub struct PortMeters(SharedCounters);
+pub struct PortStatsReader(SharedCounters);
 
-impl PortMeters {
+impl PortStatsReader {
     /// Takes a snapshot.
     pub fn read(&self) -> BTreeMap<ListenKey, PortCounts> {
         let published = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -87,7 +86,7 @@ impl L4 {
     pub fn start_with(max: u64) -> Result<L4, L4Error> {
         let (commands, inbox) = mpsc::unbounded_channel();
         let counters = SharedCounters::default();
-        let seed = Seeds.seed()?;
+        let seed = Entropy.seed()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let published = counters.clone();
         std::thread::Builder::new().name("ingress-l4".to_owned()).spawn(move || {
@@ -130,13 +129,12 @@ impl L4 {
 
     /// Returns the counters of the open listeners.
     pub fn counts(&self) -> BTreeMap<ListenKey, PortCounts> {
-        self.meters().read()
+        self.stats_reader().read()
     }
 
     /// Returns a reader of the counters. It does not keep the balancer running.
-    //~ stats_reader
-    pub fn meters(&self) -> PortMeters {
-        PortMeters(self.counters.clone())
+    pub fn stats_reader(&self) -> PortStatsReader {
+        PortStatsReader(self.counters.clone())
     }
 
     fn send(&self, command: Command) {

@@ -3,7 +3,6 @@
 
 #![expect(unsafe_code, reason = "no library has a call for IP_OPTIONS")]
 
-
 use nix::libc::{IP_OPTIONS, IPPROTO_IP, setsockopt, socklen_t};
 use std::io;
 
@@ -13,7 +12,7 @@ use std::sync::Once;
 /// Sets or clears the client address option for the socket's outgoing packets.
 pub(super) fn set_client_option(socket: &impl AsRawFd, option: &[u8]) {
     static WARNED: Once = Once::new();
-    
+
     let (bytes, length) = (option.as_ptr().cast(), option.len() as socklen_t);
     // SAFETY: the kernel only copies `length` bytes from `option`, which outlives the call.
     if unsafe { setsockopt(socket.as_raw_fd(), IPPROTO_IP, IP_OPTIONS, bytes, length) } != 0 {

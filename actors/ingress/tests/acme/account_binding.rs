@@ -41,7 +41,7 @@ fn a_missing_or_wrong_binding_is_reported() {
     {
         let (_pebble, mut world) = start(key);
         let standing = |state: &jaco_state::State| {
-            state.acme_standings.values().find_map(|standing| standing.failure.clone())
+            state.acme_directories.values().find_map(|standing| standing.failure.clone())
         };
         world.run_until(false, |state| standing(state).is_some());
         let failure = standing(&world.state()).unwrap();

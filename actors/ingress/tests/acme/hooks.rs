@@ -4,7 +4,7 @@ use crate::rfc2136::block_on;
 use jaco_ingress::acme::Resolvers;
 use jaco_ingress::acme::dns::{DnsError, Propagation, Publisher, PublisherContext};
 use jaco_kit::Clock;
-use jaco_lab::{Names, loopback, until};
+use jaco_lab::{MockDns, loopback, until};
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText};
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
@@ -30,7 +30,7 @@ pub(crate) fn script(dir: &Path, text: &str) -> DnsProvider {
 }
 
 /// Creates an exec provider that updates the test's name server.
-pub(crate) fn name_server_hook(dir: &Path, names: &Names) -> DnsProvider {
+pub(crate) fn name_server_hook(dir: &Path, names: &MockDns) -> DnsProvider {
     let management = names.management();
     script(
         dir,
@@ -42,13 +42,13 @@ pub(crate) fn name_server_hook(dir: &Path, names: &Names) -> DnsProvider {
     )
 }
 
-fn context(names: &Names) -> PublisherContext {
+fn context(names: &MockDns) -> PublisherContext {
     let resolvers = Resolvers::Listed(vec![names.server()]);
     PublisherContext { resolvers, roots: None, api_origin: None, clock: Clock::new() }
 }
 
-fn names(dir: &Path) -> Names {
-    Names::start_here(loopback(), None, &dir.join("names.log")).unwrap()
+fn names(dir: &Path) -> MockDns {
+    MockDns::start_here(loopback(), None, &dir.join("names.log")).unwrap()
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn the_cas_renewal_window_is_stored() {
 #[test]
 fn a_domain_without_an_address_is_not_ordered() {
     let pebble = Pebble::start_with(PebbleOptions::default());
-    pebble.names().tell("set-default-ipv4", &serde_json::json!({ "ip": "" })).unwrap();
+    pebble.names().post("set-default-ipv4", &serde_json::json!({ "ip": "" })).unwrap();
     let mut world = World::new(&pebble, &[DOMAIN]);
     world.run_until(false, |state| {
         state.certificates.get(DOMAIN).is_some_and(|stored| stored.failure.is_some())

@@ -43,7 +43,7 @@ impl Pebble {
 
     /// Sets the ARI window of a certificate.
     pub(crate) fn advise(&self, chain: &str, start: WallMs, end: WallMs) {
-        self.inner.advise(chain, &start.to_string(), &end.to_string()).unwrap();
+        self.inner.set_renewal_window(chain, &start.to_string(), &end.to_string()).unwrap();
     }
 
     pub(crate) fn log(&self) -> String {
@@ -51,7 +51,7 @@ impl Pebble {
     }
 
     /// Returns the name server that was started with Pebble.
-    pub(crate) fn names(&self) -> &jaco_lab::Names {
+    pub(crate) fn names(&self) -> &jaco_lab::MockDns {
         self.inner.names()
     }
 

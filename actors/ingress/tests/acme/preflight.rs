@@ -4,14 +4,14 @@ use crate::pebble::Pebble;
 use crate::rfc2136::block_on;
 use jaco_ingress::acme::{Resolvers, caa_identities, preflight};
 use jaco_ingress_core::acme::{CaaRequest, PreflightCause, PreflightFailure};
-use jaco_lab::{Names, PebbleOptions, loopback};
+use jaco_lab::{MockDns, PebbleOptions, loopback};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
 
 const DOMAIN: &str = "shop.example.test";
 
 struct World {
-    names: Names,
+    names: MockDns,
     identities: Vec<String>,
     _dir: tempfile::TempDir,
 }
@@ -19,14 +19,14 @@ struct World {
 impl World {
     fn new() -> World {
         let dir = tempfile::tempdir().unwrap();
-        let names = Names::start_here(loopback(), None, &dir.path().join("log")).unwrap();
+        let names = MockDns::start_here(loopback(), None, &dir.path().join("log")).unwrap();
         World { names, identities: vec!["ca.example".to_owned()], _dir: dir }
     }
 
     fn caa(&self, host: &str, tag: &str, value: &str) {
         let policies = json!([{ "tag": tag, "value": value }]);
         self.names
-            .tell("add-caa", &json!({ "host": format!("{host}."), "policies": policies }))
+            .post("add-caa", &json!({ "host": format!("{host}."), "policies": policies }))
             .unwrap();
     }
 
@@ -61,7 +61,7 @@ fn a_domain_needs_an_address() {
     // DNS-01 needs no address.
     assert_eq!(world.check(DOMAIN, "dns-01"), Ok(()));
     let six = json!({ "host": format!("{DOMAIN}."), "addresses": ["2001:db8::1"] });
-    world.names.tell("add-aaaa", &six).unwrap();
+    world.names.post("add-aaaa", &six).unwrap();
     assert_eq!(world.check(DOMAIN, "http-01"), Ok(()));
     world.names.resolve("other.test", &[Ipv4Addr::new(192, 0, 2, 1)]).unwrap();
     assert_eq!(world.check("other.test", "http-01"), Ok(()));
@@ -73,7 +73,7 @@ fn a_name_that_only_the_forwarders_know_resolves() {
     let world = World::new();
     let address = Ipv4Addr::new(192, 0, 2, 1);
     world.names.resolve("inside.test", &[address]).unwrap();
-    let forwarders = Resolvers::chosen(vec![world.names.server()]);
+    let forwarders = Resolvers::configured_or_system(vec![world.names.server()]);
     assert_eq!(block_on(forwarders.resolve("inside.test")), Ok([address.into()].into()));
     assert_eq!(block_on(forwarders.resolve("nowhere.test")), Ok([].into()));
     assert!(block_on(forwarders.resolve("no name")).is_err());
@@ -108,17 +108,17 @@ fn accounts_and_methods_of_caa_count() {
 #[test]
 fn lookup_errors_have_their_own_causes() {
     let world = World::new();
-    world.names.tell("set-servfail", &json!({ "host": "example.test." })).unwrap();
+    world.names.post("set-servfail", &json!({ "host": "example.test." })).unwrap();
     let detail = world.rejection(DOMAIN, "dns-01", PreflightCause::CaaUnknown);
     assert!(detail.contains("SERVFAIL when asked for CAA of example.test"), "{detail}");
-    world.names.tell("set-servfail", &json!({ "host": format!("{DOMAIN}.") })).unwrap();
+    world.names.post("set-servfail", &json!({ "host": format!("{DOMAIN}.") })).unwrap();
     let detail = world.rejection(DOMAIN, "http-01", PreflightCause::AddressUnknown);
     assert!(detail.contains("SERVFAIL"), "{detail}");
     let error = world.check_with(Vec::new(), DOMAIN, "http-01").unwrap_err();
     assert!(error.cause.is_transient() && error.detail.contains("no name server"), "{error}");
     // The second resolver is used if the first does not answer.
-    world.names.tell("clear-servfail", &json!({ "host": "example.test." })).unwrap();
-    world.names.tell("clear-servfail", &json!({ "host": format!("{DOMAIN}.") })).unwrap();
+    world.names.post("clear-servfail", &json!({ "host": "example.test." })).unwrap();
+    world.names.post("clear-servfail", &json!({ "host": format!("{DOMAIN}.") })).unwrap();
     let servers = vec![SocketAddr::new(loopback().into(), 53), world.names.server()];
     assert_eq!(world.check_with(servers, DOMAIN, "dns-01"), Ok(()));
 }

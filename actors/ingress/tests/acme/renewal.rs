@@ -3,7 +3,7 @@
 
 use crate::pebble::Pebble;
 use crate::world::World;
-use jaco_ingress_core::acme::{AccountRef, Answer, Call, CallFailure};
+use jaco_ingress_core::acme::{AccountRef, Call, CallFailure, CallResponse};
 use jaco_lab::PebbleOptions;
 use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
@@ -54,16 +54,16 @@ fn replaced(world: &World) -> Vec<Option<String>> {
 }
 
 /// Sends an extra order with `replaces`, bypassing the core.
-fn order_by_hand(world: &World, replaces: &str) -> Result<Answer, CallFailure> {
+fn order_by_hand(world: &World, replaces: &str) -> Result<CallResponse, CallFailure> {
     let state = world.state();
     let account = state.acme_accounts.values().next().unwrap();
     let credentials = account.credentials.clone();
-    world.ask(Call::NewOrder {
+    world.call_directly(Call::NewOrder {
         account: AccountRef { directory: account.directory.clone(), credentials },
         account_url: account.url.clone(),
         domain: DOMAIN.to_owned(),
         replaces: Some(replaces.to_owned()),
-        look: false,
+        find_existing: false,
     })
 }
 

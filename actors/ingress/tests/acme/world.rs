@@ -4,7 +4,7 @@ use crate::mock_ca::MockCa;
 use crate::node::{Providers, deployment, init, serve};
 use crate::pebble::Pebble;
 use jaco_ingress::acme::{AcmeDriver, Config, Resolvers};
-use jaco_ingress_core::acme::{AcmeCore, Answer, Call, CallFailure, Effect, Input, Settings};
+use jaco_ingress_core::acme::{AcmeCore, Call, CallFailure, CallResponse, Effect, Input, Settings};
 use jaco_kit::Clock;
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::command::{AcmeChange, Command, Envelope};
@@ -20,7 +20,7 @@ use std::time::Duration;
 /// Long enough for a busy machine on which 90 % of requests fail with `badNonce`.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-type Outcome = (u64, OpId, Result<Answer, CallFailure>);
+type Outcome = (u64, OpId, Result<CallResponse, CallFailure>);
 
 pub(crate) struct World {
     clock: Clock,
@@ -172,7 +172,7 @@ impl World {
     pub(crate) fn assert_idle(&mut self) {
         let mut effects = self.start_new_leader();
         let is_ari_poll =
-            |effect: &Effect| matches!(effect, Effect::Ask { call: Call::RenewalInfo { .. }, .. });
+            |effect: &Effect| matches!(effect, Effect::Call { call: Call::RenewalInfo { .. }, .. });
         effects.retain(|effect| !is_ari_poll(effect));
         assert_eq!(effects, Vec::new(), "nothing is left to do");
     }
@@ -183,11 +183,11 @@ impl World {
         while !is_done(&self.state) {
             assert!(self.clock.mono() < end, "still {:#?}", jaco_state::certificates(&self.state));
             match effects.pop_front() {
-                Some(Effect::Ask { op, at, call }) => {
+                Some(Effect::Call { op, at, call }) => {
                     self.calls.push((WallMs(self.now().wall.0), name(&call)));
                     self.in_flight.insert(op, name(&call));
                     let behind = if self.orders_in_real_time { self.ahead() } else { 0 };
-                    self.driver.ask(op, WallMs(at.0 - behind), call);
+                    self.driver.start_call(op, WallMs(at.0 - behind), call);
                 }
                 Some(Effect::Propose { op, step }) => {
                     self.changes.push(step.change.clone());
@@ -218,14 +218,14 @@ impl World {
         }
         match self.outcomes.recv_timeout(wait.min(Duration::from_secs(1))) {
             Ok((leader, op, result)) if leader == self.leader => {
-                if let Ok(Answer::Order { url }) = &result {
+                if let Ok(CallResponse::Order { url }) = &result {
                     self.orders.insert(url.clone());
                 }
                 let call = self.in_flight.remove(&op);
                 if call.is_some_and(|call| self.pending_crashes.remove(call)) {
                     return self.start_new_leader();
                 }
-                self.step(Input::Answered { op, result })
+                self.step(Input::CallFinished { op, result })
             }
             Ok(_) | Err(RecvTimeoutError::Disconnected) => Vec::new(),
             Err(RecvTimeoutError::Timeout) => {
@@ -322,11 +322,10 @@ impl World {
     }
 
     /// Performs a call directly, bypassing the core.
-    //~ call_directly
-    pub(crate) fn ask(&self, call: Call) -> Result<Answer, CallFailure> {
+    pub(crate) fn call_directly(&self, call: Call) -> Result<CallResponse, CallFailure> {
         let (sender, outcomes) = channel();
         let driver = driver(&self.config, 0, &sender);
-        driver.ask(OpId(1), WallMs(self.clock.wall().0), call);
+        driver.start_call(OpId(1), WallMs(self.clock.wall().0), call);
         outcomes.recv_timeout(TIMEOUT).unwrap().2
     }
 
@@ -361,7 +360,7 @@ fn name(call: &Call) -> &'static str {
         Call::Publish(_) => "publish",
         Call::Propagated(_) => "propagated",
         Call::Unpublish(_) => "unpublish",
-        Call::Tell { .. } => "tell",
+        Call::StartValidation { .. } => "tell",
         Call::Poll { .. } => "poll",
         Call::NewKey => "key",
         Call::Finalize { .. } => "finalize",

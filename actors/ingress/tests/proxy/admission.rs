@@ -93,7 +93,7 @@ async fn the_catch_all_route_serves_unknown_hosts() {
     let any = table(&[LOCALHOST], port, |spec| {
         (spec.domain, spec.path, spec.tls) = ("*".to_owned(), "/any".to_owned(), TlsMode::Off);
     });
-    all.sites = all.sites.iter().chain(any.sites.iter()).cloned().collect();
+    all.virtual_hosts = all.virtual_hosts.iter().chain(any.virtual_hosts.iter()).cloned().collect();
     proxy.serve(all);
     let send_request = async |host: &str, path: &str| {
         let text = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");

@@ -50,7 +50,7 @@ async fn connections_per_client_are_limited() {
     let (mut one, mut other) = (connect(&proxy).await, connect(&proxy).await);
     assert!(send_request(&mut one).await.is_some() && send_request(&mut other).await.is_some());
     assert_eq!(attempt(&proxy).await, None);
-    assert_eq!(proxy.handle.counts().crowded, 1);
+    assert_eq!(proxy.handle.counts().over_client_limit, 1);
     assert!(send_request(&mut one).await.is_some(), "those that are open go on");
     drop(one);
     let again = async { while attempt(&proxy).await.is_none() {} };
@@ -97,7 +97,7 @@ async fn the_first_rejection_of_a_minute_is_logged() {
     for _ in 0..3 {
         assert_eq!(attempt(&proxy).await, None);
     }
-    assert_eq!(proxy.handle.counts().crowded, 3);
+    assert_eq!(proxy.handle.counts().over_client_limit, 3);
     let lines = refusals.0.lock().unwrap().clone();
     let [line] = &lines[..] else { panic!("not one line: {lines:?}") };
     for part in ["client=127.0.0.1 ", "limit=1 ", "\"ingress.connections_per_client\""] {
@@ -130,7 +130,7 @@ async fn hundreds_behind_one_address_get_through_at_once() {
 async fn a_trusted_proxy_has_as_many_as_it_likes() {
     let proxy = Proxy::start(|config| {
         config.connections.client = 1;
-        config.connections.young = 1;
+        config.connections.handshakes = 1;
         config.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()];
     });
     let _silent = connect(&proxy).await;
@@ -158,7 +158,7 @@ async fn a_full_node_queues_new_connections_and_disables_keep_alive() {
     let head = send_request(&mut first).await.unwrap().to_lowercase();
     assert!(head.contains("connection: close"), "others wait: {head}");
     assert!(waiting.await.is_some());
-    assert_eq!(proxy.handle.counts().crowded, 0);
+    assert_eq!(proxy.handle.counts().over_client_limit, 0);
 }
 
 #[tokio::test]
@@ -188,7 +188,7 @@ async fn a_client_that_stops_reading_is_disconnected() {
 #[tokio::test]
 async fn the_handshake_limit_delays_only_the_same_client() {
     let proxy = Proxy::start(|config| {
-        config.connections.young = 1;
+        config.connections.handshakes = 1;
         config.proxy_protocol = vec!["127.0.0.0/8".parse().unwrap()];
     });
     let from = |last: u8| format!("PROXY TCP4 192.0.2.{last} 192.0.2.1 1 2\r\n");

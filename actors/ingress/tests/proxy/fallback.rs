@@ -3,7 +3,7 @@
 use crate::support::{Proxy, certify, echo, read_all, scripted, table};
 use crate::tls::{client, connect, get};
 use jaco_ingress::L4;
-use jaco_ingress_core::{ListenKey, ListenKind, PortTarget, Site, Table};
+use jaco_ingress_core::{ListenKey, ListenKind, PortTarget, Table, VirtualHost};
 use jaco_model::spec::{PortOptions, Protocol};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ fn publishing(mut table: Table, address: &str, port: u16) -> Proxy {
         port,
         options: PortOptions::default(),
     };
-    table.sites.extend(Site::of_fallback(key, &target).map(Arc::new));
+    table.virtual_hosts.extend(VirtualHost::of_fallback(key, &target).map(Arc::new));
     table.ports.insert(key, Arc::new(target));
     let balancer = L4::start().unwrap();
     balancer.serve(Arc::new(table.clone()));
@@ -60,7 +60,7 @@ async fn tls_for_names_without_a_route_reaches_the_service_on_port_443_unopened(
     // The service is another proxy, with certificates of its own for both names.
     let mut ours = table(&[LOCALHOST], port, |_| {});
     let mut theirs = table(&[LOCALHOST], port, |spec| spec.domain = "b.test".to_owned());
-    theirs.sites.extend(ours.sites.clone());
+    theirs.virtual_hosts.extend(ours.virtual_hosts.clone());
     let [their_a, their_b] = ["a.test", "b.test"].map(|name| certify(&mut theirs, name));
     let service = Proxy::start(|_| {});
     service.serve(theirs);

@@ -26,7 +26,7 @@ async fn a_route_without_tls_is_served_and_another_redirects() {
     let service = echo("127.0.0.1:0").await;
     let mut both = table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off);
     let other = table(&[LOCALHOST], service.port(), |spec| spec.domain = "b.test".to_owned());
-    both.sites.extend(other.sites);
+    both.virtual_hosts.extend(other.virtual_hosts);
     certify(&mut both, "b.test");
     proxy.serve(both);
     let mut client = client(connect(&proxy).await).await;
@@ -109,7 +109,7 @@ async fn a_flood_is_cut_off() {
 /// The HTTP/2 preface releases the handshake permit.
 #[tokio::test]
 async fn clients_that_connect_early_keep_nobody_waiting() {
-    let proxy = Proxy::start(|config| config.connections.young = 1);
+    let proxy = Proxy::start(|config| config.connections.handshakes = 1);
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off));
     let _early = client(connect(&proxy).await).await;

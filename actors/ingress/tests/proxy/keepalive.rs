@@ -22,7 +22,7 @@ async fn proxy(idle: Duration) -> (Proxy, Vec<u8>) {
     let service = echo("127.0.0.1:0").await;
     let mut both = table(&[LOCALHOST], service.port(), |spec| spec.options.https_redirect = false);
     let other = table(&[LOCALHOST], service.port(), |spec| spec.domain = "b.test".to_owned());
-    both.sites.extend(other.sites);
+    both.virtual_hosts.extend(other.virtual_hosts);
     let root = certify(&mut both, "a.test");
     proxy.serve(both);
     (proxy, root)

@@ -1,7 +1,7 @@
 //! Route guards against alternative spellings of a path, compared with nginx serving real files.
 
 use crate::support::{Proxy, table};
-use jaco_ingress_core::{Route, Site, Table};
+use jaco_ingress_core::{Route, Table, VirtualHost};
 use jaco_lab::Program;
 use jaco_model::Millis;
 use jaco_model::spec::{
@@ -91,7 +91,7 @@ impl Nginx {
 /// A route for all paths, and one for `/admin` with these options.
 fn guarded(port: u16, options: RouteOptions) -> Table {
     let mut table = table(&[LOCALHOST], port, |spec| spec.tls = TlsMode::Off);
-    let mut site = Site::clone(table.sites.get("a.test").unwrap());
+    let mut site = VirtualHost::clone(table.virtual_hosts.get("a.test").unwrap());
     let open = site.routes.get("").unwrap().clone();
     let spec = RouteSpec {
         domain: "a.test".to_owned(),
@@ -104,7 +104,7 @@ fn guarded(port: u16, options: RouteOptions) -> Table {
     };
     let options = Arc::new(spec.options.clone());
     site.routes.extend([Arc::new(Route::new(open.deployment.clone(), &spec, options))]);
-    table.sites.extend([Arc::new(site)]);
+    table.virtual_hosts.extend([Arc::new(site)]);
     table
 }
 

@@ -4,7 +4,7 @@
 use crate::http2_floods::{PREFACE, frame, next};
 use crate::support::{Proxy, TIMEOUT, certify, echo, read_all, table};
 use crate::tls;
-use jaco_kit_core::hash::draw;
+use jaco_kit_core::hash::splitmix64;
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
 use std::process::Command;
@@ -170,7 +170,7 @@ async fn a_client_may_refer_to_paths_as_long_as_they_are_in_its_table() {
     let (mut stream, mut table) = (connected(&proxy, &root).await, ClientTable::default());
     let (mut random, mut referred) = (1, 0);
     for turn in 0..400 {
-        let (path, agent) = (draw(&mut random) % 60, draw(&mut random) % 9);
+        let (path, agent) = (splitmix64(&mut random) % 60, splitmix64(&mut random) % 9);
         let end = if path % 3 == 0 { "x" } else { "\"" };
         let target = format!("/{path}?{}{end}", "y".repeat(path as usize));
         let path = table.write(4, target.as_bytes());

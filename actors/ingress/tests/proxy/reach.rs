@@ -1,7 +1,7 @@
 //! The probe that checks that a domain resolves to this cluster.
 
 use crate::support::{Proxy, table};
-use jaco_ingress::acme::leads_here;
+use jaco_ingress::acme::points_to_cluster;
 use jaco_ingress_core::acme::{ReachProbe, reach_proof};
 use jaco_ingress_core::{Table, TicketSecret};
 use std::net::{IpAddr, Ipv4Addr};
@@ -20,8 +20,11 @@ async fn a_name_leads_here_when_every_address_answers_for_this_cluster() {
     // Nothing listens on this address.
     let elsewhere = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 9));
     let port = proxy.http.port();
-    assert!(leads_here("a.test", &[here].into(), port, &probe(&ours)).await);
-    assert!(!leads_here("a.test", &[here].into(), port, &probe(&theirs)).await, "another cluster");
-    assert!(!leads_here("a.test", &[here, elsewhere].into(), port, &probe(&ours)).await);
-    assert!(!leads_here("a.test", &[].into(), port, &probe(&ours)).await);
+    assert!(points_to_cluster("a.test", &[here].into(), port, &probe(&ours)).await);
+    assert!(
+        !points_to_cluster("a.test", &[here].into(), port, &probe(&theirs)).await,
+        "another cluster"
+    );
+    assert!(!points_to_cluster("a.test", &[here, elsewhere].into(), port, &probe(&ours)).await);
+    assert!(!points_to_cluster("a.test", &[].into(), port, &probe(&ours)).await);
 }

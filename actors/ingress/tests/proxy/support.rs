@@ -8,7 +8,8 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use jaco_ingress::{Config, Driver, DriverHandle};
 use jaco_ingress_core::{
-    Effect, Endpoint, Input, ListenKey, ListenKind, Route, ServedCertificate, Service, Site, Table,
+    Effect, Endpoint, Input, ListenKey, ListenKind, Route, ServedCertificate, Service, Table,
+    VirtualHost,
 };
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
@@ -98,7 +99,7 @@ pub(crate) fn table(
         node: NodeId::new("n1"),
         is_local: true,
         ready_since: WallMs(0),
-client_option: None,
+        client_option: None,
     };
     let replicas = Service {
         deployment: deployment.clone(),
@@ -125,14 +126,14 @@ client_option: None,
     };
     adjust(&mut spec);
     let options = Arc::new(spec.options.clone());
-    let site = Site {
+    let site = VirtualHost {
         domain: spec.domain.clone(),
         owner: deployment.clone(),
         tls: spec.tls.clone(),
         certificate: None,
         routes: [Arc::new(Route::new(deployment, &spec, options))].into_iter().collect(),
     };
-    table.sites.extend([Arc::new(site)]);
+    table.virtual_hosts.extend([Arc::new(site)]);
     table
 }
 
@@ -148,9 +149,9 @@ pub(crate) fn certify_until(table: &mut Table, domain: &str, year: i32) -> Vec<u
     let key = rcgen::KeyPair::generate().unwrap();
     let cert = params.self_signed(&key).unwrap();
     let served = ServedCertificate { chain_pem: cert.pem(), key_pem: key.serialize_pem() };
-    let mut site = Site::clone(table.sites.get(domain).unwrap());
+    let mut site = VirtualHost::clone(table.virtual_hosts.get(domain).unwrap());
     site.certificate = Some(Arc::new(served));
-    table.sites.extend([Arc::new(site)]);
+    table.virtual_hosts.extend([Arc::new(site)]);
     cert.der().to_vec()
 }
 

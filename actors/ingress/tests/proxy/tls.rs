@@ -142,7 +142,7 @@ async fn a_client_without_sni_gets_the_first_valid_certificate() {
     let mut all = table(&[LOCALHOST], service.port(), |spec| spec.domain = "b.test".to_owned());
     for domain in ["a.test", "0.test"] {
         let other = table(&[LOCALHOST], service.port(), |spec| spec.domain = domain.to_owned());
-        all.sites.extend(other.sites);
+        all.virtual_hosts.extend(other.virtual_hosts);
     }
     certify(&mut all, "b.test");
     // This certificate sorts first, but has expired.

@@ -4,7 +4,7 @@
 use crate::differential::{exchange, request};
 use crate::reference_parser::{Message, Messages};
 use crate::support::{Proxy, TIMEOUT, read_head, table};
-use jaco_kit_core::hash::draw;
+use jaco_kit_core::hash::splitmix64;
 use jaco_model::Millis;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -266,7 +266,7 @@ const ODD: &[u8] = b"\r\n\0 :;,0123afxA\t\x80";
 /// Mutates a response by changing, dropping, duplicating or swapping bytes.
 fn mutated(good: &[u8], seed: u64) -> Vec<u8> {
     let (mut random, mut bytes) = (seed, good.to_vec());
-    let mut below = |most: usize| (draw(&mut random) % most as u64) as usize;
+    let mut below = |most: usize| (splitmix64(&mut random) % most as u64) as usize;
     for _ in 0..1 + below(3) {
         let at = below(bytes.len());
         match below(4) {

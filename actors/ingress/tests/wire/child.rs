@@ -72,7 +72,7 @@ async fn proxy_of_a_test() {
     let proxy = Proxy::start(|config| {
         config.header_timeout = Duration::from_secs(60);
         config.connections.client = 4096;
-        config.connections.young = 4096;
+        config.connections.handshakes = 4096;
     });
     let root = serve(&proxy, port, |spec| spec.options.https_redirect = false);
     let root: String = root.iter().map(|byte| format!("{byte:02x}")).collect();

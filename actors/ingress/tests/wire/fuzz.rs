@@ -6,7 +6,7 @@ use crate::differential::{Fixture, exchange, reflects, request};
 use crate::reference_parser::{Kind, Message, Messages};
 use crate::servers::ServerKind;
 use crate::vectors;
-use jaco_kit_core::hash::draw;
+use jaco_kit_core::hash::splitmix64;
 use jaco_model::Millis;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const AT_ONCE: usize = 24;
 const BYTES: &[u8] = b"\r\n\0\t :;,+-0139afxAH/%\x0b\x0c\x1b\x7f\x80\xff";
 
 fn pick(state: &mut u64, below: usize) -> usize {
-    usize::try_from(draw(state) % below.max(1) as u64).unwrap_or(0)
+    usize::try_from(splitmix64(state) % below.max(1) as u64).unwrap_or(0)
 }
 
 /// Returns a randomly mutated test vector.

@@ -1,6 +1,6 @@
 //! Exponential back-off with deterministic jitter.
 
-use crate::hash::draw;
+use crate::hash::splitmix64;
 use std::time::Duration;
 
 /// Delays that double from `first` to `limit`, with ± 20 % jitter.
@@ -25,7 +25,7 @@ impl Backoff {
         let doubled = self.first.saturating_mul(2_u32.saturating_pow(self.failures.min(31)));
         self.failures = self.failures.saturating_add(1);
         let base = u64::try_from(doubled.min(self.limit).as_millis()).unwrap_or(u64::MAX);
-        let percent = 80 + draw(&mut self.seed) % 41;
+        let percent = 80 + splitmix64(&mut self.seed) % 41;
         Duration::from_millis(base.saturating_mul(percent) / 100)
     }
 

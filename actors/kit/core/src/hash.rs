@@ -2,8 +2,7 @@
 //! same on every node and in every version.
 
 /// Advances a SplitMix64 generator (Steele, Lea, Flood 2014) and returns its next number.
-//~ splitmix64
-pub fn draw(state: &mut u64) -> u64 {
+pub fn splitmix64(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -13,7 +12,7 @@ pub fn draw(state: &mut u64) -> u64 {
 
 /// Hashes an integer with one round of SplitMix64, so that close inputs give unrelated outputs.
 pub fn mix(mut number: u64) -> u64 {
-    draw(&mut number)
+    splitmix64(&mut number)
 }
 
 /// Returns the seeded 64-bit FNV-1a hash of `bytes`.

@@ -14,7 +14,7 @@ use crate::proposals::Proposals;
 use crate::reports::Reports;
 use crate::stall::StallDetector;
 use crate::witness::Witness;
-use crate::{Effect, Input, Peer, PeerView, Settings, Word};
+use crate::{Effect, Heartbeat, Input, Peer, PeerView, Settings};
 use jaco_kit_core::{Core, Mono, Now, OpIds};
 use jaco_model::command::Command;
 use jaco_model::{NodeId, NodeName};
@@ -63,10 +63,9 @@ impl LivenessCore {
     }
 
     /// Returns this node's heartbeat as of the last step.
-    //~ heartbeat
-    pub fn word(&self) -> Word {
+    pub fn heartbeat(&self) -> Heartbeat {
         let stalled = self.stall.worst(self.now, &self.settings);
-        Word {
+        Heartbeat {
             epoch: self.membership.own().map_or(0, |own| own.peer.epoch),
             impaired: self.is_impaired(),
             pausing: self.is_pausing(),
@@ -74,7 +73,7 @@ impl LivenessCore {
             applied_index: self.applied,
             stalled_ms: u32::try_from(stalled.as_millis()).unwrap_or(u32::MAX),
             leaving: self.is_leaving,
-            ..Word::default()
+            ..Heartbeat::default()
         }
     }
 
@@ -85,7 +84,7 @@ impl LivenessCore {
             let report = self.reports.get(node);
             let view = PeerView {
                 suspect: self.reported_suspects.contains(node),
-                last_contact: report.map(|report| report.heard),
+                last_contact: report.map(|report| report.received_at),
                 impaired: report.is_some_and(|report| report.impaired),
                 applied_index: report.map_or(0, |report| report.applied_index),
             };
@@ -118,8 +117,7 @@ impl LivenessCore {
     }
 
     /// Advances time: discards observations after a stall, and fails the probes that timed out.
-    //~ advance_time
-    fn begin(&mut self, now: Mono) {
+    fn advance_time(&mut self, now: Mono) {
         let late = self.stall.record(now, self.paths.deadline(), &self.settings);
         self.now = now;
         if late {
@@ -130,10 +128,9 @@ impl LivenessCore {
         }
     }
 
-    //~ handle_input
-    fn take(&mut self, input: Input) -> Vec<Effect> {
+    fn handle_input(&mut self, input: Input) -> Vec<Effect> {
         match input {
-            Input::Roster(peers) => self.set_members(peers),
+            Input::Members(peers) => self.set_members(peers),
             Input::Leadership(leads) => self.set_leadership(leads),
             Input::Applied(index) => self.applied = self.applied.max(index),
             Input::Pausing => {
@@ -147,22 +144,22 @@ impl LivenessCore {
             Input::WitnessProbed { is_reached } => {
                 self.witness.record(self.now, is_reached, self.paths.any_fails())
             }
-            Input::Answered { op, word } => {
+            Input::ProbeSucceeded { op, heartbeat } => {
                 if let Some(peer) = self.paths.complete_probe(op) {
                     self.paths.succeeded(self.now, &peer, self.applied);
-                    if word.pausing || word.leaving {
+                    if heartbeat.pausing || heartbeat.leaving {
                         // A peer that is about to stop must not count as recovering.
                         self.paths.reset_streak(&peer);
                     }
-                    self.record_heartbeat(peer, word);
+                    self.record_heartbeat(peer, heartbeat);
                 }
             }
-            Input::Failed { op } => {
+            Input::ProbeFailed { op } => {
                 if let Some(peer) = self.paths.complete_probe(op) {
                     self.record_failure(&peer);
                 }
             }
-            Input::Heard { from, word } => self.record_heartbeat(from, word),
+            Input::ProbeReceived { from, heartbeat } => self.record_heartbeat(from, heartbeat),
             Input::Proposed { op, result: _ } => {
                 // The state shows whether it was accepted. Either way, delay the next proposal.
                 self.proposals.end(self.now, op, &self.settings);
@@ -196,15 +193,16 @@ impl LivenessCore {
     /// Sends the heartbeat to all peers immediately, because this node may stop before its next
     /// probes are due.
     fn broadcast_heartbeat(&mut self) -> Vec<Effect> {
-        let word = self.word();
+        let heartbeat = self.heartbeat();
         let peers: Vec<NodeId> =
             self.membership.peers().map(|peer| peer.peer.node.clone()).collect();
-        let probe = |peer| Effect::Probe { op: self.ops.next_id(), peer, word: word.clone() };
+        let probe =
+            |peer| Effect::Probe { op: self.ops.next_id(), peer, heartbeat: heartbeat.clone() };
         peers.into_iter().map(probe).collect()
     }
 
-    fn record_heartbeat(&mut self, from: NodeId, word: Word) {
-        self.reports.take(self.now, from, word, &self.membership, &self.settings);
+    fn record_heartbeat(&mut self, from: NodeId, heartbeat: Heartbeat) {
+        self.reports.record(self.now, from, heartbeat, &self.membership, &self.settings);
     }
 
     fn record_failure(&mut self, peer: &NodeId) {
@@ -213,12 +211,11 @@ impl LivenessCore {
     }
 
     /// Appends the probes that are due, a changed set of suspects and the leader's proposals.
-    //~ finish_step
-    fn end(&mut self, mut effects: Vec<Effect>) -> Vec<Effect> {
+    fn finish_step(&mut self, mut effects: Vec<Effect>) -> Vec<Effect> {
         let due = self.paths.send_due(self.now, &mut self.ops, &self.settings);
         if !due.is_empty() {
-            let word = self.word();
-            let probe = |(op, peer)| Effect::Probe { op, peer, word: word.clone() };
+            let heartbeat = self.heartbeat();
+            let probe = |(op, peer)| Effect::Probe { op, peer, heartbeat: heartbeat.clone() };
             effects.extend(due.into_iter().map(probe));
         }
         let leads_two = self.leading_since.is_some() && self.membership.len() == 2;
@@ -254,7 +251,7 @@ impl LivenessCore {
                 _ if !self.proposals.can_propose(self.now, &peer.node) => None,
                 true if is_own => detector.confirm_leader_up(since),
                 true => detector.confirm_up(member),
-                false => detector.is_down(&peer.node),
+                false => detector.confirm_down(&peer.node),
             };
             if let Some(evidence) = evidence {
                 let epoch = peer.epoch.saturating_add(1);
@@ -270,21 +267,21 @@ impl Core for LivenessCore {
     type Effect = Effect;
 
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
-        self.begin(now.mono);
-        let effects = self.take(input);
-        self.end(effects)
+        self.advance_time(now.mono);
+        let effects = self.handle_input(input);
+        self.finish_step(effects)
     }
 
     /// Failure detection visits every peer, so it runs once for the whole batch of inputs.
     fn step_all(&mut self, now: Now, inputs: Vec<Input>) -> Vec<Effect> {
-        self.begin(now.mono);
-        let effects = inputs.into_iter().flat_map(|input| self.take(input)).collect();
-        self.end(effects)
+        self.advance_time(now.mono);
+        let effects = inputs.into_iter().flat_map(|input| self.handle_input(input)).collect();
+        self.finish_step(effects)
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
-        self.begin(now.mono);
-        self.end(Vec::new())
+        self.advance_time(now.mono);
+        self.finish_step(Vec::new())
     }
 
     fn deadline(&self) -> Option<Mono> {
@@ -307,7 +304,7 @@ impl Core for LivenessCore {
             "a timer without peers"
         );
         debug_assert!(self.deadline().is_none_or(|at| at > self.now), "a timer in the past");
-        let word = self.word();
-        debug_assert!(word.suspects.len() <= SUSPECTS_MAX, "too many suspects");
+        let heartbeat = self.heartbeat();
+        debug_assert!(heartbeat.suspects.len() <= SUSPECTS_MAX, "too many suspects");
     }
 }

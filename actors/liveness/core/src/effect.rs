@@ -1,6 +1,6 @@
 //! Effects of the liveness core.
 
-use crate::Word;
+use crate::Heartbeat;
 use jaco_kit_core::OpId;
 use jaco_model::NodeId;
 use jaco_model::command::Command;
@@ -11,12 +11,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Send a heartbeat to a peer. The result is `ProbeSucceeded` or `ProbeFailed`.
-    Probe {
-        op: OpId,
-        peer: NodeId,
-        //~ heartbeat
-        word: Word,
-    },
+    Probe { op: OpId, peer: NodeId, heartbeat: Heartbeat },
     /// The peers that routing should avoid, because this node or at least half of their observers
     /// cannot reach them. Emitted only when the set changes.
     Suspects(BTreeSet<NodeId>),

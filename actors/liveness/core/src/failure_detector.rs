@@ -54,8 +54,7 @@ impl<'a> FailureDetector<'a> {
     /// Returns the agreeing observers if a node can be declared down.
     ///
     /// Call only on the leader, whose own probes of the node must fail too.
-    //~ confirm_down
-    pub(crate) fn is_down(&self, of: &'a NodeId) -> Option<Vec<NodeName>> {
+    pub(crate) fn confirm_down(&self, of: &'a NodeId) -> Option<Vec<NodeName>> {
         // A node that announces its own shutdown needs no confirmation.
         if self.has_fresh_report(of) && self.reports.get(of)?.leaving {
             return Some(self.names([of]));

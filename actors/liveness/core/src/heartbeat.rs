@@ -19,8 +19,7 @@ pub(crate) const SUSPECTS_MAX: usize = 64;
 /// `checkpoint`, `clock` and `load` are piggybacked for other components; liveness ignores them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-//~ Heartbeat
-pub struct Word {
+pub struct Heartbeat {
     /// The sender's liveness epoch, according to its own state.
     pub epoch: u64,
     /// The sender's observations are unreliable.
@@ -75,7 +74,7 @@ pub enum HeartbeatError {
     Malformed(#[source] serde_json::Error),
 }
 
-impl Word {
+impl Heartbeat {
     /// Encodes the heartbeat, dropping services from the load sample until it fits the size limit.
     pub fn encode(&self) -> Vec<u8> {
         let bytes = serde_json::to_vec(self).expect("a heartbeat always serialises to JSON");
@@ -84,18 +83,19 @@ impl Word {
         let Some(mut load) = excess.cloned() else { return bytes };
         // The services with the least load are at the end.
         load.services.truncate(load.services.len() * 3 / 4);
-        Word { load: Some(load), ..self.clone() }.encode()
+        Heartbeat { load: Some(load), ..self.clone() }.encode()
     }
 
     /// Decodes a peer's heartbeat.
     ///
     /// # Errors
     /// Fails if the heartbeat is malformed or too large.
-    pub fn decode(bytes: &[u8]) -> Result<Word, HeartbeatError> {
+    pub fn decode(bytes: &[u8]) -> Result<Heartbeat, HeartbeatError> {
         if bytes.len() > BYTES_MAX {
             return Err(HeartbeatError::TooLong(bytes.len()));
         }
-        let heartbeat: Word = serde_json::from_slice(bytes).map_err(HeartbeatError::Malformed)?;
+        let heartbeat: Heartbeat =
+            serde_json::from_slice(bytes).map_err(HeartbeatError::Malformed)?;
         if heartbeat.suspects.len() > SUSPECTS_MAX {
             return Err(HeartbeatError::TooManySuspects(heartbeat.suspects.len()));
         }
@@ -107,8 +107,8 @@ impl Word {
 mod tests {
     use super::*;
 
-    fn heartbeat(suspects: usize) -> Word {
-        Word {
+    fn heartbeat(suspects: usize) -> Heartbeat {
+        Heartbeat {
             epoch: 3,
             impaired: true,
             pausing: false,
@@ -117,43 +117,47 @@ mod tests {
             stalled_ms: 12,
             checkpoint: Some(Checkpoint { index: 1_024, hash: "ab".repeat(32) }),
             clock: Some(ClockReading { wall_ms: 1_767_225_600_000, votes: true }),
-            ..Word::default()
+            ..Heartbeat::default()
         }
     }
 
     #[test]
     fn the_largest_heartbeat_survives_a_round_trip() {
         let heartbeat = heartbeat(SUSPECTS_MAX);
-        assert_eq!(Word::decode(&heartbeat.encode()).unwrap(), heartbeat);
+        assert_eq!(Heartbeat::decode(&heartbeat.encode()).unwrap(), heartbeat);
     }
 
     #[test]
     fn a_long_load_sample_loses_its_last_services() {
         let service = |n| (format!("{n:063}").as_str().into(), "web".into(), Default::default());
         let load = NodeLoad { services: (0..500).map(service).collect(), ..NodeLoad::default() };
-        let bytes = Word { load: Some(Box::new(load.clone())), ..heartbeat(SUSPECTS_MAX) }.encode();
-        let kept = Word::decode(&bytes).unwrap().load.unwrap().services;
+        let bytes =
+            Heartbeat { load: Some(Box::new(load.clone())), ..heartbeat(SUSPECTS_MAX) }.encode();
+        let kept = Heartbeat::decode(&bytes).unwrap().load.unwrap().services;
         assert!(kept.len() > 30 && load.services.starts_with(&kept), "{}", kept.len());
     }
 
     #[test]
     fn too_many_suspects_are_rejected() {
         let bytes = heartbeat(SUSPECTS_MAX + 1).encode();
-        assert!(matches!(Word::decode(&bytes), Err(HeartbeatError::TooManySuspects(65))));
+        assert!(matches!(Heartbeat::decode(&bytes), Err(HeartbeatError::TooManySuspects(65))));
         let bytes = heartbeat(1_000).encode();
-        assert!(matches!(Word::decode(&bytes), Err(HeartbeatError::TooLong(_))));
+        assert!(matches!(Heartbeat::decode(&bytes), Err(HeartbeatError::TooLong(_))));
     }
 
     #[test]
     fn unknown_fields_are_skipped_and_missing_ones_are_zero() {
-        let read = Word::decode(br#"{"epoch":2,"from_the_future":[1]}"#).unwrap();
-        assert_eq!(read, Word { epoch: 2, ..Word::default() });
+        let read = Heartbeat::decode(br#"{"epoch":2,"from_the_future":[1]}"#).unwrap();
+        assert_eq!(read, Heartbeat { epoch: 2, ..Heartbeat::default() });
     }
 
     #[test]
     fn garbage_is_rejected() {
         for bytes in [&b""[..], b"[]]", b"{\"epoch\":-1}", b"\xff\xfe", b"{\"suspects\":7}"] {
-            assert!(matches!(Word::decode(bytes), Err(HeartbeatError::Malformed(_))), "{bytes:?}");
+            assert!(
+                matches!(Heartbeat::decode(bytes), Err(HeartbeatError::Malformed(_))),
+                "{bytes:?}"
+            );
         }
     }
 
@@ -165,7 +169,7 @@ mod tests {
             r#""suspects":["00000000000000000000000000000000"],"#,
             r#""applied_index":77,"stalled_ms":12}"#
         );
-        let bare = Word { checkpoint: None, clock: None, ..heartbeat(1) };
+        let bare = Heartbeat { checkpoint: None, clock: None, ..heartbeat(1) };
         assert_eq!(String::from_utf8(bare.encode()).unwrap(), expected);
         let with_more = format!(
             concat!(

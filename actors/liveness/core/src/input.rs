@@ -1,6 +1,6 @@
 //! Inputs of the liveness core.
 
-use crate::Word;
+use crate::Heartbeat;
 use jaco_kit_core::OpId;
 use jaco_model::{Fault, NodeId, NodeName};
 
@@ -8,8 +8,7 @@ use jaco_model::{Fault, NodeId, NodeName};
 #[derive(Clone, Debug)]
 pub enum Input {
     /// All members in the replicated state. If this node is not among them, it stops probing.
-    //~ Members
-    Roster(Vec<Peer>),
+    Members(Vec<Peer>),
     /// This node gained or lost leadership.
     Leadership(bool),
     /// The last log index applied on this node.
@@ -21,22 +20,14 @@ pub enum Input {
     /// Result of [`crate::Effect::ProbeWitness`].
     WitnessProbed { is_reached: bool },
     /// A peer replied to a probe with its heartbeat.
-    //~ ProbeSucceeded
-    Answered {
-        op: OpId,
-        //~ heartbeat
-        word: Word,
-    },
+    ProbeSucceeded { op: OpId, heartbeat: Heartbeat },
     /// A probe failed before its timeout, for example because the connection was refused.
-    //~ ProbeFailed
-    Failed { op: OpId },
+    ProbeFailed { op: OpId },
     /// A peer probed this node. The caller replies with [`crate::LivenessCore::heartbeat`].
-    //~ ProbeReceived
-    Heard {
+    ProbeReceived {
         /// The sender, authenticated by its certificate.
         from: NodeId,
-        //~ heartbeat
-        word: Word,
+        heartbeat: Heartbeat,
     },
     /// A proposal was applied or rejected.
     Proposed { op: OpId, result: Result<(), Fault> },

@@ -31,7 +31,7 @@ mod proposals;
 
 pub use crate::core::LivenessCore;
 pub use effect::Effect;
-pub use heartbeat::{Checkpoint, ClockReading, HeartbeatError, Word};
+pub use heartbeat::{Checkpoint, ClockReading, Heartbeat, HeartbeatError};
 pub use input::{Input, Peer};
 pub use settings::Settings;
 pub use view::PeerView;

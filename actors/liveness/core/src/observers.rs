@@ -199,8 +199,8 @@ mod tests {
         let mut peers: BTreeMap<usize, Peer> = (0..30).map(|n| (n, peer(n, 0))).collect();
         let mut kept = Membership::new(id(0));
         for _ in 0..200 {
-            let n = 1 + hash::draw(&mut seed) as usize % 29;
-            match hash::draw(&mut seed) % 5 {
+            let n = 1 + hash::splitmix64(&mut seed) as usize % 29;
+            match hash::splitmix64(&mut seed) % 5 {
                 4 => peers.remove(&n),
                 kind => peers.insert(n, peer(n, kind)),
             };

@@ -1,7 +1,7 @@
 //! Stores the latest heartbeat of each peer, and the start time of each suspicion in it.
 
 use crate::observers::Membership;
-use crate::{Settings, Word};
+use crate::{Heartbeat, Settings};
 use jaco_kit_core::Mono;
 use jaco_model::NodeId;
 use std::collections::BTreeMap;
@@ -20,8 +20,7 @@ pub(crate) struct Reports {
 /// The state derived from one peer's heartbeats.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
-    //~ received_at
-    pub(crate) heard: Mono,
+    pub(crate) received_at: Mono,
     /// The peer's liveness epoch, according to its own state.
     pub(crate) epoch: u64,
     /// The peer's observations are unreliable.
@@ -41,7 +40,7 @@ impl Report {
 
     /// Returns true if the heartbeat is recent enough to count.
     pub(crate) fn is_fresh(&self, now: Mono, settings: &Settings) -> bool {
-        now.since(self.heard) < settings.heartbeat_ttl
+        now.since(self.received_at) < settings.heartbeat_ttl
     }
 
     /// Returns true if the peer announced a restart and its grace period has not ended.
@@ -52,12 +51,11 @@ impl Report {
 
 impl Reports {
     /// Records a peer's heartbeat. Heartbeats from non-members are ignored.
-    //~ record
-    pub(crate) fn take(
+    pub(crate) fn record(
         &mut self,
         now: Mono,
         from: NodeId,
-        heartbeat: Word,
+        heartbeat: Heartbeat,
         membership: &Membership,
         settings: &Settings,
     ) {
@@ -80,7 +78,7 @@ impl Reports {
             .filter(|of| !heartbeat.impaired && membership.get(of).is_some());
         let suspects = named.map(|of| (since(&of).unwrap_or(now), of)).map(|(at, of)| (of, at));
         let report = Report {
-            heard: now,
+            received_at: now,
             epoch: heartbeat.epoch,
             impaired: heartbeat.impaired,
             applied_index: heartbeat.applied_index,

@@ -24,7 +24,7 @@ use crate::settings::{
     Settings,
 };
 use crate::{
-    Effect, Input, Installed, Mesh, MeshFault, MeshView, Notice, PathCondition, PathView, Probe,
+    Effect, Input, Installed, Mesh, MeshError, MeshView, Notice, PathCondition, PathView, Probe,
     PublicKey,
 };
 use ipnet::Ipv4Net;
@@ -171,7 +171,7 @@ impl NetmeshCore {
         self.rounds += 1;
         if self.rounds > MAX_ROUNDS {
             let what = format!("changes do not persist: {:?}", changes[0]);
-            self.on_failure(now, &MeshFault { op: "compare", reason: what });
+            self.on_failure(now, &MeshError { op: "compare", reason: what });
             return effects;
         }
         effects.push(self.start_apply(changes));
@@ -192,7 +192,7 @@ impl NetmeshCore {
         Effect::Apply { op, changes }
     }
 
-    fn on_failure(&mut self, now: Mono, fault: &MeshFault) {
+    fn on_failure(&mut self, now: Mono, fault: &MeshError) {
         self.stage = Stage::Idle;
         self.is_due = true;
         self.retry_at = Some(now.plus(self.backoff.next_delay()));
@@ -211,7 +211,7 @@ impl NetmeshCore {
         vec![Effect::Listen { op, address }]
     }
 
-    fn on_listening(&mut self, now: Mono, op: OpId, result: Result<(), MeshFault>) {
+    fn on_listening(&mut self, now: Mono, op: OpId, result: Result<(), MeshError>) {
         let Some((_, address)) = self.listen.filter(|(pending, _)| *pending == op) else { return };
         self.listen = None;
         match result {
@@ -345,7 +345,7 @@ impl NetmeshCore {
             return None;
         }
         self.published = Arc::new(view);
-        Some(Effect::Show(self.published.clone()))
+        Some(Effect::PublishStatus(self.published.clone()))
     }
 
     fn on_probe(&mut self, now: Mono, from: Ipv4Addr, probe: &Probe) {
@@ -378,7 +378,7 @@ impl Core for NetmeshCore {
                 }
                 self.state = state;
             }
-            Input::Doubted(may_be_stale) => {
+            Input::StateMayBeStale(may_be_stale) => {
                 self.may_be_stale = may_be_stale;
                 self.is_due = true;
             }

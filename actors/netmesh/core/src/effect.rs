@@ -35,8 +35,7 @@ pub enum Effect {
     /// Report an event to the operator.
     Notify(Notice),
     /// Publish the status of the mesh.
-    //~ PublishStatus
-    Show(Arc<MeshView>),
+    PublishStatus(Arc<MeshView>),
 }
 
 /// An event for the operator, reported once when its condition begins.

@@ -15,22 +15,21 @@ pub enum Input {
     StateChanged(Arc<State>),
     /// True if the following states may lack acknowledged writes. While it is true, the peers of an
     /// existing tunnel are not changed, and no route or address is removed.
-    //~ StateMayBeStale
-    Doubted(bool),
+    StateMayBeStale(bool),
     /// The peers that liveness probes cannot reach over the control path.
     Suspected(BTreeSet<NodeId>),
     /// The interface, its addresses or our routes may have been changed.
     KernelChanged,
     /// Outcome of `Effect::Observe`.
-    Observed { op: OpId, result: Result<Installed, MeshFault> },
+    Observed { op: OpId, result: Result<Installed, MeshError> },
     /// Outcome of `Effect::Apply`.
     Applied {
         op: OpId,
         /// `Ok` when all changes were made.
-        result: Result<(), MeshFault>,
+        result: Result<(), MeshError>,
     },
     /// Outcome of `Effect::Listen`.
-    Listening { op: OpId, result: Result<(), MeshFault> },
+    Listening { op: OpId, result: Result<(), MeshError> },
     /// A probe arrived through the tunnel.
     Probed {
         /// Mesh address of the sender, authenticated by WireGuard.
@@ -41,8 +40,7 @@ pub enum Input {
 
 /// The error of a failed operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ MeshError
-pub struct MeshFault {
+pub struct MeshError {
     /// The step that failed, such as `apply`.
     pub op: &'static str,
     pub reason: String,

@@ -57,8 +57,7 @@ impl Installed {
     }
 
     /// Deletes the interface with its addresses, peers and routes.
-    //~ delete_device
-    pub fn lose_device(&mut self) {
+    pub fn delete_device(&mut self) {
         self.device = None;
         self.addresses.clear();
         self.peers.clear();
@@ -70,7 +69,7 @@ impl Installed {
             device.port = port;
             return;
         }
-        self.lose_device();
+        self.delete_device();
         self.device = Some(Device { port, mtu: FRESH_MTU, is_up: false });
         self.sysctls.extend(Sysctl::ALL.map(|sysctl| (sysctl, FRESH_SYSCTL)));
     }

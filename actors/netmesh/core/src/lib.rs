@@ -27,7 +27,7 @@ mod types;
 pub use crate::core::NetmeshCore;
 pub use desired::desired;
 pub use effect::{Effect, Notice};
-pub use input::{Input, MeshFault};
+pub use input::{Input, MeshError};
 pub use kernel_model::Rejected;
 pub use key::{InvalidKey, PublicKey};
 pub use plan::{Change, PeerChange, plan};

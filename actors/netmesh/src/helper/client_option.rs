@@ -18,7 +18,10 @@ pub(super) fn mask(packet: &mut [u8]) {
 }
 
 pub(super) fn unmask(packet: &mut [u8]) {
-    if has_masked_option(packet) && packet[0] == WITHOUT_OPTIONS && packet[FLAGS] & RESERVED_FLAG != 0 {
+    if has_masked_option(packet)
+        && packet[0] == WITHOUT_OPTIONS
+        && packet[FLAGS] & RESERVED_FLAG != 0
+    {
         packet[0] = VERSION_AND_LENGTH;
         packet[FLAGS] &= !RESERVED_FLAG;
     }

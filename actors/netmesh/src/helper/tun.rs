@@ -123,8 +123,8 @@ impl IpSend for TunWriter {
         let mut coalescer = self.buffered.coalescer.lock().await;
         let is_first = coalescer.len() == 0;
         let mut packet = packet.into_bytes();
-client_option::unmask(&mut packet);
-if !coalescer.add(&packet) || coalescer.len() >= MAX_BUFFERED {
+        client_option::unmask(&mut packet);
+        if !coalescer.add(&packet) || coalescer.len() >= MAX_BUFFERED {
             self.buffered.flush(&mut coalescer).await;
         } else if is_first {
             self.buffered.non_empty.notify_one();
@@ -146,7 +146,7 @@ impl IpRecv for TunReader {
             buffer.clear();
             parts.iter().for_each(|part| buffer.extend_from_slice(part));
             finish(buffer);
-client_option::mask(buffer);
+            client_option::mask(buffer);
             // Packets that are too short for an IP header are dropped.
             packets.extend(packet.try_into_ip().ok());
         });

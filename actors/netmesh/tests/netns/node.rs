@@ -182,7 +182,7 @@ async fn shell(
         drop(settled);
         for effect in effects {
             match effect {
-                Effect::Show(view) => {
+                Effect::PublishStatus(view) => {
                     show.send_replace(view);
                 }
                 effect => handle.run(effect),

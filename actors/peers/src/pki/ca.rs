@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use jaco_kit::Seeds;
+use jaco_kit::Entropy;
 use jaco_model::{ClusterId, NodeId, WallMs};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -30,8 +30,7 @@ const SECONDS_MAX: u64 = 221_845_392_000;
 
 /// Root certificate and private key of a cluster.
 #[derive(Clone)]
-//~ ClusterCa
-pub struct Authority {
+pub struct ClusterCa {
     /// The self-signed certificate.
     pub cert_pem: String,
     /// The private key, PKCS #8; only ever stored sealed.
@@ -48,18 +47,18 @@ pub struct NodeCertificate {
     pub not_after: WallMs,
 }
 
-impl fmt::Debug for Authority {
+impl fmt::Debug for ClusterCa {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authority").field("cert_pem", &self.cert_pem).finish_non_exhaustive()
     }
 }
 
-impl Authority {
+impl ClusterCa {
     /// Creates an Ed25519 CA that is valid from one hour before `now` for ten years.
     ///
     /// # Errors
     /// If the cluster id is invalid or key generation fails.
-    pub fn create(cluster: &ClusterId, now: WallMs) -> Result<Authority, Error> {
+    pub fn create(cluster: &ClusterId, now: WallMs) -> Result<ClusterCa, Error> {
         check_name("cluster id", cluster.as_str())?;
         let key = KeyPair::generate_for(&PKCS_ED25519).map_err(Error::make("root key"))?;
         let (mut params, _) = params(now, ROOT_LIFETIME)?;
@@ -69,15 +68,15 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&key).map_err(Error::make("root certificate"))?;
-        Ok(Authority { cert_pem: certificate.pem(), key_pem: key.serialize_pem() })
+        Ok(ClusterCa { cert_pem: certificate.pem(), key_pem: key.serialize_pem() })
     }
 
     /// Loads a stored CA.
     ///
     /// # Errors
     /// If certificate or key are unreadable or do not belong together.
-    pub fn from_pem(cert_pem: &str, key_pem: &str) -> Result<Authority, Error> {
-        let ca = Authority { cert_pem: cert_pem.into(), key_pem: key_pem.into() };
+    pub fn from_pem(cert_pem: &str, key_pem: &str) -> Result<ClusterCa, Error> {
+        let ca = ClusterCa { cert_pem: cert_pem.into(), key_pem: key_pem.into() };
         let key = ca.key()?;
         let der = certificates_from_pem(cert_pem)?.swap_remove(0);
         let certificate = parse(&der)?;
@@ -110,7 +109,7 @@ impl Authority {
         check_name("node id", node.as_str())?;
         let public_key = SubjectPublicKeyInfo::from_der(&public_key_info(csr_der)?)
             .map_err(|_| Error::Request { reason: "its key is malformed" })?;
-        let serial: [u8; 16] = Seeds.bytes().map_err(Error::Random)?;
+        let serial: [u8; 16] = Entropy.bytes().map_err(Error::Random)?;
         let (mut params, not_after) = params(now, ttl)?;
         params.serial_number = Some(SerialNumber::from_slice(&serial));
         params.distinguished_name.push(DnType::OrganizationName, cluster.as_str());

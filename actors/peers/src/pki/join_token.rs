@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use jaco_kit::Seeds;
+use jaco_kit::Entropy;
 
 use crate::error::Error;
 use crate::pki::base32;
@@ -25,7 +25,7 @@ pub struct JoinToken {
 impl JoinToken {
     /// Creates a token with a random secret for the cluster CA with this `digest`.
     pub fn create(digest: [u8; 32]) -> Result<JoinToken, Error> {
-        Ok(JoinToken { digest, secret: Seeds.bytes().map_err(Error::Random)? })
+        Ok(JoinToken { digest, secret: Entropy.bytes().map_err(Error::Random)? })
     }
 
     /// Returns the hex SHA-256 of the secret, which is the form that the cluster stores.

@@ -10,7 +10,7 @@ mod encoding;
 mod join_token;
 mod peer_id;
 
-pub use ca::{Authority, NODE_LIFETIME, NodeCertificate};
+pub use ca::{ClusterCa, NODE_LIFETIME, NodeCertificate};
 pub use csr::{NodeKey, csr_key_digest};
 pub use encoding::{certificates_from_pem, hex, spki_digest};
 pub(crate) use encoding::{key_from_pem, spki_digest_of_der};

@@ -33,7 +33,7 @@ pub fn peer_server_config(
         .with_protocol_versions(&[&TLS13])
         .map_err(Error::Tls)?
         .with_client_cert_verifier(Arc::new(PolicyVerifier::new(policy, &provider())))
-        .with_cert_resolver(identity.alone());
+        .with_cert_resolver(identity.leaf_resolver());
     config.alpn_protocols = vec![PEER_ALPN.to_vec()];
     // A resumed session presents no certificate, so it would skip the roster check.
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -57,7 +57,7 @@ pub fn peer_client_config(
         .map_err(Error::Tls)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(PolicyVerifier::new(policy, &provider())))
-        .with_client_cert_resolver(identity.alone());
+        .with_client_cert_resolver(identity.leaf_resolver());
     config.alpn_protocols = vec![PEER_ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
@@ -73,7 +73,7 @@ pub fn api_server_config(identity: &Identity) -> Result<Arc<ServerConfig>, Error
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(Error::Tls)?
         .with_no_client_auth()
-        .with_cert_resolver(identity.with_root());
+        .with_cert_resolver(identity.chain_resolver());
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }

@@ -68,14 +68,12 @@ impl Identity {
     }
 
     /// Returns a resolver that presents only the leaf.
-    //~ leaf_resolver
-    pub(super) fn alone(&self) -> Arc<NodeCertResolver> {
+    pub(super) fn leaf_resolver(&self) -> Arc<NodeCertResolver> {
         Arc::new(NodeCertResolver { identity: self.clone(), with_root: false })
     }
 
     /// Returns a resolver that presents the leaf and the root.
-    //~ chain_resolver
-    pub(super) fn with_root(&self) -> Arc<NodeCertResolver> {
+    pub(super) fn chain_resolver(&self) -> Arc<NodeCertResolver> {
         Arc::new(NodeCertResolver { identity: self.clone(), with_root: true })
     }
 }

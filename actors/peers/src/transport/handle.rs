@@ -171,9 +171,8 @@ impl Peers {
     }
 
     /// Returns the time since the last contact with a peer, or `None` if there was none.
-    //~ since_last_contact
-    pub fn silence(&self, node: &NodeId) -> Option<Duration> {
-        self.shared.peer(node)?.silence(self.shared.clock.mono())
+    pub fn since_last_contact(&self, node: &NodeId) -> Option<Duration> {
+        self.shared.peer(node)?.since_last_contact(self.shared.clock.mono())
     }
 
     pub fn counters(&self) -> Counters {

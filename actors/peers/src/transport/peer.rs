@@ -92,8 +92,7 @@ impl Peer {
         self.last_contact.store(now.0.saturating_add(1), Ordering::Relaxed);
     }
 
-    //~ since_last_contact
-    pub(super) fn silence(&self, now: Mono) -> Option<Duration> {
+    pub(super) fn since_last_contact(&self, now: Mono) -> Option<Duration> {
         let last = self.last_contact.load(Ordering::Relaxed).checked_sub(1)?;
         Some(Duration::from_millis(now.0.saturating_sub(last)))
     }

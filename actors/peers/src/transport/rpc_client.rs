@@ -122,8 +122,7 @@ impl Calls {
     }
 
     /// Completes a call or ends a stream.
-    //~ complete
-    pub(super) fn answered(&self, id: u64, outcome: Outcome) {
+    pub(super) fn complete(&self, id: u64, outcome: Outcome) {
         let Some(open) = lock(&self.state).open.remove(&id) else { return };
         let is_stream = matches!(open.waiter, Waiter::Stream(_));
         open.waiter.end(match outcome {

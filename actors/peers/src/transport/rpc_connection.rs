@@ -109,7 +109,7 @@ async fn receive<R: AsyncRead + Unpin>(
         };
         peer.record_contact(shared.clock.mono());
         match frame {
-            Frame::Answer { id, outcome } => peer.calls.answered(id, outcome),
+            Frame::Answer { id, outcome } => peer.calls.complete(id, outcome),
             Frame::Item { id, payload } => {
                 if !peer.calls.item(id, payload) {
                     return ConnectionError::UnexpectedFrame("an item without credit");

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use jaco_kit::{Clock, Seeds};
+use jaco_kit::{Clock, Entropy};
 use jaco_kit_core::Backoff;
 use jaco_model::NodeId;
 use jaco_wire::peer::Purpose;
@@ -164,7 +164,7 @@ impl Shared {
     pub(super) fn backoff(&self) -> Backoff {
         let limits = &self.config.limits;
         // A fixed seed only makes the jitter equal for all peers, which is harmless.
-        let seed = Seeds.seed().unwrap_or(self.config.raft_id);
+        let seed = Entropy.seed().unwrap_or(self.config.raft_id);
         Backoff::new(limits.backoff_first, limits.backoff_max, seed)
     }
 

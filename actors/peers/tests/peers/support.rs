@@ -10,7 +10,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use jaco_kit::Clock;
 use jaco_model::{ClusterId, NodeId, WallMs};
-use jaco_peers::pki::{Authority, NODE_LIFETIME, NodeKey};
+use jaco_peers::pki::{ClusterCa, NODE_LIFETIME, NodeKey};
 use jaco_peers::tls::{Identity, RosterEntry};
 use jaco_peers::transport::{Config, Handler, Limits, Peers};
 use jaco_raft_core::eraftpb::{Message, MessageType, Snapshot};
@@ -55,11 +55,11 @@ impl Files {
 }
 
 /// A cluster CA that issues test certificates.
-pub(crate) struct Ca(pub(crate) Authority);
+pub(crate) struct Ca(pub(crate) ClusterCa);
 
 impl Ca {
     pub(crate) fn new() -> Ca {
-        Ca(Authority::create(&cluster_id(), Clock::new().wall().into_ms()).unwrap())
+        Ca(ClusterCa::create(&cluster_id(), Clock::new().wall().into_ms()).unwrap())
     }
 
     pub(crate) fn issue(&self, number: u64) -> Files {

@@ -119,8 +119,8 @@ async fn many_calls_share_a_connection() {
     assert_eq!(nodes[0].peers.counters().dialled, 1);
     let asked = nodes[1].handler.calls.lock().unwrap().clone();
     assert!(asked.iter().all(|(from, _)| *from == node_id(1)));
-    assert!(nodes[0].peers.silence(&node_id(2)).is_some());
-    assert!(nodes[0].peers.silence(&node_id(3)).is_none());
+    assert!(nodes[0].peers.since_last_contact(&node_id(2)).is_some());
+    assert!(nodes[0].peers.since_last_contact(&node_id(3)).is_none());
 }
 
 #[tokio::test]

@@ -104,7 +104,7 @@ impl DurableLog {
 
     /// Applies `batch` in the same way as the store does on disk.
     pub fn apply(&mut self, batch: &Batch) {
-        self.hard_state = batch.hard_state.clone();
+        self.hard_state = batch.hard_state;
         if let Some(file) = &batch.snapshot {
             self.snapshot = file.meta.clone();
         }

@@ -21,6 +21,6 @@ impl ElectionTimeouts {
     }
 
     pub(crate) fn random(&mut self) -> u64 {
-        jaco_kit_core::hash::draw(&mut self.state)
+        jaco_kit_core::hash::splitmix64(&mut self.state)
     }
 }

@@ -14,8 +14,7 @@ pub enum Error {
     #[error(
         "the raft log ends at {last}, but this member had acknowledged entries up to {acknowledged}"
     )]
-    //~ LogRolledBack
-    Forgotten {
+    LogRolledBack {
         /// Last index of the local log.
         last: u64,
         /// Index that this member acknowledged, according to the leader.

@@ -144,7 +144,7 @@ impl RaftCore {
     /// Common prologue of `step_all` and `wake`.
     fn begin(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.now = now;
-        self.tracker.pass(now.mono);
+        self.tracker.advance(now.mono);
         self.expire_reads(out);
         self.start(out);
     }
@@ -196,7 +196,7 @@ impl RaftCore {
                 self.sample_members();
             }
             while let Some(input) = self.queue.pop() {
-                self.take(input, out);
+                self.handle_input(input, out);
                 if self.is_halted {
                     return;
                 }
@@ -264,7 +264,7 @@ impl RaftCore {
             }
         }
         if self.applied.index <= self.durable().snapshot.at.index {
-            self.snapshots.rest();
+            self.snapshots.clear_triggers();
         } else if self.snapshots.is_allowed(self.now) {
             let (at, members) = (self.applied, self.members.clone());
             self.snapshots.begin(self.now, SnapshotMeta { at, members: members.clone() });

@@ -84,8 +84,7 @@ impl Reads {
     }
 
     /// Removes and returns the reads whose index has been applied.
-    //~ take_completed
-    pub(crate) fn answer(&mut self, applied: u64) -> Vec<(OpId, u64)> {
+    pub(crate) fn take_completed(&mut self, applied: u64) -> Vec<(OpId, u64)> {
         let is_ready = |_: &OpId, read: &mut Read| match read.stage {
             Stage::Confirmed(index) => index <= applied,
             Stage::Open | Stage::Sent => false,
@@ -113,8 +112,7 @@ impl Reads {
     }
 
     /// Requeues timed-out reads. Removes and returns those with no attempts left.
-    //~ expire
-    pub(crate) fn pass(&mut self, now: Mono) -> Vec<OpId> {
+    pub(crate) fn expire(&mut self, now: Mono) -> Vec<OpId> {
         for read in self.open.values_mut().filter(|read| read.until <= now) {
             read.until = now.plus(ATTEMPT_TIMEOUT);
             read.attempts += 1;

@@ -73,7 +73,7 @@ impl Snapshots {
     pub(crate) fn begin(&mut self, now: Now, meta: SnapshotMeta) {
         self.taking = Some(meta);
         self.begun = Some(now.mono);
-        self.rest();
+        self.clear_triggers();
     }
 
     /// Ends the snapshot in progress. Returns `None` if it is not the one at `at`.
@@ -87,16 +87,14 @@ impl Snapshots {
     }
 
     /// Clears all triggers, because a snapshot covers every applied entry.
-    //~ clear_triggers
-    pub(crate) fn rest(&mut self) {
+    pub(crate) fn clear_triggers(&mut self) {
         self.changed = None;
         (self.entries, self.bytes, self.is_demanded, self.needs_retry) = (0, 0, false, false);
     }
 
     /// Discards all pending work after a snapshot from the leader was installed.
-    //~ reset
-    pub(crate) fn forget(&mut self) {
-        self.rest();
+    pub(crate) fn reset(&mut self) {
+        self.clear_triggers();
         (self.taking, self.taken, self.loading) = (None, None, None);
     }
 

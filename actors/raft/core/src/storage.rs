@@ -68,7 +68,7 @@ impl Log {
 impl Storage for Log {
     fn initial_state(&self) -> raft::Result<RaftState> {
         let conf_state = members_to_pb(&self.durable.snapshot.members);
-        Ok(RaftState { hard_state: self.durable.hard_state.clone(), conf_state })
+        Ok(RaftState { hard_state: self.durable.hard_state, conf_state })
     }
 
     fn entries(

@@ -82,7 +82,7 @@ fn a_member_on_an_older_copy_of_its_disk_stops_before_it_votes() {
     node.allows_fatal = true;
     cluster.advance(Duration::from_secs(1));
     let node = cluster.node(restored);
-    assert_eq!(node.fatal, Some(Error::Forgotten { last, acknowledged: last + 1 }));
+    assert_eq!(node.fatal, Some(Error::LogRolledBack { last, acknowledged: last + 1 }));
     assert_eq!(node.violations, [""; 0], "the leader is right");
     // It must not help elect a leader that lacks the acknowledged entry.
     cluster.cut.insert(leader);

@@ -28,13 +28,14 @@ fn a_lone_member_goes_on_from_its_newest_snapshot() {
     let newest = scenario.states.last().unwrap().snapshot.clone();
     let (_, file) = last_own_snapshot(&disk, &data_dir()).unwrap().expect("a snapshot");
     assert_eq!(file.meta, newest);
-    let (mut store, loaded) = Store::revive(Arc::new(disk.clone()), &data_dir()).unwrap();
+    let (mut store, loaded) =
+        Store::recover_from_snapshot(Arc::new(disk.clone()), &data_dir()).unwrap();
     assert_eq!((&loaded.durable.snapshot, &loaded.snapshot), (&newest, &file.data));
     assert_eq!(loaded.durable.last_index(), newest.at.index);
     assert!(store.persist(&jaco_raft_core::Batch::default()).is_ok());
     drop(store);
     // A second recovery keeps both backups.
-    drop(Store::revive(Arc::new(disk.clone()), &data_dir()).unwrap());
+    drop(Store::recover_from_snapshot(Arc::new(disk.clone()), &data_dir()).unwrap());
     let names = disk.list(&data_dir()).unwrap();
     assert!(
         names.contains(&"raft.before-42-1".into()) && names.contains(&"raft.before-42-2".into())
@@ -53,7 +54,7 @@ fn a_lone_member_goes_on_from_its_newest_snapshot() {
     assert!(older.meta.at < newest.at);
     let path = format!("/data/raft/snap-{}-{}.snap", older.meta.at.index, older.meta.at.term);
     disk.remove(Path::new(&path)).unwrap();
-    let refused = Store::revive(Arc::new(disk), &data_dir());
+    let refused = Store::recover_from_snapshot(Arc::new(disk), &data_dir());
     assert!(matches!(refused, Err(Error::StorageIncomplete { .. })), "{refused:?}");
 }
 
@@ -61,7 +62,7 @@ fn a_lone_member_goes_on_from_its_newest_snapshot() {
 fn a_power_cut_on_the_way_leaves_the_old_files_or_the_new_ones() {
     let disk = damaged(&Scenario::new(1));
     let start = disk.image();
-    drop(Store::revive(Arc::new(disk.clone()), &data_dir()).unwrap());
+    drop(Store::recover_from_snapshot(Arc::new(disk.clone()), &data_dir()).unwrap());
     let mut replay = Replay::from_image(start, None);
     let mut seen = BTreeSet::new();
     for (at, op) in disk.ops().iter().enumerate() {
@@ -71,7 +72,8 @@ fn a_power_cut_on_the_way_leaves_the_old_files_or_the_new_ones() {
             let is_new = match Store::open(Arc::new(disk.clone()), &data_dir()) {
                 Ok(found) => found.is_some(),
                 Err(Error::StorageCorrupt { .. }) => {
-                    Store::revive(Arc::new(disk), &data_dir()).expect("it may be repeated");
+                    Store::recover_from_snapshot(Arc::new(disk), &data_dir())
+                        .expect("it may be repeated");
                     false
                 }
                 Err(error) => panic!("operation {at}, {survival:?}: {error}"),

@@ -99,7 +99,7 @@ impl Scenario {
 
     fn append_uncommitted(&mut self, term: u64, count: u64) {
         let entries = self.entries(self.state().last_index(), term, count, 64);
-        let hard_state = HardState { term, ..self.state().hard_state.clone() };
+        let hard_state = HardState { term, ..self.state().hard_state };
         self.push(Batch { hard_state, entries, ..Batch::default() });
     }
 
@@ -147,7 +147,7 @@ impl Scenario {
         let mut state = self.state().clone();
         batch.seq = self.batches.len() as u64 + 1;
         if batch.hard_state == HardState::default() {
-            batch.hard_state = state.hard_state.clone();
+            batch.hard_state = state.hard_state;
         }
         state.apply(&batch);
         assert_eq!(state.validate(), Ok(()), "the scenario is a legal one");

@@ -35,8 +35,7 @@ impl AddressAllocator {
     }
 
     /// Quarantines addresses that are no longer in use, and frees those whose quarantine has ended.
-    //~ update
-    pub(crate) fn settle(&mut self, now: Mono, mut in_use: BTreeSet<Ipv4Addr>) {
+    pub(crate) fn update(&mut self, now: Mono, mut in_use: BTreeSet<Ipv4Addr>) {
         in_use.extend(&self.orphans);
         for (address, released_at) in &mut self.known {
             if in_use.remove(address) {
@@ -100,12 +99,12 @@ mod tests {
         }
         assert_eq!((last_octet(&addresses), addresses.next_free(block())), (None, None));
         in_use.remove(&Ipv4Addr::new(10, 80, 32, 7));
-        addresses.settle(Mono(5_000), in_use.clone());
+        addresses.update(Mono(5_000), in_use.clone());
         assert_eq!(last_octet(&addresses), None);
         assert_eq!(addresses.next_free(block()), Some(Mono(65_000)));
-        addresses.settle(Mono(64_999), in_use.clone());
+        addresses.update(Mono(64_999), in_use.clone());
         assert_eq!(last_octet(&addresses), None);
-        addresses.settle(Mono(65_000), in_use);
+        addresses.update(Mono(65_000), in_use);
         assert_eq!(last_octet(&addresses), Some(7));
     }
 
@@ -115,10 +114,10 @@ mod tests {
         let at = |last| Ipv4Addr::new(10, 80, 32, last);
         addresses.quarantine(Mono(0), [at(2)].into_iter());
         addresses.observe([at(3)].into());
-        addresses.settle(Mono(1), BTreeSet::new());
+        addresses.update(Mono(1), BTreeSet::new());
         assert_eq!(last_octet(&addresses), Some(4));
         addresses.observe(BTreeSet::new());
-        addresses.settle(Mono(60_000), BTreeSet::new());
+        addresses.update(Mono(60_000), BTreeSet::new());
         assert_eq!(last_octet(&addresses), Some(2));
         addresses.reserve(at(2));
         assert_eq!(last_octet(&addresses), Some(4), "the orphan's address is quarantined");

@@ -102,12 +102,14 @@ impl RuntimeCore {
     fn handle_input(&mut self, now: Now, input: Input) {
         match input {
             Input::StateChanged(state) => self.state_changed(now, state),
-            Input::Doubted(may_be_stale) => self.may_be_stale = may_be_stale,
+            Input::StateMayBeStale(may_be_stale) => self.may_be_stale = may_be_stale,
             Input::Isolation(result) => {
                 self.node.set_condition(Condition::IsolationUnavailable, result.is_err());
                 self.isolation = Some(result);
             }
-            Input::Located(endpoints, others) => self.node.location = Some((endpoints, others)),
+            Input::HostAddresses(endpoints, others) => {
+                self.node.location = Some((endpoints, others))
+            }
             Input::Mesh(mesh) => self.node.set_mesh(mesh),
             Input::Condition(condition, is_set) => self.node.set_condition(condition, is_set),
             Input::DiskSampled { used, available } => self.node.disk_sampled(used, available),
@@ -115,11 +117,11 @@ impl RuntimeCore {
             Input::EngineUp(facts) => {
                 // Events may have been missed before this connection.
                 self.forget_engine_state();
-                self.node.up(now.mono, facts);
+                self.node.engine_up(now.mono, facts);
             }
             Input::EngineDown { reason: _ } => {
                 self.forget_engine_state();
-                self.node.down(now.mono);
+                self.node.engine_down(now.mono);
             }
             Input::Event { container, event } => self.handle_event(now, &container, &event),
             Input::Proposed { op, result: _ } => match self.ops.complete(op) {
@@ -250,9 +252,9 @@ impl RuntimeCore {
     /// Takes all steps that are currently possible and returns their effects.
     fn advance(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
-        self.node.begin(now.mono);
+        self.node.start_outage_timer(now.mono);
         let held = self.tasks.values().flat_map(|task| task.reserved_addresses.iter().copied());
-        self.addresses.settle(now.mono, held.collect());
+        self.addresses.update(now.mono, held.collect());
         if let Some(state) = self.state.clone().filter(|_| self.is_member()) {
             self.node.observe(now.mono, self.input_count, &mut self.ops);
             self.tasks.values_mut().for_each(|task| task.update_lease_policy(&state, self.lease));
@@ -300,7 +302,7 @@ impl RuntimeCore {
             return None;
         }
         self.local_addresses.clone_from(&local_addresses);
-        Some(Effect::Seated(local_addresses))
+        Some(Effect::LocalAddresses(local_addresses))
     }
 
     fn advance_all(&mut self, now: Now, state: &State) -> bool {
@@ -345,7 +347,7 @@ impl RuntimeCore {
 
     fn bridge_config(&self) -> BridgeConfig {
         BridgeConfig {
-            engine: self.node.version().to_owned(),
+            engine: self.node.engine_version().to_owned(),
             mtu: self.mtu,
             has_firewall: self.settings.needs_isolation,
         }

@@ -22,8 +22,7 @@ pub enum Effect {
     },
     /// Publish the addresses of all local containers, by network key. DNS uses them to serve a new
     /// container before its address is in the replicated state. There is no response.
-    //~ LocalAddresses
-    Seated(BTreeMap<InstanceId, BTreeMap<String, String>>),
+    LocalAddresses(BTreeMap<InstanceId, BTreeMap<String, String>>),
     /// Catch up with the leader by a linearizable read.
     RenewLease {
         /// Answered by `LeaseRenewed`.
@@ -154,7 +153,7 @@ impl Effect {
     /// The id that the response will carry, or `None` if there is no response.
     pub fn op(&self) -> Option<OpId> {
         match self {
-            Effect::Seated(_) | Effect::SetKillList(_) => None,
+            Effect::LocalAddresses(_) | Effect::SetKillList(_) => None,
             Effect::Propose { op, .. }
             | Effect::RenewLease { op }
             | Effect::Observe { op }

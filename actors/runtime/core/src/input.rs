@@ -16,8 +16,7 @@ pub enum Input {
     StateChanged(Arc<State>),
     /// True if the following states may lack acknowledged writes. While it is set, nothing is
     /// removed for being absent from the state.
-    //~ StateMayBeStale
-    Doubted(bool),
+    StateMayBeStale(bool),
     /// Status of the firewall that isolates deployments. On an error no container is created or
     /// started, but running containers are kept.
     Isolation(Result<(), Fault>),
@@ -35,8 +34,7 @@ pub enum Input {
     /// This node's mesh configuration, for the node report.
     Mesh(MeshFacts),
     /// This node's WireGuard endpoints and its other host addresses, for the node report.
-    //~ HostAddresses
-    Located(Vec<SocketAddr>, Vec<Ipv4Addr>),
+    HostAddresses(Vec<SocketAddr>, Vec<Ipv4Addr>),
     /// A proposal was applied or rejected, or its result is unknown.
     Proposed {
         op: OpId,

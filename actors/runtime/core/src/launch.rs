@@ -25,11 +25,14 @@ impl Task {
             return Some(self.create_failed(&fault, cx.now));
         }
         let ready = found.iter().all(|availability| *availability == Availability::Ready);
-        if !ready || self.awaits_firewall(cx) || cx.ops.launches() >= cx.settings.starts {
+        if !ready
+            || self.awaits_firewall(cx)
+            || cx.ops.launches() >= cx.settings.max_concurrent_starts
+        {
             return None;
         }
         let Ok((shared, runs)) = cx.namespaces.hosts(self) else { return Some(Phase::Idle) };
-        let addresses = match self.addresses(cx) {
+        let addresses = match self.pick_addresses(cx) {
             Ok(addresses) => addresses,
             Err(phase) => return Some(phase),
         };
@@ -63,18 +66,17 @@ impl Task {
         let mut found = Vec::new();
         for plan in networks {
             let strict = cx.bridge_config.has_firewall;
-            found.push(cx.resources.network(&plan, cx.attached, strict, cx.ops));
+            found.push(cx.resources.ensure_network(&plan, cx.attached, strict, cx.ops));
         }
         for (_, plan) in plan::volumes(cluster, &self.instance, spec, container) {
-            found.push(cx.resources.volume(&plan, cx.ops));
+            found.push(cx.resources.ensure_volume(&plan, cx.ops));
         }
         found
     }
 
     /// Picks an address in each network that has a block, keyed by the engine's network name.
     /// Returns the phase to wait in if a block is full.
-    //~ pick_addresses
-    fn addresses(&mut self, cx: &Context<'_>) -> Result<BTreeMap<String, Ipv4Addr>, Phase> {
+    fn pick_addresses(&mut self, cx: &Context<'_>) -> Result<BTreeMap<String, Ipv4Addr>, Phase> {
         let mut chosen = BTreeMap::new();
         for key in plan::attached(&self.service.container) {
             let scope = self.record.spec.scope_of(key);
@@ -151,7 +153,7 @@ impl Task {
         if self.is_staged
             || self.awaits_firewall(cx)
             || self.awaits_lease(cx)
-            || cx.ops.launches() >= cx.settings.starts
+            || cx.ops.launches() >= cx.settings.max_concurrent_starts
         {
             return None;
         }

@@ -126,7 +126,7 @@ impl Task {
             return None;
         }
         self.clear_fault(&[ErrorCode::DependsOnUnmet]);
-        if cx.ops.pulls() >= cx.settings.pulls {
+        if cx.ops.pulls() >= cx.settings.max_concurrent_pulls {
             return None;
         }
         let container = &self.service.container;
@@ -141,7 +141,7 @@ impl Task {
     }
 
     fn while_pulling(&mut self, op: OpId, since: Mono, cx: &mut Context<'_>) -> Option<Phase> {
-        if cx.now.mono < since.plus(cx.settings.pull_limit) {
+        if cx.now.mono < since.plus(cx.settings.pull_timeout) {
             return None;
         }
         cx.ops.forget(op);
@@ -269,7 +269,7 @@ impl Task {
     fn restart_at_once(&mut self, cx: &mut Context<'_>) -> Phase {
         // Mark the request as done first, so that a failed start gets the usual back-off.
         self.in_place_done = self.instance.in_place;
-        self.retries.forgive();
+        self.retries.reset();
         self.fault = None;
         self.is_health_restart = false;
         match self.running() {

@@ -101,8 +101,7 @@ impl Resources {
 
     /// Ensures that a network exists. An outdated network is recreated once no container runs in
     /// it. Until then it is used, unless `strict` is set and its subnet differs from the plan.
-    //~ ensure_network
-    pub(crate) fn network(
+    pub(crate) fn ensure_network(
         &mut self,
         plan: &NetworkPlan,
         attached: &BTreeSet<String>,
@@ -185,8 +184,11 @@ impl Resources {
         planned.map(|(name, _)| name.clone()).collect()
     }
 
-    //~ ensure_volume
-    pub(crate) fn volume(&mut self, plan: &VolumePlan, ops: &mut Operations) -> Availability {
+    pub(crate) fn ensure_volume(
+        &mut self,
+        plan: &VolumePlan,
+        ops: &mut Operations,
+    ) -> Availability {
         ensure(&mut self.volumes, &plan.name, (), || {
             ops.issue(Subject::Volume(plan.name.clone()), |op| Effect::EnsureVolume {
                 op,
@@ -366,7 +368,7 @@ mod tests {
     ) -> (Availability, Option<Effect>) {
         let attached = is_attached.then(|| NAME.to_owned()).into_iter().collect();
         let mut ops = Operations::default();
-        let result = resources.network(plan, &attached, strict, &mut ops);
+        let result = resources.ensure_network(plan, &attached, strict, &mut ops);
         (result, ops.take().pop())
     }
 

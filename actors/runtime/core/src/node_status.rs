@@ -96,8 +96,7 @@ impl NodeMonitor {
     }
 
     /// Records a new engine connection and schedules an observation.
-    //~ engine_up
-    pub(crate) fn up(&mut self, now: Mono, facts: EngineFacts) {
+    pub(crate) fn engine_up(&mut self, now: Mono, facts: EngineFacts) {
         self.facts = Some(facts);
         self.seen = false;
         self.observation = None;
@@ -110,8 +109,7 @@ impl NodeMonitor {
         self.mesh = Some(mesh);
     }
 
-    //~ engine_down
-    pub(crate) fn down(&mut self, now: Mono) {
+    pub(crate) fn engine_down(&mut self, now: Mono) {
         self.facts = None;
         self.seen = false;
         self.observation = None;
@@ -134,8 +132,7 @@ impl NodeMonitor {
     }
 
     /// The engine's version, or an empty string while it is down.
-    //~ engine_version
-    pub(crate) fn version(&self) -> &str {
+    pub(crate) fn engine_version(&self) -> &str {
         self.facts.as_ref().map_or("", |facts| facts.version.as_str())
     }
 
@@ -145,8 +142,7 @@ impl NodeMonitor {
     }
 
     /// Starts the outage timer on the first step, since `new` has no clock.
-    //~ start_outage_timer
-    pub(crate) fn begin(&mut self, now: Mono) {
+    pub(crate) fn start_outage_timer(&mut self, now: Mono) {
         if self.down_since == Some(Mono(0)) {
             self.down_since = Some(now);
         }
@@ -224,7 +220,7 @@ impl NodeMonitor {
         let observe = self.observe_at;
         let observe = (self.facts.is_some() && self.observation.is_none()).then_some(observe);
         let unresponsive_since =
-            self.unresponsive_since().map(|since| since.plus(settings.engine_silence));
+            self.unresponsive_since().map(|since| since.plus(settings.engine_timeout));
         let report = self.report.is_none().then_some(self.report_at);
         [observe, unresponsive_since, report].into_iter().flatten()
     }
@@ -244,7 +240,7 @@ impl NodeMonitor {
     ) -> Option<(NodeStatus, NodeFacts)> {
         let is_unavailable = self
             .unresponsive_since()
-            .is_some_and(|since| now >= since.plus(settings.engine_silence));
+            .is_some_and(|since| now >= since.plus(settings.engine_timeout));
         let mut facts = node.facts.clone();
         facts.address.clone_from(&host.address);
         facts.api_address.clone_from(&host.api_address);

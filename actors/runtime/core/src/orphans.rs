@@ -36,8 +36,7 @@ impl Orphans {
     }
 
     /// Adds the orphans from an observation, keeping the progress of those already tracked.
-    //~ add
-    pub(crate) fn found<'a>(
+    pub(crate) fn add<'a>(
         &mut self,
         containers: impl Iterator<Item = &'a ContainerFacts>,
         settings: &Settings,

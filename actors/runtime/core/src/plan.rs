@@ -49,7 +49,7 @@ pub(crate) fn container(
         image: instance.image.exact_name(),
         spec: crate::template::fill(state, instance, &record.spec, service),
         keeps_anonymous_volumes: state.feature_level() >= level::COMPOSE
-            && !service.insists_on_start_first(),
+            && !service.has_explicit_start_first(),
         service: instance.service.clone(),
         labels: container_labels(cluster, state, instance, spec),
         mounts: planned_mounts(instance, &record.spec, spec),

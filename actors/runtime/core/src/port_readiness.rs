@@ -87,7 +87,7 @@ impl Task {
         if !self.listens() && age < self.service.start_limit.std() {
             // Poll less often over time, but exactly when a readiness timeout expires.
             let pause = (age / 4).clamp(POLL.0, POLL.1);
-            let marks = [WORKER_SETTLE, cx.settings.settle].map(|mark| mark.saturating_sub(age));
+            let marks = [WORKER_SETTLE, cx.settings.port_wait].map(|mark| mark.saturating_sub(age));
             let pause = marks.into_iter().filter(|left| !left.is_zero()).fold(pause, Duration::min);
             self.checks.listening.poll_at = Some(cx.now.mono.plus(pause));
         }
@@ -98,9 +98,10 @@ impl Task {
         let (declared, limit) = (self.declared_ports(), self.service.start_limit.std());
         let age = cx.now.mono.since(self.checks.listening.started);
         let Some(open) = &self.checks.listening.open else {
-            return age >= cx.settings.settle.min(limit);
+            return age >= cx.settings.port_wait.min(limit);
         };
-        let least = if declared.is_empty() { WORKER_SETTLE } else { cx.settings.settle.min(limit) };
+        let least =
+            if declared.is_empty() { WORKER_SETTLE } else { cx.settings.port_wait.min(limit) };
         let is_behind = || {
             let counts = |port: &u16| declared.is_empty() || declared.contains(port);
             // A sidecar opens its ports only after this container is ready.

@@ -80,7 +80,7 @@ impl RestartState {
         if ready >= policy.window.std() && !ready.is_zero() {
             self.attempts = 0;
         }
-        if ready >= settings.forgive {
+        if ready >= settings.backoff_reset_after {
             self.starts.reset();
         }
         let should_restart = match policy.condition {
@@ -111,8 +111,7 @@ impl RestartState {
     }
 
     /// Resets all counters, for a restart by an operator.
-    //~ reset
-    pub(crate) fn forgive(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.starts.reset();
         self.engine_backoff.reset();
         self.attempts = 0;

@@ -26,19 +26,15 @@ pub struct Host {
 /// Limits and timeouts. The defaults are the production values.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    //~ max_concurrent_pulls
-    pub pulls: usize,
+    pub max_concurrent_pulls: usize,
     /// Counts both creates and starts.
-    //~ max_concurrent_starts
-    pub starts: usize,
+    pub max_concurrent_starts: usize,
     /// Interval between full observations of the engine.
     pub observe_every: Duration,
     /// Time without a response before the node reports `engine_unavailable`.
-    //~ engine_timeout
-    pub engine_silence: Duration,
+    pub engine_timeout: Duration,
     /// Time after which a pull counts as failed and releases its permit.
-    //~ pull_timeout
-    pub pull_limit: Duration,
+    pub pull_timeout: Duration,
     /// Time during which transitions are batched into one report.
     pub report_window: Duration,
     /// Mean time between two reports of one instance.
@@ -47,15 +43,13 @@ pub struct Settings {
     pub report_burst: u32,
     /// The time after which a container without a check is ready although a declared port is
     /// closed.
-    //~ port_wait
-    pub settle: Duration,
+    pub port_wait: Duration,
     /// Time that a replica may stay degraded before it is restarted.
     pub unhealthy_grace: Duration,
     /// Initial and maximum back-off after failures.
     pub retry: (Duration, Duration),
     /// Time that a replica must stay ready before its restart back-off is reset.
-    //~ backoff_reset_after
-    pub forgive: Duration,
+    pub backoff_reset_after: Duration,
     /// Minimum drain time of a retired replica, in which the ingress on every node stops sending it
     /// new traffic. The stop signal follows once its connections have closed, or after the
     /// service's `drain_timeout`.
@@ -70,18 +64,18 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
-            pulls: 4,
-            starts: 8,
+            max_concurrent_pulls: 4,
+            max_concurrent_starts: 8,
             observe_every: Duration::from_secs(30),
-            engine_silence: Duration::from_secs(10),
-            pull_limit: Duration::from_secs(600),
+            engine_timeout: Duration::from_secs(10),
+            pull_timeout: Duration::from_secs(600),
             report_window: Duration::from_millis(100),
             report_gap: Duration::from_secs(1),
             report_burst: 6,
-            settle: Duration::from_secs(5),
+            port_wait: Duration::from_secs(5),
             unhealthy_grace: Duration::from_secs(30),
             retry: (Duration::from_secs(1), Duration::from_secs(300)),
-            forgive: Duration::from_secs(600),
+            backoff_reset_after: Duration::from_secs(600),
             drain: Duration::from_secs(1),
             needs_isolation: false,
             has_dns: false,

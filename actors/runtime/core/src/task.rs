@@ -382,7 +382,7 @@ impl Task {
     /// The next time at which the task can advance without an input.
     pub(crate) fn deadline(&self, settings: &crate::Settings) -> Option<Mono> {
         match &self.phase {
-            Phase::Pulling { since, .. } => Some(since.plus(settings.pull_limit)),
+            Phase::Pulling { since, .. } => Some(since.plus(settings.pull_timeout)),
             Phase::Waiting { until } | Phase::Backoff { until } => Some(*until),
             Phase::Verifying { .. } if self.checks.is_overdue => self.checks.deadline(),
             Phase::Verifying { since } => {
@@ -420,8 +420,7 @@ impl Task {
 
     /// Skips `Unseen` for an instance placed after the engine was observed. An existing container
     /// with its name is handled as an orphan.
-    //~ skip_adoption
-    pub(crate) fn begin(&mut self) {
+    pub(crate) fn skip_adoption(&mut self) {
         self.phase = match self.instance.status.state {
             InstanceState::Completed => Phase::Ended { completed: true },
             InstanceState::Failed => Phase::Ended { completed: false },

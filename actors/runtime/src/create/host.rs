@@ -193,6 +193,6 @@ pub(super) fn container_mode(
     container: Option<&String>,
     field: &'static str,
 ) -> Result<String, Unsupported> {
-    let container = container.ok_or(Unsupported::Peer(field))?;
+    let container = container.ok_or(Unsupported::MissingNamespaceHost(field))?;
     Ok(format!("container:{container}"))
 }

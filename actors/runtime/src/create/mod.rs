@@ -32,8 +32,7 @@ pub enum Unsupported {
     Service(String),
     /// The plan needs a container to share a namespace with, and names none.
     #[error("{0} needs a container to join, and there is none")]
-    //~ MissingNamespaceHost
-    Peer(&'static str),
+    MissingNamespaceHost(&'static str),
 }
 
 /// The parts of an image's configuration that affect the create request.

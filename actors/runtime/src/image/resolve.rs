@@ -180,10 +180,7 @@ impl Engine {
             .descriptor
             .digest
             .ok_or_else(|| PullFault::new(PullReason::Network, "the registry gave no digest"))?;
-        Ok(ResolvedImage {
-            login,
-            ..ImagePin::registry(reference, digest).into()
-        })
+        Ok(ResolvedImage { login, ..ImagePin::registry(reference, digest).into() })
     }
 }
 
@@ -192,7 +189,10 @@ pub fn pin_of(reference: &str, image: &EngineImage) -> ImagePin {
     let mut digests = image.repo_digests.iter().filter_map(|it| it.split_once('@'));
     let digest =
         digests.find(|(name, _)| canonical_repository(name) == canonical_repository(reference));
-    ImagePin { local: digest.is_none(), ..ImagePin::registry(reference, digest.map_or(image.id.as_str(), |(_, digest)| digest)) }
+    ImagePin {
+        local: digest.is_none(),
+        ..ImagePin::registry(reference, digest.map_or(image.id.as_str(), |(_, digest)| digest))
+    }
 }
 
 fn is_image_id(text: &str) -> bool {

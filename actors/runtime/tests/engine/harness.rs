@@ -162,13 +162,13 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::LeaseRenewed { op, .. }
         | Input::Finished { op, .. } => Some(*op),
         Input::StateChanged(_)
-        | Input::Doubted(_)
+        | Input::StateMayBeStale(_)
         | Input::Isolation(_)
         | Input::Mtu(_)
         | Input::DiskSampled { .. }
         | Input::Condition(..)
         | Input::Mesh(_)
-        | Input::Located(..)
+        | Input::HostAddresses(..)
         | Input::EngineUp(_)
         | Input::EngineDown { .. }
         | Input::Event { .. } => None,

@@ -304,7 +304,8 @@ pub(crate) fn node(index: usize) -> Node {
 
 /// Builds an apply request whose image digests are derived from the references.
 pub(crate) fn apply_request(spec: DeploymentSpec) -> ApplyDeployment {
-    let pin = |reference: &String| ImagePin::registry(reference.clone(), format!("sha256:{reference}"));
+    let pin =
+        |reference: &String| ImagePin::registry(reference.clone(), format!("sha256:{reference}"));
     let images = spec.services.iter().map(|(name, s)| (name.clone(), pin(&s.container.image)));
     ApplyDeployment {
         images: images.collect(),

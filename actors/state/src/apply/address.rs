@@ -96,7 +96,7 @@ pub(super) fn check_mesh_key(
     mesh: Option<&MeshFacts>,
 ) -> Result<(), Fault> {
     let Some(mesh) = mesh else { return Ok(()) };
-    if !mesh.has_key() {
+    if !mesh.has_valid_key() {
         return Err(super::node::invalid("this is no public key", "public_key", "format"));
     }
     let same = |node: &&std::sync::Arc<Node>| {
@@ -136,7 +136,7 @@ pub(super) fn reserve(
             }
             continue;
         }
-        let free_blocks = free_blocks.get_or_insert_with(|| tx.state.free_space(tx.now));
+        let free_blocks = free_blocks.get_or_insert_with(|| tx.state.free_blocks_at(tx.now));
         let net = free_blocks.lowest(prefix).filter(|net| free_blocks.take(*net));
         let net = net.ok_or_else(|| tx.state.pool_exhausted(prefix, tx.now))?;
         blocks.push((scope.clone(), net));

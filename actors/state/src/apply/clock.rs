@@ -10,8 +10,8 @@ use crate::store::Entity;
 use crate::{AuditLine, RequestRecord, State};
 use jaco_model::command::Reply;
 use jaco_model::entity::{
-    AcmeAccount, AcmeOrder, AcmeStanding, Block, Certificate, ChallengeToken, Deployment, Instance,
-    JoinToken, Node, Quarantine, Replica, RevisionRecord, Rollout, Tombstone, Volume,
+    AcmeAccount, AcmeDirectoryState, AcmeOrder, Block, Certificate, ChallengeToken, Deployment,
+    Instance, JoinToken, Node, Quarantine, Replica, RevisionRecord, Rollout, Tombstone, Volume,
 };
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, WallMs};
@@ -84,7 +84,7 @@ fn visit_all(state: &mut State, visit: Visit<'_>) {
     visit_each::<Block>(state, visit);
     visit_each::<Quarantine>(state, visit);
     visit_each::<AcmeAccount>(state, visit);
-    visit_each::<AcmeStanding>(state, visit);
+    visit_each::<AcmeDirectoryState>(state, visit);
     visit_each::<AcmeOrder>(state, visit);
     visit_each::<ChallengeToken>(state, visit);
     visit_each::<Certificate>(state, visit);
@@ -181,7 +181,7 @@ impl Timestamped for AcmeAccount {
     }
 }
 
-impl Timestamped for AcmeStanding {
+impl Timestamped for AcmeDirectoryState {
     fn visit(&mut self, visit: Visit<'_>) {
         if let Some(failure) = &mut self.failure {
             visit(&mut failure.since);

@@ -29,7 +29,7 @@ pub(super) fn store(tx: &mut Tx<'_>, mut image: StoredImage) {
 }
 
 pub(super) fn remove_name(tx: &mut Tx<'_>, reference: &str) {
-    let Some(mut image) = tx.state.image_called(reference).cloned() else { return };
+    let Some(mut image) = tx.state.image_by_reference(reference).cloned() else { return };
     image.references.remove(&jaco_model::image::canonical_reference(reference));
     tx.audit("image_prune", &[("reference", reference.to_owned())]);
     if image.references.is_empty() && tx.state.image_users(&image.digest).is_empty() {

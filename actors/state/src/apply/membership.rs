@@ -13,8 +13,8 @@ use super::report::end_instance;
 use super::{Tx, address, restart, volume};
 use jaco_model::command::{JoinNode, Reply};
 use jaco_model::entity::{
-    Instance, InstanceState, JoinToken, JoinTokenUse, Leaving, Node, NodeStatus, Slot, Tombstone,
-    Trust,
+    ClusterCaPem, Instance, InstanceState, JoinToken, JoinTokenUse, Leaving, Node, NodeStatus,
+    Slot, Tombstone,
 };
 use jaco_model::event::Event;
 use jaco_model::spec::MountKind;
@@ -354,7 +354,7 @@ pub(super) fn record_certificate(
     Ok(Reply::Done)
 }
 
-pub(super) fn establish_trust(tx: &mut Tx<'_>, trust: &Trust) -> Result<Reply, Fault> {
+pub(super) fn establish_trust(tx: &mut Tx<'_>, trust: &ClusterCaPem) -> Result<Reply, Fault> {
     let Some(cluster) = tx.state.cluster.clone() else {
         return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
     };
@@ -391,7 +391,7 @@ pub(super) fn set_liveness(
     if tx.state.feature_level() >= level::LIVENESS_TIMES {
         member.liveness_since = Some(tx.now);
         if !up {
-            member.steadiness.note_down(tx.now);
+            member.steadiness.record_down(tx.now);
         }
     }
     // Start the drain that was postponed while the node was down.

@@ -1,7 +1,7 @@
 //! Reports of a node about itself: status, facts and audit events.
 
 use super::{Tx, address};
-use jaco_model::command::{Reply, Sight};
+use jaco_model::command::{NodeEvent, Reply};
 use jaco_model::entity::{NodeFacts, NodeStatus};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -34,7 +34,7 @@ pub(super) fn report_node(
 pub(super) fn record_node_event(
     tx: &mut Tx<'_>,
     id: &NodeId,
-    sight: Sight,
+    sight: NodeEvent,
     facts: &BTreeMap<String, String>,
 ) -> Result<Reply, Fault> {
     let Some(node) = tx.state.nodes.get(id) else { return Err(unknown_node(id)) };

@@ -83,7 +83,12 @@ fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus 
     };
     if old.state != report.state {
         let fault = report.fault.clone();
-        status.note(Transition { ts: report.at, from: old.state, to: report.state, fault });
+        status.record_transition(Transition {
+            ts: report.at,
+            from: old.state,
+            to: report.state,
+            fault,
+        });
     }
     status
 }

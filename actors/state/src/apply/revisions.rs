@@ -88,7 +88,7 @@ fn hashes(key: &str, content: &RevisionContent) -> BTreeMap<ServiceName, String>
 fn kept_anonymous(current: &RevisionRecord, spec: &DeploymentSpec) -> BTreeSet<ServiceName> {
     let is_kept = |name: &&ServiceName| {
         current.spec.services.get(*name).zip(spec.services.get(*name)).is_some_and(|(old, new)| {
-            !new.insists_on_start_first()
+            !new.has_explicit_start_first()
                 && repository(&old.container.image) == repository(&new.container.image)
         })
     };

@@ -200,7 +200,7 @@ fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
 fn mark_lost(status: &mut InstanceStatus, at: WallMs) {
     let from = status.state;
     if from.may_become(InstanceState::Lost) && from != InstanceState::Lost {
-        status.note(Transition { ts: at, from, to: InstanceState::Lost, fault: None });
+        status.record_transition(Transition { ts: at, from, to: InstanceState::Lost, fault: None });
     }
 }
 

@@ -30,8 +30,8 @@ struct Canonical<'a> {
     networks: BTreeMap<&'a str, NetworkSpec>,
     volumes: BTreeMap<&'a str, &'a VolumeSpec>,
     ports: Vec<&'a PortSpec>,
-#[serde(skip_serializing_if = "BTreeMap::is_empty")]
-image_variants: &'a BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    image_variants: &'a BTreeMap<String, String>,
 }
 
 /// Returns the hash of a service as 64 hex digits. `key` is the cluster's hash key in hex.
@@ -52,7 +52,7 @@ pub(super) fn spec_hash(
     });
     let canonical = Canonical {
         image: &image.digest,
-image_variants: &image.variants,
+        image_variants: &image.variants,
         container: &container,
         probe: &service.probe,
         networks: definitions(networks, &deployment.networks)

@@ -188,7 +188,7 @@ fn disown_others(tx: &mut Tx<'_>, existing: &Volume) {
     let is_older =
         |other: &&Arc<Volume>| other.node != existing.node && other.slot == existing.slot;
     let others: Vec<Arc<Volume>> =
-        tx.state.volumes_called(&existing.name).filter(is_older).cloned().collect();
+        tx.state.volumes_named(&existing.name).filter(is_older).cloned().collect();
     for other in others {
         tx.state.put(Volume { slot: None, ..other.as_ref().clone() });
     }
@@ -233,7 +233,7 @@ fn forget(tx: &mut Tx<'_>, volumes: &[Arc<Volume>]) {
 }
 
 pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Result<Reply, Fault> {
-    let existing = tx.state.volumes_called(name);
+    let existing = tx.state.volumes_named(name);
     let existing = existing.filter(|volume| node.is_none_or(|node| volume.node == *node));
     let existing: Vec<Arc<Volume>> = existing.cloned().collect();
     if existing.is_empty() {
@@ -303,7 +303,7 @@ pub(super) fn check_service_scale_up(
         return Ok(());
     }
     for (key, volume) in volumes_of(spec, service) {
-        let mut holders = state.volumes_called(&volume.name);
+        let mut holders = state.volumes_named(&volume.name);
         let holder = holders.next().filter(|_| holders.next().is_none());
         let is_unspecified =
             volume.is_node_local() && !volume.external && !volume.shared && !volume.per_replica;

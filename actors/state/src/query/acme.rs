@@ -1,6 +1,6 @@
 //! ACME queries: the domains that need an automatic certificate, and the progress of each.
 
-use super::{RouteOf, owner_of, routed_specs};
+use super::{DeploymentRoute, domain_owner, routed_specs};
 use crate::State;
 use jaco_model::command::Reply;
 use jaco_model::entity::{CaKind, Certificate, CertificateFailure, ChallengeToken};
@@ -43,14 +43,13 @@ impl CertificateRow {
     pub fn next_attempt_at(&self, now: WallMs) -> Option<WallMs> {
         let written = self.next_attempt?;
         let is_checked = self.state == "preflight_failed";
-        Some(if is_checked { next_name_check(written, now) } else { written })
+        Some(if is_checked { next_preflight_at(written, now) } else { written })
     }
 }
 
 /// ACME settings of a domain that needs a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ DesiredCertificate
-pub struct AcmeWish {
+pub struct DesiredCertificate {
     /// The deployment that owns the domain.
     pub owner: DeploymentName,
     /// The owner's email address; empty if not set.
@@ -59,20 +58,23 @@ pub struct AcmeWish {
 }
 
 /// Returns the domains with automatic TLS, each with the settings of its owner.
-pub fn acme_domains(state: &State) -> BTreeMap<String, AcmeWish> {
-    let mut routes: BTreeMap<&str, Vec<RouteOf<'_>>> = BTreeMap::new();
+pub fn acme_domains(state: &State) -> BTreeMap<String, DesiredCertificate> {
+    let mut routes: BTreeMap<&str, Vec<DeploymentRoute<'_>>> = BTreeMap::new();
     for spec in routed_specs(state) {
         for route in spec.routes.iter().filter(|route| route.tls == TlsMode::Auto) {
             routes.entry(&route.domain).or_default().push((spec, route));
         }
     }
-    let desired = |(domain, routes): (&str, Vec<RouteOf<'_>>)| {
-        let (spec, route) = owner_of(&routes)?;
+    let desired = |(domain, routes): (&str, Vec<DeploymentRoute<'_>>)| {
+        let (spec, route) = domain_owner(&routes)?;
         // HTTP-01 cannot validate a wildcard.
         let is_possible = route.challenge != Challenge::Http || !domain.starts_with('*');
         let contact = spec.acme_email.clone().unwrap_or_default();
-        let desired =
-            AcmeWish { owner: spec.name.clone(), contact, challenge: challenge(spec, route) };
+        let desired = DesiredCertificate {
+            owner: spec.name.clone(),
+            contact,
+            challenge: challenge(spec, route),
+        };
         is_possible.then(|| (domain.to_owned(), desired))
     };
     routes.into_iter().filter_map(desired).collect()
@@ -91,8 +93,7 @@ fn challenge(spec: &DeploymentSpec, route: &RouteSpec) -> Challenge {
 
 /// Looks up a deployment's DNS-01 provider by its qualified name, together with its secret. Returns
 /// `None` for providers from the cluster configuration.
-//~ deployment_dns_provider
-pub fn own_provider<'s>(
+pub fn deployment_dns_provider<'s>(
     state: &'s State,
     name: &str,
 ) -> Option<(&'s DnsProvider, Option<&'s SecretText>)> {
@@ -109,19 +110,17 @@ pub(crate) fn wants_certificate(state: &State, domain: &str) -> bool {
 
 /// Returns the time at which a token is dropped, or `None` while its order is running. A DNS-01
 /// token is kept for another day, so that its record can be removed at the provider.
-//~ token_expires_at
-pub fn token_over_at(token: &ChallengeToken) -> Option<WallMs> {
+pub fn token_expires_at(token: &ChallengeToken) -> Option<WallMs> {
     let kept = if token.record.is_some() { RECORD_KEPT.0 } else { 0 };
     token.expires_at.map(|end| WallMs(end.0.saturating_add(kept)))
 }
 
 pub(crate) fn is_token_expired(token: &ChallengeToken, now: WallMs) -> bool {
-    token_over_at(token).is_some_and(|end| end <= now)
+    token_expires_at(token).is_some_and(|end| end <= now)
 }
 
 /// Returns true if a sweep would change the state.
-//~ needs_acme_sweep
-pub fn is_acme_due(state: &State, now: WallMs) -> bool {
+pub fn needs_acme_sweep(state: &State, now: WallMs) -> bool {
     if state.challenge_tokens.values().any(|token| is_token_expired(token, now)) {
         return true;
     }
@@ -138,8 +137,7 @@ pub fn is_acme_due(state: &State, now: WallMs) -> bool {
 
 /// Returns the next check of a domain that failed its preflight. Checks repeat at a fixed interval
 /// aligned to `mark`, so they do not have to be stored.
-//~ next_preflight_at
-pub fn next_name_check(mark: WallMs, now: WallMs) -> WallMs {
+pub fn next_preflight_at(mark: WallMs, now: WallMs) -> WallMs {
     let every = PREFLIGHT_INTERVAL_MS;
     let elapsed = (now.0 % every + every - mark.0 % every) % every;
     WallMs((now.0 - elapsed.min(now.0)).saturating_add(every))
@@ -170,13 +168,13 @@ pub fn certificate(state: &State, domain: &str) -> CertificateRow {
     row(state, domain, acme_domains(state).get(domain))
 }
 
-fn row(state: &State, domain: &str, desired: Option<&AcmeWish>) -> CertificateRow {
+fn row(state: &State, domain: &str, desired: Option<&DesiredCertificate>) -> CertificateRow {
     let known = state.certificates.get(domain);
     let order = state.acme_orders.get(domain);
     let issued = known.and_then(|known| known.issued.as_ref());
     let failure = known.and_then(|known| known.failure.as_ref());
     let without_account = || {
-        let directories = state.acme_standings.values();
+        let directories = state.acme_directories.values();
         let ours = |contact: &str| {
             desired.is_some_and(|desired| desired.contact.is_empty() || desired.contact == contact)
         };

@@ -122,7 +122,7 @@ fn recent(times: &[WallMs], window: Millis, now: WallMs) -> impl Iterator<Item =
 }
 
 fn orders(state: &State, account: &(String, String), now: WallMs) -> Vec<WallMs> {
-    let directory_state = state.acme_standings.get(account);
+    let directory_state = state.acme_directories.get(account);
     directory_state
         .map_or_else(Vec::new, |known| recent(&known.orders, ORDERS_WINDOW, now).collect())
 }
@@ -145,7 +145,7 @@ fn duplicates(state: &State, domain: &str, now: WallMs) -> Vec<WallMs> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::entity::{AcmeStanding, Certificate};
+    use jaco_model::entity::{AcmeDirectoryState, Certificate};
     use std::sync::Arc;
 
     const NOW: WallMs = WallMs(2_000_000_000_000);
@@ -175,13 +175,16 @@ mod tests {
         let mut orders = vec![ago(4); 40];
         orders.extend([ago(2)].iter().chain(&vec![ago(1); 248]));
         let directory_state = |orders: &[WallMs]| {
-            Arc::new(AcmeStanding { orders: orders.to_vec(), ..AcmeStanding::default() })
+            Arc::new(AcmeDirectoryState {
+                orders: orders.to_vec(),
+                ..AcmeDirectoryState::default()
+            })
         };
-        state.acme_standings.insert(account(), directory_state(&orders));
+        state.acme_directories.insert(account(), directory_state(&orders));
         assert_eq!(wait(&state, "a.example", CaKind::Custom), 0);
         assert_eq!(acme_budget(&state, &account(), "a.example", NOW).orders, 1);
         orders.push(ago(1));
-        state.acme_standings.insert(account(), directory_state(&orders));
+        state.acme_directories.insert(account(), directory_state(&orders));
         assert_eq!(wait(&state, "a.example", CaKind::Custom), 1, "until the one of two hours ago");
     }
 

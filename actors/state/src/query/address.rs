@@ -48,7 +48,7 @@ impl State {
         self.deployments.ptr_eq(&other.deployments)
             && self.revisions.ptr_eq(&other.revisions)
             && self.acme_accounts.ptr_eq(&other.acme_accounts)
-            && self.acme_standings.ptr_eq(&other.acme_standings)
+            && self.acme_directories.ptr_eq(&other.acme_directories)
             && self.acme_orders.ptr_eq(&other.acme_orders)
             && self.challenge_tokens.ptr_eq(&other.challenge_tokens)
             && self.certificates.ptr_eq(&other.certificates)
@@ -123,8 +123,7 @@ impl State {
     }
 
     /// Returns the blocks that can be allocated at cluster time `at`.
-    //~ free_blocks_at
-    pub fn free_space(&self, at: WallMs) -> FreeBlocks {
+    pub fn free_blocks_at(&self, at: WallMs) -> FreeBlocks {
         let mut free_blocks = self.free_blocks.clone();
         for over in self.quarantine.values().filter(|held| held.until <= at) {
             free_blocks.release(over.net);
@@ -136,7 +135,7 @@ impl State {
     pub fn pool_use(&self, at: WallMs) -> u64 {
         let size = |net: Ipv4Net| 1_u64 << 32_u32.saturating_sub(u32::from(net.prefix_len()));
         let all = size(self.pool()).saturating_sub(size(self.mesh_range()));
-        let taken = all.saturating_sub(self.free_space(at).addresses());
+        let taken = all.saturating_sub(self.free_blocks_at(at).addresses());
         taken.saturating_mul(100).checked_div(all).unwrap_or(0)
     }
 
@@ -175,7 +174,7 @@ impl State {
         Fault::new(ErrorCode::SubnetPoolExhausted, message)
             .with("pool", pool)
             .with("needed", format!("/{prefix}"))
-            .with("free", self.free_space(at).addresses())
+            .with("free", self.free_blocks_at(at).addresses())
             .with("quarantined", quarantined)
             .with("largest_users", users.join(", "))
             .with("hint", hint)

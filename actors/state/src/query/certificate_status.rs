@@ -114,8 +114,7 @@ fn automatic_alarm(begin: WallMs, end: WallMs, now: WallMs) -> Option<Certificat
 }
 
 /// Returns the alarm of a user-supplied certificate, starting 30 days before it expires.
-//~ custom_certificate_alarm
-pub fn own_certificate_alarm(end: WallMs, now: WallMs) -> Option<CertificateAlarm> {
+pub fn custom_certificate_alarm(end: WallMs, now: WallMs) -> Option<CertificateAlarm> {
     match end.0.saturating_sub(now.0) {
         0 => Some(CertificateAlarm::Expired),
         left => {
@@ -198,7 +197,7 @@ mod tests {
             (1, Some(Ends { days: 1 })),
             (0, Some(Expired)),
         ] {
-            assert_eq!(own_certificate_alarm(day(100), day(100 - left)), alarm, "{left} days");
+            assert_eq!(custom_certificate_alarm(day(100), day(100 - left)), alarm, "{left} days");
         }
     }
 }

@@ -43,8 +43,7 @@ impl DeploymentStatus {
 
 /// Status of a deployment with its replica counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ DeploymentStatusSummary
-pub struct StatusOfDeployment {
+pub struct DeploymentStatusSummary {
     pub status: DeploymentStatus,
     /// The cause of a status other than `active`: `reason` (a code), `message`, and `service` or
     /// `replica`.
@@ -70,14 +69,14 @@ pub struct ServiceCount {
     pub failed: u32,
 }
 
-pub fn deployment_status(state: &State, deployment: &Deployment) -> StatusOfDeployment {
+pub fn deployment_status(state: &State, deployment: &Deployment) -> DeploymentStatusSummary {
     let specs = state.current(&deployment.name).into_iter().flat_map(|r| r.spec.services.values());
     let services: Vec<ServiceCount> = specs.map(|spec| count(state, deployment, spec)).collect();
     let (status, details) = classify(state, deployment, &services);
     let sum =
         |number: fn(&ServiceCount) -> u32| services.iter().map(number).fold(0, u32::saturating_add);
     let (wanted, running) = (sum(|service| service.wanted), sum(|service| service.running));
-    StatusOfDeployment { status, details, wanted, running, services }
+    DeploymentStatusSummary { status, details, wanted, running, services }
 }
 
 /// Returns the failure details of the current revision or, after a rollback, of the previous one.

@@ -27,8 +27,7 @@ pub fn eligible_nodes<'a>(
 
 /// Returns the replicas on a node that their placement no longer allows. Global services are
 /// excluded, because the scheduler removes their replicas automatically.
-//~ misplaced_replicas
-pub fn misplaced<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a ReplicaId> {
+pub fn misplaced_replicas<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a ReplicaId> {
     let instances = state.instances_on(&node.id);
     let misplaced = instances.filter(|instance| {
         instance.desired == Desired::Run

@@ -21,8 +21,7 @@ impl State {
     }
 
     /// Returns the highest level that all nodes support.
-    //~ supported_level
-    pub fn known_level(&self) -> u32 {
+    pub fn supported_level(&self) -> u32 {
         let levels = self.nodes.values().map(|node| level::of_version(&node.facts.version));
         levels.min().unwrap_or(1)
     }
@@ -35,7 +34,7 @@ impl State {
 
     /// Updates the time since which all nodes support a higher level.
     pub(crate) fn update_upgraded_since(&mut self) {
-        let is_upgraded = self.known_level() > self.feature_level();
+        let is_upgraded = self.supported_level() > self.feature_level();
         let since = self.upgraded_since.unwrap_or_else(|| self.cluster_time());
         self.upgraded_since = is_upgraded.then_some(since);
     }

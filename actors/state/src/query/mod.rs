@@ -18,24 +18,24 @@ mod slot_address;
 mod wildcard;
 
 pub use acme::{
-    AcmeWish, CertificateRow, acme_domains, certificate, certificates, is_acme_due, last_apply_at,
-    next_name_check, own_provider, token_over_at,
+    CertificateRow, DesiredCertificate, acme_domains, certificate, certificates,
+    deployment_dns_provider, last_apply_at, needs_acme_sweep, next_preflight_at, token_expires_at,
 };
 pub(crate) use acme::{is_token_expired, wants_certificate};
 pub use acme_budget::{AcmeBudget, acme_budget, budget_warnings, order_allowed_at};
 pub(crate) use acme_budget::{CERTIFICATES_WINDOW, ORDERS_WINDOW};
 pub use acme_rate_limit::LimitScope;
 pub(crate) use address::IDLE_KEPT;
-pub use certificate_status::{CertificateAlarm, CertificateStatus, own_certificate_alarm};
+pub use certificate_status::{CertificateAlarm, CertificateStatus, custom_certificate_alarm};
 pub use converged::is_converged;
 pub use dependency::dependency_met;
 pub use deployment_status::{
-    DeploymentStatus, ServiceCount, StatusOfDeployment, deployment_status, last_failure,
+    DeploymentStatus, DeploymentStatusSummary, ServiceCount, deployment_status, last_failure,
 };
-pub use eligible::{eligible_nodes, misplaced, wanted_count};
+pub use eligible::{eligible_nodes, misplaced_replicas, wanted_count};
 pub use instances::{
     host_of, is_up_to_date, shown_fault, shown_instance, shown_state, target_hash,
 };
-pub use route::{RouteOf, owner_of, route_of_path, routed_specs, routes_of_host};
-pub use slot_address::Seats;
+pub use route::{DeploymentRoute, domain_owner, route_of_path, routed_specs, routes_of_host};
+pub use slot_address::LocalAddresses;
 pub use wildcard::{Wildcard, Wildcards};

@@ -66,8 +66,7 @@ impl State {
     }
 
     /// Returns the stored image with this reference.
-    //~ image_by_reference
-    pub fn image_called(&self, reference: &str) -> Option<&StoredImage> {
+    pub fn image_by_reference(&self, reference: &str) -> Option<&StoredImage> {
         let reference = image::canonical_reference(reference);
         self.images
             .values()
@@ -77,8 +76,10 @@ impl State {
 
     /// Returns the deployments with a retained revision that uses the image.
     pub fn image_users(&self, digest: &str) -> BTreeSet<&DeploymentName> {
-        let users =
-            self.revisions.values().filter(|it| it.images.values().flat_map(|pin| pin.digests()).any(|it| it == digest));
+        let users = self
+            .revisions
+            .values()
+            .filter(|it| it.images.values().flat_map(|pin| pin.digests()).any(|it| it == digest));
         users.map(|it| &it.spec.name).collect()
     }
 

@@ -5,8 +5,7 @@ use jaco_model::name::{ANY_HOST, is_under_wildcard};
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
 
 /// A route with its deployment.
-//~ DeploymentRoute
-pub type RouteOf<'a> = (&'a DeploymentSpec, &'a RouteSpec);
+pub type DeploymentRoute<'a> = (&'a DeploymentSpec, &'a RouteSpec);
 
 /// Returns the current specs of the deployments that receive traffic. A deployment loses its routes
 /// as soon as its deletion starts.
@@ -17,14 +16,13 @@ pub fn routed_specs(state: &State) -> impl Iterator<Item = &DeploymentSpec> {
 
 /// Returns the owner's route among all routes of one domain. The owner is the deployment that
 /// shares the domain; an unshared domain has only one deployment.
-//~ domain_owner
-pub fn owner_of<'a>(routes: &[RouteOf<'a>]) -> Option<RouteOf<'a>> {
-    let shares = |(_, route): &&RouteOf<'a>| !route.shared_with.is_empty();
+pub fn domain_owner<'a>(routes: &[DeploymentRoute<'a>]) -> Option<DeploymentRoute<'a>> {
+    let shares = |(_, route): &&DeploymentRoute<'a>| !route.shared_with.is_empty();
     routes.iter().find(shares).or_else(|| routes.first()).copied()
 }
 
 /// Returns the routes for a host: exact matches, else its wildcard, else the catch-all routes.
-pub fn routes_of_host<'a>(state: &'a State, host: &str) -> Vec<RouteOf<'a>> {
+pub fn routes_of_host<'a>(state: &'a State, host: &str) -> Vec<DeploymentRoute<'a>> {
     let all = || routed_specs(state).flat_map(|spec| spec.routes.iter().map(move |r| (spec, r)));
     let own: Vec<_> = all().filter(|(_, route)| route.domain == host).collect();
     if !own.is_empty() {
@@ -38,7 +36,10 @@ pub fn routes_of_host<'a>(state: &'a State, host: &str) -> Vec<RouteOf<'a>> {
 }
 
 /// Returns the matching route with the longest path prefix.
-pub fn route_of_path<'a>(routes: &[RouteOf<'a>], path: &str) -> Option<RouteOf<'a>> {
+pub fn route_of_path<'a>(
+    routes: &[DeploymentRoute<'a>],
+    path: &str,
+) -> Option<DeploymentRoute<'a>> {
     let holds = |it: &RouteSpec| it.path.is_empty() || it.options.covers(&it.path, path);
     let fitting = routes.iter().filter(|(_, route)| holds(route));
     fitting.max_by_key(|(_, route)| route.path.len()).copied()
@@ -77,7 +78,8 @@ mod tests {
     #[test]
     fn the_longest_prefix_at_a_segment_boundary_wins() {
         let spec = spec(&["", "/api", "/api/v2"]);
-        let routes: Vec<RouteOf<'_>> = spec.routes.iter().map(|route| (&spec, route)).collect();
+        let routes: Vec<DeploymentRoute<'_>> =
+            spec.routes.iter().map(|route| (&spec, route)).collect();
         let path = |asked| route_of_path(&routes, asked).map(|(_, route)| route.path.as_str());
         assert_eq!(path("/"), Some(""));
         assert_eq!(path("/apix"), Some(""));

@@ -19,8 +19,7 @@ enum Priority {
 }
 
 /// Addresses of the local containers by network key. They can be newer than the replicated state.
-//~ LocalAddresses
-pub type Seats = BTreeMap<InstanceId, BTreeMap<String, String>>;
+pub type LocalAddresses = BTreeMap<InstanceId, BTreeMap<String, String>>;
 
 /// The container addresses of one service in one network, by slot.
 struct Candidates<'a> {
@@ -44,7 +43,11 @@ impl State {
     ///
     /// The target is the slot's newest instance, unless another replica has a higher priority.
     /// Addresses without any target are omitted.
-    pub fn slot_targets(&self, node: &NodeId, local: &Seats) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
+    pub fn slot_targets(
+        &self,
+        node: &NodeId,
+        local: &LocalAddresses,
+    ) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
         let mut by_service = BTreeMap::new();
         let mut targets = BTreeMap::new();
         for ((service, scope, slot), entry) in &self.slot_addresses {
@@ -67,7 +70,7 @@ impl State {
         service: &ServiceKey,
         scope: &Scope,
         node: &NodeId,
-        local: &Seats,
+        local: &LocalAddresses,
     ) -> Candidates<'_> {
         let mut by_priority: BTreeMap<Priority, BTreeMap<&Slot, Ipv4Addr>> = BTreeMap::new();
         let mut stateful = BTreeMap::new();
@@ -76,7 +79,7 @@ impl State {
             let status = &instance.status;
             let addresses = local.get(&instance.id).unwrap_or(&status.addresses);
             let address = self
-                .by_scope(instance, addresses)
+                .addresses_by_scope(instance, addresses)
                 .remove(scope)
                 .filter(|_| status.state.has_process());
             let priority = match instance.desired {
@@ -102,8 +105,7 @@ impl State {
     }
 
     /// Parses an instance's addresses and keys them by scope instead of by network key.
-    //~ addresses_by_scope
-    pub fn by_scope(
+    pub fn addresses_by_scope(
         &self,
         instance: &Instance,
         addresses: &BTreeMap<String, String>,

@@ -5,7 +5,7 @@
 //! would publish it or might reject it. Such a wildcard is not renewed automatically, so the names
 //! under it get their own certificates shortly before it expires.
 
-use super::{RouteOf, acme_domains, owner_of, routed_specs};
+use super::{DeploymentRoute, acme_domains, domain_owner, routed_specs};
 use crate::State;
 use jaco_model::name::is_under_wildcard;
 use jaco_model::pem_bundle::PemBundle;
@@ -34,8 +34,7 @@ pub struct Wildcard<'s> {
 
 impl Wildcard<'_> {
     /// Returns true if names under the wildcard need no certificate of their own at `now`.
-    //~ covers_subdomains
-    pub fn suffices(&self, now: WallMs) -> bool {
+    pub fn covers_subdomains(&self, now: WallMs) -> bool {
         self.validity.map_or(self.is_pending, |(begin, end)| {
             let last = (end.0.saturating_sub(begin.0) / 10).min(EXPIRY_MARGIN_MS);
             now.0 < end.0.saturating_sub(last)
@@ -50,7 +49,7 @@ pub struct Wildcards<'s>(BTreeMap<&'s str, Wildcard<'s>>);
 impl<'s> Wildcards<'s> {
     /// Collects the wildcards from the active routes.
     pub fn of(state: &'s State) -> Wildcards<'s> {
-        let mut routes: BTreeMap<&str, Vec<RouteOf<'s>>> = BTreeMap::new();
+        let mut routes: BTreeMap<&str, Vec<DeploymentRoute<'s>>> = BTreeMap::new();
         for spec in routed_specs(state) {
             for route in spec.routes.iter().filter(|route| route.tls != TlsMode::Off) {
                 if let Some(parent) = route.domain.strip_prefix("*.") {
@@ -62,8 +61,8 @@ impl<'s> Wildcards<'s> {
             return Wildcards::default();
         }
         let wanted = acme_domains(state);
-        let wildcard = |(parent, routes): (&'s str, Vec<RouteOf<'s>>)| {
-            let (owner, route) = owner_of(&routes)?;
+        let wildcard = |(parent, routes): (&'s str, Vec<DeploymentRoute<'s>>)| {
+            let (owner, route) = domain_owner(&routes)?;
             let own = routes.iter().filter(|(spec, _)| spec.name == owner.name);
             let known = state.certificates.get(&route.domain);
             let is_new =
@@ -93,8 +92,7 @@ impl<'s> Wildcards<'s> {
     }
 
     /// Returns the wildcard that matches `domain`, if it belongs to `owner` or is shared with it.
-    //~ matching
-    pub fn above(&self, domain: &str, owner: &DeploymentName) -> Option<&Wildcard<'s>> {
+    pub fn matching(&self, domain: &str, owner: &DeploymentName) -> Option<&Wildcard<'s>> {
         let found = self.0.get(domain.split_once('.')?.1)?;
         let is_allowed = found.owner.name == *owner || found.shared_with.contains(owner);
         (is_allowed && is_under_wildcard(domain, found.domain)).then_some(found)
@@ -108,15 +106,14 @@ impl<'s> Wildcards<'s> {
         domain: &str,
         owner: &DeploymentName,
     ) -> Option<&Wildcard<'s>> {
-        let above = self.above(domain, owner)?;
+        let above = self.matching(domain, owner)?;
         let own = state.certificates.get(domain).and_then(|known| known.issued.as_ref());
         let (_, end) = above.validity?;
         own.is_none_or(|own| own.not_after < end).then_some(above)
     }
 
     /// Like [`Wildcards::serving`], but also returns a wildcard whose certificate is still pending.
-    //~ serving_or_pending
-    pub fn instead(
+    pub fn serving_or_pending(
         &self,
         state: &State,
         domain: &str,
@@ -124,7 +121,8 @@ impl<'s> Wildcards<'s> {
         now: WallMs,
     ) -> Option<&Wildcard<'s>> {
         let has_own = state.certificates.get(domain).is_some_and(|known| known.issued.is_some());
-        let pending = || self.above(domain, owner).filter(|one| !has_own && one.suffices(now));
+        let pending =
+            || self.matching(domain, owner).filter(|one| !has_own && one.covers_subdomains(now));
         self.serving(state, domain, owner).or_else(pending)
     }
 }

@@ -6,7 +6,7 @@ use super::v3::{BLOCKS, QUARANTINE, SCOPES};
 use super::v4::{ACCOUNTS, CERTIFICATES, ORDERS, TOKENS};
 use super::{Section, SnapshotError, v4};
 use crate::State;
-use jaco_model::entity::AcmeStanding;
+use jaco_model::entity::AcmeDirectoryState;
 
 pub(super) const FORMAT: u32 = 5;
 
@@ -37,7 +37,7 @@ pub(super) fn write(state: &State) -> Vec<Section> {
         entities(ORDERS, &state.acme_orders),
         entities(TOKENS, &state.challenge_tokens),
         entities(CERTIFICATES, &state.certificates),
-        entities(STANDINGS, &state.acme_standings),
+        entities(STANDINGS, &state.acme_directories),
     ]
 }
 
@@ -51,5 +51,5 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
 
 pub(super) fn read_into(state: &mut State, sections: &[Section]) -> Result<(), SnapshotError> {
     v4::read_into(state, sections)?;
-    restore::<AcmeStanding>(state, sections, STANDINGS)
+    restore::<AcmeDirectoryState>(state, sections, STANDINGS)
 }

@@ -3,7 +3,7 @@
 use super::Entity;
 use crate::State;
 use imbl::OrdMap;
-use jaco_model::entity::{AcmeAccount, AcmeOrder, AcmeStanding, Certificate, ChallengeToken};
+use jaco_model::entity::{AcmeAccount, AcmeDirectoryState, AcmeOrder, Certificate, ChallengeToken};
 use std::sync::Arc;
 
 impl Entity for AcmeAccount {
@@ -54,14 +54,14 @@ impl Entity for Certificate {
     }
 }
 
-impl Entity for AcmeStanding {
+impl Entity for AcmeDirectoryState {
     const TAG: u8 = 34;
     type Key = (String, String);
 
     fn key(&self) -> (String, String) {
         (self.directory.clone(), self.contact.clone())
     }
-    fn map(state: &mut State) -> &mut OrdMap<(String, String), Arc<AcmeStanding>> {
-        &mut state.acme_standings
+    fn map(state: &mut State) -> &mut OrdMap<(String, String), Arc<AcmeDirectoryState>> {
+        &mut state.acme_directories
     }
 }

@@ -3,7 +3,7 @@
 use crate::script::Line;
 use jaco_model::WallMs;
 use jaco_model::command::{AcmeChange, AcmeStep, Command};
-use jaco_model::entity::{CaKind, ClockSuspicion, RenewalAdvice, RenewalWindow};
+use jaco_model::entity::{CaClockSkew, CaKind, RenewalAdvice, RenewalWindow};
 use jaco_model::spec::{Challenge, RouteOptions, RouteSpec, SecretText, TlsMode};
 use jaco_state::State;
 use std::collections::BTreeSet;
@@ -58,7 +58,7 @@ fn change(state: &State, line: &Line<'_>) -> AcmeChange {
         },
         "clock" => {
             let (authority, cluster) = (WallMs(1_800_000_000_000), WallMs(1_700_000_000_000));
-            let suspicion = line.has("off").then_some(ClockSuspicion { authority, cluster });
+            let suspicion = line.has("off").then_some(CaClockSkew { authority, cluster });
             AcmeChange::Clock { directory, contact, suspicion }
         }
         "advice" => AcmeChange::Advice { domain: domain(), advice: advice(state, line) },
@@ -146,7 +146,7 @@ pub(crate) fn summary(state: &State) -> String {
         let record = record.map_or(String::new(), |it| format!(" {} by {}", it.value, it.provider));
         text.push_str(&format!("{} of {} {ended}{record}\n", token.token, token.domain));
     }
-    for directory_state in state.acme_standings.values() {
+    for directory_state in state.acme_directories.values() {
         let n_counted: usize = state.certificates.values().map(|known| known.counted.len()).sum();
         text.push_str(&format!(
             "standing: {} orders, {n_counted} certificates, clock {}, account {}\n",

@@ -33,7 +33,7 @@ fn values_of_the_first_release_round_trip_unchanged() {
     assert!(golden.lines().count() > 400, "values are missing");
     // Matched by position, because the file keeps the type names of the first release.
     let rewriters = rewriters!(
-        Trust Ipam ClusterMeta NodeStatus Platform Capacity MeshKind MeshFacts NodeFacts
+        ClusterCaPem Ipam ClusterMeta NodeStatus Platform Capacity MeshKind MeshFacts NodeFacts
         Leaving Node Tombstone JoinTokenUse JoinToken ScaleOverride Origin Deployment
         ServiceMode PlacementPolicy ConstraintKey Constraint Preference Placement PullPolicy
         MountKind Mount NetworkMode NetworkAttachment HealthcheckTest Healthcheck Hook
@@ -47,10 +47,10 @@ fn values_of_the_first_release_round_trip_unchanged() {
         RouteSpec TsigAlgorithm DnsMethod DnsProvider DeploymentSpec Documents ImagePin
         RevisionStatus RevisionRecord Slot ErrorCode Fault Desired InstanceState Transition
         InstanceStatus Instance Replica RolloutState Rollout Volume Scope ScopeRecord Block
-        Quarantine AcmeAccount AccountFailure ClockSuspicion AcmeStanding CaKind OrderState
+        Quarantine AcmeAccount AccountFailure CaClockSkew AcmeDirectoryState CaKind OrderState
         AcmeOrder ChallengeRecord ChallengeToken IssuedCertificate RenewalWindow RenewalAdvice
         CertificateFailure Certificate Reply RequestRecord AuditEvent AuditLine InitCluster
-        ApplyDeployment Rollback RestartTarget JoinNode Step AcmeChange AcmeStep Sight
+        ApplyDeployment Rollback RestartTarget JoinNode Step AcmeChange AcmeStep NodeEvent
         InstanceReport VolumeReport Command
     );
     let lines: Vec<_> = golden.lines().filter_map(|line| line.split_once(' ')).collect();

@@ -89,7 +89,12 @@ pub(crate) fn service(service: &str, replicas: u32) -> ServiceSpec {
 
 /// Builds an apply request whose image digests are derived from the references.
 pub(crate) fn apply_request(deployment: &str, services: Vec<ServiceSpec>) -> ApplyDeployment {
-    let pin = |service: &ServiceSpec| ImagePin::registry(service.container.image.clone(), format!("sha256:{}", service.container.image));
+    let pin = |service: &ServiceSpec| {
+        ImagePin::registry(
+            service.container.image.clone(),
+            format!("sha256:{}", service.container.image),
+        )
+    };
     let images = services.iter().map(|service| (service.name.clone(), pin(service))).collect();
     let services: BTreeMap<_, _> =
         services.into_iter().map(|service| (service.name.clone(), service)).collect();

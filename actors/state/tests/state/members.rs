@@ -3,7 +3,7 @@
 use crate::fixture::{self, START};
 use crate::script::Line;
 use jaco_model::command::{Command, JoinNode};
-use jaco_model::entity::{Leaving, Trust};
+use jaco_model::entity::{ClusterCaPem, Leaving};
 use jaco_model::{NodeId, NodeName, WallMs};
 use jaco_state::State;
 use std::fmt::Write as _;
@@ -44,7 +44,7 @@ pub(crate) fn command(line: &Line<'_>) -> Command {
         "certificate" => {
             Command::RecordCertificate { node: node(), serial: line.word(2).to_owned() }
         }
-        "trust" => Command::EstablishTrust(Trust {
+        "trust" => Command::EstablishTrust(ClusterCaPem {
             certificate: "a certificate".to_owned(),
             key: "a key".to_owned(),
         }),

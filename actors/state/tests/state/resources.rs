@@ -143,7 +143,7 @@ fn a_name_moves_to_the_newer_image_and_a_revision_keeps_the_older() {
         .clone();
     store_image(&mut harness, &running);
     store_image(&mut harness, "sha256:last");
-    assert_eq!(harness.state.image_called("app").unwrap().digest, "sha256:last");
+    assert_eq!(harness.state.image_by_reference("app").unwrap().digest, "sha256:last");
     assert_eq!(harness.state.unused_images(WallMs(u64::MAX), false), ["sha256:first"]);
     assert_eq!(
         harness.state.unused_images(WallMs(u64::MAX), true),

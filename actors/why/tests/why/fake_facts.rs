@@ -1,28 +1,31 @@
 //! Fake node facts: healthy unless a test overrides them. DNS answers come from the real DNS core.
 
 use crate::world::World;
-use jaco_dns_core::{DnsCore, Effect, Input, Settings, Told as CoreAnswer, Zones, tell};
+use jaco_dns_core::{DnsCore, Effect, Explanation as CoreAnswer, Input, Settings, Zones, explain};
 use jaco_kit_core::{Core, Now};
 use jaco_model::NodeId;
 use jaco_model::entity::Scope;
 use jaco_why::{
-    Bridge, Container, Door, Facts, Filter, Flow, Known, Look, Mesh, Names, Peer, Table, Told,
-    Upstream,
+    BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, Facts, FactsRequest, FirewallFacts, Flow,
+    IngressFacts, MeshStatus, Observations, PeerFacts, TableFacts, UpstreamResolver,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// Collects the facts of all queried nodes.
-pub(crate) fn observations(world: &World, requests: &BTreeMap<NodeId, Look>) -> Known {
-    let answer = |(node, request): (&NodeId, &Look)| {
+pub(crate) fn observations(
+    world: &World,
+    requests: &BTreeMap<NodeId, FactsRequest>,
+) -> Observations {
+    let answer = |(node, request): (&NodeId, &FactsRequest)| {
         let seen = match world.silent.get(node) {
             Some(why) => Err(why.clone()),
             None => Ok(facts(world, node, request)),
         };
         (node.clone(), seen)
     };
-    Known {
+    Observations {
         facts: requests.iter().map(answer).collect(),
         suspects: world.suspects.iter().cloned().collect(),
         resolved: Some(world.ingress.resolved.clone()),
@@ -31,48 +34,48 @@ pub(crate) fn observations(world: &World, requests: &BTreeMap<NodeId, Look>) -> 
     }
 }
 
-fn facts(world: &World, node: &NodeId, request: &Look) -> Facts {
+fn facts(world: &World, node: &NodeId, request: &FactsRequest) -> Facts {
     let state = &world.state;
     let others = state.nodes.keys().filter(|other| *other != node);
     let mut facts = Facts {
         index: state.applied_index,
-        filter: Filter {
-            table: Some(Table {
+        filter: FirewallFacts {
+            table: Some(TableFacts {
                 rules: 61,
                 host_ports: [9100].into(),
                 published_tcp: [443].into(),
                 allowed: request.flows.iter().map(|flow| allows(world, *flow)).collect(),
-                ..Table::default()
+                ..TableFacts::default()
             }),
-            ..Filter::default()
+            ..FirewallFacts::default()
         },
-        mesh: Mesh {
+        mesh: MeshStatus {
             kind: "kernel".to_owned(),
             is_up: true,
             mtu: 1420,
             has_route: true,
             paths: others.map(|other| (other.clone(), "ok".to_owned())).collect(),
-            peer: request.peer.as_ref().map(|peer| Peer {
+            peer: request.peer.as_ref().map(|peer| PeerFacts {
                 endpoint: format!("192.0.2.{}:51820", &peer.as_str()[1..]).parse().ok(),
                 handshake_seconds: Some(12),
                 carries: request.flows.iter().map(|_| true).collect(),
             }),
-            ..Mesh::default()
+            ..MeshStatus::default()
         },
         bridges: request
             .bridges
             .iter()
-            .map(|name| (name.clone(), Bridge { is_up: true, mtu: 1420 }))
+            .map(|name| (name.clone(), BridgeFacts { is_up: true, mtu: 1420 }))
             .collect(),
-        names: Names {
+        names: DnsFacts {
             is_there: true,
             listening: state.blocks_on(node).map(|(_, block)| block.gateway()).collect(),
             told: None,
         },
-        container: request
-            .container
-            .as_ref()
-            .map(|_| Container { state: Some("running".to_owned()), ..Container::default() }),
+        container: request.container.as_ref().map(|_| ContainerStatus {
+            state: Some("running".to_owned()),
+            ..ContainerStatus::default()
+        }),
         door: request.host.as_ref().map(|host| crate::ingress::ingress(state, host)),
         ..Facts::default()
     };
@@ -83,7 +86,7 @@ fn facts(world: &World, node: &NodeId, request: &Look) -> Facts {
     if let Some(ask) = &request.ask {
         let upstreams = upstreams(world, node);
         let zones = zones(world, node, &facts);
-        facts.names.told = Some(dns_answer(tell(&zones, ask.source, &ask.name), upstreams));
+        facts.names.told = Some(dns_answer(explain(&zones, ask.source, &ask.name), upstreams));
     }
     facts
 }
@@ -124,20 +127,24 @@ fn apply_override(facts: &mut Facts, words: &[&str]) {
             let why = "Address already in use (os error 98)".to_owned();
             ingress.closed.insert("http 0.0.0.0:80".to_owned(), why);
         }
-        ["no", "door"] => facts.door = Some(Door::default()),
+        ["no", "door"] => facts.door = Some(IngressFacts::default()),
         ["no", "upstreams"] => facts.door.as_mut().unwrap().upstreams.clear(),
         ["no", "certificate"] => facts.door.as_mut().unwrap().has_certificate = false,
         ["no", "orders"] => facts.door.as_mut().unwrap().orders = Some(false),
         ["old", "door"] => facts.door.as_mut().unwrap().orders = None,
         ["no", "bridges"] => facts.bridges.clear(),
-        ["container", "gone"] => facts.container = Some(Container::default()),
+        ["container", "gone"] => facts.container = Some(ContainerStatus::default()),
         ["container", state] => {
-            facts.container =
-                Some(Container { state: Some((*state).to_owned()), ..Container::default() });
+            facts.container = Some(ContainerStatus {
+                state: Some((*state).to_owned()),
+                ..ContainerStatus::default()
+            });
         }
         ["pull", far] => {
-            facts.container =
-                Some(Container { pull: Some((*far).to_owned()), ..Container::default() });
+            facts.container = Some(ContainerStatus {
+                pull: Some((*far).to_owned()),
+                ..ContainerStatus::default()
+            });
         }
         ["no", "responder"] => facts.names.is_there = false,
         ["deaf"] => facts.names.listening.clear(),
@@ -148,12 +155,12 @@ fn apply_override(facts: &mut Facts, words: &[&str]) {
 }
 
 /// Parses `sees n1 upstreams ADDRESS[!] …`. A `!` marks a failing resolver.
-fn upstreams(world: &World, node: &NodeId) -> Vec<Upstream> {
+fn upstreams(world: &World, node: &NodeId) -> Vec<UpstreamResolver> {
     let overrides = world.overrides.iter().filter(|(owner, _)| owner == node);
     let mut lists = overrides.filter(|(_, words)| words[0] == "upstreams");
     let list = lists.next_back().map(|(_, words)| words[1..].to_vec());
     let list = list.unwrap_or_else(|| vec!["198.51.100.53:53".to_owned()]);
-    let read = |text: &String| Upstream {
+    let read = |text: &String| UpstreamResolver {
         address: text.trim_end_matches('!').parse().unwrap(),
         is_failing: text.ends_with('!'),
     };
@@ -172,16 +179,16 @@ fn zones(world: &World, node: &NodeId, facts: &Facts) -> Arc<Zones> {
     served.last().unwrap_or_default()
 }
 
-fn dns_answer(answer: CoreAnswer, upstreams: Vec<Upstream>) -> Told {
+fn dns_answer(answer: CoreAnswer, upstreams: Vec<UpstreamResolver>) -> DnsAnswer {
     match answer {
-        CoreAnswer::NoName => Told::NoName,
-        CoreAnswer::Stranger => Told::Stranger,
-        CoreAnswer::Addresses(addresses) => Told::Addresses(addresses),
-        CoreAnswer::Services(targets) => Told::Services(targets),
-        CoreAnswer::Pointer(name) => Told::Pointer(name),
-        CoreAnswer::Empty => Told::Empty,
-        CoreAnswer::Missing => Told::Missing,
-        CoreAnswer::Refused => Told::Refused,
-        CoreAnswer::Forward(_) => Told::Forward(upstreams),
+        CoreAnswer::InvalidName => DnsAnswer::NoName,
+        CoreAnswer::UnknownClient => DnsAnswer::Stranger,
+        CoreAnswer::Addresses(addresses) => DnsAnswer::Addresses(addresses),
+        CoreAnswer::Services(targets) => DnsAnswer::Services(targets),
+        CoreAnswer::Pointer(name) => DnsAnswer::Pointer(name),
+        CoreAnswer::NoData => DnsAnswer::Empty,
+        CoreAnswer::NxDomain => DnsAnswer::Missing,
+        CoreAnswer::Refused => DnsAnswer::Refused,
+        CoreAnswer::Forward(_) => DnsAnswer::Forward(upstreams),
     }
 }

@@ -2,13 +2,13 @@
 
 use crate::world::World;
 use jaco_model::entity::{
-    AccountFailure, AcmeAccount, AcmeOrder, AcmeStanding, CaKind, Certificate, CertificateFailure,
-    ClockSuspicion, Deployment, IssuedCertificate, OrderState, RevisionRecord,
+    AccountFailure, AcmeAccount, AcmeDirectoryState, AcmeOrder, CaClockSkew, CaKind, Certificate,
+    CertificateFailure, Deployment, IssuedCertificate, OrderState, RevisionRecord,
 };
 use jaco_model::spec::{Challenge, RouteSpec, RouteTarget, SecretText, TlsMode, UpstreamProtocol};
 use jaco_model::{DeploymentName, ServiceName, WallMs};
 use jaco_state::{State, Wildcards, routes_of_host};
-use jaco_why::{Door, Resolved};
+use jaco_why::{IngressFacts, Resolved};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl Default for ExternalFacts {
 }
 
 /// Returns the ingress facts of a node that is in sync with the state.
-pub(crate) fn ingress(state: &State, host: &str) -> Door {
+pub(crate) fn ingress(state: &State, host: &str) -> IngressFacts {
     let routes = routes_of_host(state, host);
     let targets = routes.iter().filter_map(|(spec, route)| {
         let service = &route.target.as_ref()?.service;
@@ -41,7 +41,7 @@ pub(crate) fn ingress(state: &State, host: &str) -> Door {
         });
         Some((format!("{}/{service}", spec.name), ready.count()))
     });
-    Door {
+    IngressFacts {
         http: ["0.0.0.0:80".to_owned()].into(),
         https: ["0.0.0.0:443".to_owned()].into(),
         knows_host: !routes.is_empty(),
@@ -52,7 +52,7 @@ pub(crate) fn ingress(state: &State, host: &str) -> Door {
             || routes.iter().any(|(_, route)| matches!(route.tls, TlsMode::Own(_))),
         upstreams: targets.collect(),
         orders: Some(true),
-        ..Door::default()
+        ..IngressFacts::default()
     }
 }
 
@@ -92,7 +92,7 @@ impl World {
             ["clock", minutes] => {
                 let late = minutes.parse::<u64>().unwrap() * 60_000;
                 let authority = WallMs(TODAY + late);
-                let suspicion = ClockSuspicion { authority, cluster: WallMs(TODAY) };
+                let suspicion = CaClockSkew { authority, cluster: WallMs(TODAY) };
                 self.standing(|standing| standing.clock = Some(suspicion));
             }
             ["begun", orders] => {
@@ -110,7 +110,7 @@ impl World {
             }
             ["fine"] => {
                 self.state.acme_accounts.clear();
-                self.state.acme_standings.clear();
+                self.state.acme_directories.clear();
             }
             _ => return false,
         }
@@ -231,15 +231,18 @@ impl World {
     }
 
     /// Changes the state of the ACME directory.
-    fn standing(&mut self, change: impl FnOnce(&mut AcmeStanding)) {
+    fn standing(&mut self, change: impl FnOnce(&mut AcmeDirectoryState)) {
         let key = (DIRECTORY.to_owned(), String::new());
-        let known = self.state.acme_standings.get(&key);
+        let known = self.state.acme_directories.get(&key);
         let mut standing = known.map_or_else(
-            || AcmeStanding { directory: DIRECTORY.to_owned(), ..AcmeStanding::default() },
+            || AcmeDirectoryState {
+                directory: DIRECTORY.to_owned(),
+                ..AcmeDirectoryState::default()
+            },
             |known| known.as_ref().clone(),
         );
         change(&mut standing);
-        self.state.acme_standings.insert(key, Arc::new(standing));
+        self.state.acme_directories.insert(key, Arc::new(standing));
     }
 
     fn certificate(&mut self, domain: &str, change: impl FnOnce(&mut Certificate)) {

@@ -10,7 +10,7 @@ mod ingress;
 mod world;
 
 use jaco_model::view::{WhyQuestion, WhyView};
-use jaco_why::Case;
+use jaco_why::Diagnosis;
 use std::fmt::Write;
 use std::path::Path;
 use std::sync::Arc;
@@ -72,14 +72,14 @@ fn why(world: &World, line: &str) -> String {
         [subject] => question.subject = some(subject),
         _ => panic!("invalid question: {line}"),
     }
-    let case = match Case::open(Arc::new(world.state.clone()), &question) {
+    let case = match Diagnosis::new(Arc::new(world.state.clone()), &question) {
         Ok(case) => case,
         Err(fault) => {
             let near = fault.detail("suggestion").map(|near| format!(" ({near}?)"));
             return format!("{fault}{}\n", near.unwrap_or_default());
         }
     };
-    render(&case.explain(&fake_facts::observations(world, &case.looks())))
+    render(&case.explain(&fake_facts::observations(world, &case.requests())))
 }
 
 fn render(view: &WhyView) -> String {

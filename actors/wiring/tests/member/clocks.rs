@@ -14,10 +14,10 @@ fn a_forwarded_command_gets_the_time_of_the_leader() {
         command: unknown_delete(),
     };
     let data = jaco_wiring::encode(&envelope, 1).unwrap();
-    let steps = world.router.forwarded(world.now(), &NodeId::from("n2"), Ticket(5), &data);
+    let steps = world.router.forwarded(world.now(), &NodeId::from("n2"), CallId(5), &data);
     world.steps.extend(steps);
     world.drain();
-    assert_eq!(world.replies.last().map(|(ticket, ..)| *ticket), Some(Ticket(5)));
+    assert_eq!(world.replies.last().map(|(call_id, ..)| *call_id), Some(CallId(5)));
     let cluster_time = world.router.state().cluster.as_ref().unwrap().cluster_time;
     assert!(cluster_time <= WallMs(world.now().wall.0), "{cluster_time}");
 }
@@ -32,7 +32,7 @@ fn cluster_time_that_ran_ahead_is_set_back_once_all_members_know_how() {
         let ahead = |world: &World| world.router.state().cluster_time().0 > YEAR;
         assert!(ahead(&world), "a node alone has nothing but its clock");
         world.wall_offset = 0;
-        world.router.tell_clock(world.now(), true);
+        world.router.observe_local_clock(world.now(), true);
         world.run(9 * MINUTE);
         assert!(ahead(&world), "the clock may not stay as it is");
         world.run(2 * MINUTE);

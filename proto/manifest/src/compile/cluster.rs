@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The cluster state that compilation depends on. The default is a new cluster in which no node has
 /// the project directory.
 #[derive(Clone, Debug)]
-//~ ClusterContext
-pub struct Site<'a> {
+pub struct ClusterContext<'a> {
     /// The cluster's feature level.
     pub level: u32,
     /// The project directory, if it is on a node.
@@ -33,9 +32,9 @@ pub struct Site<'a> {
     pub rebinds: bool,
 }
 
-impl Default for Site<'_> {
+impl Default for ClusterContext<'_> {
     fn default() -> Self {
-        Site {
+        ClusterContext {
             level: level::NEWEST,
             directory: None,
             node: None,
@@ -48,7 +47,7 @@ impl Default for Site<'_> {
     }
 }
 
-impl Site<'_> {
+impl ClusterContext<'_> {
     pub(super) fn has_compose_level(&self) -> bool {
         self.level >= level::COMPOSE
     }

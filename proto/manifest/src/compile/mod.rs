@@ -67,7 +67,7 @@ mod volumes;
 
 pub use admission::{ALLOW_LABEL, DEFAULT_BIND_PATHS, gated_fields};
 pub use build::Build;
-pub use cluster::Site;
+pub use cluster::ClusterContext;
 pub use context::Field;
 pub use jaco_model::view::PathKind;
 pub use pipeline::compile;
@@ -95,12 +95,10 @@ pub struct Input<'a> {
     pub name: Option<&'a str>,
     /// Name of the first compose file's directory; the fallback for the deployment name.
     pub directory: Option<&'a str>,
-    //~ cluster
-    pub site: Site<'a>,
+    pub cluster: ClusterContext<'a>,
     /// Returns the kind of file at a path relative to the compose file. `None` if the client sent
     /// no file information.
-    //~ path_kind
-    pub look: Option<&'a dyn Fn(&str) -> PathKind>,
+    pub path_kind: Option<&'a dyn Fn(&str) -> PathKind>,
     /// Services that are disabled by their profiles.
     pub disabled: BTreeSet<String>,
     /// `admission.bind_paths` of the cluster.
@@ -124,8 +122,8 @@ impl<'a> Input<'a> {
             files,
             name: None,
             directory: None,
-            look: None,
-            site: Site::default(),
+            path_kind: None,
+            cluster: ClusterContext::default(),
             disabled: BTreeSet::new(),
             bind_paths: DEFAULT_BIND_PATHS.map(str::to_owned).to_vec(),
             requires_label: false,
@@ -164,14 +162,11 @@ pub struct Outcome {
     pub fields: Vec<Field>,
     /// Uses of features that are valid but not implemented: `validate` accepts them and `apply`
     /// rejects them.
-    //~ unimplemented
-    pub not_in_version: Vec<Problem>,
+    pub unimplemented: Vec<Problem>,
     /// Secrets that routes refer to and that only the client can read.
-    //~ needed_secrets
-    pub wanted: BTreeMap<String, ObjectSource>,
+    pub needed_secrets: BTreeMap<String, ObjectSource>,
     /// Configs that routes refer to and that only the client can read.
-    //~ needed_configs
-    pub wanted_configs: BTreeMap<String, ObjectSource>,
+    pub needed_configs: BTreeMap<String, ObjectSource>,
     /// Gated fields, for each service that has any.
     pub privileged: BTreeMap<ServiceName, Vec<String>>,
     /// Mounted content that the client must upload, by source name.

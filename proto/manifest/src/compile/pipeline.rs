@@ -31,8 +31,8 @@ pub fn compile(input: &Input<'_>) -> Outcome {
     let privileged = check_admission(&mut cx, input, &compiled);
     Outcome {
         name_derived: compiled.name_derived,
-        wanted: compiled.needed_secrets,
-        wanted_configs: compiled.needed_configs,
+        needed_secrets: compiled.needed_secrets,
+        needed_configs: compiled.needed_configs,
         privileged,
         builds: compiled.builds,
         ..finish(cx, input, Some(compiled.spec))
@@ -68,7 +68,7 @@ fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Co
     dependency_graph::default_awaited_restart(&mut drafts);
     port_checks::share_with_daemon(cx, &mut drafts);
     drafts.iter_mut().for_each(|draft| complete_draft(cx, input, &name, &objects, draft));
-    super::templates::expand_volume_names(cx, &input.site, &name, &mut drafts, &mut volumes);
+    super::templates::expand_volume_names(cx, &input.cluster, &name, &mut drafts, &mut volumes);
     let paths = ProjectPaths::resolve(cx, input, &mut drafts, |key| volumes.contains_key(key));
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
@@ -131,11 +131,11 @@ fn complete_draft(
     // Keyed by target, so that the last of several files with the same target wins.
     let mut files = BTreeMap::new();
     for reference in &draft.objects {
-        input.site.require_level(cx, &reference.location, "a secret or config of a service");
+        input.cluster.require_level(cx, &reference.location, "a secret or config of a service");
         files.extend(objects.mount(cx, reference).map(|file| (file.target.clone(), file)));
     }
     draft.container.files = files.into_values().collect();
-    input.site.apply_defaults(cx, draft, input.look);
+    input.cluster.apply_defaults(cx, draft, input.path_kind);
 }
 
 /// Merges the DNS providers (jaco.yaml overrides `x-jaco`) and collects their secrets.
@@ -361,9 +361,9 @@ fn finish(cx: Context, input: &Input<'_>, spec: Option<DeploymentSpec>) -> Outco
         notices: cx.notices,
         unconfirmed_routes: cx.unconfirmed_routes,
         fields,
-        not_in_version: unimplemented,
-        wanted: BTreeMap::new(),
-        wanted_configs: BTreeMap::new(),
+        unimplemented,
+        needed_secrets: BTreeMap::new(),
+        needed_configs: BTreeMap::new(),
         privileged: BTreeMap::new(),
     }
 }

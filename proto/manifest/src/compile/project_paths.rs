@@ -65,7 +65,7 @@ impl<'a> ProjectPaths<'a> {
         drafts: &mut [Draft],
         is_declared: impl Fn(&str) -> bool,
     ) -> ProjectPaths<'a> {
-        let cluster = &input.site;
+        let cluster = &input.cluster;
         let before = if cluster.rebinds { BTreeMap::new() } else { cluster.bound.clone() };
         let uploaded: BTreeSet<_> = cluster
             .current
@@ -121,7 +121,7 @@ impl<'a> ProjectPaths<'a> {
     ) -> Option<FileMount> {
         let path = draft.project_path.clone()?;
         let (kind, absolute) = (self.kind(&path), self.absolute(&path));
-        let has_file_info = self.input.look.is_some();
+        let has_file_info = self.input.path_kind.is_some();
         if has_file_info
             && kind == PathKind::Missing
             && has_suffix(&path, &FILE_SUFFIXES)
@@ -144,14 +144,14 @@ impl<'a> ProjectPaths<'a> {
             to_volume(cx, location, draft, &path);
         } else if is_in_place && self.directory().is_some() {
             self.bound.insert(absolute, path);
-        } else if !is_in_place && has_file_info && self.input.site.has_compose_level() {
+        } else if !is_in_place && has_file_info && self.input.cluster.has_compose_level() {
             let source = FileSource::Project(path.clone());
             cx.uploads.insert(source.to_string(), Upload::new(UploadSource::Path(path), location));
             let (target, read_only) = (draft.mount.target.clone(), draft.mount.read_only);
             return Some(FileMount { source, content: ContentId::new(""), target, read_only });
         } else if matches!(kind, PathKind::Missing | PathKind::EmptyDir) {
             to_volume(cx, location, draft, &path);
-        } else if self.input.site.require_level(cx, location, "mounting a project file") {
+        } else if self.input.cluster.require_level(cx, location, "mounting a project file") {
             fail(
                 cx,
                 location,
@@ -167,7 +167,7 @@ impl<'a> ProjectPaths<'a> {
     /// Pins services that bind project paths, and the services whose namespaces they join, to the
     /// node that has those paths.
     pub(super) fn pin(&self, drafts: &[Draft], specs: &mut BTreeMap<ServiceName, ServiceSpec>) {
-        let node = self.previous_binding.map(|it| &it.node).or(self.input.site.node.as_ref());
+        let node = self.previous_binding.map(|it| &it.node).or(self.input.cluster.node.as_ref());
         let Some((node, directory)) = node.zip(self.directory()) else { return };
         let location = BoundPath { node: node.clone(), directory: directory.to_owned() };
         let mut pinned = BTreeSet::new();
@@ -185,7 +185,7 @@ impl<'a> ProjectPaths<'a> {
                 );
             }
         }
-        let member = self.input.site.nodes.iter().find(|it| it.name == *node);
+        let member = self.input.cluster.nodes.iter().find(|it| it.name == *node);
         for ServiceSpec { placement, .. } in
             specs.values_mut().filter(|spec| pinned.contains(&spec.name))
         {
@@ -208,7 +208,7 @@ impl<'a> ProjectPaths<'a> {
     /// Returns the project directory on the node. The directory of the first apply is kept, so that
     /// an apply from another checkout does not point a database at an empty directory.
     fn directory(&self) -> Option<&'a str> {
-        let cluster = &self.input.site;
+        let cluster = &self.input.cluster;
         self.previous_binding
             .map(|it| it.directory.as_str())
             .or(cluster.directory.filter(|_| cluster.has_compose_level()))
@@ -219,7 +219,7 @@ impl<'a> ProjectPaths<'a> {
     }
 
     fn kind(&self, path: &str) -> PathKind {
-        self.input.look.map_or(PathKind::Missing, |path_kind| path_kind(path))
+        self.input.path_kind.map_or(PathKind::Missing, |path_kind| path_kind(path))
     }
 }
 

@@ -75,7 +75,7 @@ impl<'a> RouteSecrets<'a> {
         let Some(text) = self.content(cx, objects, name) else { return };
         let read = PemBundle::read(text.reveal()).and_then(|bundle| match bundle.covers(domain) {
             true => Ok(bundle),
-            false => Err(bundle.not_of(domain)),
+            false => Err(bundle.mismatch_message(domain)),
         });
         let secret = &name.value;
         let bundle = match read {

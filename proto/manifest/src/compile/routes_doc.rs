@@ -92,8 +92,7 @@ fn examples_of_the_manual_do_what_they_show() {
         let example = block.split("```").next().unwrap();
         let outcome = compiled(&overlay(example));
         let problems = outcome.problems.errors.iter().chain(&outcome.problems.warnings);
-        let problems: Vec<_> =
-            problems.chain(&outcome.not_in_version).map(|p| p.text("")).collect();
+        let problems: Vec<_> = problems.chain(&outcome.unimplemented).map(|p| p.text("")).collect();
         assert!(problems.is_empty(), "{example}{problems:#?}");
         used.extend(outcome.fields.iter().map(|field| without_indices(&field.path)));
         writeln!(shown, "{example}---").unwrap();

@@ -1,7 +1,7 @@
 //! Handles Docker service templates in hostnames and volume names. Per-replica placeholders are
 //! expanded later, on the node.
 
-use super::cluster::Site;
+use super::cluster::ClusterContext;
 use super::context::{Context, Location, Spanned};
 use super::service::Draft;
 use crate::Reason;
@@ -25,7 +25,7 @@ pub(super) fn sample(cx: &mut Context, location: &Location, text: &str) -> Optio
 /// service.
 pub(super) fn expand_volume_names(
     cx: &mut Context,
-    cluster: &Site<'_>,
+    cluster: &ClusterContext<'_>,
     deployment: &DeploymentName,
     drafts: &mut [Draft],
     volumes: &mut BTreeMap<String, Spanned<VolumeSpec>>,

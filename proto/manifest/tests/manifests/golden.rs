@@ -25,7 +25,7 @@ fn broken(case: &Case) -> String {
         Ok(loaded) => {
             let outcome = compile_loaded(&loaded, &files);
             assert_eq!(outcome.spec.is_none(), !outcome.problems.errors.is_empty());
-            describe(&outcome.problems, &outcome.not_in_version)
+            describe(&outcome.problems, &outcome.unimplemented)
         }
     }
 }
@@ -37,7 +37,7 @@ fn good_manifests_compile_to_their_specs() {
     let mut failures = Vec::new();
     for case in &cases {
         let outcome = good(case);
-        let mut actual = describe(&outcome.problems, &outcome.not_in_version);
+        let mut actual = describe(&outcome.problems, &outcome.unimplemented);
         for (service, fields) in &outcome.privileged {
             actual.push_str(&format!("privileged: {service}: {}\n", fields.join(", ")));
         }
@@ -64,7 +64,7 @@ fn good(case: &Case) -> Outcome {
         &files,
     );
     // `apply` rejects unimplemented features, so the server never receives them.
-    if outcome.not_in_version.is_empty() {
+    if outcome.unimplemented.is_empty() {
         assert_eq!(
             server.spec,
             outcome.spec,

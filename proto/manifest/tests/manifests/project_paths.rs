@@ -1,10 +1,10 @@
 //! Tests of relative mounts, for new deployments and for deployments with earlier revisions.
 
 use crate::support::{PROJECT, compile_for, load_project};
-use jaco_manifest::{MemFiles, Outcome, Site};
+use jaco_manifest::{ClusterContext, MemFiles, Outcome};
 use jaco_model::spec::{Mount, MountKind};
 
-fn compile(volumes: &str, cluster: Site<'_>) -> Outcome {
+fn compile(volumes: &str, cluster: ClusterContext<'_>) -> Outcome {
     let mut files = MemFiles::default();
     let compose = format!("services: {{app: {{image: x, volumes: [{volumes}]}}}}");
     for (path, text) in
@@ -38,8 +38,12 @@ fn summary(outcome: Outcome) -> String {
         .join(", ")
 }
 
-fn on<'a>(node: &str, directory: &'a str) -> Site<'a> {
-    Site { node: Some(node.into()), directory: Some(directory), ..Site::default() }
+fn on<'a>(node: &str, directory: &'a str) -> ClusterContext<'a> {
+    ClusterContext {
+        node: Some(node.into()),
+        directory: Some(directory),
+        ..ClusterContext::default()
+    }
 }
 
 #[test]
@@ -66,24 +70,33 @@ fn data_is_bound_in_place_and_other_files_are_uploaded() {
 #[test]
 fn data_never_moves_to_an_empty_place() {
     let first = compile("./data:/a", on("a", "/srv/p")).spec;
-    let unimplemented = Site { bound: first.as_ref().unwrap().bound_paths(), ..on("b", "/srv/q") };
+    let unimplemented =
+        ClusterContext { bound: first.as_ref().unwrap().bound_paths(), ..on("b", "/srv/q") };
     for (volumes, cluster, expected) in [
         ("./data:/a", unimplemented.clone(), "/srv/p/data, on a"),
         (
             "./data:/a",
-            Site { directory: None, node: None, ..unimplemented.clone() },
+            ClusterContext { directory: None, node: None, ..unimplemented.clone() },
             "/srv/p/data, on a",
         ),
-        ("./data:/a", Site { rebinds: true, ..unimplemented }, "/srv/q/data, on b"),
-        ("./data:/a", Site { volumes: ["data".into()].into(), ..on("a", "/srv/p") }, "volume data"),
-        ("./data:/a", Site { level: 3, ..on("a", "/srv/p") }, "volume data"),
-        ("./conf:/a", Site { level: 3, ..on("a", "/srv/p") }, "version_skew"),
+        ("./data:/a", ClusterContext { rebinds: true, ..unimplemented }, "/srv/q/data, on b"),
+        (
+            "./data:/a",
+            ClusterContext { volumes: ["data".into()].into(), ..on("a", "/srv/p") },
+            "volume data",
+        ),
+        ("./data:/a", ClusterContext { level: 3, ..on("a", "/srv/p") }, "volume data"),
+        ("./conf:/a", ClusterContext { level: 3, ..on("a", "/srv/p") }, "version_skew"),
         (
             "./conf:/a:ro",
-            Site { volumes: ["conf".into()].into(), rebinds: true, ..Site::default() },
+            ClusterContext {
+                volumes: ["conf".into()].into(),
+                rebinds: true,
+                ..ClusterContext::default()
+            },
             "uploads ./conf",
         ),
-        ("./conf:/a", Site::default(), "bind_mount_invalid"),
+        ("./conf:/a", ClusterContext::default(), "bind_mount_invalid"),
     ] {
         assert_eq!(summary(compile(volumes, cluster.clone())), expected, "{cluster:?}");
     }
@@ -92,8 +105,8 @@ fn data_never_moves_to_an_empty_place() {
 #[test]
 fn a_higher_feature_level_replaces_no_container() {
     let volumes = "/srv/media:/m, ./data:/d, ./empty:/e:ro, /anonymous";
-    let old = compile(volumes, Site { level: 1, ..on("a", "/srv/p") }).spec.unwrap();
-    let cluster = Site {
+    let old = compile(volumes, ClusterContext { level: 1, ..on("a", "/srv/p") }).spec.unwrap();
+    let cluster = ClusterContext {
         current: Some(&old),
         volumes: old.volumes.keys().cloned().collect(),
         ..on("a", "/srv/p")

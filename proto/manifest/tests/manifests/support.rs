@@ -4,8 +4,8 @@
 //! result, or rewritten if `UPDATE_GOLDEN=1` is set.
 
 use jaco_manifest::{
-    FileKind, Files, Input, LoadOptions, Loaded, MemFiles, Outcome, PathKind, Problem, Problems,
-    Site, compile, load,
+    ClusterContext, FileKind, Files, Input, LoadOptions, Loaded, MemFiles, Outcome, PathKind,
+    Problem, Problems, compile, load,
 };
 use std::fmt::Write as _;
 use std::fs;
@@ -98,11 +98,19 @@ pub(crate) fn compile_loaded(loaded: &Loaded, files: &MemFiles) -> Outcome {
     compile_for(
         loaded,
         files,
-        Site { directory: Some(PROJECT), node: Some("node-1".into()), ..Site::default() },
+        ClusterContext {
+            directory: Some(PROJECT),
+            node: Some("node-1".into()),
+            ..ClusterContext::default()
+        },
     )
 }
 
-pub(crate) fn compile_for(loaded: &Loaded, files: &MemFiles, cluster: Site<'_>) -> Outcome {
+pub(crate) fn compile_for(
+    loaded: &Loaded,
+    files: &MemFiles,
+    cluster: ClusterContext<'_>,
+) -> Outcome {
     let path_kind = |path: &str| {
         let path = loaded.compose_dir.join(path);
         match files.kind(&path) {
@@ -116,8 +124,8 @@ pub(crate) fn compile_for(loaded: &Loaded, files: &MemFiles, cluster: Site<'_>) 
     let mut input = Input::new(&loaded.compose, loaded.problems.files.clone());
     input.overlay = loaded.overlay.as_ref();
     input.name = Some(loaded.name.name.as_str());
-    input.look = Some(&path_kind);
-    input.site = cluster;
+    input.path_kind = Some(&path_kind);
+    input.cluster = cluster;
     input.bind_paths.push("/project".to_owned());
     // With this setting, the broken cases report each gated field.
     input.requires_label = true;

@@ -1,7 +1,7 @@
 //! ACME progress that the leader commits before it sends the next request to the CA.
 
 use crate::WallMs;
-use crate::entity::{CaKind, ClockSuspicion, RenewalAdvice};
+use crate::entity::{CaClockSkew, CaKind, RenewalAdvice};
 use crate::spec::{Challenge, SecretText};
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub enum AcmeChange {
         directory: String,
         contact: String,
         /// `None` if the clocks agree again.
-        suspicion: Option<ClockSuspicion>,
+        suspicion: Option<CaClockSkew>,
     },
     /// The account no longer exists at the CA.
     AccountLost {

@@ -25,8 +25,7 @@ pub struct AcmeAccount {
 
 /// State about an ACME CA that exists with or without an account, keyed by (directory, contact).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-//~ AcmeDirectoryState
-pub struct AcmeStanding {
+pub struct AcmeDirectoryState {
     /// The CA's directory URL.
     pub directory: String,
     /// Email address; may be empty.
@@ -36,7 +35,7 @@ pub struct AcmeStanding {
     pub failure: Option<AccountFailure>,
     /// No orders are placed with the CA while this is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub clock: Option<ClockSuspicion>,
+    pub clock: Option<CaClockSkew>,
     /// Start times of the rate-limited orders of the last three hours, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub orders: Vec<WallMs>,
@@ -58,8 +57,7 @@ pub struct AccountFailure {
 
 /// A difference of more than ten minutes between a CA's clock and cluster time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-//~ CaClockSkew
-pub struct ClockSuspicion {
+pub struct CaClockSkew {
     /// The time according to the CA.
     pub authority: WallMs,
     /// Cluster time at the same moment.

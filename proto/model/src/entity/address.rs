@@ -294,8 +294,7 @@ impl MeshFacts {
     const KEY_LENGTH: usize = 44;
 
     /// Returns true if `public_key` is 32 bytes in canonical base64.
-    //~ has_valid_key
-    pub fn has_key(&self) -> bool {
+    pub fn has_valid_key(&self) -> bool {
         let Some(body) = self.public_key.strip_suffix('=') else { return false };
         let is_digit = |b: u8| b.is_ascii_alphanumeric() || b == b'+' || b == b'/';
         // The last digit carries four bits, so its two padding bits must be zero.
@@ -388,9 +387,9 @@ mod tests {
             let public_key = key.to_owned();
             MeshFacts { public_key, port: 51820, kind: MeshKind::Kernel, mtu: 1420 }
         };
-        assert!(facts("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=").has_key());
+        assert!(facts("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=").has_valid_key());
         for key in ["", "=", "AAAA", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAB="] {
-            assert!(!facts(key).has_key(), "{key}");
+            assert!(!facts(key).has_valid_key(), "{key}");
         }
     }
 }

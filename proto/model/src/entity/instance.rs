@@ -93,27 +93,27 @@ pub struct ImagePin {
     pub digest: String,
     /// True if `digest` is an engine image id rather than a registry digest.
     pub local: bool,
-/// Image ids of the same build for other architectures, by architecture.
-#[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-pub variants: BTreeMap<String, String>,
+    /// Image ids of the same build for other architectures, by architecture.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub variants: BTreeMap<String, String>,
 }
 
 impl ImagePin {
-/// Pins an image by its digest in a registry.
-pub fn registry(reference: impl Into<String>, digest: impl Into<String>) -> ImagePin {
-    ImagePin { reference: reference.into(), digest: digest.into(), ..ImagePin::default() }
-}
+    /// Pins an image by its digest in a registry.
+    pub fn registry(reference: impl Into<String>, digest: impl Into<String>) -> ImagePin {
+        ImagePin { reference: reference.into(), digest: digest.into(), ..ImagePin::default() }
+    }
 
-/// Returns the pin that a node of this architecture runs.
-pub fn for_arch(&self, arch: &str) -> ImagePin {
-    let digest = self.variants.get(arch).unwrap_or(&self.digest);
-    ImagePin { local: self.local, ..ImagePin::registry(&self.reference, digest) }
-}
+    /// Returns the pin that a node of this architecture runs.
+    pub fn for_arch(&self, arch: &str) -> ImagePin {
+        let digest = self.variants.get(arch).unwrap_or(&self.digest);
+        ImagePin { local: self.local, ..ImagePin::registry(&self.reference, digest) }
+    }
 
-/// Returns the digest, and then those of the variants.
-pub fn digests(&self) -> impl Iterator<Item = &String> {
-    std::iter::once(&self.digest).chain(self.variants.values())
-}
+    /// Returns the digest, and then those of the variants.
+    pub fn digests(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.digest).chain(self.variants.values())
+    }
 
     /// Returns `name@digest`, or the image id for a local image.
     pub fn exact_name(&self) -> String {
@@ -164,8 +164,7 @@ impl InstanceStatus {
     pub const HISTORY_KEPT: usize = 10;
 
     /// Applies a transition and appends it to the bounded history.
-    //~ record_transition
-    pub fn note(&mut self, step: Transition) {
+    pub fn record_transition(&mut self, step: Transition) {
         (self.state, self.since) = (step.to, step.ts);
         self.history.push(step);
         let n_surplus = self.history.len().saturating_sub(InstanceStatus::HISTORY_KEPT);
@@ -310,7 +309,10 @@ mod tests {
 
     #[test]
     fn images_are_named_by_digest() {
-        let pin = |reference: &str, local| ImagePin { local, ..ImagePin::registry(reference, "sha256:d") };
+        let pin = |reference: &str, local| ImagePin {
+            local,
+            ..ImagePin::registry(reference, "sha256:d")
+        };
         for (reference, name) in [
             ("web", "web@sha256:d"),
             ("web:1.2", "web@sha256:d"),

@@ -27,7 +27,7 @@ pub struct ClusterMeta {
     pub history_limit: u32,
     /// The cluster CA. `None` in a cluster that predates joining, until its first node creates one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub trust: Option<Trust>,
+    pub trust: Option<ClusterCaPem>,
     /// The address plan. `None` in a cluster that predates it, until the leader sets one; no
     /// addresses are allocated before that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -39,8 +39,7 @@ pub struct ClusterMeta {
 
 /// The certificate and key of the cluster CA.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-//~ ClusterCaPem
-pub struct Trust {
+pub struct ClusterCaPem {
     /// The root certificate, PEM.
     pub certificate: String,
     /// The private key, PEM. Every member holds it, so that any leader can admit a node.
@@ -48,7 +47,7 @@ pub struct Trust {
 }
 
 /// Omits the private key.
-impl std::fmt::Debug for Trust {
+impl std::fmt::Debug for ClusterCaPem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ClusterCaPem")
             .field("certificate", &self.certificate)
@@ -172,8 +171,7 @@ impl FlapDamping {
     const MAX_PENALTY: Millis = Millis::secs(1_800);
 
     /// Records that the node went down, and starts a penalty if it is flapping.
-    //~ record_down
-    pub fn note_down(&mut self, at: WallMs) {
+    pub fn record_down(&mut self, at: WallMs) {
         self.downs.retain(|down| down.0.saturating_add(FlapDamping::WINDOW.0) >= at.0);
         self.downs.push(at);
         if self.downs.len() <= FlapDamping::TOLERATED_DOWNS {
@@ -190,8 +188,7 @@ impl FlapDamping {
     }
 
     /// Returns the end of the penalty if it is still in effect at `at`.
-    //~ damped_until
-    pub fn spared_until(&self, at: WallMs) -> Option<WallMs> {
+    pub fn damped_until(&self, at: WallMs) -> Option<WallMs> {
         self.until.filter(|until| *until > at)
     }
 
@@ -350,8 +347,8 @@ mod tests {
         let mut steadiness = FlapDamping::default();
         let times = (0..downs).map(|n| WallMs(n * gap * 1_000));
         let note = |at: WallMs| {
-            steadiness.note_down(at);
-            steadiness.spared_until(at).map_or(0, |until| (until.0 - at.0) / 1_000)
+            steadiness.record_down(at);
+            steadiness.damped_until(at).map_or(0, |until| (until.0 - at.0) / 1_000)
         };
         times.map(note).collect()
     }

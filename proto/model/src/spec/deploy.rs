@@ -100,8 +100,7 @@ impl ServiceSpec {
 
     /// Returns true if the manifest sets `start-first` explicitly. Old and new instance then
     /// overlap and cannot share anonymous volumes.
-    //~ has_explicit_start_first
-    pub fn insists_on_start_first(&self) -> bool {
+    pub fn has_explicit_start_first(&self) -> bool {
         self.update.order_explicit && self.update.order == UpdateOrder::StartFirst
     }
 

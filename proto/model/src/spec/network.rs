@@ -107,7 +107,6 @@ impl PortSpec {
     pub const HTTPS: u16 = 443;
     /// The DNS responder listens on this port on each bridge's gateway.
     pub const DNS: u16 = 53;
-    
 
     /// Returns true for TCP ports 80 and 443. They have no socket of their own: the ingress
     /// forwards the traffic that matches no route.

@@ -57,9 +57,9 @@ pub struct ProjectFiles {
     /// The images in the caller's engine, by reference. Uploads are in `content`, by image id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<String, super::EngineImage>,
-/// For an image that was built for several architectures, the references of the other builds.
-#[serde(skip_serializing_if = "BTreeMap::is_empty")]
-pub variants: BTreeMap<String, Vec<String>>,
+    /// For an image that was built for several architectures, the references of the other builds.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub variants: BTreeMap<String, Vec<String>>,
     /// The caller's credentials for the registries of the images.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub logins: Vec<super::Login>,

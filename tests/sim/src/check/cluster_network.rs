@@ -87,7 +87,7 @@ fn check_names(
         let question = Question { name: &name, kind: kind::A };
         let resolved: BTreeSet<Ipv4Addr> = match answer(&process.zones, source, question) {
             Answer::Addresses(addresses) => addresses.iter().copied().collect(),
-            Answer::Empty { .. } => BTreeSet::new(),
+            Answer::NoData { .. } => BTreeSet::new(),
             other => return Err(format!("{} resolves {service} to {other:?}", client.id)),
         };
         // DNS may return slot addresses, which the firewall translates to container addresses.

@@ -8,7 +8,7 @@ use crate::world::World;
 use jaco_model::entity::{AuditEvent, Node, NodeStatus, Replica};
 use jaco_model::{DeploymentName, ErrorCode};
 use jaco_raft_core::Role;
-use jaco_state::{DeploymentStatus, State, StatusOfDeployment, deployment_status};
+use jaco_state::{DeploymentStatus, DeploymentStatusSummary, State, deployment_status};
 use std::collections::BTreeSet;
 
 /// Returns the expected number of voters in a cluster of this size.
@@ -144,7 +144,7 @@ fn waits_for_data(replica: &Replica) -> bool {
 /// Checks that every deployment is active or reports a reason for not being so.
 fn check_deployments(state: &State) -> Result<(), String> {
     for deployment in state.deployments.values() {
-        let StatusOfDeployment { status, details, .. } = deployment_status(state, deployment);
+        let DeploymentStatusSummary { status, details, .. } = deployment_status(state, deployment);
         let is_explained = match status {
             DeploymentStatus::Active => true,
             DeploymentStatus::Paused => !details.is_empty(),

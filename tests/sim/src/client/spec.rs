@@ -21,7 +21,10 @@ pub(super) fn apply(
     expected_revision: Option<Revision>,
 ) -> ApplyDeployment {
     let service = service(image, u32::try_from(replicas).unwrap_or(0));
-    let pin = ImagePin::registry(service.container.image.clone(), format!("sha256:{}", service.container.image));
+    let pin = ImagePin::registry(
+        service.container.image.clone(),
+        format!("sha256:{}", service.container.image),
+    );
     ApplyDeployment {
         images: [(service.name.clone(), pin)].into(),
         spec: DeploymentSpec {

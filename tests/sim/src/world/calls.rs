@@ -5,7 +5,7 @@ use crate::event::{Call, Event, HostId, Incarnation, OpenCall, Return};
 use crate::host::Caller;
 use crate::queue::{MILLI, Micros, SECOND};
 use jaco_kit_core::{Core, OpId};
-use jaco_liveness_core::Word;
+use jaco_liveness_core::Heartbeat;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_wiring::Delivery;
 
@@ -46,14 +46,14 @@ impl World {
         let Some(process) = self.process_mut(to) else { return };
         match call {
             Call::Forward(data) => {
-                let ticket = process.ticket(Caller::Peer { incarnation: from, op });
-                let steps = process.member.forwarded(now, &sender, ticket, &data);
+                let call_id = process.call_id(Caller::Peer { incarnation: from, op });
+                let steps = process.member.forwarded(now, &sender, call_id, &data);
                 self.run_steps(to, now, steps);
                 self.run_daemon(to);
             }
             Call::Read => {
-                let ticket = process.ticket(Caller::Peer { incarnation: from, op });
-                let steps = process.member.read_forwarded(ticket);
+                let call_id = process.call_id(Caller::Peer { incarnation: from, op });
+                let steps = process.member.read_forwarded(call_id);
                 self.run_steps(to, now, steps);
                 self.run_daemon(to);
             }
@@ -62,10 +62,11 @@ impl World {
                 self.reply(to, from, op, Return::Members(members));
             }
             Call::Probe(word) => {
-                let steps = process.member.heard(now, &sender, &word);
-                let input = jaco_liveness_core::Input::Heard { from: sender, word };
+                let steps = process.member.heartbeat_received(now, &sender, &word);
+                let input =
+                    jaco_liveness_core::Input::ProbeReceived { from: sender, heartbeat: word };
                 let effects = process.liveness.step(now, input);
-                let word = process.outgoing_heartbeat(now, process.liveness.word());
+                let word = process.outgoing_heartbeat(now, process.liveness.heartbeat());
                 self.run_steps(to, now, steps);
                 self.handle_liveness_effects(to, now, effects);
                 self.reply(to, from, op, Return::Probed(word));
@@ -120,7 +121,7 @@ impl World {
         match answer {
             Return::Probed(word) => return self.probe_answered(from, host, op, word),
             Return::ProbeFailed => {
-                let input = jaco_liveness_core::Input::Failed { op };
+                let input = jaco_liveness_core::Input::ProbeFailed { op };
                 return self.deliver(host, Delivery::Liveness(input));
             }
             Return::Members(heard) => return self.receive_members(host, heard),
@@ -130,13 +131,13 @@ impl World {
         let Some(open) = process.calls.remove(&op) else { return };
         let steps = match answer {
             Return::Forwarded(outcome) if !open.is_read => {
-                process.member.forward_answered(op, outcome)
+                process.member.forward_completed(op, outcome)
             }
-            Return::Read(result) => process.member.read_answered(now, op, result),
+            Return::Read(result) => process.member.read_index_received(now, op, result),
             // A broken connection ends calls of every kind.
             Return::Forwarded(outcome) => {
                 let result = outcome.map(|_| 0).map_err(|_| unknown());
-                process.member.read_answered(now, op, result)
+                process.member.read_index_received(now, op, result)
             }
             Return::Probed(_) | Return::ProbeFailed | Return::Members(_) => Vec::new(),
         };
@@ -145,21 +146,24 @@ impl World {
         self.run_daemon(host);
     }
 
-    fn probe_answered(&mut self, from: HostId, host: HostId, op: OpId, word: Word) {
+    fn probe_answered(&mut self, from: HostId, host: HostId, op: OpId, word: Heartbeat) {
         let now = self.clock(host);
         let peer = self.host(from).node.clone();
         if let (Some(peer), Some(process)) = (peer, self.process_mut(host)) {
-            let steps = process.member.heard(now, &peer, &word);
+            let steps = process.member.heartbeat_received(now, &peer, &word);
             self.run_steps(host, now, steps);
         }
-        self.deliver(host, Delivery::Liveness(jaco_liveness_core::Input::Answered { op, word }));
+        self.deliver(
+            host,
+            Delivery::Liveness(jaco_liveness_core::Input::ProbeSucceeded { op, heartbeat: word }),
+        );
     }
 
     /// Reports to the leader that its removal notice was delivered or timed out.
     pub(crate) fn removal_notified(&mut self, host: HostId, node: NodeId) {
         let now = self.clock(host);
         let Some(process) = self.process_mut(host) else { return };
-        let steps = process.member.told_removed(now, node);
+        let steps = process.member.removal_notified(now, node);
         self.run_steps(host, now, steps);
         self.run_daemon(host);
     }
@@ -170,9 +174,9 @@ impl World {
         let Some(process) = self.process_mut(host) else { return };
         let Some(open) = process.calls.remove(&op) else { return };
         let steps = if open.is_read {
-            process.member.read_answered(now, op, Err(unknown()))
+            process.member.read_index_received(now, op, Err(unknown()))
         } else {
-            process.member.forward_answered(op, Err(unknown()))
+            process.member.forward_completed(op, Err(unknown()))
         };
         self.run_steps(host, now, steps);
         self.run_daemon(host);

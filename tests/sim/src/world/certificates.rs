@@ -74,7 +74,7 @@ impl World {
         let AcmeRequest { op, at, term, call, fault } = request;
         let now = WallMs(START + self.now / MILLI);
         let result = if is_skewed(at, now) {
-            Err(CallFailure::Clock { authority: now })
+            Err(CallFailure::Clock { ca_time: now })
         } else if let Some(failure) = injected_failure(fault) {
             Err(failure)
         } else {
@@ -93,7 +93,7 @@ impl World {
             Err(CallFailure::Transport { detail, .. }) if *detail == SILENCE => 10 * SECOND,
             _ => self.acme_delay(),
         };
-        let input = Input::Answered { op, result };
+        let input = Input::CallFinished { op, result };
         self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Acme(input))));
     }
 
@@ -114,7 +114,7 @@ impl World {
 
     /// Checks that each domain has a certificate, or a recorded reason for the delay.
     pub(crate) fn check_certificates(&self, state: &State) -> Result<(), String> {
-        let mut standings = state.acme_standings.values();
+        let mut standings = state.acme_directories.values();
         let is_off = standings.any(|known| known.failure.is_some() || known.clock.is_some());
         let held = state.acme_accounts.values().filter_map(|account| account.held_until);
         let waits = held.max().is_some_and(|until| until > state.cluster_time());

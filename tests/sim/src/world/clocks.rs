@@ -5,7 +5,7 @@ use crate::event::{Event, HostId, Recovery};
 use crate::host::{Host, Process};
 use crate::queue::SECOND;
 use jaco_kit_core::Now;
-use jaco_liveness_core::Word;
+use jaco_liveness_core::Heartbeat;
 use jaco_model::WallMs;
 use jaco_model::command::Envelope;
 use jaco_raft_core::Input;
@@ -74,7 +74,7 @@ impl World {
         let now = self.clock(host);
         let Host { clock, process, .. } = self.host_mut(host);
         if let Some(process) = process {
-            process.member.tell_clock(now, clock.is_synchronised());
+            process.member.observe_local_clock(now, clock.is_synchronised());
         }
     }
 
@@ -90,9 +90,9 @@ impl Process {
         if self.is_old { now } else { self.member.cluster_now(now) }
     }
 
-    pub(crate) fn outgoing_heartbeat(&self, now: Now, heartbeat: Word) -> Word {
-        let heartbeat = self.member.complete(now, heartbeat);
-        if self.is_old { Word { clock: None, ..heartbeat } } else { heartbeat }
+    pub(crate) fn outgoing_heartbeat(&self, now: Now, heartbeat: Heartbeat) -> Heartbeat {
+        let heartbeat = self.member.complete_heartbeat(now, heartbeat);
+        if self.is_old { Heartbeat { clock: None, ..heartbeat } } else { heartbeat }
     }
 
     /// Restamps a proposal with the local clock if this daemon runs the first release.

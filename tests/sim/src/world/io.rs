@@ -5,10 +5,10 @@ use crate::event::{Attempt, Call, Event, HostId, Incarnation, Response, Return};
 use crate::host::Caller;
 use crate::queue::{MILLI, Micros, SECOND};
 use jaco_kit_core::Now;
-use jaco_liveness_core::Word;
+use jaco_liveness_core::Heartbeat;
 use jaco_model::{Fault, NodeId};
 use jaco_raft_core::{Error as RaftError, Input};
-use jaco_wiring::{Answer, Delivery, Error, Io, Ticket, encode_state};
+use jaco_wiring::{CallId, Delivery, Error, Io, ProposalResult, encode_state};
 use std::sync::Arc;
 
 impl World {
@@ -38,17 +38,19 @@ impl World {
             }
             Io::Runtime(effect) => self.send_engine_op(incarnation, effect),
             Io::SetKillList(list) => self.set_kill_list(host, now, list),
-            Io::Answer { ticket, index, answer } => self.answer(host, ticket, index, answer),
-            Io::AnswerRead { ticket, result } => self.answer_read(host, ticket, result),
+            Io::Reply { call_id, index, result: answer } => {
+                self.answer(host, call_id, index, answer)
+            }
+            Io::ReplyToRead { call_id, result } => self.answer_read(host, call_id, result),
             Io::Forward { op, to, data } => self.call(incarnation, op, &to, Call::Forward(data)),
-            Io::AskRead { op, to } => self.call(incarnation, op, &to, Call::Read),
-            Io::Probe { op, to, word } => {
+            Io::RequestReadIndex { op, to } => self.call(incarnation, op, &to, Call::Read),
+            Io::Probe { op, to, heartbeat: word } => {
                 let word = self
                     .process_mut(host)
-                    .map_or_else(Word::default, |p| p.outgoing_heartbeat(now, word));
+                    .map_or_else(Heartbeat::default, |p| p.outgoing_heartbeat(now, word));
                 self.call(incarnation, op, &to, Call::Probe(word));
             }
-            Io::TellRemoved(node) => self.send_removal_notice(host, node),
+            Io::NotifyRemoved(node) => self.send_removal_notice(host, node),
             Io::Firewall(effect) => self.firewall_effect(incarnation, effect),
             Io::Dns(effect) => self.dns_effect(incarnation, effect),
             Io::Acme { op, at, call } => self.send_acme_request(incarnation, op, at, call),
@@ -122,10 +124,10 @@ impl World {
         if self.host(host).is_slow { delay + self.random.between(0, SECOND) } else { delay }
     }
 
-    fn answer(&mut self, host: HostId, ticket: Ticket, index: u64, answer: Answer) {
+    fn answer(&mut self, host: HostId, call_id: CallId, index: u64, answer: ProposalResult) {
         let Some(process) = self.process_mut(host) else { return };
-        let Some(caller) = process.callers.remove(&ticket) else {
-            return self.violate(format!("{host} answers {ticket:?} a second time"));
+        let Some(caller) = process.callers.remove(&call_id) else {
+            return self.violate(format!("{host} answers {call_id:?} a second time"));
         };
         match caller {
             Caller::Peer { incarnation, op } => {
@@ -139,10 +141,10 @@ impl World {
         }
     }
 
-    fn answer_read(&mut self, host: HostId, ticket: Ticket, result: Result<u64, Fault>) {
+    fn answer_read(&mut self, host: HostId, call_id: CallId, result: Result<u64, Fault>) {
         let Some(process) = self.process_mut(host) else { return };
-        let Some(caller) = process.callers.remove(&ticket) else {
-            return self.violate(format!("{host} answers {ticket:?} a second time"));
+        let Some(caller) = process.callers.remove(&call_id) else {
+            return self.violate(format!("{host} answers {call_id:?} a second time"));
         };
         match caller {
             Caller::Peer { incarnation, op } => {

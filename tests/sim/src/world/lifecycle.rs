@@ -21,7 +21,7 @@ use jaco_raft_core::{Config, RaftCore};
 use jaco_runtime_core::{Host as RuntimeHost, RuntimeCore, Settings};
 use jaco_scheduler::Scheduler;
 use jaco_state::State;
-use jaco_wiring::{Me, Member, Start, decode_state};
+use jaco_wiring::{EffectRouter, LocalMember, RouterInit, decode_state};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl World {
         self.state_changed(host);
         let Some(process) = self.process_mut(host) else { return };
         process.member.expect_mesh();
-        let steps = process.member.show();
+        let steps = process.member.publish_all();
         self.run_steps(host, now, steps);
         self.connect_engine(host);
         self.run_daemon(host);
@@ -75,7 +75,7 @@ impl World {
             let file = disk.snapshot(at).ok_or("the newest snapshot is missing")?;
             decode_state(at.index, &file).map_err(|error| format!("{error}: {error:?}"))?
         };
-        let start = Start {
+        let start = RouterInit {
             state,
             members: disk.durable.snapshot.members.clone(),
             last_index: disk.durable.last_command_index(),
@@ -84,11 +84,11 @@ impl World {
             clock: super::clocks::SETTINGS,
         };
         let raft = self.raft(disk)?;
-        let me = Me { node: node.clone(), raft_id: disk.raft_id };
+        let me = LocalMember { node: node.clone(), raft_id: disk.raft_id };
         Ok(Process {
             raft_id: disk.raft_id,
             is_old: self.host_of(&node).is_some_and(|host| self.host(host).is_old),
-            member: Member::new(now, me, start),
+            member: EffectRouter::new(now, me, start),
             raft,
             scheduler: Scheduler::new(jaco_scheduler::Settings::default(), self.random.next()),
             runtime: RuntimeCore::new(
@@ -171,7 +171,7 @@ impl World {
         Settings {
             needs_isolation: !self.starts_unfiltered(),
             has_dns: true,
-            settle: Duration::from_secs(1),
+            port_wait: Duration::from_secs(1),
             retry: (Duration::from_millis(500), Duration::from_secs(10)),
             ..Settings::default()
         }

@@ -4,7 +4,7 @@ use super::World;
 use crate::event::{Event, HostId, Incarnation};
 use crate::queue::MILLI;
 use jaco_model::entity::{MeshFacts, MeshKind};
-use jaco_netmesh_core::{Effect, Input, MeshFault, Probe, PublicKey};
+use jaco_netmesh_core::{Effect, Input, MeshError, Probe, PublicKey};
 use jaco_wiring::Delivery;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -27,7 +27,7 @@ impl World {
             }
             Effect::SendProbe { to, probe, .. } => self.send_probe(incarnation.host, to, probe),
             Effect::Notify(_) => {}
-            Effect::Show(view) => {
+            Effect::PublishStatus(view) => {
                 let facts = view.path_mtu.zip(self.mesh_key(incarnation.host)).map(|(mtu, key)| {
                     MeshFacts {
                         public_key: key.to_string(),
@@ -59,7 +59,7 @@ impl World {
     /// Executes a mesh operation in the kernel.
     pub(crate) fn execute_mesh_op(&mut self, incarnation: Incarnation, effect: &Effect) {
         let refuses = self.random.chance(self.plan.engine_faults);
-        let fault = || MeshFault { op: "order", reason: "no memory".to_owned() };
+        let fault = || MeshError { op: "order", reason: "no memory".to_owned() };
         let tunnel = &mut self.host_mut(incarnation.host).kernel.tunnel;
         let input = match effect {
             Effect::Observe { op, .. } => {
@@ -72,7 +72,7 @@ impl World {
                 let count = if refuses { changes.len() / 2 } else { changes.len() };
                 let mut applied = changes.iter().take(count).map(|change| tunnel.apply(change));
                 let result = match applied.find_map(Result::err) {
-                    Some(refused) => Err(MeshFault { op: "order", reason: refused.0.to_owned() }),
+                    Some(refused) => Err(MeshError { op: "order", reason: refused.0.to_owned() }),
                     None if refuses => Err(fault()),
                     None => Ok(()),
                 };
@@ -82,7 +82,7 @@ impl World {
                 let result = if refuses { Err(fault()) } else { Ok(()) };
                 Input::Listening { op: *op, result }
             }
-            Effect::SendProbe { .. } | Effect::Notify(_) | Effect::Show(_) => return,
+            Effect::SendProbe { .. } | Effect::Notify(_) | Effect::PublishStatus(_) => return,
         };
         let delay = self.random.between(10, MILLI);
         self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Netmesh(input))));
@@ -121,7 +121,7 @@ impl World {
     /// Simulates another process deleting the WireGuard interface.
     pub(crate) fn drop_tunnel(&mut self, host: HostId) {
         let incarnation = self.host(host).current_incarnation();
-        self.host_mut(host).kernel.tunnel.lose_device();
+        self.host_mut(host).kernel.tunnel.delete_device();
         let delay = self.random.between(100, 100 * MILLI);
         let changed = Delivery::Netmesh(Input::KernelChanged);
         self.after(delay, Event::Deliver(incarnation, Box::new(changed)));

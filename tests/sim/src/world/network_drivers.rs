@@ -3,7 +3,7 @@
 use super::World;
 use crate::event::{Event, HostId, Incarnation};
 use crate::queue::{MILLI, Micros, SECOND};
-use jaco_firewall_core::{Effect, Fault, FaultKind, Input};
+use jaco_firewall_core::{Effect, FirewallError, FirewallErrorKind, Input};
 use jaco_runtime_core::Effect as RuntimeEffect;
 use jaco_wiring::Delivery;
 
@@ -26,7 +26,8 @@ impl World {
     /// Executes a firewall operation in the kernel.
     pub(crate) fn execute_firewall_op(&mut self, incarnation: Incarnation, effect: &Effect) {
         let refuses = self.random.chance(self.plan.engine_faults);
-        let refused = || Fault { kind: FaultKind::Refused, message: "no memory".to_owned() };
+        let refused =
+            || FirewallError { kind: FirewallErrorKind::Rejected, message: "no memory".to_owned() };
         let kernel = &mut self.host_mut(incarnation.host).kernel;
         let input = match effect {
             Effect::Write { op, ruleset } => {
@@ -91,9 +92,9 @@ impl World {
     ) {
         let jaco_ingress_core::Effect::Listen { op, .. } = effect else { return };
         let is_open = !self.random.chance(self.plan.engine_faults);
-        let result = is_open.then_some(()).ok_or_else(|| jaco_ingress_core::SocketFault {
-            is_taken: true,
-            why: "address already in use".to_owned(),
+        let result = is_open.then_some(()).ok_or_else(|| jaco_ingress_core::ListenError {
+            is_address_in_use: true,
+            message: "address already in use".to_owned(),
         });
         let input = jaco_ingress_core::Input::Listening { op, result };
         let delay = self.random.between(100, 5 * MILLI);

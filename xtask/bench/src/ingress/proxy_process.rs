@@ -73,7 +73,7 @@ impl Drivers {
         config.workers = 1;
         // All clients share one address, and the other proxies keep their connections open too.
         config.connections.client = usize::MAX;
-        config.connections.young = 1 << 16;
+        config.connections.handshakes = 1 << 16;
         config.requests_per_connection = u64::MAX;
         let (sender, receiver) = mpsc::channel();
         let http = Driver::spawn(config, move |input| {

@@ -61,7 +61,7 @@ fn time_rebuild(core: &mut IngressCore, state: &State) -> Result<(f64, usize)> {
         _ => None,
     });
     let table = table.context("there is no new table")?;
-    Ok((took, table.sites.iter().map(|site| site.routes.len()).sum()))
+    Ok((took, table.virtual_hosts.iter().map(|site| site.routes.len()).sum()))
 }
 
 /// Inserts a deployment. If `fresh` is not zero, its first host also gets `/fresh-{fresh}`.

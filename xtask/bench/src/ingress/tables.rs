@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use jaco_ingress_core::{
-    Endpoint, ListenKey, ListenKind, PortTarget, Route, ServedCertificate, Service, Site, Table,
-    Terms,
+    Endpoint, ListenKey, ListenKind, PortTarget, Route, RouteConfig, ServedCertificate, Service,
+    Table, VirtualHost,
 };
 use jaco_model::spec::{
     PortOptions, Protocol, Redirect, RouteOptions, RouteTarget, TlsMode, UpstreamProtocol,
@@ -31,7 +31,7 @@ pub(super) fn table(routes: usize, certificate: &Arc<ServedCertificate>) -> Tabl
         let service = ServiceName::new(format!("web-{host}"));
         let paths = (0..PATHS.min(routes))
             .map(|path| Arc::new(route(&name, path_name(path), &service, &options)));
-        let site = Site {
+        let site = VirtualHost {
             domain: name.clone(),
             owner: deployment(),
             tls: TlsMode::Auto,
@@ -41,7 +41,7 @@ pub(super) fn table(routes: usize, certificate: &Arc<ServedCertificate>) -> Tabl
         sites.push(Arc::new(site));
         table.services.insert((deployment(), service.clone()), Arc::new(replicas(service)));
     }
-    table.sites = sites.into_iter().collect();
+    table.virtual_hosts = sites.into_iter().collect();
     let service = ServiceName::new("web-0");
     for (here, there) in [(Proxy::Jaco.source(), SOURCE), (Proxy::Jaco.echo(), ECHO)] {
         let target = PortTarget {
@@ -59,15 +59,15 @@ pub(super) fn table(routes: usize, certificate: &Arc<ServedCertificate>) -> Tabl
 /// Copies the table and adds the redirect `/fresh-{fresh}` to its first host.
 pub(super) fn changed(table: &Table, fresh: u64) -> Table {
     let mut changed = table.clone();
-    if let Some(site) = table.sites.get(NAME) {
-        let mut now = Site::clone(site);
+    if let Some(site) = table.virtual_hosts.get(NAME) {
+        let mut now = VirtualHost::clone(site);
         let path = format!("/fresh-{fresh}");
         let redirect =
             Redirect { to: "/".to_owned(), status: 302, keep_path: false, keep_query: false };
         let options = Arc::new(RouteOptions { redirect: Some(redirect), ..plain() });
         let route = route(NAME, path, &ServiceName::new("web-0"), &options);
         now.routes.extend([Arc::new(route)]);
-        changed.sites.extend([Arc::new(now)]);
+        changed.virtual_hosts.extend([Arc::new(now)]);
     }
     changed
 }
@@ -88,7 +88,7 @@ fn route(domain: &str, path: String, service: &ServiceName, options: &Arc<RouteO
         protocol: UpstreamProtocol::Http,
         verify: false,
     };
-    let spec = Terms {
+    let spec = RouteConfig {
         domain: domain.to_owned(),
         path,
         target: Some(target),
@@ -106,7 +106,7 @@ fn replicas(name: ServiceName) -> Service {
         node: NodeId::new("n1"),
         is_local: true,
         ready_since: WallMs(0),
-client_option: None,
+        client_option: None,
     };
     Service {
         deployment: deployment(),
@@ -126,10 +126,11 @@ mod tests {
     fn a_table_has_as_many_routes_as_asked() {
         let certificate = ServedCertificate { chain_pem: String::new(), key_pem: String::new() };
         let certificate = Arc::new(certificate);
-        let count = |table: &Table| table.sites.iter().map(|site| site.routes.len()).sum::<usize>();
+        let count =
+            |table: &Table| table.virtual_hosts.iter().map(|site| site.routes.len()).sum::<usize>();
         assert_eq!(count(&table(1, &certificate)), 1);
         let many = table(10_000, &certificate);
-        assert_eq!((count(&many), many.sites.len()), (10_000, 1_000));
+        assert_eq!((count(&many), many.virtual_hosts.len()), (10_000, 1_000));
         assert_eq!(count(&changed(&many, 7)), 10_001);
     }
 }

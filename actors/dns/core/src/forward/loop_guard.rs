@@ -58,12 +58,12 @@ pub fn check_upstream(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::zone_input::Description;
+    use crate::zone_input::ZoneInput;
 
     #[test]
     fn looping_addresses_are_rejected() {
         let pool = Some("10.80.0.0/12".parse().unwrap());
-        let zones = Zones::build(&Description { pool, ..Description::default() }, 1);
+        let zones = Zones::build(&ZoneInput { pool, ..ZoneInput::default() }, 1);
         let own = ["192.0.2.1:53".parse().unwrap()];
         for (upstream, expected) in [
             ("127.0.0.11:53", Err(UnusableUpstream::Engine)),

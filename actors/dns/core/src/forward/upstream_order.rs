@@ -62,8 +62,7 @@ impl UpstreamOrder {
     }
 
     /// Returns the next resolver and its timeout, or `None` if no resolver or no time is left.
-    //~ next_attempt
-    pub fn ask(&mut self, now: Mono) -> Option<(SocketAddr, Duration)> {
+    pub fn next_attempt(&mut self, now: Mono) -> Option<(SocketAddr, Duration)> {
         let left = self.left(now)?;
         let upstream = *self.order.get(self.next)?;
         self.next += 1;
@@ -91,12 +90,12 @@ mod tests {
         let wait = |attempt: Option<(SocketAddr, Duration)>| {
             attempt.map(|(up, wait)| (up, wait.as_millis()))
         };
-        assert_eq!(wait(order.ask(Mono(100))), Some((list[0], 2_000)));
-        assert_eq!(wait(order.ask(Mono(2_100))), Some((list[1], 2_000)));
-        assert_eq!(wait(order.ask(Mono(4_100))), Some((list[2], 500)));
-        assert_eq!(order.ask(Mono(4_200)), None);
+        assert_eq!(wait(order.next_attempt(Mono(100))), Some((list[0], 2_000)));
+        assert_eq!(wait(order.next_attempt(Mono(2_100))), Some((list[1], 2_000)));
+        assert_eq!(wait(order.next_attempt(Mono(4_100))), Some((list[2], 500)));
+        assert_eq!(order.next_attempt(Mono(4_200)), None);
         let mut late = UpstreamOrder::new(Mono(0), &list, &UpstreamHealth::default());
-        assert_eq!(late.ask(Mono(4_500)), None);
+        assert_eq!(late.next_attempt(Mono(4_500)), None);
     }
 
     #[test]
@@ -106,7 +105,7 @@ mod tests {
         assert!(health.record_failure(Mono(0), list[0]));
         assert!(!health.record_failure(Mono(1), list[0]));
         let first = |now, health: &UpstreamHealth| {
-            UpstreamOrder::new(now, &list, health).ask(now).unwrap().0
+            UpstreamOrder::new(now, &list, health).next_attempt(now).unwrap().0
         };
         assert_eq!(first(Mono(10_000), &health), list[1]);
         assert_eq!(first(Mono(10_001), &health), list[0]);

@@ -383,10 +383,10 @@ fn a_container_may_query_before_its_report_is_applied() {
     assert_eq!(cluster.resolve("10.81.0.3", "web A"), "silence");
     let attachments = BTreeMap::from([("_default".to_owned(), "10.81.0.3".to_owned())]);
     let id: InstanceId = "webshop-web-2.g1".parse().unwrap();
-    cluster.input(Input::Seated([(id, attachments)].into()));
+    cluster.input(Input::LocalAddresses([(id, attachments)].into()));
     assert!(cluster.resolve("10.81.0.3", "web A").contains("10.81.0.130"));
     assert!(!cluster.resolve("10.81.0.3", "tasks.web A").contains("10.81.0.3 "), "it does not run");
-    cluster.input(Input::Seated(BTreeMap::new()));
+    cluster.input(Input::LocalAddresses(BTreeMap::new()));
     assert_eq!(cluster.resolve("10.81.0.3", "web A"), "silence");
 }
 

@@ -5,8 +5,8 @@ use hickory_proto::op::{Edns, Message, MessageType, ResponseCode};
 use hickory_proto::rr::rdata::{A, SOA, TXT};
 use hickory_proto::rr::{Name, RData, Record};
 use jaco_dns_core::{
-    Cache, CacheKey, Description, Query, RecordShuffler, Reply, ReplyAction, ReplyError, Request,
-    Response, Transport, Zones, respond,
+    Cache, CacheKey, Query, RecordShuffler, Reply, ReplyAction, ReplyError, Request, Response,
+    Transport, ZoneInput, Zones, respond,
 };
 use jaco_kit_core::Mono;
 use std::net::SocketAddr;
@@ -298,6 +298,6 @@ fn a_full_cache_evicts_the_entry_that_expires_first() {
 
 #[test]
 fn an_empty_cluster_answers_nothing() {
-    let zones = Zones::build(&Description::default(), 1);
+    let zones = Zones::build(&ZoneInput::default(), 1);
     assert_eq!(crate::world::resolve(&zones, crate::world::WEB, "web A"), "silence");
 }

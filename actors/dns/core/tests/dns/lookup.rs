@@ -1,7 +1,7 @@
 //! Tests of the lookup rules for every kind of name.
 
 use crate::world::{DB, DEV, LEDGER, WEB, container, resolve, service, zone_input, zones};
-use jaco_dns_core::{Told, Zones, tell};
+use jaco_dns_core::{Explanation, Zones, explain};
 use std::net::Ipv4Addr;
 
 const SOA_ZONE: &str = "SOA jaco.internal. serial=77 min=1 ttl=1";
@@ -277,20 +277,22 @@ fn at_most_25_addresses_are_given_each_about_equally_often() {
 #[test]
 fn explanations_match_the_answers() {
     let zones = zones();
-    let explained = |source, name| tell(&zones, source, name);
+    let explained = |source, name| explain(&zones, source, name);
     let addresses =
-        |all: &[&str]| Told::Addresses(all.iter().map(|a| a.parse().unwrap()).collect());
+        |all: &[&str]| Explanation::Addresses(all.iter().map(|a| a.parse().unwrap()).collect());
     assert_eq!(explained(WEB, "DB"), addresses(&["10.80.2.3"]));
-    assert_eq!(explained(WEB, "idle.webshop"), Told::Empty);
-    assert_eq!(explained(WEB, "book.ledger"), Told::Missing);
-    assert_eq!(explained(WEB, "example.org"), Told::Forward(None));
+    assert_eq!(explained(WEB, "idle.webshop"), Explanation::NoData);
+    assert_eq!(explained(WEB, "book.ledger"), Explanation::NxDomain);
+    assert_eq!(explained(WEB, "example.org"), Explanation::Forward(None));
     let own = explained(DEV, "example.org");
-    assert!(matches!(&own, Told::Forward(Some(list)) if list.len() == 1), "{own:?}");
-    let Told::Services(targets) = explained(DB, "_http._tcp.web") else { panic!("no ports") };
+    assert!(matches!(&own, Explanation::Forward(Some(list)) if list.len() == 1), "{own:?}");
+    let Explanation::Services(targets) = explained(DB, "_http._tcp.web") else {
+        panic!("no ports")
+    };
     assert_eq!(targets[0], (8080, "webshop-web-0.webshop.jaco.internal".to_owned()));
-    let name = Told::Pointer("webshop-db-0.webshop.jaco.internal".to_owned());
+    let name = Explanation::Pointer("webshop-db-0.webshop.jaco.internal".to_owned());
     assert_eq!(explained(WEB, "3.2.80.10.in-addr.arpa"), name);
-    assert_eq!(explained("10.80.9.9".parse().unwrap(), "db"), Told::Stranger);
+    assert_eq!(explained("10.80.9.9".parse().unwrap(), "db"), Explanation::UnknownClient);
 }
 
 #[test]
@@ -312,8 +314,8 @@ fn other_services_are_known_by_their_slot_addresses() {
     ] {
         assert_eq!(resolve(&zones, source, &format!("{name} A")), addresses(&[expected]), "{name}");
     }
-    let reverse = tell(&zones, WEB, "3.2.95.10.in-addr.arpa");
-    assert_eq!(reverse, Told::Pointer("webshop-db-0.db.webshop.jaco.internal".to_owned()));
+    let reverse = explain(&zones, WEB, "3.2.95.10.in-addr.arpa");
+    assert_eq!(reverse, Explanation::Pointer("webshop-db-0.db.webshop.jaco.internal".to_owned()));
     zone_input.containers[0].manages_routes = true;
-    assert_eq!(tell(&Zones::build(&zone_input, 0), WEB, "db"), Told::Addresses(vec![DB]));
+    assert_eq!(explain(&Zones::build(&zone_input, 0), WEB, "db"), Explanation::Addresses(vec![DB]));
 }

@@ -3,7 +3,7 @@
 use crate::world::{WEB, container, question, raw, resolve, scope, service, zones};
 use hickory_proto::op::Message;
 use hickory_proto::rr::RData;
-use jaco_dns_core::{Description, Query, Reply, Transport, Zones, respond_alone};
+use jaco_dns_core::{Query, Reply, Transport, ZoneInput, Zones, respond_locally};
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
 use proptest::prelude::*;
@@ -17,7 +17,7 @@ const SERVICES: [&str; 3] = ["web", "db", "gate"];
 /// Containers as (deployment, service, network bits, readiness, is local).
 type Drawn = Vec<(usize, usize, u8, u8, bool)>;
 
-fn build(drawn: &Drawn) -> Description {
+fn build(drawn: &Drawn) -> ZoneInput {
     let mut services = BTreeMap::new();
     let mut containers = Vec::new();
     for (at, (deployment, name, networks, flags, is_local)) in drawn.iter().enumerate() {
@@ -44,12 +44,12 @@ fn build(drawn: &Drawn) -> Description {
         let entry = services.entry(key.clone()).or_insert_with(|| service(&key, &[]));
         entry.networks.extend(names.iter().map(|name| (scope(name), Vec::new())));
     }
-    Description {
+    ZoneInput {
         pool: Some("10.80.0.0/12".parse().unwrap()),
         deployments: DEPLOYMENTS.map(DeploymentName::new).into(),
         services: services.into_values().collect(),
         containers,
-        ..Description::default()
+        ..ZoneInput::default()
     }
 }
 
@@ -133,7 +133,7 @@ proptest! {
         let zone_input = build(&drawn);
         let answers = |serial| {
             let zones = Zones::build(&zone_input, serial);
-            respond_alone(&zones, Ipv4Addr::new(10, 80, 0, 2), &packet, Transport::Udp)
+            respond_locally(&zones, Ipv4Addr::new(10, 80, 0, 2), &packet, Transport::Udp)
         };
         prop_assert_eq!(answers(5), answers(5));
     }
@@ -141,7 +141,7 @@ proptest! {
     #[test]
     fn no_bytes_make_anything_panic(packet in any_packet(), tcp in any::<bool>()) {
         let transport = if tcp { Transport::Tcp } else { Transport::Udp };
-        let answer = respond_alone(&zones(), WEB, &packet, transport);
+        let answer = respond_locally(&zones(), WEB, &packet, transport);
         if let Some(bytes) = answer {
             prop_assert!(tcp || bytes.len() <= 1232);
             prop_assert!(Message::from_vec(&bytes).is_ok(), "{:?}", bytes);

@@ -3,8 +3,8 @@
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use jaco_dns_core::{
-    Attachment, ContainerEntry, Description, NamedPort, RecordShuffler, Response, ServiceEntry,
-    Transport, Zones, respond,
+    Attachment, ContainerEntry, NamedPort, RecordShuffler, Response, ServiceEntry, Transport,
+    ZoneInput, Zones, respond,
 };
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
@@ -43,7 +43,7 @@ pub(crate) fn container(replica: &str, networks: &[(&str, &str)], flags: &str) -
         is_running: flags.contains(['r', 'u']),
         is_ready: flags.contains('r'),
         is_local: flags.contains('l'),
-        is_lodger: false,
+        shares_namespace: false,
         manages_routes: false,
         forwarders: Vec::new(),
     }
@@ -63,7 +63,7 @@ fn port(name: &str, protocol: Protocol, port: u16) -> NamedPort {
     NamedPort { name: name.to_owned(), protocol, port }
 }
 
-pub(crate) fn zone_input() -> Description {
+pub(crate) fn zone_input() -> ZoneInput {
     let mut services = vec![
         service("webshop/web", &["webshop/default", "webshop/back"]),
         service("webshop/db", &["webshop/back"]),
@@ -106,7 +106,7 @@ pub(crate) fn zone_input() -> Description {
     let back = containers[4].networks.get_mut(&scope("webshop/back")).unwrap();
     back.aliases = vec!["Postgres".into(), "db.main".into()];
     containers[9].forwarders = vec!["192.0.2.9:53".parse().unwrap()];
-    Description {
+    ZoneInput {
         pool: Some("10.80.0.0/12".parse().unwrap()),
         ttl: 5,
         deployments: ["webshop", "ledger", "dev", "idle-one"].map(DeploymentName::new).into(),

@@ -290,6 +290,6 @@ fn the_table_says_which_pairs_it_allows() {
     ] {
         assert_eq!(table.allows(from, to), is_allowed, "{from} to {to}");
     }
-    assert!(table.fences(at(0, 9)) && !table.fences(at(0, 8)));
+    assert!(table.is_blocked(at(0, 9)) && !table.is_blocked(at(0, 8)));
     assert!(!Ruleset::default().allows(at(0, 2), at(0, 3)));
 }

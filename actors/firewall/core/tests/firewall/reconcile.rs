@@ -137,7 +137,7 @@ fn rejected_writes_are_retried_with_back_off() {
     world.run(120_000);
     let tries = world.log.iter().filter(|line| line.ends_with("write")).count();
     assert!((6..=9).contains(&tries), "{:?}", world.log);
-    let Isolation::Unavailable { reason: Reason::Refused(_), exposed } = world.core.isolation()
+    let Isolation::Unavailable { reason: Reason::Rejected(_), exposed } = world.core.isolation()
     else {
         panic!("{:?}", world.core.isolation())
     };

@@ -82,8 +82,7 @@ fn service() -> ServiceSpec {
 
 fn apply_command() -> Command {
     let service = service();
-    let image =
-        ImagePin::registry("web:1", "sha256:1");
+    let image = ImagePin::registry("web:1", "sha256:1");
     let back = NetworkSpec { internal: true, block_prefix: Some(24), ..NetworkSpec::default() };
     Command::Apply(Box::new(ApplyDeployment {
         images: [(service.name.clone(), image)].into(),

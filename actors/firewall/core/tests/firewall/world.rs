@@ -1,8 +1,8 @@
 //! Runs the core against a fake kernel with virtual time and injected failures.
 
 use jaco_firewall_core::{
-    Effect, Fault, FaultKind, FirewallCore, FlowFilter, Found, Input, Options, Report, Ruleset,
-    Settings, Written,
+    Effect, FirewallCore, FirewallError, FirewallErrorKind, FlowFilter, Input, Options, Report,
+    Ruleset, Settings, TableSnapshot, Written,
 };
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::NodeId;
@@ -98,7 +98,10 @@ impl World {
 
     fn execute(&mut self, effects: Vec<Effect>) {
         self.core.check_invariants();
-        let refused = || Fault { kind: FaultKind::Refused, message: "no such file".to_owned() };
+        let refused = || FirewallError {
+            kind: FirewallErrorKind::Rejected,
+            message: "no such file".to_owned(),
+        };
         for effect in effects {
             match effect {
                 Effect::Write { op, ruleset } => {
@@ -120,7 +123,7 @@ impl World {
                     self.log.push(format!("{} elements {}", self.now, delta.len()));
                     let result = if generation != self.generation {
                         let message = "stale".to_owned();
-                        Err(Fault { kind: FaultKind::Overtaken, message })
+                        Err(FirewallError { kind: FirewallErrorKind::Conflict, message })
                     } else if let (false, Some(table)) =
                         (self.rejects || self.rejects_elements, &mut self.table)
                     {
@@ -134,9 +137,10 @@ impl World {
                 }
                 Effect::ReadBack { op } => {
                     self.log.push(format!("{} read", self.now));
-                    let found = Found { ruleset: self.table.clone(), generation: self.generation };
+                    let found =
+                        TableSnapshot { ruleset: self.table.clone(), generation: self.generation };
                     let message = "torn".to_owned();
-                    let torn = Fault { kind: FaultKind::Overtaken, message };
+                    let torn = FirewallError { kind: FirewallErrorKind::Conflict, message };
                     let is_torn = self.torn > 0;
                     self.torn = self.torn.saturating_sub(1);
                     let result = if is_torn { Err(torn) } else { Ok(found) };

@@ -10,7 +10,7 @@ use jaco_model::command::AcmeChange;
 use jaco_model::entity::{AcmeAccount, AcmeOrder, OrderState};
 use jaco_model::spec::Challenge;
 use jaco_model::{NodeId, WallMs};
-use jaco_state::{AcmeWish, Wildcards, acme_domains, is_acme_due, token_over_at};
+use jaco_state::{DesiredCertificate, Wildcards, acme_domains, needs_acme_sweep, token_expires_at};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,11 +40,11 @@ impl AcmeCore {
         effects.extend(self.poll_renewal_info(now, &domains));
         effects.extend(self.check_names(now, &wanted));
         effects.extend(self.start_orders(now, wanted));
-        let is_due = is_acme_due(&self.state, self.wall(now));
+        let is_due = needs_acme_sweep(&self.state, self.wall(now));
         if is_due && self.is_idle(now, &Subject::Sweep) {
             effects.push(self.propose(now, Subject::Sweep, AcmeChange::Sweep));
         }
-        let ends = self.state.challenge_tokens.values().filter_map(|token| token_over_at(token));
+        let ends = self.state.challenge_tokens.values().filter_map(|token| token_expires_at(token));
         if let Some(end) = ends.min() {
             self.wake_by_wall(now, end);
         }
@@ -52,12 +52,12 @@ impl AcmeCore {
     }
 
     /// Returns the domains that need a certificate and are not covered by a wildcard.
-    fn wanted(&self, now: Now) -> Vec<(String, AcmeWish)> {
+    fn wanted(&self, now: Now) -> Vec<(String, DesiredCertificate)> {
         let (wildcards, wall) = (Wildcards::of(&self.state), self.wall(now));
         let mut wanted = acme_domains(&self.state);
         wanted.retain(|domain, request| {
-            let above = wildcards.above(domain, &request.owner);
-            !above.is_some_and(|wildcard| wildcard.suffices(wall))
+            let above = wildcards.matching(domain, &request.owner);
+            !above.is_some_and(|wildcard| wildcard.covers_subdomains(wall))
         });
         wanted.into_iter().collect()
     }
@@ -92,7 +92,7 @@ impl AcmeCore {
         if let Some(account) = self.state.acme_accounts.get(&key) {
             return Ok(account.clone());
         }
-        let status = self.state.acme_standings.get(&key);
+        let status = self.state.acme_directories.get(&key);
         let retry = status.and_then(|status| status.failure.as_ref()).map(|f| f.retry_at);
         if let Some(at) = retry.filter(|at| *at > self.wall(now)) {
             self.wake_by_wall(now, at);
@@ -136,7 +136,7 @@ impl AcmeCore {
         if is_held {
             return None;
         }
-        let call = self.call(now, &subject, live, &account)?;
+        let call = self.next_call(now, &subject, live, &account)?;
         Some(self.start_call(now, subject, call))
     }
 
@@ -155,8 +155,7 @@ impl AcmeCore {
     }
 
     /// Returns the next call for an order, or `None` if the order must wait.
-    //~ next_call
-    fn call(
+    fn next_call(
         &mut self,
         now: Now,
         subject: &Subject,
@@ -173,9 +172,9 @@ impl AcmeCore {
         let Some(order) = live.url.clone() else {
             let entry = self.in_flight.entry(subject.clone()).or_default();
             // After an earlier attempt or a leader change, the CA may already have the order.
-            let look = !std::mem::take(&mut entry.is_unsent);
+            let find_existing = !std::mem::take(&mut entry.is_unsent);
             let (account_url, replaces) = (stored.url.clone(), live.replaces.clone());
-            return Some(Call::NewOrder { account, account_url, domain, replaces, look });
+            return Some(Call::NewOrder { account, account_url, domain, replaces, find_existing });
         };
         let dns = live.challenge != Challenge::Http;
         Some(match &live.state {
@@ -186,14 +185,14 @@ impl AcmeCore {
                 }
                 match self.record_call(subject, live) {
                     Some(call) => call,
-                    None => Call::Tell { account, order, dns },
+                    None => Call::StartValidation { account, order, dns },
                 }
             }
             OrderState::ChallengeReady => {
                 if !self.is_token_replicated(now, subject, live) {
                     return None;
                 }
-                Call::Tell { account, order, dns }
+                Call::StartValidation { account, order, dns }
             }
             OrderState::Validating => Call::Poll { account, order },
             OrderState::Finalizing { key } => {

@@ -87,8 +87,7 @@ impl AcmeCore {
     }
 
     /// Proposes to store the result of a poll.
-    //~ on_renewal_info
-    pub(super) fn advice(
+    pub(super) fn on_renewal_info(
         &mut self,
         now: Now,
         domain: &str,

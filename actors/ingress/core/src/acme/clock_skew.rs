@@ -23,7 +23,7 @@ pub fn is_skewed(cluster: WallMs, ca_time: WallMs) -> bool {
 impl AcmeCore {
     /// Returns true if clock skew against this CA is recorded or is being proposed.
     pub(super) fn has_clock_skew(&self, directory: &str) -> bool {
-        let mut statuses = self.state.acme_standings.values();
+        let mut statuses = self.state.acme_directories.values();
         let mut in_flight = self.in_flight.iter();
         statuses.any(|status| status.directory == directory && status.clock.is_some())
             || in_flight.any(|(subject, entry)| {
@@ -35,7 +35,7 @@ impl AcmeCore {
 
     /// Rechecks the skewed clocks that are due.
     pub(super) fn recheck_clocks(&mut self, now: Now) -> Vec<Effect> {
-        let stored: Vec<_> = self.state.acme_standings.values().cloned().collect();
+        let stored: Vec<_> = self.state.acme_directories.values().cloned().collect();
         let mut effects = Vec::new();
         for status in stored {
             let Some(suspicion) = status.clock else { continue };

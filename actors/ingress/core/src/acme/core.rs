@@ -10,7 +10,7 @@ use super::schedule;
 use jaco_kit_core::{Core, Mono, Now, OpId, OpIds};
 use jaco_model::command::{AcmeChange, AcmeStep};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
-use jaco_state::{State, is_acme_due};
+use jaco_state::{State, needs_acme_sweep};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +56,7 @@ impl AcmeCore {
     /// Proposes a change and blocks the subject until the change is applied.
     pub(super) fn propose(&mut self, now: Now, subject: Subject, change: AcmeChange) -> Effect {
         let op = self.ops.next_id();
-        let due = is_acme_due(&self.state, self.wall(now));
+        let due = needs_acme_sweep(&self.state, self.wall(now));
         let seen = SubjectState::of(&self.state, &subject, due);
         let step = AcmeStep { term: self.term.unwrap_or(0), change: change.clone() };
         let entry = self.in_flight.entry(subject).or_default();
@@ -73,12 +73,12 @@ impl AcmeCore {
     pub(super) fn start_call(&mut self, now: Now, subject: Subject, call: Call) -> Effect {
         let (op, at) = (self.ops.next_id(), self.wall(now));
         self.in_flight.entry(subject).or_default().waiting = Some(Waiting::Call(op));
-        Effect::Ask { op, at, call }
+        Effect::Call { op, at, call }
     }
 
     /// Clears the in-flight entries whose change has been applied.
     fn clear_applied(&mut self, now: Now) {
-        let due = is_acme_due(&self.state, self.wall(now));
+        let due = needs_acme_sweep(&self.state, self.wall(now));
         let (state, term) = (&self.state, self.term);
         for (subject, entry) in &mut self.in_flight {
             let Some(Waiting::Step { seen, change, .. }) = &entry.waiting else { continue };
@@ -204,7 +204,7 @@ impl Core for AcmeCore {
                 self.on_proposed(now, op, result);
                 Vec::new()
             }
-            Input::Answered { op, result } => self.on_call_finished(now, op, result),
+            Input::CallFinished { op, result } => self.on_call_finished(now, op, result),
         };
         effects.extend(self.reconcile(now));
         effects

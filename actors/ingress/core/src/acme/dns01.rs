@@ -8,7 +8,7 @@ use super::in_flight::Subject;
 use jaco_kit_core::Now;
 use jaco_model::entity::{AcmeOrder, ChallengeToken};
 use jaco_model::name::challenge_name;
-use jaco_state::own_provider;
+use jaco_state::deployment_dns_provider;
 use std::time::Duration;
 
 impl AcmeCore {
@@ -39,7 +39,7 @@ impl AcmeCore {
         for token in ended {
             let Some(record) = self.record(&token) else { continue };
             // Keep the token: a later configuration may define the provider again.
-            if self.propagation(&record.provider).is_none() {
+            if self.propagation_timeout(&record.provider).is_none() {
                 continue;
             }
             let subject = Subject::Record(token.domain.clone(), token.token.clone());
@@ -51,15 +51,15 @@ impl AcmeCore {
     }
 
     /// Returns the propagation timeout of a DNS provider, or `None` if it is not defined.
-    //~ propagation_timeout
-    pub(super) fn propagation(&self, provider: &str) -> Option<Duration> {
-        let own = own_provider(&self.state, provider).map(|(own, _)| own.propagation.std());
+    pub(super) fn propagation_timeout(&self, provider: &str) -> Option<Duration> {
+        let own =
+            deployment_dns_provider(&self.state, provider).map(|(own, _)| own.propagation.std());
         own.or_else(|| self.settings.providers.get(provider).copied())
     }
 
     fn record(&self, token: &ChallengeToken) -> Option<Record> {
         let record = token.record.as_ref()?;
-        let own = own_provider(&self.state, &record.provider);
+        let own = deployment_dns_provider(&self.state, &record.provider);
         Some(Record {
             provider: record.provider.clone(),
             own: own.map(|(provider, secret)| Box::new((provider.clone(), secret.cloned()))),

@@ -18,8 +18,7 @@ pub enum Effect {
         step: AcmeStep,
     },
     /// Call a CA, name server or DNS provider. The result is exactly one `Input::CallFinished`.
-    //~ Call
-    Ask {
+    Call {
         op: OpId,
         /// Cluster time. The call is aborted if the CA's clock differs too much from it.
         at: WallMs,
@@ -88,8 +87,7 @@ pub enum Call {
         /// ARI id of the certificate that the order replaces.
         replaces: Option<String>,
         /// An order may already exist whose URL was lost. Reuse it if the CA lists it.
-        //~ find_existing
-        look: bool,
+        find_existing: bool,
     },
     /// Fetches the challenge. Returns `Challenge`, or `Verified` if none is needed.
     Challenge {
@@ -105,8 +103,7 @@ pub enum Call {
     /// Removes a record, which may already be gone. Returns `Done`.
     Unpublish(Record),
     /// Notifies the CA that the challenge is ready (RFC 8555 §7.5.1). Returns `Done`.
-    //~ StartValidation
-    Tell {
+    StartValidation {
         account: AccountRef,
         order: String,
         /// Use DNS-01 instead of HTTP-01.
@@ -134,8 +131,7 @@ pub enum Call {
 
 /// The result of a successful [`Call`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-//~ CallResponse
-pub enum Answer {
+pub enum CallResponse {
     Account {
         url: String,
         /// Must be stored, because they sign all later requests.
@@ -154,11 +150,9 @@ pub enum Answer {
     },
     NameChecked(NameCheck),
     /// The check or validation has passed.
-    //~ Verified
-    Proven,
+    Verified,
     /// The action was performed.
-    //~ Done
-    Told,
+    Done,
     /// The result is pending; poll again.
     Waiting {
         /// The CA's `Retry-After`.
@@ -183,8 +177,7 @@ pub enum Answer {
         not_after: WallMs,
     },
     /// The CA's suggested renewal window.
-    //~ RenewalInfo
-    Advice {
+    RenewalInfo {
         /// ARI id of the certificate (RFC 9773 §4.1); `None` if ARI is not available.
         id: Option<String>,
         /// Start and end of the window, not validated; `None` if they cannot be parsed.
@@ -216,10 +209,7 @@ pub enum CallFailure {
         retry_after: Option<Duration>,
     },
     /// The CA's clock differs from cluster time by more than ten minutes; the call was aborted.
-    Clock {
-        //~ ca_time
-        authority: WallMs,
-    },
+    Clock { ca_time: WallMs },
     /// A failure outside the CA: a DNS provider, a hook command or a missing key.
     Provider { detail: String },
 }

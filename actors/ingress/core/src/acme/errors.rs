@@ -8,8 +8,8 @@ use super::in_flight::Subject;
 use super::schedule;
 use jaco_kit_core::Now;
 use jaco_model::command::AcmeChange;
-use jaco_model::entity::{AcmeOrder, ClockSuspicion, OrderState};
-use jaco_state::{LimitScope, next_name_check};
+use jaco_model::entity::{AcmeOrder, CaClockSkew, OrderState};
+use jaco_state::{LimitScope, next_preflight_at};
 use std::time::Duration;
 
 /// An order that takes longer than this is abandoned.
@@ -34,10 +34,10 @@ impl AcmeCore {
         subject: &Subject,
         failure: CallFailure,
     ) -> Vec<Effect> {
-        if let CallFailure::Clock { authority } = failure {
+        if let CallFailure::Clock { ca_time: authority } = failure {
             let key = self.account_key(subject);
             let cluster = self.wall(now);
-            let suspicion = Some(ClockSuspicion { authority, cluster });
+            let suspicion = Some(CaClockSkew { authority, cluster });
             return key.map_or_else(Vec::new, |(directory, contact)| {
                 let clock = Subject::Clock(directory.clone(), contact.clone());
                 vec![self.propose(now, clock, AcmeChange::Clock { directory, contact, suspicion })]
@@ -83,7 +83,7 @@ impl AcmeCore {
         key: (String, String),
         failure: CallFailure,
     ) -> Effect {
-        let account = self.state.acme_standings.get(&key);
+        let account = self.state.acme_directories.get(&key);
         let before = account.and_then(|account| account.failure.as_ref());
         let attempts = before.map_or(0, |failure| failure.attempts);
         let (detail, wait) = match failure {
@@ -284,7 +284,7 @@ impl AcmeCore {
         let before = stored.and_then(|stored| stored.failure.as_ref());
         let retry_at = match class {
             // From here on the domain is rechecked every minute.
-            "preflight" => next_name_check(self.wall(now), self.wall(now)),
+            "preflight" => next_preflight_at(self.wall(now), self.wall(now)),
             _ => schedule::retry_at(self.wall(now), live.attempt, before, retry_after),
         };
         let change = AcmeChange::Failed {
@@ -302,7 +302,7 @@ impl AcmeCore {
         let jaco_model::spec::Challenge::Dns(name) = &live.challenge else { return None };
         let is_needed =
             !matches!(live.state, OrderState::Validating | OrderState::Finalizing { .. });
-        let is_unknown = is_needed && self.propagation(name).is_none();
+        let is_unknown = is_needed && self.propagation_timeout(name).is_none();
         is_unknown.then(|| format!("unknown DNS provider {name}"))
     }
 }

@@ -3,7 +3,7 @@
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{
-    AccountFailure, AcmeAccount, AcmeOrder, Certificate, ChallengeToken, ClockSuspicion,
+    AccountFailure, AcmeAccount, AcmeOrder, CaClockSkew, Certificate, ChallengeToken,
 };
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub(super) enum Subject {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum SubjectState {
     Account(Option<Arc<AcmeAccount>>, Option<AccountFailure>),
-    Clock(Option<ClockSuspicion>),
+    Clock(Option<CaClockSkew>),
     Domain(Option<Arc<AcmeOrder>>, Option<Arc<Certificate>>),
     Record(Option<Arc<ChallengeToken>>),
     Sweep(bool),
@@ -39,12 +39,12 @@ impl SubjectState {
         match subject {
             Subject::Account(directory, contact) => {
                 let key = key(directory, contact);
-                let status = state.acme_standings.get(&key);
+                let status = state.acme_directories.get(&key);
                 let failure = status.and_then(|status| status.failure.clone());
                 SubjectState::Account(state.acme_accounts.get(&key).cloned(), failure)
             }
             Subject::Clock(directory, contact) => {
-                let status = state.acme_standings.get(&key(directory, contact));
+                let status = state.acme_directories.get(&key(directory, contact));
                 SubjectState::Clock(status.and_then(|status| status.clock))
             }
             Subject::Domain(domain) => SubjectState::Domain(

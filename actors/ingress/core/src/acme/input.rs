@@ -1,6 +1,6 @@
 //! Inputs and settings of the ACME core.
 
-use super::effect::{Answer, CallFailure};
+use super::effect::{CallFailure, CallResponse};
 use jaco_kit_core::OpId;
 use jaco_model::{Fault, NodeId};
 use jaco_state::State;
@@ -22,10 +22,9 @@ pub enum Input {
         result: Result<(), Fault>,
     },
     /// Result of `Effect::Call`.
-    //~ CallFinished
-    Answered {
+    CallFinished {
         op: OpId,
-        result: Result<Answer, CallFailure>,
+        result: Result<CallResponse, CallFailure>,
     },
 }
 

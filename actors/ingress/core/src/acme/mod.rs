@@ -26,7 +26,7 @@ mod start_order;
 pub use caa::{CaaRecord, CaaRequest, caa_names, caa_permits};
 pub use clock_skew::is_skewed;
 pub use core::AcmeCore;
-pub use effect::{AccountRef, Answer, Call, CallFailure, Effect, Record};
+pub use effect::{AccountRef, Call, CallFailure, CallResponse, Effect, Record};
 pub use http_date::{http_date, retry_after};
 pub use input::{Input, PeerProgress, Settings};
 pub use preflight::{NameCheck, PreflightCause, PreflightFailure};

@@ -25,7 +25,7 @@ use jaco_kit_core::{Now, OpId};
 use jaco_model::WallMs;
 use jaco_model::entity::CertificateFailure;
 use jaco_model::spec::Challenge;
-use jaco_state::{AcmeWish, last_apply_at, next_name_check};
+use jaco_state::{DesiredCertificate, last_apply_at, next_preflight_at};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -73,7 +73,7 @@ impl NameWatch {
         let Some(at) = self.checked_at else { return WallMs(0) };
         match applied_at.filter(|applied| *applied > at) {
             Some(applied) => applied,
-            None => next_name_check(self.failure.retry_at, at),
+            None => next_preflight_at(self.failure.retry_at, at),
         }
     }
 
@@ -82,15 +82,15 @@ impl NameWatch {
             NameCheck::Unknown => return,
             NameCheck::Blocked { detail } => self.is_preflight() && detail != self.failure.detail,
             NameCheck::Clear { .. } if self.is_preflight() => true,
-            NameCheck::Clear { addresses, leads_here } => {
+            NameCheck::Clear { addresses, points_here } => {
                 let has_moved =
                     self.stable.as_ref().is_some_and(|stable| stable.is_disjoint(&addresses));
                 if self.stable.is_none() && self.last == addresses {
                     self.stable = Some(addresses.clone());
                 }
                 self.last = addresses;
-                self.pointed_elsewhere |= !leads_here;
-                has_moved || (leads_here && self.pointed_elsewhere)
+                self.pointed_elsewhere |= !points_here;
+                has_moved || (points_here && self.pointed_elsewhere)
             }
         };
     }
@@ -98,7 +98,11 @@ impl NameWatch {
 
 impl AcmeCore {
     /// Starts the checks that are due.
-    pub(super) fn check_names(&mut self, now: Now, wanted: &[(String, AcmeWish)]) -> Vec<Effect> {
+    pub(super) fn check_names(
+        &mut self,
+        now: Now,
+        wanted: &[(String, DesiredCertificate)],
+    ) -> Vec<Effect> {
         let wall = self.wall(now);
         let is_inherited = self.names.is_none();
         let mut before = self.names.take().unwrap_or_default();
@@ -133,7 +137,7 @@ impl AcmeCore {
         due.into_iter().map(|(domain, request)| self.check_name(now, domain, request)).collect()
     }
 
-    fn check_name(&mut self, now: Now, domain: &str, request: &AcmeWish) -> Effect {
+    fn check_name(&mut self, now: Now, domain: &str, request: &DesiredCertificate) -> Effect {
         let (op, at) = (self.next_op(), self.wall(now));
         let (directory, _) = self.select_ca(domain);
         let account = (directory.clone(), self.contact(request));
@@ -152,7 +156,7 @@ impl AcmeCore {
         }
         let (domain, challenge) = (domain.to_owned(), request.challenge.clone());
         let call = Call::CheckName { directory, account, domain, challenge, probe };
-        Effect::Ask { op, at, call }
+        Effect::Call { op, at, call }
     }
 
     /// Records the result of a check. Returns false if `op` is not a pending check.
@@ -178,7 +182,7 @@ impl AcmeCore {
 }
 
 /// Returns true if a change of the domain's DNS records could fix the failure.
-fn depends_on_dns(failure: &CertificateFailure, request: &AcmeWish) -> bool {
+fn depends_on_dns(failure: &CertificateFailure, request: &DesiredCertificate) -> bool {
     match failure.class.as_str() {
         "preflight" => true,
         "validation" => request.challenge == Challenge::Http,

@@ -60,8 +60,7 @@ pub enum NameCheck {
         addresses: BTreeSet<IpAddr>,
         /// Every address is confirmed to reach this cluster. False is inconclusive, because a node
         /// may be unable to reach its own public address.
-        //~ points_here
-        leads_here: bool,
+        points_here: bool,
     },
     /// The check failed or timed out.
     Unknown,

@@ -1,7 +1,7 @@
 //! Handles the responses to calls and proposes the resulting state changes.
 
 use super::core::AcmeCore;
-use super::effect::{Answer, Call, CallFailure, Effect};
+use super::effect::{Call, CallFailure, CallResponse, Effect};
 use super::in_flight::{Subject, Waiting};
 use super::schedule;
 use jaco_kit_core::{Now, OpId};
@@ -16,10 +16,10 @@ impl AcmeCore {
         &mut self,
         now: Now,
         op: OpId,
-        result: Result<Answer, CallFailure>,
+        result: Result<CallResponse, CallFailure>,
     ) -> Vec<Effect> {
         let found = match &result {
-            Ok(Answer::NameChecked(found)) => Some(found.clone()),
+            Ok(CallResponse::NameChecked(found)) => Some(found.clone()),
             _ => None,
         };
         if self.on_name_checked(op, found) {
@@ -34,7 +34,10 @@ impl AcmeCore {
             (Subject::Domain(domain), Ok(response)) => {
                 self.on_domain_response(now, &subject, domain, response)
             }
-            (Subject::Account(directory, contact), Ok(Answer::Account { url, credentials })) => {
+            (
+                Subject::Account(directory, contact),
+                Ok(CallResponse::Account { url, credentials }),
+            ) => {
                 let (directory, contact) = (directory.clone(), contact.clone());
                 let change = AcmeChange::Account { directory, contact, url, credentials };
                 vec![self.propose(now, subject, change)]
@@ -58,17 +61,17 @@ impl AcmeCore {
         now: Now,
         subject: &Subject,
         domain: &str,
-        response: Answer,
+        response: CallResponse,
     ) -> Vec<Effect> {
-        if let Answer::Advice { id, window, explanation, retry_after } = response {
-            let advice = self.advice(now, domain, id, window, explanation, retry_after);
+        if let CallResponse::RenewalInfo { id, window, explanation, retry_after } = response {
+            let advice = self.on_renewal_info(now, domain, id, window, explanation, retry_after);
             return advice.into_iter().collect();
         }
         let Some(live) = self.state.acme_orders.get(domain).cloned() else { return Vec::new() };
-        if let Answer::Waiting { retry_after, detail } = response {
+        if let CallResponse::Waiting { retry_after, detail } = response {
             return self.on_pending(now, subject, &live, retry_after, &detail);
         }
-        if let Answer::Invalid { kind, detail } = response {
+        if let CallResponse::Invalid { kind, detail } = response {
             let class = match (kind.as_str(), &live.state) {
                 (_, OrderState::Preflight) => "preflight",
                 ("mismatch", _) => "order_lost",
@@ -83,22 +86,22 @@ impl AcmeCore {
         let domain = domain.to_owned();
         // The order has a URL once the CA has created it.
         let change = match (response, live.url.clone()) {
-            (Answer::Proven, None) => AcmeChange::Preflighted { domain },
-            (Answer::Order { url }, None) => AcmeChange::Ordered { domain, url },
-            (Answer::Challenge { url, token, key_authorisation, record }, Some(order)) => {
+            (CallResponse::Verified, None) => AcmeChange::Preflighted { domain },
+            (CallResponse::Order { url }, None) => AcmeChange::Ordered { domain, url },
+            (CallResponse::Challenge { url, token, key_authorisation, record }, Some(order)) => {
                 // A DNS-01 challenge is not served over HTTP, so it needs no key authorisation.
                 let key_authorisation =
                     record.as_ref().map_or(key_authorisation, |_| String::new());
                 AcmeChange::Challenge { domain, order, url, token, key_authorisation, record }
             }
-            (Answer::Told, Some(order)) => AcmeChange::Validating { domain, order },
-            (Answer::Proven, Some(_)) if live.state == OrderState::Validating => {
+            (CallResponse::Done, Some(order)) => AcmeChange::Validating { domain, order },
+            (CallResponse::Verified, Some(_)) if live.state == OrderState::Validating => {
                 return vec![self.start_call(now, subject.clone(), Call::NewKey)];
             }
             // The CA already has a valid authorisation, so no challenge is needed.
-            (Answer::Proven, Some(order)) => AcmeChange::Validating { domain, order },
-            (Answer::Key(key), Some(order)) => AcmeChange::Finalizing { domain, order, key },
-            (Answer::Certificate { chain, not_before, not_after }, Some(order)) => {
+            (CallResponse::Verified, Some(order)) => AcmeChange::Validating { domain, order },
+            (CallResponse::Key(key), Some(order)) => AcmeChange::Finalizing { domain, order, key },
+            (CallResponse::Certificate { chain, not_before, not_after }, Some(order)) => {
                 AcmeChange::Issued { domain, order, chain, not_before, not_after }
             }
             _ => return Vec::new(),
@@ -112,7 +115,7 @@ impl AcmeCore {
         &mut self,
         subject: &Subject,
         live: &AcmeOrder,
-        response: &Answer,
+        response: &CallResponse,
     ) -> bool {
         let is_ready = live.state == OrderState::ChallengeReady;
         if !is_ready || live.challenge == Challenge::Http {
@@ -120,8 +123,8 @@ impl AcmeCore {
         }
         let entry = self.in_flight.entry(subject.clone()).or_default();
         match response {
-            Answer::Told if !entry.is_published => entry.is_published = true,
-            Answer::Proven if !entry.is_visible => entry.is_visible = true,
+            CallResponse::Done if !entry.is_published => entry.is_published = true,
+            CallResponse::Verified if !entry.is_visible => entry.is_visible = true,
             _ => return false,
         }
         (entry.retries, entry.backoff_until) = (0, None);
@@ -140,7 +143,7 @@ impl AcmeCore {
         if let (OrderState::ChallengeReady, Challenge::Dns(provider)) =
             (&live.state, &live.challenge)
         {
-            let limit = self.propagation(provider).unwrap_or_default();
+            let limit = self.propagation_timeout(provider).unwrap_or_default();
             let entry = self.in_flight.entry(subject.clone()).or_default();
             let since = *entry.propagating_since.get_or_insert(now.mono);
             if since.plus(limit) <= now.mono {

@@ -12,7 +12,7 @@ use jaco_kit_core::Now;
 use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{CaKind, Certificate};
-use jaco_state::{AcmeWish, order_allowed_at};
+use jaco_state::{DesiredCertificate, order_allowed_at};
 
 /// Maximum number of concurrent orders.
 const CONCURRENT_ORDERS_MAX: usize = 10;
@@ -34,7 +34,7 @@ impl AcmeCore {
     pub(super) fn start_orders(
         &mut self,
         now: Now,
-        wanted: Vec<(String, AcmeWish)>,
+        wanted: Vec<(String, DesiredCertificate)>,
     ) -> Vec<Effect> {
         let mut effects = Vec::new();
         let mut n_live = self.state.acme_orders.len() + self.n_starting();
@@ -76,7 +76,12 @@ impl AcmeCore {
     }
 
     /// Returns the order that a domain needs now, or sets a timer if it needs one later.
-    fn candidate(&mut self, now: Now, domain: &str, request: &AcmeWish) -> Option<Candidate> {
+    fn candidate(
+        &mut self,
+        now: Now,
+        domain: &str,
+        request: &DesiredCertificate,
+    ) -> Option<Candidate> {
         let wall = self.wall(now);
         let stored = self.state.certificates.get(domain).cloned();
         let stored = stored.as_deref();
@@ -129,7 +134,7 @@ impl AcmeCore {
 
     /// Returns the contact address for a domain's orders. With an external account binding, a
     /// contact without an account reuses an existing or pending account.
-    pub(super) fn contact(&self, request: &AcmeWish) -> String {
+    pub(super) fn contact(&self, request: &DesiredCertificate) -> String {
         let Settings { directory, contact, has_binding, .. } = &self.settings;
         let own = if request.contact.is_empty() { contact } else { &request.contact };
         if !has_binding {

@@ -4,7 +4,7 @@
 use super::upstream_health::EndpointState;
 use crate::table::Endpoint;
 use jaco_kit_core::Mono;
-use jaco_kit_core::hash::draw;
+use jaco_kit_core::hash::splitmix64;
 use jaco_model::spec::{LbPolicy, LoadBalancing};
 use std::borrow::Borrow;
 
@@ -69,13 +69,13 @@ pub fn choose<L: Borrow<EndpointState>>(
     let mut random = selection.random;
     let chosen = match (&selection.lb.policy, count) {
         (_, 0) => None,
-        (LbPolicy::Random, _) => nth(draw(&mut random) % count),
+        (LbPolicy::Random, _) => nth(splitmix64(&mut random) % count),
         (LbPolicy::RoundRobin, _) => nth(selection.turn % count),
         (LbPolicy::LeastRequests, 1) => nth(0),
         (LbPolicy::LeastRequests, _) => {
             // Power of two choices: draw two distinct replicas and take the less loaded.
-            let one = draw(&mut random) % count;
-            let other = (one + 1 + draw(&mut random) % (count - 1)) % count;
+            let one = splitmix64(&mut random) % count;
+            let other = (one + 1 + splitmix64(&mut random) % (count - 1)) % count;
             let pair = nth(one).into_iter().chain(nth(other));
             pair.min_by_key(|at| candidates.load(*at).running())
         }

@@ -3,7 +3,7 @@
 use super::path_interpretations::{escapes_root, has_nul, is_too_ambiguous};
 use super::request_target;
 use crate::routes::EscapesRoot;
-use crate::table::{Route, Site, Table};
+use crate::table::{Route, Table, VirtualHost};
 use jaco_model::name::ANY_HOST;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,14 +11,13 @@ use std::sync::Arc;
 impl Table {
     /// Looks up a host: the exact name, then its single-label wildcard, then `*`. `host` must be
     /// lower case, without port or trailing dot.
-    //~ virtual_host
-    pub fn site(&self, host: &str) -> Option<&Arc<Site>> {
-        self.sites.host(host).or_else(|| self.sites.get(ANY_HOST))
+    pub fn virtual_host(&self, host: &str) -> Option<&Arc<VirtualHost>> {
+        self.virtual_hosts.host(host).or_else(|| self.virtual_hosts.get(ANY_HOST))
     }
 
     /// Looks up a route by its exact domain and path.
     pub fn route(&self, domain: &str, path: &str) -> Option<&Arc<Route>> {
-        self.sites.get(domain)?.routes.get(path)
+        self.virtual_hosts.get(domain)?.routes.get(path)
     }
 }
 
@@ -43,7 +42,7 @@ pub enum MatchError {
     BadPath,
 }
 
-impl Site {
+impl VirtualHost {
     /// Matches a path as received from the client.
     pub fn find<'p>(&self, sent: &'p str) -> Result<RouteMatch<'p>, MatchError> {
         let is_bad = has_nul(sent) || is_too_ambiguous(sent);

@@ -2,7 +2,7 @@
 
 use crate::fault_indexes;
 use crate::world::{HOUR, World, deployment};
-use jaco_ingress_core::acme::{Answer, Call, CallFailure};
+use jaco_ingress_core::acme::{Call, CallFailure, CallResponse};
 use jaco_model::command::Command;
 use jaco_model::level;
 use jaco_model::spec::SecretText;
@@ -30,7 +30,7 @@ proptest! {
         prop_assert!(world.records.is_empty(), "left behind: {:?}", world.records);
         prop_assert!(world.state.challenge_tokens.is_empty());
         let mut calls = world.calls.iter().map(|(_, call)| call);
-        let validated = calls.position(|call| matches!(call, Call::Tell { .. }));
+        let validated = calls.position(|call| matches!(call, Call::StartValidation { .. }));
         let seen = world.calls.iter().position(|(_, call)| matches!(call, Call::Propagated(_)));
         prop_assert!(seen < validated, "validation started before the record had propagated");
     }
@@ -39,15 +39,15 @@ proptest! {
 #[test]
 fn a_record_that_does_not_propagate_fails_the_order() {
     let mut world = World::with_dns01();
-    world.answer = |call, n| match call {
+    world.override_response = |call, n| match call {
         Call::Propagated(_) if n == 1 => {
             let detail = "ns1.example has nothing".to_owned();
-            Some(Ok(Answer::Waiting { retry_after: None, detail }))
+            Some(Ok(CallResponse::Waiting { retry_after: None, detail }))
         }
         _ => None,
     };
     world.run_for(HOUR);
-    let n_validations = count(&world, |call| matches!(call, Call::Tell { .. }));
+    let n_validations = count(&world, |call| matches!(call, Call::StartValidation { .. }));
     assert_eq!((world.orders.len(), n_validations), (2, 1), "only the second order was validated");
     assert_eq!(world.audited("certificate_failed"), 1);
     assert!(world.records.is_empty() && world.issued().is_some());
@@ -58,7 +58,7 @@ fn a_record_that_does_not_propagate_fails_the_order() {
 #[test]
 fn a_failing_provider_is_retried_and_then_reported() {
     let mut world = World::with_dns01();
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::Publish(_) => {
             Some(Err(CallFailure::Provider { detail: "the hook ended with 3".to_owned() }))
         }
@@ -108,21 +108,21 @@ fn calls_carry_the_deployments_provider_and_secret() {
 #[test]
 fn a_provider_of_another_deployment_is_not_found() {
     let mut world = World::with_deployment_provider();
-    let name = |name: &str| jaco_state::own_provider(&world.state, name).is_some();
+    let name = |name: &str| jaco_state::deployment_dns_provider(&world.state, name).is_some();
     assert!(name("shop/zone"));
     for other in ["zone", "shop/other", "other/zone", "shop", "/zone", ""] {
         assert!(!name(other), "{other}");
     }
     world.state = jaco_state::State::default();
-    assert!(jaco_state::own_provider(&world.state, "shop/zone").is_none());
+    assert!(jaco_state::deployment_dns_provider(&world.state, "shop/zone").is_none());
 }
 
 /// If the CA reuses the token of a failed order, the record must stay.
 #[test]
 fn a_record_is_not_removed_under_an_order_that_needs_it() {
     let mut world = World::with_dns01();
-    world.answer = |call, n| match call {
-        Call::Challenge { .. } => Some(Ok(Answer::Challenge {
+    world.override_response = |call, n| match call {
+        Call::Challenge { .. } => Some(Ok(CallResponse::Challenge {
             url: "challenge".to_owned(),
             token: "the-same".to_owned(),
             key_authorisation: String::new(),
@@ -130,7 +130,7 @@ fn a_record_is_not_removed_under_an_order_that_needs_it() {
         })),
         Call::Poll { .. } if n == 1 => {
             let (kind, detail) = ("dns".to_owned(), "SERVFAIL".to_owned());
-            Some(Ok(Answer::Invalid { kind, detail }))
+            Some(Ok(CallResponse::Invalid { kind, detail }))
         }
         _ => None,
     };

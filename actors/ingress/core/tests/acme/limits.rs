@@ -2,8 +2,8 @@
 
 use crate::world::{DAY, HOUR, Outcome, START, World, deployment};
 use jaco_ingress_core::acme::{
-    AcmeCore, Answer, CaaRecord, CaaRequest, Call, CallFailure, Effect, Input, NameCheck, Settings,
-    caa_permits, is_skewed,
+    AcmeCore, CaaRecord, CaaRequest, Call, CallFailure, CallResponse, Effect, Input, NameCheck,
+    Settings, caa_permits, is_skewed,
 };
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::WallMs;
@@ -31,12 +31,12 @@ fn times(world: &World, predicate: fn(&Call) -> bool) -> Vec<u64> {
 #[test]
 fn a_domain_that_cannot_be_validated_is_not_ordered() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
-        Call::Preflight { .. } => Some(Ok(Answer::Invalid {
+    world.override_response = |call, _| match call {
+        Call::Preflight { .. } => Some(Ok(CallResponse::Invalid {
             kind: String::new(),
             detail: "a.example has no address".to_owned(),
         })),
-        Call::CheckName { .. } => Some(Ok(Answer::NameChecked(NameCheck::Blocked {
+        Call::CheckName { .. } => Some(Ok(CallResponse::NameChecked(NameCheck::Blocked {
             detail: "a.example has no address".to_owned(),
         }))),
         _ => None,
@@ -47,8 +47,8 @@ fn a_domain_that_cannot_be_validated_is_not_ordered() {
     let row = jaco_state::certificates(&world.state).remove(0);
     assert_eq!(row.state, "preflight_failed");
     assert_eq!(row.last_error.as_deref(), Some("a.example has no address"));
-    assert!(world.state.acme_standings.values().all(|stored| stored.orders.is_empty()));
-    world.answer = |_, _| None;
+    assert!(world.state.acme_directories.values().all(|stored| stored.orders.is_empty()));
+    world.override_response = |_, _| None;
     world.run_for(HOUR);
     assert!(world.issued().is_some());
 }
@@ -56,9 +56,9 @@ fn a_domain_that_cannot_be_validated_is_not_ordered() {
 #[test]
 fn clock_skew_suspends_orders() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::NewOrder { .. } | Call::Clock { .. } => {
-            Some(Err(CallFailure::Clock { authority: WallMs(START + DAY) }))
+            Some(Err(CallFailure::Clock { ca_time: WallMs(START + DAY) }))
         }
         _ => None,
     };
@@ -68,9 +68,9 @@ fn clock_skew_suspends_orders() {
     let checks = times(&world, |call| matches!(call, Call::Clock { .. }));
     assert!((4..=6).contains(&checks.len()), "every ten minutes: {checks:?}");
     assert_eq!(world.audited("clock_skew"), 1);
-    let standing = world.state.acme_standings.values().next().unwrap().clone();
+    let standing = world.state.acme_directories.values().next().unwrap().clone();
     assert_eq!(standing.clock.map(|clock| clock.authority), Some(WallMs(START + DAY)));
-    world.answer = |_, _| None;
+    world.override_response = |_, _| None;
     world.run_for(HOUR);
     assert!(world.issued().is_some());
     assert_eq!(world.audited("clock_skew_over"), 1);
@@ -86,7 +86,7 @@ fn ten_minutes_of_skew_are_tolerated() {
 #[test]
 fn bad_nonces_do_not_fail_an_order() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::Poll { .. } => Some(Err(problem("badNonce", 400, None))),
         _ => None,
     };
@@ -94,7 +94,7 @@ fn bad_nonces_do_not_fail_an_order() {
     assert_eq!(world.audited("certificate_failed"), 0);
     let polls = times(&world, |call| matches!(call, Call::Poll { .. })).len();
     assert!((30..=50).contains(&polls), "{polls} polls");
-    world.answer = |_, _| None;
+    world.override_response = |_, _| None;
     world.run_for(60_000);
     assert_eq!((world.orders.len(), world.issued().is_some()), (1, true));
 }
@@ -102,7 +102,7 @@ fn bad_nonces_do_not_fail_an_order() {
 #[test]
 fn a_rejected_account_is_recorded_in_the_state() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::NewAccount { .. } => Some(Err(problem("invalidContact", 400, None))),
         _ => None,
     };
@@ -111,7 +111,7 @@ fn a_rejected_account_is_recorded_in_the_state() {
     let row = jaco_state::certificates(&world.state).remove(0);
     assert_eq!((row.state, row.last_error.as_deref()), ("backoff", Some("it says invalidContact")));
     assert!(row.next_attempt.is_some_and(|at| at.0 > START + HOUR));
-    world.answer = |_, _| None;
+    world.override_response = |_, _| None;
     world.run_for(HOUR);
     let row = jaco_state::certificates(&world.state).remove(0);
     assert_eq!((row.state, row.last_error), ("issued", None));
@@ -121,12 +121,12 @@ fn a_rejected_account_is_recorded_in_the_state() {
 #[test]
 fn retry_after_survives_leader_changes() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::Poll { .. } => Some(Err(problem("serverInternal", 503, Some(1_800)))),
         _ => None,
     };
     world.run_for(60_000);
-    world.answer = |_, _| None;
+    world.override_response = |_, _| None;
     let waited = |world: &World| times(world, |call| matches!(call, Call::Poll { .. })).len();
     for _ in 0..27 {
         world.run_for(60_000);
@@ -139,7 +139,7 @@ fn retry_after_survives_leader_changes() {
 #[test]
 fn retry_after_beyond_the_order_timeout_fails_the_order() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, n| match call {
+    world.override_response = |call, n| match call {
         Call::Poll { .. } if n == 1 => Some(Err(problem("serverInternal", 503, Some(5 * 3600)))),
         _ => None,
     };
@@ -179,7 +179,7 @@ fn restarted_cores_do_not_reuse_operation_ids() {
         let ops: BTreeSet<OpId> = effects
             .iter()
             .map(|effect| match effect {
-                Effect::Ask { op, .. } | Effect::Propose { op, .. } => *op,
+                Effect::Call { op, .. } | Effect::Propose { op, .. } => *op,
             })
             .collect();
         (core, ops)
@@ -190,8 +190,8 @@ fn restarted_cores_do_not_reuse_operation_ids() {
     let credentials = SecretText::new("of another");
     for op in before {
         let answer =
-            Answer::Account { url: "account".to_owned(), credentials: credentials.clone() };
-        let effects = core.step(now, Input::Answered { op, result: Ok(answer) });
+            CallResponse::Account { url: "account".to_owned(), credentials: credentials.clone() };
+        let effects = core.step(now, Input::CallFinished { op, result: Ok(answer) });
         assert_eq!(effects, Vec::new());
     }
 }
@@ -201,9 +201,9 @@ fn issued_beside(answer: fn(&Call, usize) -> Option<Outcome>) -> Vec<String> {
     let routes =
         ["a.example.com", "b.example.com", "myexample.com"].map(|it| (it, Challenge::Http));
     let mut world = World::with(DIRECTORY, &["n1"], &routes[..1]);
-    world.answer = answer;
+    world.override_response = answer;
     world.run_for(60_000);
-    world.answer = |_, _| None;
+    world.override_response = |_, _| None;
     world.command(deployment(&routes)).unwrap();
     let mut issued_after = |millis| {
         world.run_for(millis);
@@ -236,12 +236,12 @@ fn a_rate_limit_holds_only_its_scope() {
 #[test]
 fn a_busy_ca_does_not_fail_the_order() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::Finalize { .. } => Some(Err(problem("rateLimited", 503, Some(5)))),
         _ => None,
     };
     world.run_for(20_000);
-    world.answer = |_, _| None;
+    world.override_response = |_, _| None;
     world.run_for(20_000);
     assert_eq!((world.orders.len(), world.issued().is_some()), (1, true));
 }
@@ -249,7 +249,7 @@ fn a_busy_ca_does_not_fail_the_order() {
 #[test]
 fn a_domain_that_caa_binds_to_the_production_account_skips_staging() {
     let mut world = World::new(Settings::PRODUCTION, &["n1"]);
-    world.answer = |call, _| {
+    world.override_response = |call, _| {
         let (Call::Preflight { directory, .. } | Call::CheckName { directory, .. }) = call else {
             return None;
         };
@@ -265,8 +265,8 @@ fn a_domain_that_caa_binds_to_the_production_account_skips_staging() {
         };
         let detail = caa_permits(&[record], &request).err()?;
         Some(Ok(match call {
-            Call::Preflight { .. } => Answer::Invalid { kind: "caa".to_owned(), detail },
-            _ => Answer::NameChecked(NameCheck::Blocked { detail }),
+            Call::Preflight { .. } => CallResponse::Invalid { kind: "caa".to_owned(), detail },
+            _ => CallResponse::NameChecked(NameCheck::Blocked { detail }),
         }))
     };
     world.run_for(10_000);

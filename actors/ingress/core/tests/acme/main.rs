@@ -9,7 +9,7 @@ mod renewal;
 mod wildcard;
 mod world;
 
-use jaco_ingress_core::acme::{Answer, Call, CallFailure, PeerProgress, Settings};
+use jaco_ingress_core::acme::{Call, CallFailure, CallResponse, PeerProgress, Settings};
 use jaco_model::NodeId;
 use jaco_model::entity::CaKind;
 use proptest::prelude::*;
@@ -65,7 +65,7 @@ fn a_staging_certificate_comes_first_and_is_not_served() {
 fn validation_starts_when_every_live_node_has_the_token() {
     let validated = |world: &World| {
         let mut calls = world.calls.iter();
-        calls.find(|(_, call)| matches!(call, Call::Tell { .. })).map(|(at, _)| *at)
+        calls.find(|(_, call)| matches!(call, Call::StartValidation { .. })).map(|(at, _)| *at)
     };
     let progress =
         |applied, up| BTreeMap::from([(NodeId::from("n2"), PeerProgress { applied, up })]);
@@ -89,7 +89,7 @@ fn validation_starts_when_every_live_node_has_the_token() {
 #[test]
 fn a_rate_limit_puts_the_account_on_hold() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, n| match call {
+    world.override_response = |call, n| match call {
         Call::NewOrder { .. } if n == 0 => Some(Err(CallFailure::Problem {
             kind: "rateLimited".to_owned(),
             detail: "too many".to_owned(),
@@ -108,10 +108,10 @@ fn a_rate_limit_puts_the_account_on_hold() {
 #[test]
 fn failed_validations_are_tried_at_growing_intervals() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::Poll { .. } => {
             let detail = "no response".to_owned();
-            Some(Ok(Answer::Invalid { kind: "unauthorized".to_owned(), detail }))
+            Some(Ok(CallResponse::Invalid { kind: "unauthorized".to_owned(), detail }))
         }
         _ => None,
     };
@@ -125,7 +125,7 @@ fn failed_validations_are_tried_at_growing_intervals() {
 #[test]
 fn an_order_times_out_after_an_hour() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::Poll { .. } => {
             let detail = "connection refused".to_owned();
             Some(Err(CallFailure::Transport { detail, retry_after: None }))

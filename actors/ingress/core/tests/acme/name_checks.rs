@@ -1,7 +1,7 @@
 //! Tests of domains whose DNS record is created after their route.
 
 use crate::world::{DAY, HOUR, START, World};
-use jaco_ingress_core::acme::{Answer, Call, NameCheck};
+use jaco_ingress_core::acme::{Call, CallResponse, NameCheck};
 use jaco_model::WallMs;
 use jaco_model::spec::Challenge;
 
@@ -16,10 +16,10 @@ fn without_address(call: &Call, _: usize) -> Option<crate::world::Outcome> {
     let detail = || "it does not resolve".to_owned();
     match call {
         Call::Preflight { .. } => {
-            Some(Ok(Answer::Invalid { kind: "dns".to_owned(), detail: detail() }))
+            Some(Ok(CallResponse::Invalid { kind: "dns".to_owned(), detail: detail() }))
         }
         Call::CheckName { .. } => {
-            Some(Ok(Answer::NameChecked(NameCheck::Blocked { detail: detail() })))
+            Some(Ok(CallResponse::NameChecked(NameCheck::Blocked { detail: detail() })))
         }
         _ => None,
     }
@@ -30,7 +30,7 @@ fn names_without_an_address_are_checked_each_minute_without_writes() {
     let names: Vec<String> = (0..50).map(|n| format!("n{n}.example")).collect();
     let routes: Vec<_> = names.iter().map(|name| (name.as_str(), Challenge::Http)).collect();
     let mut world = World::with(DIRECTORY, &["n1"], &routes);
-    world.answer = without_address;
+    world.override_response = without_address;
     world.run_for(10 * MINUTE);
     let (index, checks) = (world.state.applied_index, n_checks(&world));
     world.run_for(30 * MINUTE);
@@ -44,13 +44,13 @@ fn names_without_an_address_are_checked_each_minute_without_writes() {
 #[test]
 fn a_record_that_comes_after_days_is_found_within_a_minute() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = without_address;
+    world.override_response = without_address;
     world.run_for(40 * DAY);
     let row = jaco_state::certificates(&world.state).remove(0);
     let now = START + world.now;
     let next = row.next_attempt_at(WallMs(now)).unwrap().0;
     assert!(next > now && next <= now + MINUTE, "{} ms from now", next as i64 - now as i64);
-    world.answer = |_, _| None;
+    world.override_response = |_, _| None;
     world.run_for(MINUTE + 5_000);
     assert!(world.issued().is_some());
 }
@@ -74,8 +74,8 @@ fn a_name_that_is_moved_here_gets_its_certificate_within_two_minutes() {
 #[test]
 fn a_name_that_points_here_only_for_the_leader_is_not_ordered_more_often() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
-        Call::Poll { .. } => Some(Ok(Answer::Invalid {
+    world.override_response = |call, _| match call {
+        Call::Poll { .. } => Some(Ok(CallResponse::Invalid {
             kind: "connection".to_owned(),
             detail: "timeout".to_owned(),
         })),
@@ -90,8 +90,8 @@ fn a_name_that_points_here_only_for_the_leader_is_not_ordered_more_often() {
 #[test]
 fn names_that_change_all_the_time_do_not_use_up_the_limits() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
-        Call::Poll { .. } => Some(Ok(Answer::Invalid {
+    world.override_response = |call, _| match call {
+        Call::Poll { .. } => Some(Ok(CallResponse::Invalid {
             kind: "connection".to_owned(),
             detail: "timeout".to_owned(),
         })),
@@ -99,7 +99,7 @@ fn names_that_change_all_the_time_do_not_use_up_the_limits() {
             let odd = probe.path.bytes().last().is_some_and(|byte| byte % 2 == 1);
             let address = std::net::Ipv4Addr::new(192, 0, 2, u8::from(odd)).into();
             let addresses = [address].into();
-            Some(Ok(Answer::NameChecked(NameCheck::Clear { addresses, leads_here: odd })))
+            Some(Ok(CallResponse::NameChecked(NameCheck::Clear { addresses, points_here: odd })))
         }
         _ => None,
     };
@@ -110,7 +110,7 @@ fn names_that_change_all_the_time_do_not_use_up_the_limits() {
 #[test]
 fn an_unchanged_apply_triggers_a_name_check() {
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = without_address;
+    world.override_response = without_address;
     let at = 10 * MINUTE + 30_000;
     world.applies_at = Some(at);
     world.run_for(20 * MINUTE);

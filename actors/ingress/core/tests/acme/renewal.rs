@@ -91,7 +91,7 @@ fn ari_polls_follow_retry_after() {
     assert_eq!(polls(&world), 9, "every six hours, from the first day on");
 
     let mut world = World::new(DIRECTORY, &["n1"]);
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::RenewalInfo { .. } => Some(Err(CallFailure::Transport {
             detail: "reset".to_owned(),
             retry_after: Some(std::time::Duration::from_secs(2 * 3600)),
@@ -121,7 +121,7 @@ fn already_replaced_is_retried_without_replaces() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     let day = i64::try_from(DAY).unwrap();
     world.window = Some((5 * day, 6 * day));
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::NewOrder { replaces: Some(_), .. } => Some(Err(CallFailure::Problem {
             kind: "alreadyReplaced".to_owned(),
             detail: "it was".to_owned(),

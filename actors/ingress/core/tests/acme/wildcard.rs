@@ -46,7 +46,8 @@ fn the_wildcards_certificate_serves_names_and_none_is_ordered_for_them() {
     assert_eq!((ordered(&world, WILDCARD), ordered(&world, NAME)), (1, 0));
     assert_eq!(ordered(&world, "deep.b.a.example"), 1, "two labels below it");
     let table = table(&world);
-    let certificate = |domain| table.sites.get(domain).unwrap().certificate.clone().unwrap();
+    let certificate =
+        |domain| table.virtual_hosts.get(domain).unwrap().certificate.clone().unwrap();
     assert!(certificate(NAME) == certificate(WILDCARD));
     assert!(certificate("deep.b.a.example") != certificate(WILDCARD));
     world.run_for(200 * DAY);
@@ -57,7 +58,7 @@ fn the_wildcards_certificate_serves_names_and_none_is_ordered_for_them() {
 fn names_get_their_own_before_a_wildcard_ends_that_is_not_renewed() {
     let mut world = world();
     world.run_for(HOUR);
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::Publish(_) => Some(Err(CallFailure::Provider { detail: "no zone".to_owned() })),
         _ => None,
     };
@@ -67,14 +68,14 @@ fn names_get_their_own_before_a_wildcard_ends_that_is_not_renewed() {
     let issued = world.state.certificates[NAME].issued.clone().unwrap();
     let left = START + HOUR + 90 * DAY - issued.issued_at.0;
     assert!(left > 6 * DAY, "{} days before the end", left / DAY);
-    let served = table(&world).sites.get(NAME).unwrap().certificate.clone().unwrap();
+    let served = table(&world).virtual_hosts.get(NAME).unwrap().certificate.clone().unwrap();
     assert_eq!(served.key_pem, issued.key.reveal());
 }
 
 #[test]
 fn names_do_not_wait_for_a_failing_wildcard() {
     let mut world = world();
-    world.answer = |call, _| match call {
+    world.override_response = |call, _| match call {
         Call::Publish(_) => Some(Err(CallFailure::Provider { detail: "no zone".to_owned() })),
         _ => None,
     };
@@ -96,7 +97,7 @@ fn a_certificate_of_its_own_is_served_while_it_ends_later() {
         let issued = Some(own.clone());
         let certificate = Certificate { domain: NAME.to_owned(), issued, ..Certificate::default() };
         world.state.certificates.insert(NAME.to_owned(), Arc::new(certificate));
-        let served = table(&world).sites.get(NAME).unwrap().certificate.clone().unwrap();
+        let served = table(&world).virtual_hosts.get(NAME).unwrap().certificate.clone().unwrap();
         assert_eq!(served.chain_pem == "own", is_own, "{days}");
     }
 }

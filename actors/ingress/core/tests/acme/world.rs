@@ -1,7 +1,7 @@
 //! Test fixture: a state, a sequence of leaders and a mock CA.
 
 use jaco_ingress_core::acme::{
-    AcmeCore, Answer, Call, CallFailure, Effect, Input, NameCheck, PeerProgress, Settings,
+    AcmeCore, Call, CallFailure, CallResponse, Effect, Input, NameCheck, PeerProgress, Settings,
 };
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster};
@@ -27,7 +27,7 @@ pub(crate) const START: u64 = 1_767_225_600_000;
 /// Duration of a call in milliseconds.
 const ROUND_TRIP: u64 = 100;
 
-pub(crate) type Outcome = Result<Answer, CallFailure>;
+pub(crate) type Outcome = Result<CallResponse, CallFailure>;
 
 pub(crate) struct World {
     pub(crate) state: State,
@@ -46,8 +46,7 @@ pub(crate) struct World {
     pub(crate) crash_during_calls: BTreeSet<usize>,
     n_steps: usize,
     /// Overrides the mock CA's response, given the call and the number of orders so far.
-    //~ override_response
-    pub(crate) answer: fn(&Call, usize) -> Option<Outcome>,
+    pub(crate) override_response: fn(&Call, usize) -> Option<Outcome>,
     /// The CA's orders: the domain, and true once finalized.
     pub(crate) orders: Vec<(String, bool)>,
     /// The published TXT records.
@@ -115,7 +114,7 @@ impl World {
             lost_results: BTreeSet::new(),
             crash_during_calls: BTreeSet::new(),
             n_steps: 0,
-            answer: |_, _| None,
+            override_response: |_, _| None,
             orders: Vec::new(),
             records: BTreeSet::new(),
             window: None,
@@ -157,7 +156,7 @@ impl World {
                     let state = Arc::new(self.state.clone());
                     effects.extend(self.step(Input::StateChanged(state)));
                 }
-                Some(Effect::Ask { op, call, .. }) => {
+                Some(Effect::Call { op, call, .. }) => {
                     let n = self.calls.len();
                     let result = self.mock_ca(&call);
                     self.now += ROUND_TRIP;
@@ -165,7 +164,7 @@ impl World {
                         effects = self.start_new_leader().into();
                         continue;
                     }
-                    effects.extend(self.step(Input::Answered { op, result }));
+                    effects.extend(self.step(Input::CallFinished { op, result }));
                 }
                 None => {
                     let Some(at) = self.core.deadline().filter(|at| at.0 <= end) else { break };
@@ -189,27 +188,27 @@ impl World {
         let n_orders = self.orders.len();
         self.calls.push((self.now, call.clone()));
         self.check(call);
-        if let Some(answer) = (self.answer)(call, n_orders) {
+        if let Some(answer) = (self.override_response)(call, n_orders) {
             if matches!(call, Call::NewOrder { .. }) {
                 self.orders.push((String::new(), true));
             }
             return answer;
         }
         Ok(match call {
-            Call::NewAccount { directory, .. } => Answer::Account {
+            Call::NewAccount { directory, .. } => CallResponse::Account {
                 url: "account".to_owned(),
                 credentials: SecretText::new(directory.clone()),
             },
-            Call::NewOrder { domain, look, .. } => {
+            Call::NewOrder { domain, find_existing, .. } => {
                 let is_open = |(of, is_done): &(String, bool)| of == domain && !is_done;
-                let stored = self.orders.iter().position(is_open).filter(|_| *look);
+                let stored = self.orders.iter().position(is_open).filter(|_| *find_existing);
                 let n = stored.unwrap_or(n_orders);
                 if stored.is_none() {
                     self.orders.push((domain.clone(), false));
                 }
-                Answer::Order { url: format!("order-{n}") }
+                CallResponse::Order { url: format!("order-{n}") }
             }
-            Call::Challenge { order, dns, .. } => Answer::Challenge {
+            Call::Challenge { order, dns, .. } => CallResponse::Challenge {
                 url: "challenge".to_owned(),
                 token: format!("token-of-{order}"),
                 key_authorisation: "token.thumb".to_owned(),
@@ -217,47 +216,49 @@ impl World {
             },
             Call::Publish(record) => {
                 self.records.insert((record.name.clone(), record.value.clone()));
-                Answer::Told
+                CallResponse::Done
             }
             Call::Unpublish(record) => {
                 self.records.remove(&(record.name.clone(), record.value.clone()));
-                Answer::Told
+                CallResponse::Done
             }
             Call::Propagated(record) => {
                 let key = (record.name.clone(), record.value.clone());
                 match self.records.contains(&key) {
-                    true => Answer::Proven,
-                    false => Answer::Waiting { retry_after: None, detail: "nothing".to_owned() },
+                    true => CallResponse::Verified,
+                    false => {
+                        CallResponse::Waiting { retry_after: None, detail: "nothing".to_owned() }
+                    }
                 }
             }
-            Call::Tell { .. } | Call::Clock { .. } => Answer::Told,
-            Call::Poll { .. } if self.now < self.moved_at => Answer::Invalid {
+            Call::StartValidation { .. } | Call::Clock { .. } => CallResponse::Done,
+            Call::Poll { .. } if self.now < self.moved_at => CallResponse::Invalid {
                 kind: "unauthorized".to_owned(),
                 detail: "another server answers".to_owned(),
             },
-            Call::Poll { .. } | Call::Preflight { .. } => Answer::Proven,
-            Call::CheckName { .. } => Answer::NameChecked(NameCheck::Clear {
+            Call::Poll { .. } | Call::Preflight { .. } => CallResponse::Verified,
+            Call::CheckName { .. } => CallResponse::NameChecked(NameCheck::Clear {
                 addresses: [Ipv4Addr::new(192, 0, 2, u8::from(self.now >= self.moved_at)).into()]
                     .into(),
-                leads_here: self.is_reached && self.now >= self.moved_at,
+                points_here: self.is_reached && self.now >= self.moved_at,
             }),
-            Call::NewKey => Answer::Key(SecretText::new(self.now.to_string())),
+            Call::NewKey => CallResponse::Key(SecretText::new(self.now.to_string())),
             Call::Finalize { order, .. } => {
                 let n: usize = order.trim_start_matches("order-").parse().unwrap();
                 self.orders[n].1 = true;
                 let not_before = WallMs(START + self.now);
                 let not_after = WallMs(not_before.0 + self.lifetime);
-                Answer::Certificate { chain: START.to_string(), not_before, not_after }
+                CallResponse::Certificate { chain: START.to_string(), not_before, not_after }
             }
             Call::RenewalInfo { .. } => self.renewal_info(),
         })
     }
 
-    fn renewal_info(&self) -> Answer {
+    fn renewal_info(&self) -> CallResponse {
         let issued = self.state.certificates.values().filter_map(|stored| stored.issued.as_ref());
         let from = issued.map(|issued| issued.not_before.0).max().unwrap();
         let at = |offset: i64| WallMs(from.saturating_add_signed(offset));
-        Answer::Advice {
+        CallResponse::RenewalInfo {
             id: self.window.map(|_| format!("id-{from}")),
             window: self.window.map(|(start, end)| (at(start), at(end))),
             explanation: None,
@@ -273,7 +274,7 @@ impl World {
             let is_held = stored.held_until.is_some_and(|until| until.0 > now);
             assert!(stored.directory != account.directory || !is_held, "an account on hold");
         }
-        for stored in self.state.acme_standings.values() {
+        for stored in self.state.acme_directories.values() {
             assert!(
                 stored.directory != account.directory || stored.clock.is_none(),
                 "a wrong clock"

@@ -2,15 +2,15 @@
 
 use crate::support::{guarded, route};
 use jaco_ingress_core::request::MatchError;
-use jaco_ingress_core::{Route, Site};
+use jaco_ingress_core::{Route, VirtualHost};
 use jaco_model::DeploymentName;
 use jaco_model::spec::TlsMode;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-fn vhost(routes: impl IntoIterator<Item = Route>) -> Site {
-    Site {
+fn vhost(routes: impl IntoIterator<Item = Route>) -> VirtualHost {
+    VirtualHost {
         domain: "a.test".to_owned(),
         owner: DeploymentName::new("shop"),
         tls: TlsMode::Off,
@@ -65,7 +65,7 @@ impl Service {
     }
 
     /// Returns the route that is meant to protect `file` on this server.
-    fn owner<'s>(self, vhost: &'s Site, file: &str) -> Option<&'s Arc<Route>> {
+    fn owner<'s>(self, vhost: &'s VirtualHost, file: &str) -> Option<&'s Arc<Route>> {
         let cased = |path: &str| if self.ignores_case { path.to_lowercase() } else { path.into() };
         let file = cased(file);
         let leads = |route: &&Arc<Route>| {

@@ -3,7 +3,7 @@
 //! The expectations in `testdata/labels.txt` are written by hand, from the manuals of those proxies.
 
 use jaco_ingress_core::request::{MatchError, stripped};
-use jaco_ingress_core::{Route, Site, Table};
+use jaco_ingress_core::{Route, Table, VirtualHost};
 use jaco_manifest::{Input, LoadOptions, MemFiles, Outcome, compile, emit, load, parse_document};
 use jaco_model::spec::{DeploymentSpec, RouteSpec, TlsMode};
 use std::sync::Arc;
@@ -74,21 +74,21 @@ fn compiled(services: &str, routes_from_labels: bool) -> Outcome {
 
 fn table(spec: &DeploymentSpec) -> Table {
     let route = |it: &RouteSpec| Route::new(spec.name.clone(), it, Arc::new(it.options.clone()));
-    let sites = spec.routes.chunk_by(|a, b| a.domain == b.domain).map(|routes| Site {
+    let sites = spec.routes.chunk_by(|a, b| a.domain == b.domain).map(|routes| VirtualHost {
         domain: routes[0].domain.clone(),
         owner: spec.name.clone(),
         tls: routes[0].tls.clone(),
         certificate: None,
         routes: routes.iter().map(route).map(Arc::new).collect(),
     });
-    Table { sites: sites.map(Arc::new).collect(), ..Table::default() }
+    Table { virtual_hosts: sites.map(Arc::new).collect(), ..Table::default() }
 }
 
 /// Describes the routing result: an error status, or the upstream service, port and path with the
 /// guards applied.
 fn routing_result(table: &Table, url: &str) -> String {
     let (host, path) = url.split_at(url.find('/').expect("a path"));
-    let found = match table.site(host).map(|vhost| vhost.find(path)) {
+    let found = match table.virtual_host(host).map(|vhost| vhost.find(path)) {
         Some(Ok(found)) => found,
         Some(Err(MatchError::BadPath)) => return "400".to_owned(),
         Some(Err(MatchError::NoRoute)) | None => return "404".to_owned(),

@@ -3,7 +3,7 @@
 use crate::support::route;
 use jaco_ingress_core::request::header_values::{self, Origin};
 use jaco_ingress_core::request::{normalise, redirect_location, stripped};
-use jaco_ingress_core::{Site, Table};
+use jaco_ingress_core::{Table, VirtualHost};
 use jaco_model::DeploymentName;
 use jaco_model::name::{ANY_HOST, is_under_wildcard};
 use jaco_model::spec::{Redirect, TlsMode};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 fn table(domains: &BTreeSet<String>, paths: &BTreeSet<String>) -> Table {
     let vhost = |domain: &String| {
         let routes = paths.iter().map(|path| Arc::new(route(domain, path)));
-        Arc::new(Site {
+        Arc::new(VirtualHost {
             domain: domain.clone(),
             owner: DeploymentName::new("shop"),
             tls: TlsMode::Off,
@@ -22,7 +22,7 @@ fn table(domains: &BTreeSet<String>, paths: &BTreeSet<String>) -> Table {
             routes: routes.collect(),
         })
     };
-    Table { sites: domains.iter().map(vhost).collect(), ..Table::default() }
+    Table { virtual_hosts: domains.iter().map(vhost).collect(), ..Table::default() }
 }
 
 /// Reference model: linear search for the longest prefix.
@@ -61,7 +61,7 @@ proptest! {
         let exact = domains.iter().find(|domain| **domain == host);
         let wanted = exact.or_else(|| domains.iter().find(|it| is_under_wildcard(&host, it)));
         let wanted = wanted.or_else(|| domains.get(ANY_HOST));
-        let vhost = table.site(&host);
+        let vhost = table.virtual_host(&host);
         prop_assert_eq!(vhost.map(|vhost| &vhost.domain), wanted);
         if let Some(vhost) = vhost {
             let path = format!("/{}", path.trim_start_matches('/'));

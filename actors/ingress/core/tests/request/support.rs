@@ -25,7 +25,7 @@ pub(crate) fn endpoints(locals: &[bool]) -> Vec<Endpoint> {
         node: NodeId::new("n1"),
         is_local: *is_local,
         ready_since: WallMs(0),
-client_option: None,
+        client_option: None,
     };
     locals.iter().enumerate().map(endpoint).collect()
 }

@@ -20,13 +20,12 @@ pub struct Limits {
     /// the node limit but at least 512, because hundreds of users may share an address.
     pub client: usize,
     /// Limit per client on connections that have neither completed TLS nor sent a request.
-    //~ handshakes
-    pub young: usize,
+    pub handshakes: usize,
 }
 
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { node: Semaphore::MAX_PERMITS, client: 0, young: 64 }
+        Limits { node: Semaphore::MAX_PERMITS, client: 0, handshakes: 64 }
     }
 }
 
@@ -115,7 +114,7 @@ impl ConnectionLimiter {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         let state = clients.entry(client).or_insert_with(|| ClientState {
             connections: 0,
-            handshakes: Arc::new(Semaphore::new(self.limits.young.max(1))),
+            handshakes: Arc::new(Semaphore::new(self.limits.handshakes.max(1))),
         });
         if state.connections >= self.limits.per_client() {
             return None;
@@ -173,7 +172,11 @@ mod tests {
     use super::*;
 
     fn limiter(client: usize, max_pending: usize) -> Arc<ConnectionLimiter> {
-        Arc::new(ConnectionLimiter::new(Limits { client, young: max_pending, ..Limits::default() }))
+        Arc::new(ConnectionLimiter::new(Limits {
+            client,
+            handshakes: max_pending,
+            ..Limits::default()
+        }))
     }
 
     fn at(text: &str) -> IpAddr {

@@ -75,7 +75,7 @@ async fn establish(
     increment(&counters.connections);
     let is_balancer = in_networks(&config.proxy_protocol, from.ip().to_canonical());
     let Ok(addrs) = read_addrs(worker, &mut stream, from, is_balancer).await else {
-        increment(&counters.unproxied);
+        increment(&counters.no_proxy_header);
         return None;
     };
     let address = addrs.client.ip().to_canonical();
@@ -86,7 +86,7 @@ async fn establish(
     if !is_trusted {
         client_permit = worker.shared.limiter.try_acquire_client(address);
         if client_permit.is_none() {
-            increment(&counters.crowded);
+            increment(&counters.over_client_limit);
             worker.shared.limiter.log_rejection(config.clock.mono(), address);
             reset(&stream);
             return None;
@@ -95,7 +95,7 @@ async fn establish(
     let acquire =
         with_timeout(worker, config.header_timeout, acquire_handshake(client_permit.as_ref()));
     let Some(handshake_permit) = acquire.await else {
-        increment(&counters.crowded);
+        increment(&counters.over_client_limit);
         reset(&stream);
         return None;
     };

@@ -33,7 +33,7 @@ pub(crate) async fn accept(
     let is_claimed = |hello: &Accepted| match hello.client_hello().server_name() {
         Some(name) => {
             let name = name.trim_end_matches('.').to_ascii_lowercase();
-            shared.table.load().sites.host(&name).is_some()
+            shared.table.load().virtual_hosts.host(&name).is_some()
         }
         // A trusted proxy may request any route without SNI.
         None => is_trusted && shared.certificates.default_domain().is_some(),

@@ -150,7 +150,7 @@ impl RequestContext {
             }
             None if self.is_tls() => None,
             None => {
-                let vhost = self.table.site(&self.host)?;
+                let vhost = self.table.virtual_host(&self.host)?;
                 let route =
                     vhost.routes.get("").filter(|route| route.spec.options.acme_passthrough);
                 let passes = route.is_some_and(|route| route.spec.tls != TlsMode::Auto);
@@ -162,13 +162,14 @@ impl RequestContext {
     fn find_route<'a>(&self, uri: &'a Uri) -> Result<RouteMatch<'a>, LocalReply> {
         let none = || LocalReply::new(StatusCode::NOT_FOUND, "no_route");
         let misdirected = || LocalReply::new(StatusCode::MISDIRECTED_REQUEST, "misdirected");
-        let vhost = self.table.site(&self.host);
+        let vhost = self.table.virtual_host(&self.host);
         if let Some(name) = self.downstream.certificate_name()
             && !self.is_trusted
         {
             // Connection coalescing is allowed between hosts with the same owner and certificate.
             let vhost = vhost.ok_or_else(misdirected)?;
-            let served = if name == self.host { Some(vhost) } else { self.table.site(name) };
+            let served =
+                if name == self.host { Some(vhost) } else { self.table.virtual_host(name) };
             let served = served.ok_or_else(misdirected)?;
             let is_covered = vhost.certificate == served.certificate && vhost.owner == served.owner;
             if !is_covered || vhost.certificate.is_none() {

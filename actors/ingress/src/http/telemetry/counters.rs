@@ -18,11 +18,9 @@ pub struct Counts {
     /// TLS handshakes that failed.
     pub handshakes_failed: u64,
     /// Connections of a load balancer that did not begin with a PROXY header.
-    //~ no_proxy_header
-    pub unproxied: u64,
+    pub no_proxy_header: u64,
     /// Connections rejected by a per-client limit.
-    //~ over_client_limit
-    pub crowded: u64,
+    pub over_client_limit: u64,
     /// HTTP/2 connections closed for frame floods.
     pub floods: u64,
     /// Connections that are open.
@@ -41,10 +39,8 @@ pub(crate) struct Counters {
     pub(crate) refused: AtomicU64,
     pub(crate) retries: AtomicU64,
     pub(crate) handshakes_failed: AtomicU64,
-    //~ no_proxy_header
-    pub(crate) unproxied: AtomicU64,
-    //~ over_client_limit
-    pub(crate) crowded: AtomicU64,
+    pub(crate) no_proxy_header: AtomicU64,
+    pub(crate) over_client_limit: AtomicU64,
     pub(crate) floods: AtomicU64,
     pub(crate) open: AtomicU64,
     pub(crate) active: AtomicU64,
@@ -87,8 +83,8 @@ impl Counters {
             refused: read(&self.refused),
             retries: read(&self.retries),
             handshakes_failed: read(&self.handshakes_failed),
-            unproxied: read(&self.unproxied),
-            crowded: read(&self.crowded),
+            no_proxy_header: read(&self.no_proxy_header),
+            over_client_limit: read(&self.over_client_limit),
             floods: read(&self.floods),
             open: read(&self.open),
             active: read(&self.active),

@@ -69,8 +69,8 @@ impl RequestMetrics {
 
     pub(crate) fn read(&self) -> RequestCounts {
         let mut counts = RequestCounts {
-            answers: Vec::new(),
-            took: self.took.read(),
+            responses: Vec::new(),
+            total: self.took.read(),
             upstream: self.upstream.read(),
         };
         for (method, answers) in METHODS.into_iter().zip(&self.by_method) {
@@ -78,7 +78,7 @@ impl RequestMetrics {
             for (at, counter) in answers.enumerate() {
                 let count = counter.load(Ordering::Relaxed);
                 if count > 0 {
-                    counts.answers.push((method, code(at), count));
+                    counts.responses.push((method, code(at), count));
                 }
             }
         }
@@ -126,11 +126,9 @@ impl Histogram {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestCounts {
     /// Method, status code or class, and count. Zero counts are omitted.
-    //~ responses
-    pub answers: Vec<(&'static str, String, u64)>,
+    pub responses: Vec<(&'static str, String, u64)>,
     /// Time from the request head to the last byte of the response.
-    //~ total
-    pub took: Durations,
+    pub total: Durations,
     /// Time from forwarding the request to the upstream's response head.
     pub upstream: Durations,
 }
@@ -176,7 +174,7 @@ mod tests {
         }
         let counts = requests.read();
         let answers: Vec<_> =
-            counts.answers.iter().map(|(method, code, n)| (*method, code.as_str(), *n)).collect();
+            counts.responses.iter().map(|(method, code, n)| (*method, code.as_str(), *n)).collect();
         assert_eq!(
             answers,
             [
@@ -187,7 +185,7 @@ mod tests {
                 ("other", "200", 1),
             ]
         );
-        assert_eq!((counts.took.buckets[1], counts.took.micros), (6, 15_000));
+        assert_eq!((counts.total.buckets[1], counts.total.micros), (6, 15_000));
         assert_eq!(counts.upstream.buckets.iter().sum::<u64>(), 0);
     }
 

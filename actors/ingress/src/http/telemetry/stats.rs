@@ -9,10 +9,9 @@ use std::sync::Arc;
 
 /// Reads the statistics of a proxy. It does not keep the workers running.
 #[derive(Clone)]
-//~ StatsReader
-pub struct Meters(pub(crate) Arc<Shared>);
+pub struct StatsReader(pub(crate) Arc<Shared>);
 
-impl fmt::Debug for Meters {
+impl fmt::Debug for StatsReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Meters").finish_non_exhaustive()
     }
@@ -20,15 +19,13 @@ impl fmt::Debug for Meters {
 
 /// The proxy's statistics since startup.
 #[derive(Clone, Debug, Default)]
-//~ StatsSnapshot
-pub struct Reading {
+pub struct StatsSnapshot {
     /// Proxy-wide counters.
     pub counts: Counts,
     /// Routes that have received a request.
-    pub routes: Vec<RouteReading>,
+    pub routes: Vec<RouteStats>,
     /// Requests that matched no route.
-    //~ unrouted
-    pub strangers: RequestCounts,
+    pub unrouted: RequestCounts,
     /// Local replies with status 400 or above, by reason.
     pub rejected: BTreeMap<&'static str, u64>,
     /// Access log lines dropped by sampling or because the disk was too slow.
@@ -39,17 +36,16 @@ pub struct Reading {
 
 /// The statistics of one route.
 #[derive(Clone, Debug, Default)]
-//~ RouteStats
-pub struct RouteReading {
+pub struct RouteStats {
     pub domain: String,
     /// `<dep>/<service>`, or only the deployment for a route without a service.
     pub service: String,
     pub requests: RequestCounts,
 }
 
-impl Meters {
+impl StatsReader {
     /// Takes a snapshot.
-    pub fn read(&self) -> Reading {
+    pub fn read(&self) -> StatsSnapshot {
         let shared = &self.0;
         let table = shared.table.load_full();
         let routes =
@@ -59,16 +55,16 @@ impl Meters {
                     Some(target) => format!("{}/{}", route.deployment, target.service),
                     None => route.deployment.to_string(),
                 };
-                Some(RouteReading { domain, service, requests: counters.requests.read() })
+                Some(RouteStats { domain, service, requests: counters.requests.read() })
             });
         let upstreams = table.services.values().map(|service| {
             let name = format!("{}/{}", service.deployment, service.name);
             (name, (service.endpoints.len() as u64, u64::from(service.wanted)))
         });
-        Reading {
+        StatsSnapshot {
             counts: shared.counters.counts(),
             routes: routes.collect(),
-            strangers: shared.unrouted.read(),
+            unrouted: shared.unrouted.read(),
             rejected: shared.rejections.read(),
             unlogged: shared.access_log.skipped(),
             upstreams: upstreams.collect(),

@@ -5,7 +5,7 @@
 
 use super::session_tickets::Ticketer;
 use arc_swap::ArcSwap;
-use jaco_ingress_core::{NameIndex, Named, ServedCertificate, Site, Table};
+use jaco_ingress_core::{NameIndex, Named, ServedCertificate, Table, VirtualHost};
 use jaco_kit::Clock;
 use rustls::crypto::ring::kx_group;
 use rustls::pki_types::pem::PemObject;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// The parsed certificate of a virtual host.
 #[derive(Clone, Debug)]
 struct Loaded {
-    vhost: Arc<Site>,
+    vhost: Arc<VirtualHost>,
     /// The previous certificate if the new one failed to load.
     served: Arc<ServedCertificate>,
     key: Arc<CertifiedKey>,
@@ -45,7 +45,7 @@ impl CertificateResolver {
     pub(crate) fn load(&self, table: &Table) {
         let before = self.loaded.load();
         let mut now: Vec<Loaded> = Vec::new();
-        for vhost in &table.sites {
+        for vhost in &table.virtual_hosts {
             let Some(served) = &vhost.certificate else { continue };
             let (vhost, served, old) = (vhost.clone(), served.clone(), before.get(&vhost.domain));
             // A new host may share a wildcard certificate with the host before it.

@@ -8,7 +8,7 @@
 
 use arc_swap::ArcSwapOption;
 use jaco_ingress_core::TicketSecret;
-use jaco_kit::{Clock, Seeds};
+use jaco_kit::{Clock, Entropy};
 use jaco_kit_core::Wall;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rustls::ProtocolVersion;
@@ -87,7 +87,7 @@ impl ProducesTickets for Ticketer {
         if !is_tls13(plain) || HEAD_LEN + plain.len() + AES_256_GCM.tag_len() > MAX_TICKET_LEN {
             return None;
         }
-        let salt: [u8; SALT_LEN] = Seeds.bytes().ok()?;
+        let salt: [u8; SALT_LEN] = Entropy.bytes().ok()?;
         let mut ticket = self.period().to_be_bytes().to_vec();
         ticket.extend_from_slice(&salt);
         let key = self.key(&ticket)?;

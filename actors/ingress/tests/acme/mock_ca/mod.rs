@@ -8,7 +8,7 @@ mod server;
 pub(crate) use server::http_date;
 
 use handlers::CaState;
-use jaco_lab::{Names, loopback};
+use jaco_lab::{MockDns, loopback};
 use pki::Pki;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -83,7 +83,7 @@ struct Shared {
 pub(crate) struct MockCa {
     shared: Arc<Shared>,
     address: SocketAddr,
-    names: Names,
+    names: MockDns,
     dir: tempfile::TempDir,
 }
 
@@ -93,7 +93,7 @@ impl MockCa {
         let pki = Pki::new(dir.path());
         let somewhere = loopback();
         let log = dir.path().join("names.log");
-        let names = Names::start_here(somewhere, Some(somewhere), &log).unwrap();
+        let names = MockDns::start_here(somewhere, Some(somewhere), &log).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let shared = Arc::new(Shared::default());
@@ -106,7 +106,7 @@ impl MockCa {
     }
 
     /// Returns a name server that resolves every name.
-    pub(crate) fn names(&self) -> &Names {
+    pub(crate) fn names(&self) -> &MockDns {
         &self.names
     }
 

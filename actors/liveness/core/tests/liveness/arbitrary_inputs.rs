@@ -3,13 +3,13 @@
 use crate::network::Rng;
 use crate::single_core::{at, id, peers};
 use jaco_kit_core::{Core, OpId};
-use jaco_liveness_core::{Input, LivenessCore, Settings, Word};
+use jaco_liveness_core::{Heartbeat, Input, LivenessCore, Settings};
 use jaco_model::{ErrorCode, Fault};
 use proptest::prelude::*;
 
-fn any_heartbeat(rng: &mut Rng) -> Word {
+fn any_heartbeat(rng: &mut Rng) -> Heartbeat {
     let suspects = 0..rng.below(4);
-    Word {
+    Heartbeat {
         epoch: rng.below(3),
         impaired: rng.below(4) == 0,
         pausing: rng.below(8) == 0,
@@ -17,7 +17,7 @@ fn any_heartbeat(rng: &mut Rng) -> Word {
         applied_index: if rng.below(20) == 0 { u64::MAX } else { rng.below(9) },
         stalled_ms: u32::MAX,
         checkpoint: None,
-        ..Word::default()
+        ..Heartbeat::default()
     }
 }
 
@@ -35,16 +35,16 @@ fn any_input(rng: &mut Rng) -> Input {
                 peers.reverse();
                 peers.extend(peers.clone());
             }
-            Input::Roster(peers)
+            Input::Members(peers)
         }
         1 => Input::Leadership(rng.below(2) == 0),
         2 => Input::Applied(rng.below(u64::MAX)),
         3 if rng.below(5) == 0 => Input::Pausing,
         4 => Input::Proposed { op, result: Ok(()) },
         5 => Input::Proposed { op, result: Err(Fault::new(ErrorCode::NoLeader, "no")) },
-        6 => Input::Failed { op },
-        7 | 8 => Input::Answered { op, word: any_heartbeat(rng) },
-        _ => Input::Heard { from: id(rng.index(12)), word: any_heartbeat(rng) },
+        6 => Input::ProbeFailed { op },
+        7 | 8 => Input::ProbeSucceeded { op, heartbeat: any_heartbeat(rng) },
+        _ => Input::ProbeReceived { from: id(rng.index(12)), heartbeat: any_heartbeat(rng) },
     }
 }
 

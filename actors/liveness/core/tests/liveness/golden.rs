@@ -93,14 +93,14 @@ fn join(world: &mut World, node: &str) {
     let without: Vec<Peer> =
         gone.iter().filter(|peer| peer.name.as_str() != node).cloned().collect();
     for other in (0..gone.len()).filter(|other| *other != index(node)) {
-        world.step(other, Input::Roster(without.clone()));
-        world.step(other, Input::Roster(gone.clone()));
+        world.step(other, Input::Members(without.clone()));
+        world.step(other, Input::Members(gone.clone()));
     }
 }
 
 fn show(world: &mut World, node: usize) {
     let core = world.nodes[node].core.as_ref().unwrap();
-    let (view, word, now) = (core.view(), core.word(), world.now);
+    let (view, heartbeat, now) = (core.view(), core.heartbeat(), world.now);
     for (peer, seen) in view {
         let name = world.name(world.raft.index(&peer));
         let contact = seen.last_contact.map(|at| at.0);
@@ -112,11 +112,11 @@ fn show(world: &mut World, node: usize) {
         }
         world.lines.push(text);
     }
-    let suspects = word.suspects.len();
-    let flags = [(word.impaired, "impaired"), (word.pausing, "pausing")];
+    let suspects = heartbeat.suspects.len();
+    let flags = [(heartbeat.impaired, "impaired"), (heartbeat.pausing, "pausing")];
     let flags: Vec<&str> = flags.iter().filter(|(is_set, _)| *is_set).map(|(_, f)| *f).collect();
     world.lines.push(format!(
         "says: change {}, applied {}, {suspects} suspects, stalled {} ms {flags:?}",
-        word.epoch, word.applied_index, word.stalled_ms
+        heartbeat.epoch, heartbeat.applied_index, heartbeat.stalled_ms
     ));
 }

@@ -132,7 +132,7 @@ impl World {
         self.nodes[node].version = self.raft.version;
         self.nodes[node].members.clone_from(&members);
         self.deliver(node, Input::Applied(self.raft.version));
-        self.deliver(node, Input::Roster(members));
+        self.deliver(node, Input::Members(members));
     }
 
     /// Commits a proposal if `by` is the leader and reaches a majority.

@@ -1,7 +1,7 @@
 //! Tests of a single core: late and unknown replies, observer quorums and proposals.
 
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
-use jaco_liveness_core::{Effect, Input, LivenessCore, Peer, Settings, Word};
+use jaco_liveness_core::{Effect, Heartbeat, Input, LivenessCore, Peer, Settings};
 use jaco_model::command::Command;
 use jaco_model::{NodeId, NodeName};
 use std::collections::VecDeque;
@@ -27,7 +27,7 @@ pub(crate) fn at(millis: u64) -> Now {
 
 fn core(count: usize, voters: usize) -> LivenessCore {
     let mut core = LivenessCore::new(id(0), Settings::default(), 3);
-    assert!(core.step(at(0), Input::Roster(peers(count, voters))).is_empty());
+    assert!(core.step(at(0), Input::Members(peers(count, voters))).is_empty());
     core
 }
 
@@ -62,7 +62,7 @@ fn contact(core: &LivenessCore, peer: &NodeId) -> Option<Mono> {
 fn run_with_replies(
     core: &mut LivenessCore,
     until: u64,
-    mut reply: impl FnMut(usize) -> Option<Word>,
+    mut reply: impl FnMut(usize) -> Option<Heartbeat>,
 ) -> Vec<Command> {
     let mut commands = Vec::new();
     while let Some(deadline) = core.deadline().filter(|deadline| deadline.0 <= until) {
@@ -73,8 +73,10 @@ fn run_with_replies(
                 Effect::ProbeWitness | Effect::WitnessMissing(_) => {}
                 Effect::Probe { op, peer, .. } => {
                     let peer = (0..99).find(|n| id(*n) == peer).unwrap();
-                    if let Some(word) = reply(peer) {
-                        effects.extend(core.step(at(deadline.0), Input::Answered { op, word }));
+                    if let Some(heartbeat) = reply(peer) {
+                        effects.extend(
+                            core.step(at(deadline.0), Input::ProbeSucceeded { op, heartbeat }),
+                        );
                     }
                 }
                 Effect::Propose { command, .. } => commands.push(command),
@@ -94,7 +96,7 @@ fn is_declared(suspecting: usize, clear: usize, impaired: usize) -> bool {
         let suspects = (peer <= suspecting).then(|| id(7)).into_iter().collect();
         let is_impaired = peer > suspecting + clear && peer <= suspecting + clear + impaired;
         let is_there = peer <= suspecting + clear + impaired;
-        is_there.then(|| Word { suspects, impaired: is_impaired, ..Word::default() })
+        is_there.then(|| Heartbeat { suspects, impaired: is_impaired, ..Heartbeat::default() })
     });
     commands.iter().any(|command| match command {
         Command::SetLiveness { node, up: false, .. } => *node == id(7),
@@ -130,7 +132,7 @@ fn a_leader_that_reaches_a_node_does_not_declare_it_down() {
     core.step(at(0), Input::Leadership(true));
     let commands = run_with_replies(&mut core, 20_000, |peer| {
         let suspects = (peer < 7).then(|| id(7)).into_iter().collect();
-        Some(Word { suspects, ..Word::default() })
+        Some(Heartbeat { suspects, ..Heartbeat::default() })
     });
     assert!(commands.is_empty(), "{commands:?}");
 }
@@ -144,10 +146,10 @@ fn a_node_is_declared_up_once_it_has_caught_up() {
     for (epoch, applied_index, expected) in cases {
         let mut core = LivenessCore::new(id(0), Settings::default(), 3);
         core.step(at(0), Input::Applied(50));
-        core.step(at(0), Input::Roster(members.clone()));
+        core.step(at(0), Input::Members(members.clone()));
         core.step(at(0), Input::Leadership(true));
-        let word = Word { epoch, applied_index, ..Word::default() };
-        let commands = run_with_replies(&mut core, 30_000, |_| Some(word.clone()));
+        let heartbeat = Heartbeat { epoch, applied_index, ..Heartbeat::default() };
+        let commands = run_with_replies(&mut core, 30_000, |_| Some(heartbeat.clone()));
         assert_eq!(!commands.is_empty(), expected, "{epoch} {applied_index}");
     }
 }
@@ -156,15 +158,15 @@ fn a_node_is_declared_up_once_it_has_caught_up() {
 fn replies_before_going_down_do_not_count_towards_recovery() {
     let mut members = peers(3, 3);
     let mut core = core(3, 3);
-    run_with_replies(&mut core, 60_000, |_| Some(Word::default()));
+    run_with_replies(&mut core, 60_000, |_| Some(Heartbeat::default()));
     members[2].is_down = true;
     members[2].epoch = 1;
-    core.step(at(60_000), Input::Roster(members));
+    core.step(at(60_000), Input::Members(members));
     core.step(at(60_000), Input::Leadership(true));
-    let word = Word { epoch: 1, ..Word::default() };
-    let early = run_with_replies(&mut core, 60_500, |_| Some(word.clone()));
+    let heartbeat = Heartbeat { epoch: 1, ..Heartbeat::default() };
+    let early = run_with_replies(&mut core, 60_500, |_| Some(heartbeat.clone()));
     assert!(early.is_empty(), "{early:?}");
-    assert_eq!(run_with_replies(&mut core, 61_500, |_| Some(word.clone())).len(), 1);
+    assert_eq!(run_with_replies(&mut core, 61_500, |_| Some(heartbeat.clone())).len(), 1);
 }
 
 #[test]
@@ -172,13 +174,13 @@ fn a_reply_after_the_timeout_is_ignored() {
     let mut early = core(3, 3);
     let (sent, op, peer) = first_probe(&mut early);
     run_without_replies(&mut early, sent + 399);
-    early.step(at(sent + 399), Input::Answered { op, word: Word::default() });
+    early.step(at(sent + 399), Input::ProbeSucceeded { op, heartbeat: Heartbeat::default() });
     assert_eq!(contact(&early, &peer), Some(Mono(sent + 399)));
 
     let mut late = core(3, 3);
     let (sent, op, peer) = first_probe(&mut late);
     run_without_replies(&mut late, sent + 399);
-    late.step(at(sent + 400), Input::Answered { op, word: Word::default() });
+    late.step(at(sent + 400), Input::ProbeSucceeded { op, heartbeat: Heartbeat::default() });
     assert_eq!(contact(&late, &peer), None);
 }
 
@@ -186,9 +188,9 @@ fn a_reply_after_the_timeout_is_ignored() {
 fn a_reply_counts_once() {
     let mut core = core(3, 3);
     let (sent, op, peer) = first_probe(&mut core);
-    core.step(at(sent + 10), Input::Answered { op, word: Word::default() });
-    core.step(at(sent + 20), Input::Answered { op, word: Word::default() });
-    core.step(at(sent + 30), Input::Failed { op });
+    core.step(at(sent + 10), Input::ProbeSucceeded { op, heartbeat: Heartbeat::default() });
+    core.step(at(sent + 20), Input::ProbeSucceeded { op, heartbeat: Heartbeat::default() });
+    core.step(at(sent + 30), Input::ProbeFailed { op });
     assert_eq!(contact(&core, &peer), Some(Mono(sent + 10)));
 }
 
@@ -196,8 +198,8 @@ fn a_reply_counts_once() {
 fn heartbeats_from_non_peers_are_ignored() {
     let mut core = core(3, 3);
     for from in [id(0), id(77)] {
-        let word = Word { applied_index: 9, ..Word::default() };
-        core.step(at(1), Input::Heard { from, word });
+        let heartbeat = Heartbeat { applied_index: 9, ..Heartbeat::default() };
+        core.step(at(1), Input::ProbeReceived { from, heartbeat });
     }
     assert!(core.view().values().all(|peer| peer.last_contact.is_none()));
 }
@@ -239,10 +241,10 @@ fn a_heartbeat_lists_at_most_64_suspects() {
     let emitted = run_without_replies(&mut core, 3_000);
     let Some((_, Effect::Suspects(all))) = emitted.last() else { panic!("{emitted:?}") };
     assert_eq!(all.len(), 119);
-    let word = core.word();
-    assert_eq!(word.suspects.len(), 64);
-    assert!(word.impaired, "all its probes failed");
-    assert_eq!(Word::decode(&word.encode()).unwrap(), word);
+    let heartbeat = core.heartbeat();
+    assert_eq!(heartbeat.suspects.len(), 64);
+    assert!(heartbeat.impaired, "all its probes failed");
+    assert_eq!(Heartbeat::decode(&heartbeat.encode()).unwrap(), heartbeat);
 }
 
 #[test]
@@ -250,12 +252,12 @@ fn a_restart_that_does_not_come_is_announced_for_thirty_seconds() {
     let mut core = core(3, 3);
     let effects = core.step(at(5), Input::Pausing);
     let everybody = effects.iter().all(|effect| match effect {
-        Effect::Probe { word, .. } => word.pausing,
+        Effect::Probe { heartbeat, .. } => heartbeat.pausing,
         _ => false,
     });
     assert!(effects.len() == 2 && everybody, "{effects:?}");
     run_without_replies(&mut core, 29_900);
-    assert!(core.word().pausing);
+    assert!(core.heartbeat().pausing);
     run_without_replies(&mut core, 30_700);
-    assert!(!core.word().pausing);
+    assert!(!core.heartbeat().pausing);
 }

@@ -3,7 +3,7 @@
 use crate::network::{Network, Rng};
 use crate::raft::{Declared, Raft};
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
-use jaco_liveness_core::{Effect, Input, LivenessCore, Peer, Settings, Word};
+use jaco_liveness_core::{Effect, Heartbeat, Input, LivenessCore, Peer, Settings};
 use jaco_model::command::Command;
 use jaco_model::{NodeId, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ pub(crate) struct Node {
 
 #[derive(Clone, Debug)]
 enum Event {
-    Probe { from: usize, incarnation: u64, op: OpId, to: usize, word: Word },
+    Probe { from: usize, incarnation: u64, op: OpId, to: usize, heartbeat: Heartbeat },
     Input { to: usize, incarnation: u64, input: Input },
     Propose { by: usize, incarnation: u64, op: OpId, command: Command },
     Tick,
@@ -156,7 +156,7 @@ impl World {
         host.core = Some(LivenessCore::new(host.id.clone(), Settings::default(), seed));
         let (version, members) = (host.version, host.members.clone());
         self.deliver(node, Input::Applied(version));
-        self.deliver(node, Input::Roster(members));
+        self.deliver(node, Input::Members(members));
     }
 
     /// Kills a daemon. With `silently`, the host is gone too and probes time out.
@@ -227,8 +227,8 @@ impl World {
             return;
         }
         match event {
-            Event::Probe { from, incarnation, op, to, word } => {
-                self.probed(from, incarnation, op, to, word)
+            Event::Probe { from, incarnation, op, to, heartbeat } => {
+                self.probed(from, incarnation, op, to, heartbeat)
             }
             Event::Input { to, input, .. } => self.step(to, input),
             Event::Propose { by, op, command, .. } => {
@@ -242,16 +242,16 @@ impl World {
         }
     }
 
-    fn probed(&mut self, from: usize, incarnation: u64, op: OpId, to: usize, word: Word) {
-        let word = Word::decode(&word.encode()).unwrap();
+    fn probed(&mut self, from: usize, incarnation: u64, op: OpId, to: usize, heartbeat: Heartbeat) {
+        let heartbeat = Heartbeat::decode(&heartbeat.encode()).unwrap();
         let is_alive = self.nodes[to].core.is_some();
         if is_alive {
             let id = self.nodes[from].id.clone();
-            self.step(to, Input::Heard { from: id, word });
+            self.step(to, Input::ProbeReceived { from: id, heartbeat });
         }
         let input = match &self.nodes[to].core {
-            Some(core) => Input::Answered { op, word: core.word() },
-            None if self.nodes[to].refuses => Input::Failed { op },
+            Some(core) => Input::ProbeSucceeded { op, heartbeat: core.heartbeat() },
+            None if self.nodes[to].refuses => Input::ProbeFailed { op },
             None => return,
         };
         if let Some(delay) = self.network.delay(&mut self.rng, to, from) {
@@ -285,14 +285,17 @@ impl World {
         let incarnation = self.nodes[by].incarnation;
         for effect in effects {
             match effect {
-                Effect::Probe { op, peer, word } => {
+                Effect::Probe { op, peer, heartbeat } => {
                     let to = self.raft.index(&peer);
                     self.probes += 1;
                     if self.log_probes {
                         self.note(&format!("{} probes {}", name(by), name(to)));
                     }
                     if let Some(delay) = self.network.delay(&mut self.rng, by, to) {
-                        self.after(delay, Event::Probe { from: by, incarnation, op, to, word });
+                        self.after(
+                            delay,
+                            Event::Probe { from: by, incarnation, op, to, heartbeat },
+                        );
                     }
                 }
                 Effect::ProbeWitness => {

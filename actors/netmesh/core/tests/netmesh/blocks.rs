@@ -95,8 +95,7 @@ fn service() -> ServiceSpec {
 /// A deployment with one replica on the first node.
 fn deploy(state: &mut State, deployment: &str) {
     let web = ServiceName::from("web");
-    let pin =
-        ImagePin::registry("web:1", "sha256:1");
+    let pin = ImagePin::registry("web:1", "sha256:1");
     let deployment = DeploymentName::from(deployment);
     let apply = ApplyDeployment {
         spec: DeploymentSpec {

@@ -4,7 +4,7 @@ use crate::fixture::{Kernel, endpoint, mesh, peer};
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::NodeId;
 use jaco_netmesh_core::{
-    Change, Effect, Input, MeshFault, MeshView, NetmeshCore, Notice, PathCondition, PeerChange,
+    Change, Effect, Input, MeshError, MeshView, NetmeshCore, Notice, PathCondition, PeerChange,
     Probe, Settings,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -89,7 +89,7 @@ impl Net {
         let at = self.now / 100;
         let passes = |to: u8, size: u16| !self.cut.contains(&(number, to)) && size <= self.largest;
         let node = self.nodes.get_mut(&number)?;
-        let refused = || MeshFault { op: "test", reason: "refused".to_owned() };
+        let refused = || MeshError { op: "test", reason: "refused".to_owned() };
         match effect {
             Effect::Observe { op, .. } => {
                 for peer in node.kernel.installed.peers.values_mut() {
@@ -127,7 +127,7 @@ impl Net {
                 node.log.push(format!("{:>4}.{} {}", at / 10, at % 10, describe_notice(&notice)));
                 None
             }
-            Effect::Show(view) => {
+            Effect::PublishStatus(view) => {
                 node.view = view;
                 None
             }
@@ -269,7 +269,7 @@ fn drift_is_repaired_and_failed_observations_are_retried() {
 fn an_interface_deleted_without_an_event_is_recreated() {
     let mut net = Net::new(3);
     net.run(2_000);
-    net.kernel(1).installed.lose_device();
+    net.kernel(1).installed.delete_device();
     net.nodes.get_mut(&1).unwrap().rejects = true;
     net.cut(1, 2);
     net.cut(2, 1);
@@ -313,7 +313,7 @@ fn a_stale_state_removes_nothing_from_an_existing_tunnel() {
     let mut net = Net::new(3);
     net.run(2_000);
     net.log(1);
-    net.deliver(1, Input::Doubted(true));
+    net.deliver(1, Input::StateMayBeStale(true));
     let mut old = mesh([peer(2, &["10.81.0.0/26"])]);
     old.pool = "10.80.0.0/13".parse().unwrap();
     let now = net.clock();
@@ -322,7 +322,7 @@ fn a_stale_state_removes_nothing_from_an_existing_tunnel() {
     net.run(2_000);
     assert_eq!(net.kernel(1).installed.peers.len(), 2);
     assert_eq!(net.kernel(1).installed.routes.len(), 4);
-    net.deliver(1, Input::Doubted(false));
+    net.deliver(1, Input::StateMayBeStale(false));
     assert_eq!(net.kernel(1).installed.peers.len(), 1);
     assert_eq!(net.kernel(1).installed.routes.len(), 2);
 }

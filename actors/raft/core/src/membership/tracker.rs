@@ -108,8 +108,7 @@ impl MemberTracker {
     }
 
     /// Marks a planner run as due if the deadline has passed, and clears the deadline.
-    //~ advance
-    pub(crate) fn pass(&mut self, now: Mono) {
+    pub(crate) fn advance(&mut self, now: Mono) {
         if self.next.take_if(|at| *at <= now).is_some() {
             self.is_due = true;
         }
@@ -138,15 +137,14 @@ impl MemberTracker {
     }
 
     /// Schedules another planner run.
-    //~ retry_later
-    pub(crate) fn wait(&mut self, now: Mono) {
+    pub(crate) fn retry_later(&mut self, now: Mono) {
         self.next = Some(now.plus(REPLAN_INTERVAL));
     }
 
     /// Records the start of a leadership transfer.
     pub(crate) fn record_transfer(&mut self, now: Mono) {
         self.last_transfer = Some(now);
-        self.wait(now);
+        self.retry_later(now);
     }
 
     /// Records which members are caught up. `peer_progress` covers all members but the leader.

@@ -16,8 +16,7 @@ use crate::validate_message;
 
 impl RaftCore {
     /// Feeds one input to the raft node.
-    //~ handle_input
-    pub(super) fn take(&mut self, input: Input, out: &mut Vec<Effect>) {
+    pub(super) fn handle_input(&mut self, input: Input, out: &mut Vec<Effect>) {
         match input {
             Input::Propose { op, data } => self.propose(op, data, out),
             Input::ChangeMembers { op, change } => self.change_members(op, change, out),
@@ -95,7 +94,7 @@ impl RaftCore {
         }
         if let Some(acknowledged) = validate_message::detect_rollback(&message, &self.node.raft) {
             let last = self.node.raft.raft_log.last_index();
-            return self.halt(Error::Forgotten { last, acknowledged }, out);
+            return self.halt(Error::LogRolledBack { last, acknowledged }, out);
         }
         if self.node.raft.state == StateRole::Leader && self.node.raft.prs().get(from).is_some() {
             self.tracker.record_contact(self.now.mono, from);

@@ -30,14 +30,16 @@ impl RaftCore {
             Plan::Settled => self.tracker.settle(),
             Plan::Change(change) if may_act => {
                 if !self.propose_members(change) {
-                    self.tracker.wait(now);
+                    self.tracker.retry_later(now);
                 }
             }
             Plan::TransferLeadership(to) if may_act => {
                 self.node.transfer_leader(to);
                 self.tracker.record_transfer(now);
             }
-            Plan::Wait | Plan::Change(_) | Plan::TransferLeadership(_) => self.tracker.wait(now),
+            Plan::Wait | Plan::Change(_) | Plan::TransferLeadership(_) => {
+                self.tracker.retry_later(now)
+            }
         }
     }
 

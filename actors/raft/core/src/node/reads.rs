@@ -48,13 +48,15 @@ impl RaftCore {
 
     /// Completes the reads whose index is applied by the effects emitted so far.
     pub(super) fn complete_reads(&mut self, out: &mut Vec<Effect>) {
-        let completed = self.reads.answer(self.applied.index);
+        let completed = self.reads.take_completed(self.applied.index);
         out.extend(completed.into_iter().map(|(op, index)| Effect::ReadReady { op, index }));
     }
 
     /// Fails the reads that have timed out.
     pub(super) fn expire_reads(&mut self, out: &mut Vec<Effect>) {
         let why = Rejection::Unknown;
-        out.extend(self.reads.pass(self.now.mono).into_iter().map(|op| Effect::Failed { op, why }));
+        out.extend(
+            self.reads.expire(self.now.mono).into_iter().map(|op| Effect::Failed { op, why }),
+        );
     }
 }

@@ -126,7 +126,7 @@ impl RaftCore {
         self.members = file.meta.members.clone();
         self.members_unsaved = None;
         self.applied = at;
-        self.snapshots.forget();
+        self.snapshots.reset();
         let (members, data) = (self.members.clone(), file.data.clone());
         out.push(Effect::Restore { at, members, data });
     }

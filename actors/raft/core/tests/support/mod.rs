@@ -16,7 +16,8 @@ pub(crate) struct Random(u64);
 
 impl Random {
     pub(crate) fn below(&mut self, n: usize) -> usize {
-        usize::try_from(jaco_kit_core::hash::draw(&mut self.0) % n as u64).expect("below a usize")
+        usize::try_from(jaco_kit_core::hash::splitmix64(&mut self.0) % n as u64)
+            .expect("below a usize")
     }
 }
 

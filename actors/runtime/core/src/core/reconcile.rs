@@ -41,7 +41,7 @@ impl RuntimeCore {
             if let Some(mut task) = Task::new(instance.clone(), record.clone(), retries) {
                 // The last observation found no container of it that could be adopted.
                 if known {
-                    task.begin();
+                    task.skip_adoption();
                 }
                 task.changed_at = self.input_count;
                 self.tasks.insert(instance.id.clone(), task);
@@ -103,7 +103,7 @@ impl RuntimeCore {
             return;
         }
         let orphans = orphans.iter().filter(listed).copied();
-        self.orphans.found(orphans, &self.settings, self.seed);
+        self.orphans.add(orphans, &self.settings, self.seed);
         self.needs_gc = true;
     }
 }

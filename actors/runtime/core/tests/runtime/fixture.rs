@@ -191,7 +191,9 @@ fn hook(command: &str) -> Hook {
 
 /// Applies the services as the whole deployment.
 pub(crate) fn apply(services: &[ServiceSpec]) -> Command {
-    let pin = |service: &ServiceSpec| ImagePin::registry(service.container.image.clone(), format!("sha256:{}", service.name));
+    let pin = |service: &ServiceSpec| {
+        ImagePin::registry(service.container.image.clone(), format!("sha256:{}", service.name))
+    };
     let images = services.iter().map(|service| (service.name.clone(), pin(service))).collect();
     let keys = services.iter().flat_map(|service| &service.container.mounts);
     let volumes = keys.filter_map(|mount| match &mount.kind {

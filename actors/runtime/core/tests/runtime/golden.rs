@@ -107,7 +107,7 @@ impl Script {
         match (verb, words) {
             ("engine", what) => self.engine(what),
             ("daemon", ["restart"]) => world.restart_core(),
-            ("doubt", [word]) => world.deliver(Input::Doubted(*word == "on")),
+            ("doubt", [word]) => world.deliver(Input::StateMayBeStale(*word == "on")),
             ("settings", words) => {
                 world.settings.needs_isolation = words.contains(&"isolation");
                 world.settings.has_dns = words.contains(&"dns");

@@ -14,7 +14,7 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
             };
             return list.iter().map(line).collect();
         }
-        Effect::Seated(addresses) => {
+        Effect::LocalAddresses(addresses) => {
             let format_entry =
                 |(id, addresses): (_, &std::collections::BTreeMap<String, String>)| {
                     format!(" {id} {}", addresses.values().cloned().collect::<Vec<_>>().join(","))

@@ -5,7 +5,7 @@ use crate::apply::Tx;
 use crate::query::ORDERS_WINDOW;
 use jaco_model::Fault;
 use jaco_model::command::AcmeChange;
-use jaco_model::entity::{AccountFailure, AcmeAccount, AcmeStanding};
+use jaco_model::entity::{AccountFailure, AcmeAccount, AcmeDirectoryState};
 
 /// Maximum number of order timestamps to keep. It exceeds every order budget.
 const ORDERS_KEPT: usize = 300;
@@ -27,10 +27,10 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
                 held_until: None,
                 term,
             });
-            if let Some(directory_state) = tx.state.acme_standings.get(&key).cloned() {
+            if let Some(record) = tx.state.acme_directories.get(&key).cloned() {
                 put_directory_state(
                     tx,
-                    AcmeStanding { failure: None, term, ..directory_state.as_ref().clone() },
+                    AcmeDirectoryState { failure: None, term, ..record.as_ref().clone() },
                 );
             }
         }
@@ -39,31 +39,27 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
             if tx.state.acme_accounts.contains_key(&key) {
                 return Err(stale(format!("there is an account at {directory} already")));
             }
-            let directory_state = load_directory_state(tx, &key, term)?;
-            let before = directory_state.failure.as_ref();
+            let record = load_directory_state(tx, &key, term)?;
+            let before = record.failure.as_ref();
             let failure = AccountFailure {
                 detail: detail.clone(),
                 attempts: before.map_or(1, |before| before.attempts.saturating_add(1)),
                 since: before.map_or(tx.now, |before| before.since),
                 retry_at: *retry_at,
             };
-            put_directory_state(
-                tx,
-                AcmeStanding { failure: Some(failure), term, ..directory_state },
-            );
+            put_directory_state(tx, AcmeDirectoryState { failure: Some(failure), term, ..record });
         }
         AcmeChange::Clock { directory, contact, suspicion } => {
-            let directory_state =
-                load_directory_state(tx, &(directory.clone(), contact.clone()), term)?;
-            if directory_state.clock == *suspicion {
+            let record = load_directory_state(tx, &(directory.clone(), contact.clone()), term)?;
+            if record.clock == *suspicion {
                 return Err(stale(format!("nothing is new about the clock of {directory}")));
             }
-            if directory_state.clock.is_some() != suspicion.is_some() {
+            if record.clock.is_some() != suspicion.is_some() {
                 let facts = [("directory", directory.clone())];
                 let is_over = suspicion.is_none();
                 tx.audit(if is_over { "clock_skew_over" } else { "clock_skew" }, &facts);
             }
-            put_directory_state(tx, AcmeStanding { clock: *suspicion, term, ..directory_state });
+            put_directory_state(tx, AcmeDirectoryState { clock: *suspicion, term, ..record });
         }
         AcmeChange::AccountLost { directory, contact, url } => {
             let key = (directory.clone(), contact.clone());
@@ -87,11 +83,11 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
 
 /// Counts an order against the CA's rate limits.
 pub(super) fn count(tx: &mut Tx<'_>, term: u64, key: Key) {
-    let known = tx.state.acme_standings.get(&key).map(|known| known.as_ref().clone());
-    let mut directory_state = known.unwrap_or_else(|| empty(&key));
-    directory_state.orders.push(tx.now);
-    directory_state.term = directory_state.term.max(term);
-    put_directory_state(tx, directory_state);
+    let known = tx.state.acme_directories.get(&key).map(|known| known.as_ref().clone());
+    let mut record = known.unwrap_or_else(|| empty(&key));
+    record.orders.push(tx.now);
+    record.term = record.term.max(term);
+    put_directory_state(tx, record);
 }
 
 /// Returns the account, unless it was written in a later term.
@@ -104,26 +100,26 @@ fn account(tx: &Tx<'_>, key: &Key, term: u64) -> Result<AcmeAccount, Fault> {
     Ok(account.as_ref().clone())
 }
 
-fn empty((directory, contact): &Key) -> AcmeStanding {
+fn empty((directory, contact): &Key) -> AcmeDirectoryState {
     let (directory, contact) = (directory.clone(), contact.clone());
-    AcmeStanding { directory, contact, ..AcmeStanding::default() }
+    AcmeDirectoryState { directory, contact, ..AcmeDirectoryState::default() }
 }
 
 /// Returns the directory state, unless it was written in a later term.
-fn load_directory_state(tx: &Tx<'_>, key: &Key, term: u64) -> Result<AcmeStanding, Fault> {
-    let known = tx.state.acme_standings.get(key).map(|known| known.as_ref().clone());
-    let directory_state = known.unwrap_or_else(|| empty(key));
-    if directory_state.term > term {
+fn load_directory_state(tx: &Tx<'_>, key: &Key, term: u64) -> Result<AcmeDirectoryState, Fault> {
+    let known = tx.state.acme_directories.get(key).map(|known| known.as_ref().clone());
+    let record = known.unwrap_or_else(|| empty(key));
+    if record.term > term {
         return Err(stale(format!("a later leader has written about {}", key.0)));
     }
-    Ok(directory_state)
+    Ok(record)
 }
 
 /// Stores the directory state, dropping orders that have left the rate limit window.
-fn put_directory_state(tx: &mut Tx<'_>, mut directory_state: AcmeStanding) {
+fn put_directory_state(tx: &mut Tx<'_>, mut record: AcmeDirectoryState) {
     let now = tx.now;
-    directory_state.orders.retain(|at| now.0.saturating_sub(at.0) < ORDERS_WINDOW.0);
-    let n_extra = directory_state.orders.len().saturating_sub(ORDERS_KEPT);
-    directory_state.orders.drain(..n_extra);
-    tx.state.put(directory_state);
+    record.orders.retain(|at| now.0.saturating_sub(at.0) < ORDERS_WINDOW.0);
+    let n_extra = record.orders.len().saturating_sub(ORDERS_KEPT);
+    record.orders.drain(..n_extra);
+    tx.state.put(record);
 }

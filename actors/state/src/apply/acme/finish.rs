@@ -2,7 +2,7 @@
 
 use super::{UNUSED_KEPT, certificate_or_default, emit_changed};
 use crate::apply::Tx;
-use crate::query::{CERTIFICATES_WINDOW, acme_domains, is_acme_due, is_token_expired};
+use crate::query::{CERTIFICATES_WINDOW, acme_domains, is_token_expired, needs_acme_sweep};
 use jaco_model::entity::{
     AcmeOrder, CaKind, Certificate, CertificateFailure, ChallengeToken, IssuedCertificate,
 };
@@ -97,7 +97,7 @@ pub(super) fn fail(
 
 pub(super) fn sweep(tx: &mut Tx<'_>) {
     let now = tx.now;
-    if !is_acme_due(tx.state, now) {
+    if !needs_acme_sweep(tx.state, now) {
         return;
     }
     let all = tx.state.challenge_tokens.values();

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use jaco_dns_core::{Attachment, ContainerEntry, Description, ServiceEntry, Zones};
+use jaco_dns_core::{Attachment, ContainerEntry, ServiceEntry, ZoneInput, Zones};
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
 
@@ -68,7 +68,7 @@ pub(super) fn zones() -> Result<Zones> {
         is_running: true,
         is_ready: true,
         is_local,
-        is_lodger: false,
+        shares_namespace: false,
         manages_routes: false,
         forwarders: Vec::new(),
     };
@@ -82,12 +82,12 @@ pub(super) fn zones() -> Result<Zones> {
         networks: [(scope.clone(), Vec::new())].into(),
         ports: Vec::new(),
     });
-    let description = Description {
+    let description = ZoneInput {
         pool: Some("10.80.0.0/12".parse().context("no prefix")?),
         deployments: [deployment.clone()].into(),
         services: services.collect(),
         containers,
-        ..Description::default()
+        ..ZoneInput::default()
     };
     Ok(Zones::build(&description, 1))
 }
@@ -99,14 +99,14 @@ pub(super) fn shared_zones() -> Result<Arc<Zones>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_dns_core::{Transport, respond_alone};
+    use jaco_dns_core::{Transport, respond_locally};
 
     #[test]
     fn every_query_is_answered_for_the_first_and_the_last_client() {
         let zones = zones().unwrap();
         for (query, address) in queries().unwrap() {
             for number in [0, CONTAINERS - 1] {
-                let answer = respond_alone(&zones, container(number), &query, Transport::Udp);
+                let answer = respond_locally(&zones, container(number), &query, Transport::Udp);
                 assert!(answer.unwrap().ends_with(&address.octets()));
             }
         }

@@ -139,7 +139,10 @@ impl RunningServer {
         match &mut self {
             RunningServer::Jaco(responder) => {
                 let counts = responder.counts();
-                ensure!(counts.excess == 0 && counts.ignored == 0, "not answered: {counts:?}");
+                ensure!(
+                    counts.rate_limited == 0 && counts.ignored == 0,
+                    "not answered: {counts:?}"
+                );
                 Ok(())
             }
             RunningServer::Program(running) => running.check().context("a server"),
