@@ -1,4 +1,4 @@
-# A service that every node serves to the world under one domain, with a certificate of its own.
+# A service that every node serves under one domain, with an automatic certificate.
 #
 # `jaco-probe:dev` is the test workload of this repository; see ../hello.
 

@@ -1,4 +1,4 @@
-# The domain must lead to the nodes, on port 80 and 443; the rest is done by itself.
+# Point the domain at the nodes and open ports 80 and 443. The certificate is automatic.
 deployment: door
 routes:
   - domain: door.example.com

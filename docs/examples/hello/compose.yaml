@@ -1,4 +1,4 @@
-# The smallest stack that shows the main job: three web replicas that wait for a store.
+# A minimal stack: three web replicas that depend on a store.
 #
 # `jaco-probe:dev` is the test workload of this repository, one static binary. `cargo xtask demo`
 # builds it and imports it into the engine it starts; no registry has it, hence `pull_policy`.
@@ -24,7 +24,7 @@ services:
     <<: *probe
     env_file: web.env
     environment:
-      # From hello.env; `--env GREETING=goodbye` wins over it.
+      # From hello.env; `--env GREETING=goodbye` overrides it.
       GREETING: ${GREETING:?set it in hello.env}
     depends_on:
       store:

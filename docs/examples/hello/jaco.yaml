@@ -1,4 +1,4 @@
-# What a compose file does not say: the name, where variables come from, and how many.
+# The overlay sets the deployment name, the variables file and the replica count.
 deployment: hello
 environment: hello.env
 services:

@@ -4,7 +4,7 @@ name: feeds
 services:
   app:
     image: miniflux/miniflux:2.2.0
-    # Docker publishes the port of a service with one replica.
+    # JACO listens on this port and forwards to a ready replica.
     ports:
       - "127.0.0.1:8080:8080"
     environment:

@@ -1,5 +1,5 @@
-# A deployment of somebody else on the same cluster. `cargo xtask demo --nodes 3` shows that its
-# container finds neither the names of `hello` nor a way to its addresses.
+# An unrelated deployment in the same cluster. `cargo xtask demo --nodes 3` shows that its
+# container can neither resolve nor reach the services of `hello`.
 services:
   visitor:
     image: jaco-probe:dev

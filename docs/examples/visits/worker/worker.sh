@@ -1,5 +1,5 @@
 #!/bin/sh
-# Notes a visit in the database every two seconds.
+# Records a visit in the database every two seconds.
 trap exit INT TERM
 PGPASSWORD=$(cat /run/secrets/db_password)
 export PGPASSWORD
