@@ -13,7 +13,7 @@ use crate::debian::Program;
 use crate::report::report;
 
 /// Programs and the Debian packages that have them.
-const PROGRAMS: [(&str, &str); 16] = [
+const PROGRAMS: [(&str, &str); 15] = [
     ("containerd", "containerd"),
     ("curl", "curl"),
     ("dockerd", "docker.io"),
@@ -26,7 +26,7 @@ const PROGRAMS: [(&str, &str); 16] = [
     ("nsenter", "util-linux"),
     ("openssl", "openssl"),
     ("pebble", "pebble"),
-    ("protoc", "protobuf-compiler"),
+    
     ("runc", "runc"),
     ("setsid", "util-linux"),
     ("unshare", "util-linux"),
@@ -34,11 +34,13 @@ const PROGRAMS: [(&str, &str); 16] = [
 
 /// Programs that only tests need. They are separate because the registry package starts a systemd
 /// service, which the demo must not do.
-const TEST_PROGRAMS: [(&str, &str); 5] = [
+const TEST_PROGRAMS: [(&str, &str); 6] = [
     (apt::KEYS, "debian-archive-keyring"),
     ("dig", "bind9-dnsutils"),
     ("docker-registry", "docker-registry"),
     ("musl-gcc", "musl-tools"),
+// The first release needs it to build.
+("protoc", "protobuf-compiler"),
     ("python3", "python3"),
 ];
 
@@ -128,8 +130,8 @@ mod tests {
             BTreeSet::from(["apparmor"])
         );
         let packages = missing(&PROGRAMS, false, |program| {
-            !["nsenter", "unshare", "protoc"].contains(&program)
+            !["nsenter", "unshare", "nft"].contains(&program)
         });
-        assert_eq!(packages, BTreeSet::from(["protobuf-compiler", "util-linux"]));
+        assert_eq!(packages, BTreeSet::from(["nftables", "util-linux"]));
     }
 }

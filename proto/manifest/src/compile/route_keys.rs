@@ -299,7 +299,7 @@ pub(super) const BODY: Schema = closed(&[honoured("file")]);
 pub(super) const STICKY: Schema = Schema {
     synonyms: &[("max_age", "ttl"), ("name", "cookie")],
     ..closed(&[
-        option("cookie", "name", "`jaco_lb_` plus domain and path", "name of the cookie"),
+        option("cookie", "name", "`jaco_lb_` and the route", "name of the cookie"),
         option("same_site", "`lax`, `strict`, `none`", "`lax`", "`SameSite` of the cookie"),
         option("ttl", "duration", "`0`", "`Max-Age` of the cookie; `0`: until the browser closes"),
     ])
