@@ -44,6 +44,22 @@ async fn a_route_without_tls_is_served_and_another_redirects() {
 }
 
 #[tokio::test]
+async fn an_upgrade_to_another_http_is_served_as_http1() {
+    let proxy = Proxy::start(|_| {});
+    let service = echo("127.0.0.1:0").await;
+    proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off));
+    for protocol in ["h2c", "H2C", "h2c-14", "websocket, h2c", "HTTP/2.0", "TLS/1.2"] {
+        let lines = format!(
+            "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: {protocol}\r\n\
+             HTTP2-Settings: AAMAAABk\r\n"
+        );
+        let response = proxy.send_request("GET", "/", &lines).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        assert!(!response.contains("upgrade") && !response.contains("settings"), "{response}");
+    }
+}
+
+#[tokio::test]
 async fn grpc_without_tls_passes() {
     let proxy = Proxy::start(|_| {});
     let port = grpc_service().await;

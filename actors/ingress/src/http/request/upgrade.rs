@@ -22,7 +22,7 @@ impl Upgrade {
         is_http2_upstream: bool,
     ) -> Result<Option<Upgrade>, LocalReply> {
         let extended = request.extensions().get::<Protocol>().map(|it| it.as_str().to_owned());
-        if is_http2_upstream {
+        if is_http2_upstream || extended.as_deref().is_some_and(carries_http) {
             return match extended {
                 Some(_) => Err(LocalReply::new(StatusCode::NOT_IMPLEMENTED, "upgrade")),
                 None => Ok(None),
@@ -45,6 +45,10 @@ impl Upgrade {
         let Some(protocol) = headers.get(header::UPGRADE).filter(|_| is_requested).cloned() else {
             return Ok(None);
         };
+        // A server may ignore `Upgrade` (RFC 9110, 7.8); the client then continues with HTTP/1.1.
+        if protocol.to_str().map_or(true, carries_http) {
+            return Ok(None);
+        }
         // An upgrade with a body is ambiguous, so it is forwarded as an ordinary request.
         let has_body = headers.contains_key(header::TRANSFER_ENCODING)
             || headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
@@ -80,4 +84,13 @@ impl Upgrade {
         headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
         headers.insert(header::UPGRADE, self.protocol.clone());
     }
+}
+
+/// Returns true if one of the protocols carries further HTTP requests: `h2c` and its drafts,
+/// `HTTP/2.0` or `TLS/1.2` (RFC 2817). Inside a tunnel, these requests would bypass all guards.
+fn carries_http(protocols: &str) -> bool {
+    // Upstreams differ in the separators that they accept.
+    let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '-';
+    let is_http = |name: &str| name.starts_with("h2") || matches!(name, "http" | "tls");
+    protocols.to_ascii_lowercase().split(is_separator).any(is_http)
 }
