@@ -27,6 +27,11 @@ impl Clock {
         Mono(millis(self.start.elapsed()))
     }
 
+    /// Converts an instant, for callers that also need a finer resolution than milliseconds.
+    pub fn mono_at(&self, instant: impl Into<Instant>) -> Mono {
+        Mono(millis(instant.into().saturating_duration_since(self.start)))
+    }
+
     /// Milliseconds since the host booted, suspended time included; equal in all its processes.
     pub fn since_boot() -> u64 {
         let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);

@@ -13,13 +13,13 @@ use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri, Version};
 use jaco_ingress_core::request::header_values::{self, Origin};
 use jaco_ingress_core::{Route, Table};
-use jaco_kit_core::Mono;
 use jaco_model::WallMs;
 use jaco_model::spec::AccessLog;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// nginx's status for a client that disconnected before the response. It is logged, never sent.
 const CLIENT_CLOSED: u16 = 499;
@@ -37,7 +37,7 @@ pub(crate) struct RequestContext {
     pub(super) method: Method,
     pub(super) uri: Uri,
     pub(super) version: Version,
-    pub(super) began: Mono,
+    pub(super) began: Instant,
     pub(super) route: Option<Arc<Route>>,
     pub(super) route_state: Option<Rc<RouteState>>,
     pub(super) attempts: u32,
@@ -101,7 +101,7 @@ impl RequestContext {
             method: request.method().clone(),
             uri: request.uri().clone(),
             version: request.version(),
-            began: config.clock.mono(),
+            began: Instant::now(),
             route: None,
             route_state: None,
             attempts: 0,
@@ -151,9 +151,9 @@ impl RequestContext {
             self.reason = self.upload.as_ref().map_or("", |upload| upload.abort_reason());
         }
         let shared = self.shared();
-        let now = shared.config.clock.mono();
-        let took = now.since(self.began);
-        self.downstream.state.record_request_end(now);
+        let now = Instant::now();
+        let took = now - self.began;
+        self.downstream.state.record_request_end(shared.config.clock.mono_at(now));
         let requests = self
             .route_state
             .as_ref()

@@ -93,8 +93,8 @@ impl RequestContext {
             attempts: Cell::new(0),
         };
         let clock = self.shared().config.clock;
-        let sent = clock.mono();
-        let sending = retry::send(&forward_ctx, request, sent);
+        let sent = Instant::now();
+        let sending = retry::send(&forward_ctx, request, clock.mono_at(sent));
         let outcome = match response_options.deadline {
             None => sending.await,
             Some(deadline) => {
@@ -106,7 +106,7 @@ impl RequestContext {
         self.attempts = forward_ctx.attempts.get();
         self.expects_continue = expects_continue && !forward_ctx.upload.is_requested();
         let upstream_response = outcome?;
-        self.upstream = Some(clock.mono().since(sent));
+        self.upstream = Some(sent.elapsed());
         self.served = Some((upstreams.clone(), upstream_response.at));
         self.rewrite_response(route, upstream_response, upgrade, &upstreams, response_options)
     }
@@ -162,8 +162,7 @@ impl RequestContext {
     /// Returns the deadline of the whole request. It does not apply to upgraded connections.
     fn deadline(&self, options: &RouteOptions) -> Option<Instant> {
         let timeout = Some(options.timeouts.request.std()).filter(|timeout| !timeout.is_zero())?;
-        let elapsed = self.shared().config.clock.mono().since(self.began);
-        Some(Instant::now() + timeout.saturating_sub(elapsed))
+        Some(self.began + timeout)
     }
 
     /// Returns the TLS parameters of an HTTPS upstream. The server name is the route's literal
