@@ -82,7 +82,7 @@ impl RequestContext {
             }
         }
         if let Some(auth) = &options.basic_auth
-            && !self.shared().authenticator.verify(auth, headers).await
+            && !Box::pin(self.shared().authenticator.verify(auth, headers)).await
         {
             let realm = auth.realm.replace(['"', '\\'], "");
             let mut reply = LocalReply::new(StatusCode::UNAUTHORIZED, "auth");

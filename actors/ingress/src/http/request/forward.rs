@@ -94,13 +94,14 @@ impl RequestContext {
         };
         let clock = self.shared().config.clock;
         let sent = Instant::now();
-        let sending = retry::send(&forward_ctx, request, clock.mono_at(sent));
+        // A future in a variable would take its space twice: there and where it is awaited.
+        let send = || retry::send(&forward_ctx, request, clock.mono_at(sent));
         let outcome = match response_options.deadline {
-            None => sending.await,
+            None => send().await,
             Some(deadline) => {
                 let late =
                     |_| Err(LocalReply::new(StatusCode::GATEWAY_TIMEOUT, "upstream_timeout"));
-                tokio::time::timeout_at(deadline, sending).await.unwrap_or_else(late)
+                tokio::time::timeout_at(deadline, send()).await.unwrap_or_else(late)
             }
         };
         self.attempts = forward_ctx.attempts.get();

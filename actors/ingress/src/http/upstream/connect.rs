@@ -168,7 +168,8 @@ impl Connector<'_> {
         key: &UpstreamKey,
         is_http2: bool,
     ) -> io::Result<MaybeTlsStream> {
-        let connecting = self.connect_inner(key, is_http2);
+        // Boxed, so that the TLS state does not enlarge the future that every request moves.
+        let connecting = Box::pin(self.connect_inner(key, is_http2));
         if self.timeout.is_zero() {
             return connecting.await;
         }

@@ -132,7 +132,7 @@ impl Pool {
         {
             return Ok(PooledConnection { connection: sender.clone(), is_reused: true });
         }
-        let sender = http2_handshake(connector.connect(key, true).await?).await?;
+        let sender = Box::pin(http2_handshake(connector.connect(key, true).await?)).await?;
         self.http2.borrow_mut().insert(key.clone(), sender.clone());
         Ok(PooledConnection { connection: sender, is_reused: false })
     }

@@ -245,7 +245,9 @@ async fn attempt(
         let tried = if ctx.is_http2 {
             let pooled = pool.http2(&key, connector).await;
             let pooled = pooled.map_err(|error| connect_failed(ctx, load, &key, &error))?;
-            (send_http2(ctx, &key, pooled.connection, replayable).await, pooled.is_reused)
+            // Boxed, so that it does not enlarge the future of HTTP/1 requests.
+            let sending = Box::pin(send_http2(ctx, &key, pooled.connection, replayable));
+            (sending.await, pooled.is_reused)
         } else {
             let now = Instant::now();
             let pooled = pool.http1(&key, connector, now, replayable.is_safe).await;
