@@ -93,7 +93,7 @@ fn guess_content_type(page: &str) -> &'static str {
 /// The request properties needed to render a local reply.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplyContext {
-    accept: String,
+    accept: Option<HeaderValue>,
     pub(crate) is_grpc: bool,
     /// The request id.
     pub(crate) id: HeaderValue,
@@ -101,9 +101,9 @@ pub(crate) struct ReplyContext {
 
 impl ReplyContext {
     pub(crate) fn new(headers: &HeaderMap, id: HeaderValue) -> ReplyContext {
-        let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
-        let is_grpc = text(CONTENT_TYPE).starts_with("application/grpc");
-        ReplyContext { accept: text(ACCEPT).to_owned(), is_grpc, id }
+        let kind = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let is_grpc = kind.is_some_and(|kind| kind.starts_with("application/grpc"));
+        ReplyContext { accept: headers.get(ACCEPT).cloned(), is_grpc, id }
     }
 
     pub(crate) fn id(&self) -> &str {
@@ -114,12 +114,13 @@ impl ReplyContext {
 fn default_page(status: StatusCode, request: &ReplyContext) -> (&'static str, String) {
     let (code, id) = (status.as_u16(), request.id());
     let reason = status.canonical_reason().unwrap_or("Error");
-    if request.accept.contains("text/html") {
+    let accept = request.accept.as_ref().and_then(|value| value.to_str().ok()).unwrap_or("");
+    if accept.contains("text/html") {
         let body = format!(
             "<!doctype html><title>{code} {reason}</title><h1>{code} {reason}</h1><p>{id}</p>\n"
         );
         ("text/html; charset=utf-8", body)
-    } else if request.accept.contains("json") {
+    } else if accept.contains("json") {
         let body =
             format!("{{\"status\":{code},\"error\":\"{reason}\",\"request_id\":\"{id}\"}}\n");
         ("application/json", body)

@@ -112,15 +112,9 @@ impl Body {
         self
     }
 
-    /// Adds a callback that runs when the body ends, fails or is dropped.
+    /// Sets the callback that runs when the body ends, fails or is dropped.
     pub(crate) fn on_end(mut self, on_end: impl FnOnce(bool, u64) + 'static) -> Body {
-        let before = self.on_end.take();
-        self.on_end = Some(Box::new(move |is_complete, bytes| {
-            if let Some(before) = before {
-                before(is_complete, bytes);
-            }
-            on_end(is_complete, bytes);
-        }));
+        self.on_end = Some(Box::new(on_end));
         self
     }
 

@@ -1,5 +1,6 @@
 //! The state of one request, and its entry in the metrics and the access log.
 
+use crate::http::body::expect_continue::UnsentBodyGuard;
 use crate::http::body::timeout::UploadProgress;
 use crate::http::downstream::connection_info::ConnectionInfo;
 use crate::http::headers::{self, Entrypoint, in_networks};
@@ -7,7 +8,7 @@ use crate::http::local_reply::ReplyContext;
 use crate::http::shared::{Shared, Worker};
 use crate::http::telemetry::access_log::LogEntry;
 use crate::http::telemetry::counters::decrement;
-use crate::http::upstream::registry::{RouteState, UpstreamSet};
+use crate::http::upstream::registry::{RouteState, UpstreamPermit, UpstreamSet};
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri, Version};
@@ -43,6 +44,9 @@ pub(crate) struct RequestContext {
     pub(super) attempts: u32,
     /// The route's upstreams and the index of the one that responded.
     pub(super) served: Option<(Rc<UpstreamSet>, usize)>,
+    /// Held until the response body ends.
+    pub(super) upstream_guards: Option<(UpstreamPermit, Option<UnsentBodyGuard>)>,
+    /// `None` for a request without a body.
     pub(super) upload: Option<Rc<UploadProgress>>,
     /// True while the client still waits for `100 Continue`.
     pub(super) expects_continue: bool,
@@ -107,6 +111,7 @@ impl RequestContext {
             attempts: 0,
             upstream: None,
             served: None,
+            upstream_guards: None,
             upload: None,
             expects_continue: !request.body().is_end_stream()
                 && request.headers().contains_key(header::EXPECT),
@@ -147,6 +152,7 @@ impl RequestContext {
         if std::mem::replace(&mut self.has_ended, true) {
             return;
         }
+        drop(self.upstream_guards.take());
         if !is_complete && self.reason.is_empty() {
             self.reason = self.upload.as_ref().map_or("", |upload| upload.abort_reason());
         }

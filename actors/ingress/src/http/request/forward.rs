@@ -67,15 +67,15 @@ impl RequestContext {
         let affinity = self.affinity(&options.lb.policy, request.headers());
         let response_options = self.response_options(options, &upstreams, request.headers());
         let (upgrade, forwarding) = self.rewrite_request(route, &mut request, path, is_http2)?;
-        let upload = Rc::new(UploadProgress::default());
-        self.upload = Some(upload.clone());
         let has_body = upgrade.is_none() && !request.body().is_end_stream();
         let expects_continue = expect_continue::is_expected(&mut request, has_body)?;
         let continue_timeout =
             expect_continue::timeout(self.shared().config.continue_timeout, is_http2);
-        let request = match has_body {
-            true => self.limit_body(options, request, &upload),
-            false => request.map(|_| Body::empty()),
+        self.upload = has_body.then(Rc::default);
+        let no_upload = UploadProgress::default();
+        let request = match &self.upload {
+            Some(upload) => self.limit_body(options, request, upload),
+            None => request.map(|_| Body::empty()),
         };
         let forward_ctx = ForwardContext {
             worker: &self.worker,
@@ -87,7 +87,7 @@ impl RequestContext {
             is_http2,
             affinity,
             sticky_index: response_options.sticky_index,
-            upload,
+            upload: self.upload.as_deref().unwrap_or(&no_upload),
             continue_timeout: expects_continue.then_some(continue_timeout),
             forwarding,
             attempts: Cell::new(0),
@@ -256,7 +256,7 @@ impl RequestContext {
 
     /// Rewrites the upstream response for the client, and starts the tunnel after an upgrade.
     fn rewrite_response(
-        &self,
+        &mut self,
         route: &Route,
         upstream_response: UpstreamResponse,
         upgrade: Option<Upgrade>,
@@ -309,6 +309,7 @@ impl RequestContext {
             });
             return Ok(response.map(|_| Body::empty()));
         }
+        self.upstream_guards = Some((permit, unsent_body));
         // Event streams never finish, so they are ended at shutdown and the client reconnects.
         let phase = (kind == BodyKind::Events).then(|| self.worker.phase.clone());
         let timeouts = &options.timeouts;
@@ -319,7 +320,6 @@ impl RequestContext {
             let body = if is_compressed { Body::compressed(body) } else { body };
             let body = body.with_timeout(timeout).until(response_options.deadline);
             body.with_stop_signal(phase.map(Phase::stopping))
-                .on_end(move |_, _| drop((permit, unsent_body)))
         }))
     }
 }

@@ -46,7 +46,7 @@ pub(crate) struct ForwardContext<'a> {
     pub(crate) is_http2: bool,
     pub(crate) affinity: u64,
     pub(crate) sticky_index: Option<usize>,
-    pub(crate) upload: Rc<UploadProgress>,
+    pub(crate) upload: &'a UploadProgress,
     /// Pre-encoded forwarding headers that are not in the header map.
     pub(crate) forwarding: Option<EncodedForwardingHeaders>,
     /// The wait for `100 Continue`, if the client expects it.
@@ -257,7 +257,7 @@ async fn attempt(
                 parts: &replayable.parts,
                 forwarding: ctx.forwarding.as_ref(),
                 body: &mut replayable.body,
-                upload: &ctx.upload,
+                upload: ctx.upload,
                 response_timeout: ctx.options.timeouts.response.std(),
                 continue_timeout: ctx.continue_timeout,
                 pool: PoolHandle::new(pool.clone(), key.clone()),

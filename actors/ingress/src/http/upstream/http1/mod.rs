@@ -82,16 +82,16 @@ pub(crate) async fn send_request(
             waiter.poll(&mut connection, is_head_request, pool.scratch(), cx)
         });
         match read.await {
-            Ok(Event::ResponseHead(head, rest)) if is_final(&head) => {
+            Ok(Some((head, rest))) if is_final(&head) => {
                 let is_unsent = waiter.continue_timeout.is_some();
-                return Ok(build_response(connection, *head, rest, upload_task, is_unsent, pool));
+                return Ok(build_response(connection, head, rest, upload_task, is_unsent, pool));
             }
-            Ok(Event::ResponseHead(head, rest)) => {
+            Ok(Some((head, rest))) => {
                 connection.unread(&rest);
                 waiter.continue_timeout =
                     waiter.continue_timeout.filter(|_| head.parts.status != StatusCode::CONTINUE);
             }
-            Ok(Event::ContinueTimeout) => waiter.continue_timeout = None,
+            Ok(None) => waiter.continue_timeout = None,
             // The upstream never received the body, so it cannot have processed the request.
             Err(AttemptError::Lost(RESET_REASON)) if waiter.continue_timeout.is_some() => {
                 return Err(AttemptError::Refused);
@@ -129,13 +129,6 @@ async fn send_head(
     outcome.map_err(|_| if sent == 0 { AttemptError::Unsent } else { RESET })
 }
 
-/// The result of waiting for a response head.
-enum Event {
-    ResponseHead(Box<ResponseHead>, Bytes),
-    /// No `100 Continue` arrived in time.
-    ContinueTimeout,
-}
-
 /// Waits for a response head under the applicable timeout.
 struct HeadWaiter<'a> {
     began: Instant,
@@ -146,19 +139,20 @@ struct HeadWaiter<'a> {
 }
 
 impl HeadWaiter<'_> {
+    /// Returns the head and the bytes after it, or `None` if no `100 Continue` arrived in time.
     fn poll(
         &self,
         connection: &mut UpstreamConnection,
         is_head_request: bool,
         scratch: &Scratch,
         cx: &mut Context<'_>,
-    ) -> Poll<Result<Event, AttemptError>> {
+    ) -> Poll<Result<Option<(ResponseHead, Bytes)>, AttemptError>> {
         if let Poll::Ready(read) = connection.poll_head(cx, is_head_request, scratch) {
-            return Poll::Ready(read.map(|(head, rest)| Event::ResponseHead(Box::new(head), rest)));
+            return Poll::Ready(read.map(Some));
         }
         if let Some(continue_timeout) = self.continue_timeout {
             ready!(connection.timer.poll(cx, self.began + continue_timeout));
-            return Poll::Ready(Ok(Event::ContinueTimeout));
+            return Poll::Ready(Ok(None));
         }
         if self.response_timeout.is_zero() {
             return Poll::Pending;
