@@ -118,7 +118,8 @@ impl ConnectionState {
 
     /// Returns true once for each request to park the connection.
     pub(crate) fn take_park_request(&self) -> bool {
-        self.should_park.swap(false, Ordering::Relaxed)
+        // This runs at every poll, and a load is much cheaper than a swap.
+        self.should_park.load(Ordering::Relaxed) && self.should_park.swap(false, Ordering::Relaxed)
     }
 
     /// Asks the serving task to close the connection gracefully.

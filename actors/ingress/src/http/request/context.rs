@@ -39,7 +39,6 @@ pub(crate) struct RequestContext {
     pub(super) uri: Uri,
     pub(super) version: Version,
     pub(super) began: Instant,
-    pub(super) route: Option<Arc<Route>>,
     pub(super) route_state: Option<Rc<RouteState>>,
     pub(super) attempts: u32,
     /// The route's upstreams and the index of the one that responded.
@@ -106,7 +105,6 @@ impl RequestContext {
             uri: request.uri().clone(),
             version: request.version(),
             began: Instant::now(),
-            route: None,
             route_state: None,
             attempts: 0,
             upstream: None,
@@ -125,6 +123,10 @@ impl RequestContext {
 
     pub(super) fn shared(&self) -> &Shared {
         &self.worker.shared
+    }
+
+    pub(super) fn route(&self) -> Option<&Route> {
+        self.route_state.as_ref().map(|route_state| &*route_state.route)
     }
 
     pub(super) fn is_tls(&self) -> bool {
@@ -170,7 +172,7 @@ impl RequestContext {
     }
 
     fn log(&self, status: StatusCode, is_complete: bool, bytes: u64, took: Duration) {
-        let spec = self.route.as_ref().map(|route| &route.spec);
+        let spec = self.route().map(|route| &route.spec);
         let wanted = spec.and_then(|spec| spec.options.access_log);
         let is_error = status.as_u16() >= 500 || !self.reason.is_empty();
         match wanted.unwrap_or(self.shared().config.access_log) {
@@ -206,7 +208,7 @@ impl RequestContext {
             duration_us: micros(took),
             upstream_us: self.upstream.map(micros),
             attempts: self.attempts,
-            deployment: self.route.as_ref().map(|route| route.deployment.to_string()),
+            deployment: self.route().map(|route| route.deployment.to_string()),
             service: target.map(|target| target.service.to_string()),
             replica: replica.map(|endpoint| endpoint.instance.to_string()),
             node: shared.config.names.first().map_or("", String::as_str),

@@ -45,7 +45,7 @@ pub(crate) async fn respond(
                 increment(&ctx.worker.shared.counters.refused);
                 ctx.worker.shared.rejections.count(reply.reason);
             }
-            let pages = ctx.route.as_ref().map(|route| &route.spec.options.error_pages);
+            let pages = ctx.route().map(|route| &route.spec.options.error_pages);
             let error_page = pages.and_then(|pages| pages.get(&reply.status.as_u16()));
             let mut response = reply.into_response(&ctx.reply_ctx, error_page.map(String::as_str));
             // HTTP/2 forbids connection-specific headers (RFC 9113, 8.2.2).
@@ -99,7 +99,6 @@ impl RequestContext {
         }
         let uri = self.uri.clone();
         let RouteMatch { route, guards, path } = self.find_route(&uri)?;
-        self.route = Some(route.clone());
         let route_state = self.route_state(&route);
         self.route_state = Some(route_state.clone());
         self.check_method(&route)?;

@@ -85,27 +85,26 @@ impl UpstreamRegistry {
 /// Counts a request against a replica until dropped.
 #[derive(Debug)]
 pub(crate) struct UpstreamPermit {
-    load: Arc<EndpointState>,
-    queue: Arc<WaitQueue>,
+    upstreams: Rc<UpstreamSet>,
+    at: usize,
 }
 
 impl UpstreamPermit {
     /// Returns `None` if the replica is at its limit.
     pub(crate) fn begin(
-        upstreams: &UpstreamSet,
+        upstreams: &Rc<UpstreamSet>,
         at: usize,
         max: Option<u32>,
     ) -> Option<UpstreamPermit> {
         let load = upstreams.loads.get(at)?;
-        load.begin(max)
-            .then(|| UpstreamPermit { load: load.clone(), queue: upstreams.queue.clone() })
+        load.begin(max).then(|| UpstreamPermit { upstreams: upstreams.clone(), at })
     }
 }
 
 impl Drop for UpstreamPermit {
     fn drop(&mut self) {
-        self.load.end();
-        self.queue.notify_next();
+        self.upstreams.loads[self.at].end();
+        self.upstreams.queue.notify_next();
     }
 }
 
@@ -146,7 +145,7 @@ impl UpstreamSet {
 /// A worker's state for one route.
 #[derive(Debug)]
 pub(crate) struct RouteState {
-    route: Arc<Route>,
+    pub(crate) route: Arc<Route>,
     pub(crate) counters: Arc<RouteCounters>,
     turn: Cell<u64>,
     upstreams: RefCell<Option<ResolvedUpstreams>>,

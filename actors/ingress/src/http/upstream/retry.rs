@@ -39,7 +39,7 @@ use tokio::time::Instant;
 pub(crate) struct ForwardContext<'a> {
     pub(crate) worker: &'a Rc<Worker>,
     pub(crate) route_state: &'a RouteState,
-    pub(crate) upstreams: &'a UpstreamSet,
+    pub(crate) upstreams: &'a Rc<UpstreamSet>,
     pub(crate) options: &'a RouteOptions,
     pub(crate) port: u16,
     pub(crate) tls: Option<Arc<TlsParams>>,
