@@ -1,7 +1,6 @@
 //! Header handling: `Host`, hop-by-hop headers, `X-Forwarded-*` and the header rules of routes.
 
 use super::local_reply::LocalReply;
-use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HOST, HeaderMap, HeaderName, HeaderValue,
@@ -14,6 +13,7 @@ use jaco_model::spec::HeaderRules;
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::net::IpAddr;
+use std::rc::Rc;
 
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
@@ -120,12 +120,28 @@ impl Entrypoint {
     }
 }
 
-/// Forwarding headers in HTTP/1 wire format.
+/// Forwarding header lines in HTTP/1 wire format, split at each place of the host.
+pub(crate) type ForwardingTemplate = Rc<[Vec<u8>]>;
+
+/// The forwarding headers of a request that are not in its header map.
 #[derive(Debug)]
-pub(crate) struct EncodedForwardingHeaders {
-    /// Header lines, each ending in CRLF.
-    pub(crate) lines: Bytes,
-    pub(crate) id: HeaderValue,
+pub(crate) struct EncodedForwardingHeaders<'a> {
+    pub(crate) template: ForwardingTemplate,
+    /// Validated by [`host`].
+    pub(crate) host: &'a str,
+    pub(crate) id: &'a HeaderValue,
+}
+
+impl EncodedForwardingHeaders<'_> {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        for (at, part) in self.template.iter().enumerate() {
+            if at > 0 {
+                out.extend_from_slice(self.host.as_bytes());
+            }
+            out.extend_from_slice(part);
+        }
+        write_line(out, &X_REQUEST_ID, self.id);
+    }
 }
 
 /// Replaces the forwarding headers of a request.
@@ -139,7 +155,7 @@ pub(crate) fn forwarded(
     id: &HeaderValue,
     cache: &RefCell<Option<ForwardingCache>>,
     may_pre_encode: bool,
-) -> Option<EncodedForwardingHeaders> {
+) -> Option<ForwardingTemplate> {
     let chain = chain(headers, origin);
     let reserved: Vec<HeaderName> =
         headers.keys().filter(|name| header_values::is_reserved(name.as_str())).cloned().collect();
@@ -147,15 +163,10 @@ pub(crate) fn forwarded(
         headers.remove(name);
     }
     let mut cache = cache.borrow_mut();
-    let cache = match cache.as_mut() {
-        Some(cache) => {
-            cache.update(origin);
-            cache
-        }
-        None => cache.insert(ForwardingCache::new(origin)),
-    };
+    cache.take_if(|cache| !cache.is_for(origin));
+    let cache = cache.get_or_insert_with(|| ForwardingCache::new(origin));
     if may_pre_encode && chain.is_none() {
-        return Some(EncodedForwardingHeaders { lines: cache.lines(origin), id: id.clone() });
+        return Some(cache.template(origin));
     }
     // Space for the headers below and one that a route may set.
     headers.reserve(8);
@@ -170,7 +181,7 @@ pub(crate) fn forwarded(
     None
 }
 
-/// Per-connection cache of forwarding headers. Client and host rarely change within a connection.
+/// Per-connection cache of forwarding headers. The client rarely changes within a connection.
 #[derive(Debug)]
 pub(crate) struct ForwardingCache {
     client: IpAddr,
@@ -180,27 +191,35 @@ pub(crate) struct ForwardingCache {
     port: HeaderValue,
     client_value: HeaderValue,
     forwarded: HeaderValue,
-    /// The headers in wire format, encoded on first use.
-    lines: Option<Bytes>,
+    /// Encoded on first use.
+    template: Option<ForwardingTemplate>,
 }
 
 impl ForwardingCache {
     fn new(origin: &Origin<'_>) -> ForwardingCache {
-        let client = origin.client.to_string();
         ForwardingCache {
             client: origin.client,
             entrypoint: (origin.scheme, origin.port),
             peer: value(origin.peer.to_string()),
-            host_value: value(origin.host.to_owned()),
+            host_value: EMPTY,
             port: value(origin.port.to_string()),
-            forwarded: value(header_values::forwarded(origin, &client)),
-            client_value: value(client),
-            lines: None,
+            forwarded: EMPTY,
+            client_value: value(origin.client.to_string()),
+            template: None,
         }
     }
 
-    /// Returns the cached headers other than `X-Forwarded-For`.
-    fn headers(&self, origin: &Origin<'_>) -> [(HeaderName, HeaderValue); 5] {
+    fn is_for(&self, origin: &Origin<'_>) -> bool {
+        self.client == origin.client && self.entrypoint == (origin.scheme, origin.port)
+    }
+
+    /// Returns the headers other than `X-Forwarded-For`.
+    fn headers(&mut self, origin: &Origin<'_>) -> [(HeaderName, HeaderValue); 5] {
+        if self.host_value != *origin.host {
+            let client = self.client_value.to_str().unwrap_or_default();
+            self.forwarded = value(header_values::forwarded(origin, client));
+            self.host_value = value(origin.host.to_owned());
+        }
         [
             (X_FORWARDED_PROTO, HeaderValue::from_static(origin.scheme)),
             (X_FORWARDED_HOST, self.host_value.clone()),
@@ -210,28 +229,19 @@ impl ForwardingCache {
         ]
     }
 
-    fn lines(&mut self, origin: &Origin<'_>) -> Bytes {
-        if let Some(lines) = &self.lines {
-            return lines.clone();
+    fn template(&mut self, origin: &Origin<'_>) -> ForwardingTemplate {
+        if let Some(template) = &self.template {
+            return template.clone();
         }
+        // No address, port or scheme contains this placeholder.
+        let origin = Origin { host: "*", ..*origin };
         let mut lines = Vec::new();
-        let chain = (X_FORWARDED_FOR, self.peer.clone());
-        for (name, value) in self.headers(origin).into_iter().chain([chain]) {
+        for (name, value) in self.headers(&origin) {
             write_line(&mut lines, &name, &value);
         }
-        self.lines.insert(lines.into()).clone()
-    }
-
-    /// Rebuilds the values that differ for `origin`.
-    fn update(&mut self, origin: &Origin<'_>) {
-        if self.client != origin.client || self.entrypoint != (origin.scheme, origin.port) {
-            *self = ForwardingCache::new(origin);
-        } else if self.host_value != *origin.host {
-            let client = self.client_value.to_str().unwrap_or_default();
-            self.forwarded = value(header_values::forwarded(origin, client));
-            self.host_value = value(origin.host.to_owned());
-            self.lines = None;
-        }
+        write_line(&mut lines, &X_FORWARDED_FOR, &self.peer);
+        let parts = lines.split(|byte| *byte == b'*').map(<[u8]>::to_vec);
+        self.template.insert(parts.collect()).clone()
     }
 }
 

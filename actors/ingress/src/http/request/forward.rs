@@ -8,7 +8,7 @@ use crate::http::body::Body;
 use crate::http::body::expect_continue;
 use crate::http::body::gzip;
 use crate::http::body::timeout::{BodyKind, BodyTimeout, UploadProgress};
-use crate::http::headers::{self, EncodedForwardingHeaders};
+use crate::http::headers::{self, EncodedForwardingHeaders, ForwardingTemplate};
 use crate::http::lifecycle::Phase;
 use crate::http::local_reply::LocalReply;
 use crate::http::upstream::connect::TlsParams;
@@ -66,7 +66,7 @@ impl RequestContext {
         // Read the client's headers before they are rewritten.
         let affinity = self.affinity(&options.lb.policy, request.headers());
         let response_options = self.response_options(options, &upstreams, request.headers());
-        let (upgrade, forwarding) = self.rewrite_request(route, &mut request, path, is_http2)?;
+        let (upgrade, template) = self.rewrite_request(route, &mut request, path, is_http2)?;
         let has_body = upgrade.is_none() && !request.body().is_end_stream();
         let expects_continue = expect_continue::is_expected(&mut request, has_body)?;
         let continue_timeout =
@@ -77,6 +77,7 @@ impl RequestContext {
             Some(upload) => self.limit_body(options, request, upload),
             None => request.map(|_| Body::empty()),
         };
+        let (host, id) = (self.host.as_str(), &self.reply_ctx.id);
         let forward_ctx = ForwardContext {
             worker: &self.worker,
             route_state,
@@ -89,7 +90,7 @@ impl RequestContext {
             sticky_index: response_options.sticky_index,
             upload: self.upload.as_deref().unwrap_or(&no_upload),
             continue_timeout: expects_continue.then_some(continue_timeout),
-            forwarding,
+            forwarding: template.map(|template| EncodedForwardingHeaders { template, host, id }),
             attempts: Cell::new(0),
         };
         let clock = self.shared().config.clock;
@@ -203,7 +204,7 @@ impl RequestContext {
         request: &mut Request<Incoming>,
         path: &str,
         is_http2: bool,
-    ) -> Result<(Option<Upgrade>, Option<EncodedForwardingHeaders>), LocalReply> {
+    ) -> Result<(Option<Upgrade>, Option<ForwardingTemplate>), LocalReply> {
         let options = &route.spec.options;
         // This reads hop-by-hop headers, so it must run before they are stripped.
         let upgrade = Upgrade::take(request, is_http2)?;
@@ -230,7 +231,7 @@ impl RequestContext {
         let origin = self.origin();
         // Header rules and the HTTP/2 client need all headers in the map.
         let may_pre_encode = !is_http2 && options.request_headers == HeaderRules::default();
-        let forwarding = headers::forwarded(
+        let template = headers::forwarded(
             fields,
             &origin,
             &self.reply_ctx.id,
@@ -251,7 +252,7 @@ impl RequestContext {
             upgrade.add_request_headers(request.headers_mut());
         }
         *request.uri_mut() = target;
-        Ok((upgrade, forwarding))
+        Ok((upgrade, template))
     }
 
     /// Rewrites the upstream response for the client, and starts the tunnel after an upgrade.

@@ -48,7 +48,7 @@ pub(crate) struct ForwardContext<'a> {
     pub(crate) sticky_index: Option<usize>,
     pub(crate) upload: &'a UploadProgress,
     /// Pre-encoded forwarding headers that are not in the header map.
-    pub(crate) forwarding: Option<EncodedForwardingHeaders>,
+    pub(crate) forwarding: Option<EncodedForwardingHeaders<'a>>,
     /// The wait for `100 Continue`, if the client expects it.
     pub(crate) continue_timeout: Option<Duration>,
     pub(crate) attempts: Cell<u32>,

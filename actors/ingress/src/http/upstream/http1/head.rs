@@ -1,8 +1,6 @@
 //! Encodes request heads and parses response heads and trailers.
 
-use crate::http::headers::{
-    EncodedForwardingHeaders, KEEP_ALIVE, X_REQUEST_ID, needs_zero_length, write_line,
-};
+use crate::http::headers::{EncodedForwardingHeaders, KEEP_ALIVE, needs_zero_length, write_line};
 use crate::http::upstream::error::InvalidResponse;
 use bytes::Bytes;
 use hyper::ext::ReasonPhrase;
@@ -47,7 +45,7 @@ impl BodyFraming {
 pub(super) fn write(
     out: &mut Vec<u8>,
     parts: &request::Parts,
-    forwarding: Option<&EncodedForwardingHeaders>,
+    forwarding: Option<&EncodedForwardingHeaders<'_>>,
     framing: BodyFraming,
 ) {
     let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
@@ -55,9 +53,8 @@ pub(super) fn write(
     for (name, value) in &parts.headers {
         write_line(out, name, value);
     }
-    if let Some(EncodedForwardingHeaders { lines, id }) = forwarding {
-        out.extend_from_slice(lines);
-        write_line(out, &X_REQUEST_ID, id);
+    if let Some(forwarding) = forwarding {
+        forwarding.write(out);
     }
     match framing {
         BodyFraming::Nothing => {}

@@ -32,7 +32,7 @@ use tokio::time::Instant;
 pub(crate) struct OutgoingRequest<'a> {
     pub(crate) parts: &'a request::Parts,
     /// Pre-encoded forwarding headers that are not in the header map.
-    pub(crate) forwarding: Option<&'a EncodedForwardingHeaders>,
+    pub(crate) forwarding: Option<&'a EncodedForwardingHeaders<'a>>,
     /// Taken when the upload starts.
     pub(crate) body: &'a mut Option<Body>,
     pub(crate) upload: &'a UploadProgress,
