@@ -121,15 +121,15 @@ pub(crate) enum BodyKind {
     /// Server-sent events. Clients reconnect and resume after an interruption.
     Events,
     /// A gRPC or Connect stream.
-    WebSocketScanner,
+    Messages,
 }
 
 impl BodyKind {
     pub(crate) fn of(headers: &HeaderMap) -> BodyKind {
         match headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes) {
             Some(kind) if kind.starts_with(b"text/event-stream") => BodyKind::Events,
-            Some(kind) if kind.starts_with(b"application/grpc") => BodyKind::WebSocketScanner,
-            Some(kind) if kind.starts_with(b"application/connect+") => BodyKind::WebSocketScanner,
+            Some(kind) if kind.starts_with(b"application/grpc") => BodyKind::Messages,
+            Some(kind) if kind.starts_with(b"application/connect+") => BodyKind::Messages,
             _ => BodyKind::Document,
         }
     }
