@@ -32,7 +32,9 @@ pub(crate) async fn serve(handler: Rc<QueryHandler>, socket: UdpSocket) {
             Ok(()) => {
                 batch.answer(&handler, &socket);
                 // A busy bridge must not starve the other tasks of this thread.
-                tokio::task::yield_now().await;
+                if batch.received.len() == BATCH {
+                    tokio::task::yield_now().await;
+                }
             }
             Err(error) => {
                 tracing::debug!(%error, "dns socket failed");
@@ -78,7 +80,9 @@ impl Batch {
             received.extend(messages.map(|message| {
                 (message.bytes, message.address.map_or(no_sender, SocketAddrV4::from))
             }));
-            Ok(())
+            // A short batch has emptied the queue. `WouldBlock` clears the socket's readiness,
+            // which saves the system call that would find nothing.
+            if received.len() < BATCH { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
         match result {
             // An ICMP error for an earlier answer.
