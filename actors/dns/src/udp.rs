@@ -46,10 +46,13 @@ pub(crate) async fn serve(handler: Rc<QueryHandler>, socket: UdpSocket) {
 
 /// Reusable buffers for one batch of queries and their answers.
 struct Batch {
-    packets: Vec<[u8; PACKET_MAX]>,
+    packets: Box<[[u8; PACKET_MAX]; BATCH]>,
+    receive_headers: MultiHeaders<SockaddrIn>,
     /// Length and sender of each received packet.
     received: Vec<(usize, SocketAddrV4)>,
-    answers: Vec<Vec<u8>>,
+    answers: [Vec<u8>; BATCH],
+    /// Separate from `receive_headers`, because `sendmmsg` redirects their address pointers.
+    send_headers: MultiHeaders<SockaddrIn>,
     /// Destination of each answer.
     clients: Vec<Option<SockaddrIn>>,
 }
@@ -57,9 +60,11 @@ struct Batch {
 impl Default for Batch {
     fn default() -> Batch {
         Batch {
-            packets: vec![[0; PACKET_MAX]; BATCH],
+            packets: Box::new([[0; PACKET_MAX]; BATCH]),
+            receive_headers: MultiHeaders::preallocate(BATCH, None),
             received: Vec::with_capacity(BATCH),
-            answers: vec![Vec::new(); BATCH],
+            answers: Default::default(),
+            send_headers: MultiHeaders::preallocate(BATCH, None),
             clients: Vec::with_capacity(BATCH),
         }
     }
@@ -69,12 +74,11 @@ impl Batch {
     /// Receives up to one batch without blocking.
     fn receive(&mut self, socket: &UdpSocket) -> io::Result<()> {
         self.received.clear();
-        let Batch { packets, received, .. } = self;
+        let Batch { packets, receive_headers, received, .. } = self;
         let result = socket.try_io(Interest::READABLE, || {
-            let mut slices: Vec<_> = packets.iter_mut().map(|p| [IoSliceMut::new(p)]).collect();
-            let mut headers = MultiHeaders::<SockaddrIn>::preallocate(BATCH, None);
+            let mut slices = packets.each_mut().map(|packet| [IoSliceMut::new(packet)]);
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
-            let messages = recvmmsg(fd, &mut headers, slices.iter_mut(), flags, None)?;
+            let messages = recvmmsg(fd, receive_headers, slices.iter_mut(), flags, None)?;
             // A packet without a sender gets port 0 and is skipped later.
             let no_sender = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
             received.extend(messages.map(|message| {
@@ -118,14 +122,13 @@ impl Batch {
     }
 
     /// Sends the answers. If the send buffer is full, they are dropped and the clients retry.
-    fn send(&self, socket: &UdpSocket) {
-        let slices: Vec<_> = self.answers.iter().map(|answer| [IoSlice::new(answer)]).collect();
+    fn send(&mut self, socket: &UdpSocket) {
+        let slices = self.answers.each_ref().map(|answer| [IoSlice::new(answer)]);
         let mut sent = 0;
         while sent < self.clients.len() {
             let (slices, clients) = (&slices[sent..self.clients.len()], &self.clients[sent..]);
-            let mut headers = MultiHeaders::preallocate(clients.len(), None);
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
-            match sendmmsg(fd, &mut headers, slices, clients, [], flags) {
+            match sendmmsg(fd, &mut self.send_headers, slices, clients, [], flags) {
                 Ok(results) => sent += results.count().max(1),
                 Err(Errno::EAGAIN) => return,
                 // The error concerns the first message or an earlier one; skip the first.
