@@ -23,7 +23,7 @@ mod single_node;
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use argh::FromArgs;
@@ -74,9 +74,10 @@ fn main() -> ExitCode {
 
 /// Replaces this process with its release build, for suites that link the code they measure.
 fn exec_release_build() -> Result<ExitCode> {
-    let mut command = jaco_lab::cargo();
-    command.args(["run", "--quiet", "--release", "--package", "jaco-bench", "--"]);
-    Err(command.args(std::env::args_os().skip(1)).exec()).context("cannot start cargo")
+    // Static like the release of `jaco`, so that both share their compiled dependencies.
+    let release = Artifact { package: "jaco-bench", is_static: true, is_release: true };
+    let error = Command::new(build_binary(release)?).args(std::env::args_os().skip(1)).exec();
+    Err(error).context("cannot start the release build")
 }
 
 /// Runs `measure` on a new lab with the probe image. Builds a release binary if `jaco` is `None`.
