@@ -51,6 +51,7 @@ enum Suite {
     Ingress(ingress::Ingress),
     IngressHost(ingress::ProxyProcess),
     Network(network::Network),
+    DnsHost(network::ResponderProcess),
     Raft(raft::Raft),
     Scheduling(scheduling::Scheduling),
 }
@@ -63,6 +64,7 @@ fn main() -> ExitCode {
         Suite::Ingress(suite) => suite.run(write),
         Suite::IngressHost(suite) => suite.run(),
         Suite::Network(suite) => suite.run(write),
+        Suite::DnsHost(suite) => suite.run(),
         Suite::Raft(suite) => suite.run(write),
         Suite::Scheduling(suite) => suite.run(write),
     };

@@ -17,6 +17,8 @@ use anyhow::{Result, ensure};
 use argh::FromArgs;
 use jaco_lab::ensure_tools;
 
+pub(crate) use dns::ResponderProcess;
+
 use super::measure::median;
 use super::{PartSpec, Reporter, exec_release_build};
 

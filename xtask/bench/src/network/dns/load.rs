@@ -95,6 +95,10 @@ impl Client {
     /// Sends queries for `length`, then waits for the outstanding answers.
     pub(super) fn run_load(&mut self, pacing: Pacing, length: Duration) -> Result<Outcome> {
         let mut outcome = Outcome::default();
+        if let Pacing::PerSecond(rate) = pacing {
+            // Growing the vector during the load would delay answers.
+            outcome.took.reserve(rate as usize * (length.as_secs() as usize + 1));
+        }
         (self.in_flight, self.oldest) = (0, self.next);
         self.waiting.fill(None);
         let mut buffers = [[0; ANSWER_MAX]; BATCH];

@@ -9,12 +9,14 @@ mod servers;
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+
+pub(crate) use self::servers::ResponderProcess;
 
 use self::load::{Client, Outcome};
 use self::servers::{Server, Servers};
 use super::median;
-use crate::measure::percentile;
+use crate::measure::{cpu_seconds, percentile};
 use crate::netns::Netns;
 use crate::{Figure, Goal, Reporter};
 
@@ -54,7 +56,7 @@ pub(super) fn measure(rounds: u32, reporter: &mut Reporter) -> Result<()> {
     let mut results = Server::ALL.map(|_| Results::default());
     for round in 0..=rounds {
         for (server, results) in Server::ALL.into_iter().zip(&mut results) {
-            let running = servers.start(server, &host)?;
+            let mut running = servers.start(server, &host)?;
             let run_load = |pacing| {
                 let client = client.clone();
                 containers.run(move || {
@@ -64,11 +66,11 @@ pub(super) fn measure(rounds: u32, reporter: &mut Reporter) -> Result<()> {
                 })
             };
             wait(&run_load)?;
-            let before = running.cpu_seconds()?;
+            let before = cpu_seconds(running.id())?;
             let full = run_load(load::Pacing::InFlight(IN_FLIGHT))?;
-            let used = running.cpu_seconds()? - before;
+            let used = cpu_seconds(running.id())? - before;
             let light = run_load(load::Pacing::PerSecond(LIGHT))?;
-            running.check()?;
+            running.check().context(server.name())?;
             // The first round only warms up the ARP table and caches.
             if round > 0 {
                 results.add(&full, used, light);

@@ -3,18 +3,19 @@
 use std::fmt::Write;
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitCode, Stdio};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use jaco_dns::{Config, Driver, DriverHandle};
+use anyhow::{Result, ensure};
+use argh::FromArgs;
+use jaco_dns::{Config, Driver};
 use jaco_dns_core::{Effect, Input};
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
 
 use super::names::{BRIDGE, GATEWAY, LENGTH, hosts, shared_zones, zone};
-use crate::measure::{cpu_seconds, thread_seconds};
+use crate::measure::sleep;
 use crate::netns::{ChildGuard, Netns};
 use jaco_lab::Program;
 
@@ -57,12 +58,12 @@ impl Servers {
         Ok(Servers { unbound, dnsmasq, directory })
     }
 
-    pub(super) fn start(&self, server: Server, host: &Netns) -> Result<RunningServer> {
-        match server {
-            Server::Jaco => host.run(start_jaco),
-            Server::Unbound => host.start(self.unbound()?).map(RunningServer::Program),
-            Server::Dnsmasq => host.start(self.dnsmasq()?).map(RunningServer::Program),
-        }
+    pub(super) fn start(&self, server: Server, host: &Netns) -> Result<ChildGuard> {
+        host.start(match server {
+            Server::Jaco => ResponderProcess::command()?,
+            Server::Unbound => self.unbound()?,
+            Server::Dnsmasq => self.dnsmasq()?,
+        })
     }
 
     /// Configures one thread and a static zone, so that no query is forwarded.
@@ -98,54 +99,31 @@ impl Servers {
     }
 }
 
-/// A running server, stopped on drop.
-pub(super) enum RunningServer {
-    /// JACO's responder, on a thread of this process.
-    Jaco(DriverHandle),
-    Program(ChildGuard),
-}
+/// Run the DNS responder for `bench network` (internal).
+#[derive(Debug, FromArgs)]
+#[argh(subcommand, name = "dns-host")]
+pub(crate) struct ResponderProcess {}
 
-/// Starts JACO's responder in the namespace and on the CPU of the current thread.
-fn start_jaco() -> Result<RunningServer> {
-    let (sender, receiver) = channel();
-    let config = Config { resolv_conf: "/dev/null".into(), ..Config::new(Clock::new()) };
-    let responder = Driver::spawn(config, move |input| drop(sender.send(input)))?;
-    responder.run(Effect::Serve(shared_zones()?));
-    // Retry, because the previous round's responder closes its sockets asynchronously.
-    for number in 0..100 {
-        let listen =
-            Effect::Listen { op: OpId(number), bridge: BRIDGE.to_owned(), gateway: GATEWAY };
-        responder.run(listen);
-        match receiver.recv_timeout(TIMEOUT)? {
-            Input::Listening { result: Ok(()), .. } => return Ok(RunningServer::Jaco(responder)),
-            Input::Listening { .. } => crate::measure::sleep(Duration::from_millis(20)),
-            other => bail!("unexpected: {other:?}"),
-        }
-    }
-    Err(anyhow!("the responder cannot open its sockets"))
-}
-
-impl RunningServer {
-    /// Returns the CPU time used. For JACO it covers all responder threads of this process.
-    pub(super) fn cpu_seconds(&self) -> Result<f64> {
-        match self {
-            RunningServer::Jaco(_) => thread_seconds(std::process::id(), "dns"),
-            RunningServer::Program(running) => cpu_seconds(running.id()),
-        }
+impl ResponderProcess {
+    fn command() -> Result<Command> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.arg("dns-host");
+        Ok(command)
     }
 
-    /// Returns an error if the server exited, or if JACO rate-limited or ignored queries.
-    pub(super) fn check(mut self) -> Result<()> {
-        match &mut self {
-            RunningServer::Jaco(responder) => {
-                let counts = responder.counts();
-                ensure!(
-                    counts.rate_limited == 0 && counts.ignored == 0,
-                    "not answered: {counts:?}"
-                );
-                Ok(())
-            }
-            RunningServer::Program(running) => running.check().context("a server"),
+    /// Serves until it is killed. Fails if the responder rate-limits or ignores a query.
+    pub(crate) fn run(self) -> Result<ExitCode> {
+        let (sender, receiver) = channel();
+        let config = Config { resolv_conf: "/dev/null".into(), ..Config::new(Clock::new()) };
+        let responder = Driver::spawn(config, move |input| drop(sender.send(input)))?;
+        responder.run(Effect::Serve(shared_zones()?));
+        responder.run(Effect::Listen { op: OpId(1), bridge: BRIDGE.to_owned(), gateway: GATEWAY });
+        let input = receiver.recv_timeout(TIMEOUT)?;
+        ensure!(matches!(input, Input::Listening { result: Ok(()), .. }), "no socket: {input:?}");
+        loop {
+            sleep(Duration::from_secs(1));
+            let counts = responder.counts();
+            ensure!(counts.rate_limited == 0 && counts.ignored == 0, "not answered: {counts:?}");
         }
     }
 }
