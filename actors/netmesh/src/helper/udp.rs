@@ -11,6 +11,7 @@ use nix::errno::Errno;
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, MultiHeaders, SockaddrStorage, recvmmsg, sendmsg,
 };
+use std::future::poll_fn;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
@@ -55,11 +56,11 @@ impl UdpTransportFactory for SocketFactory {
 pub(super) struct Receiver(UdpSocket);
 
 /// One buffer per message of a `recvmmsg` call.
-pub(super) struct RecvBuffers(Vec<Vec<u8>>);
+pub(super) struct RecvBuffers([Vec<u8>; MESSAGES_MAX]);
 
 impl Default for RecvBuffers {
     fn default() -> RecvBuffers {
-        RecvBuffers(vec![vec![0; MESSAGE_MAX]; MESSAGES_MAX])
+        RecvBuffers(std::array::from_fn(|_| vec![0; MESSAGE_MAX]))
     }
 }
 
@@ -77,12 +78,14 @@ impl UdpRecv for Receiver {
         packets: &mut Vec<(Packet, SocketAddr)>,
     ) -> io::Result<()> {
         let socket = self.0.socket();
-        let take = || {
-            let mut slices: Vec<_> = buffers.iter_mut().map(|one| [IoSliceMut::new(one)]).collect();
+        let mut take = |packets: &mut Vec<_>| {
+            let mut slices = buffers.each_mut().map(|one| [IoSliceMut::new(one)]);
             let cmsg = Some(nix::cmsg_space!(i32));
             let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(MESSAGES_MAX, cmsg);
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
+            let mut count = 0;
             for message in recvmmsg(fd, &mut headers, slices.iter_mut(), flags, None)? {
+                count += 1;
                 let Some(from) = message.address.as_ref().and_then(source) else { continue };
                 // The control message gives the segment size of a coalesced message.
                 let size = message.cmsgs().into_iter().flatten().find_map(|cmsg| match cmsg {
@@ -97,9 +100,19 @@ impl UdpRecv for Receiver {
                     packets.push((packet, from));
                 }
             }
-            Ok(())
+            // A short batch has emptied the queue. `WouldBlock` clears the socket's readiness,
+            // which saves the system call that would find nothing.
+            if count < MESSAGES_MAX { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         };
-        socket.async_io(Interest::READABLE, take).await
+        let before = packets.len();
+        while packets.len() == before {
+            poll_fn(|cx| socket.poll_recv_ready(cx)).await?;
+            match socket.try_io(Interest::READABLE, || take(packets)) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                other => other?,
+            }
+        }
+        Ok(())
     }
 }
 
