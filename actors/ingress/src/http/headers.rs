@@ -328,3 +328,35 @@ pub(crate) fn in_networks(nets: &[IpNet], address: IpAddr) -> bool {
 pub(crate) fn header_str<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encoded_and_inserted_headers_agree_while_the_host_changes() {
+        let (cache, id) = (RefCell::default(), HeaderValue::from_static("1"));
+        let peer = "2001:db8::1".parse().unwrap();
+        for host in ["a.test", "b.test", "a.test"] {
+            let origin = Origin {
+                peer,
+                client: peer,
+                is_trusted: false,
+                host,
+                scheme: "http",
+                port: 80,
+                id: "1",
+            };
+            let (mut headers, mut lines) = (HeaderMap::new(), Vec::new());
+            let template = forwarded(&mut headers, &origin, &id, &cache, true).unwrap();
+            EncodedForwardingHeaders { template, host, id: &id }.write(&mut lines);
+            forwarded(&mut headers, &origin, &id, &cache, false);
+            assert_eq!(headers[X_FORWARDED_HOST], host);
+            for line in String::from_utf8(lines).unwrap().lines() {
+                let (name, value) = line.split_once(": ").unwrap();
+                assert_eq!(headers.remove(name).unwrap(), value);
+            }
+            assert!(headers.is_empty(), "{headers:?}");
+        }
+    }
+}

@@ -266,6 +266,8 @@ async fn an_extended_connect_becomes_an_upgrade() {
     }
     let response = sender.send_request(send_request("other")).await.unwrap();
     assert_eq!(response.status(), StatusCode::FORBIDDEN, "what the service says otherwise");
+    let response = sender.send_request(send_request("h2c")).await.unwrap();
+    assert_eq!(response.status(), StatusCode::NOT_IMPLEMENTED);
     let mut plain = Request::new(Empty::<Bytes>::new());
     *plain.method_mut() = Method::CONNECT;
     *plain.uri_mut() = "a.test:443".parse().unwrap();
