@@ -1,5 +1,6 @@
 //! The state of one request, and its entry in the metrics and the access log.
 
+use crate::http::body::expect_continue::UnsentBodyGuard;
 use crate::http::body::timeout::UploadProgress;
 use crate::http::downstream::connection_info::ConnectionInfo;
 use crate::http::headers::{self, Entrypoint, in_networks};
@@ -7,19 +8,19 @@ use crate::http::local_reply::ReplyContext;
 use crate::http::shared::{Shared, Worker};
 use crate::http::telemetry::access_log::LogEntry;
 use crate::http::telemetry::counters::decrement;
-use crate::http::upstream::registry::{RouteState, UpstreamSet};
+use crate::http::upstream::registry::{RouteState, UpstreamPermit, UpstreamSet};
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri, Version};
 use jaco_ingress_core::request::header_values::{self, Origin};
 use jaco_ingress_core::{Route, Table};
-use jaco_kit_core::Mono;
 use jaco_model::WallMs;
 use jaco_model::spec::AccessLog;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// nginx's status for a client that disconnected before the response. It is logged, never sent.
 const CLIENT_CLOSED: u16 = 499;
@@ -37,12 +38,14 @@ pub(crate) struct RequestContext {
     pub(super) method: Method,
     pub(super) uri: Uri,
     pub(super) version: Version,
-    pub(super) began: Mono,
-    pub(super) route: Option<Arc<Route>>,
+    pub(super) began: Instant,
     pub(super) route_state: Option<Rc<RouteState>>,
     pub(super) attempts: u32,
     /// The route's upstreams and the index of the one that responded.
     pub(super) served: Option<(Rc<UpstreamSet>, usize)>,
+    /// Held until the response body ends.
+    pub(super) upstream_guards: Option<(UpstreamPermit, Option<UnsentBodyGuard>)>,
+    /// `None` for a request without a body.
     pub(super) upload: Option<Rc<UploadProgress>>,
     /// True while the client still waits for `100 Continue`.
     pub(super) expects_continue: bool,
@@ -101,12 +104,12 @@ impl RequestContext {
             method: request.method().clone(),
             uri: request.uri().clone(),
             version: request.version(),
-            began: config.clock.mono(),
-            route: None,
+            began: Instant::now(),
             route_state: None,
             attempts: 0,
             upstream: None,
             served: None,
+            upstream_guards: None,
             upload: None,
             expects_continue: !request.body().is_end_stream()
                 && request.headers().contains_key(header::EXPECT),
@@ -120,6 +123,10 @@ impl RequestContext {
 
     pub(super) fn shared(&self) -> &Shared {
         &self.worker.shared
+    }
+
+    pub(super) fn route(&self) -> Option<&Route> {
+        self.route_state.as_ref().map(|route_state| &*route_state.route)
     }
 
     pub(super) fn is_tls(&self) -> bool {
@@ -147,13 +154,14 @@ impl RequestContext {
         if std::mem::replace(&mut self.has_ended, true) {
             return;
         }
+        drop(self.upstream_guards.take());
         if !is_complete && self.reason.is_empty() {
             self.reason = self.upload.as_ref().map_or("", |upload| upload.abort_reason());
         }
         let shared = self.shared();
-        let now = shared.config.clock.mono();
-        let took = now.since(self.began);
-        self.downstream.state.record_request_end(now);
+        let now = Instant::now();
+        let took = now - self.began;
+        self.downstream.state.record_request_end(shared.config.clock.mono_at(now));
         let requests = self
             .route_state
             .as_ref()
@@ -164,7 +172,7 @@ impl RequestContext {
     }
 
     fn log(&self, status: StatusCode, is_complete: bool, bytes: u64, took: Duration) {
-        let spec = self.route.as_ref().map(|route| &route.spec);
+        let spec = self.route().map(|route| &route.spec);
         let wanted = spec.and_then(|spec| spec.options.access_log);
         let is_error = status.as_u16() >= 500 || !self.reason.is_empty();
         match wanted.unwrap_or(self.shared().config.access_log) {
@@ -200,7 +208,7 @@ impl RequestContext {
             duration_us: micros(took),
             upstream_us: self.upstream.map(micros),
             attempts: self.attempts,
-            deployment: self.route.as_ref().map(|route| route.deployment.to_string()),
+            deployment: self.route().map(|route| route.deployment.to_string()),
             service: target.map(|target| target.service.to_string()),
             replica: replica.map(|endpoint| endpoint.instance.to_string()),
             node: shared.config.names.first().map_or("", String::as_str),

@@ -8,7 +8,7 @@ use crate::http::body::Body;
 use crate::http::body::expect_continue;
 use crate::http::body::gzip;
 use crate::http::body::timeout::{BodyKind, BodyTimeout, UploadProgress};
-use crate::http::headers::{self, EncodedForwardingHeaders};
+use crate::http::headers::{self, EncodedForwardingHeaders, ForwardingTemplate};
 use crate::http::lifecycle::Phase;
 use crate::http::local_reply::LocalReply;
 use crate::http::upstream::connect::TlsParams;
@@ -66,17 +66,18 @@ impl RequestContext {
         // Read the client's headers before they are rewritten.
         let affinity = self.affinity(&options.lb.policy, request.headers());
         let response_options = self.response_options(options, &upstreams, request.headers());
-        let (upgrade, forwarding) = self.rewrite_request(route, &mut request, path, is_http2)?;
-        let upload = Rc::new(UploadProgress::default());
-        self.upload = Some(upload.clone());
+        let (upgrade, template) = self.rewrite_request(route, &mut request, path, is_http2)?;
         let has_body = upgrade.is_none() && !request.body().is_end_stream();
         let expects_continue = expect_continue::is_expected(&mut request, has_body)?;
         let continue_timeout =
             expect_continue::timeout(self.shared().config.continue_timeout, is_http2);
-        let request = match has_body {
-            true => self.limit_body(options, request, &upload),
-            false => request.map(|_| Body::empty()),
+        self.upload = has_body.then(Rc::default);
+        let no_upload = UploadProgress::default();
+        let request = match &self.upload {
+            Some(upload) => self.limit_body(options, request, upload),
+            None => request.map(|_| Body::empty()),
         };
+        let (host, id) = (self.host.as_str(), &self.reply_ctx.id);
         let forward_ctx = ForwardContext {
             worker: &self.worker,
             route_state,
@@ -87,26 +88,27 @@ impl RequestContext {
             is_http2,
             affinity,
             sticky_index: response_options.sticky_index,
-            upload,
+            upload: self.upload.as_deref().unwrap_or(&no_upload),
             continue_timeout: expects_continue.then_some(continue_timeout),
-            forwarding,
+            forwarding: template.map(|template| EncodedForwardingHeaders { template, host, id }),
             attempts: Cell::new(0),
         };
         let clock = self.shared().config.clock;
-        let sent = clock.mono();
-        let sending = retry::send(&forward_ctx, request, sent);
+        let sent = Instant::now();
+        // A future in a variable would take its space twice: there and where it is awaited.
+        let send = || retry::send(&forward_ctx, request, clock.mono_at(sent));
         let outcome = match response_options.deadline {
-            None => sending.await,
+            None => send().await,
             Some(deadline) => {
                 let late =
                     |_| Err(LocalReply::new(StatusCode::GATEWAY_TIMEOUT, "upstream_timeout"));
-                tokio::time::timeout_at(deadline, sending).await.unwrap_or_else(late)
+                tokio::time::timeout_at(deadline, send()).await.unwrap_or_else(late)
             }
         };
         self.attempts = forward_ctx.attempts.get();
         self.expects_continue = expects_continue && !forward_ctx.upload.is_requested();
         let upstream_response = outcome?;
-        self.upstream = Some(clock.mono().since(sent));
+        self.upstream = Some(sent.elapsed());
         self.served = Some((upstreams.clone(), upstream_response.at));
         self.rewrite_response(route, upstream_response, upgrade, &upstreams, response_options)
     }
@@ -162,8 +164,7 @@ impl RequestContext {
     /// Returns the deadline of the whole request. It does not apply to upgraded connections.
     fn deadline(&self, options: &RouteOptions) -> Option<Instant> {
         let timeout = Some(options.timeouts.request.std()).filter(|timeout| !timeout.is_zero())?;
-        let elapsed = self.shared().config.clock.mono().since(self.began);
-        Some(Instant::now() + timeout.saturating_sub(elapsed))
+        Some(self.began + timeout)
     }
 
     /// Returns the TLS parameters of an HTTPS upstream. The server name is the route's literal
@@ -203,7 +204,7 @@ impl RequestContext {
         request: &mut Request<Incoming>,
         path: &str,
         is_http2: bool,
-    ) -> Result<(Option<Upgrade>, Option<EncodedForwardingHeaders>), LocalReply> {
+    ) -> Result<(Option<Upgrade>, Option<ForwardingTemplate>), LocalReply> {
         let options = &route.spec.options;
         // This reads hop-by-hop headers, so it must run before they are stripped.
         let upgrade = Upgrade::take(request, is_http2)?;
@@ -230,7 +231,7 @@ impl RequestContext {
         let origin = self.origin();
         // Header rules and the HTTP/2 client need all headers in the map.
         let may_pre_encode = !is_http2 && options.request_headers == HeaderRules::default();
-        let forwarding = headers::forwarded(
+        let template = headers::forwarded(
             fields,
             &origin,
             &self.reply_ctx.id,
@@ -251,12 +252,12 @@ impl RequestContext {
             upgrade.add_request_headers(request.headers_mut());
         }
         *request.uri_mut() = target;
-        Ok((upgrade, forwarding))
+        Ok((upgrade, template))
     }
 
     /// Rewrites the upstream response for the client, and starts the tunnel after an upgrade.
     fn rewrite_response(
-        &self,
+        &mut self,
         route: &Route,
         upstream_response: UpstreamResponse,
         upgrade: Option<Upgrade>,
@@ -309,6 +310,7 @@ impl RequestContext {
             });
             return Ok(response.map(|_| Body::empty()));
         }
+        self.upstream_guards = Some((permit, unsent_body));
         // Event streams never finish, so they are ended at shutdown and the client reconnects.
         let phase = (kind == BodyKind::Events).then(|| self.worker.phase.clone());
         let timeouts = &options.timeouts;
@@ -319,7 +321,6 @@ impl RequestContext {
             let body = if is_compressed { Body::compressed(body) } else { body };
             let body = body.with_timeout(timeout).until(response_options.deadline);
             body.with_stop_signal(phase.map(Phase::stopping))
-                .on_end(move |_, _| drop((permit, unsent_body)))
         }))
     }
 }

@@ -39,16 +39,16 @@ use tokio::time::Instant;
 pub(crate) struct ForwardContext<'a> {
     pub(crate) worker: &'a Rc<Worker>,
     pub(crate) route_state: &'a RouteState,
-    pub(crate) upstreams: &'a UpstreamSet,
+    pub(crate) upstreams: &'a Rc<UpstreamSet>,
     pub(crate) options: &'a RouteOptions,
     pub(crate) port: u16,
     pub(crate) tls: Option<Arc<TlsParams>>,
     pub(crate) is_http2: bool,
     pub(crate) affinity: u64,
     pub(crate) sticky_index: Option<usize>,
-    pub(crate) upload: Rc<UploadProgress>,
+    pub(crate) upload: &'a UploadProgress,
     /// Pre-encoded forwarding headers that are not in the header map.
-    pub(crate) forwarding: Option<EncodedForwardingHeaders>,
+    pub(crate) forwarding: Option<EncodedForwardingHeaders<'a>>,
     /// The wait for `100 Continue`, if the client expects it.
     pub(crate) continue_timeout: Option<Duration>,
     pub(crate) attempts: Cell<u32>,
@@ -245,7 +245,9 @@ async fn attempt(
         let tried = if ctx.is_http2 {
             let pooled = pool.http2(&key, connector).await;
             let pooled = pooled.map_err(|error| connect_failed(ctx, load, &key, &error))?;
-            (send_http2(ctx, &key, pooled.connection, replayable).await, pooled.is_reused)
+            // Boxed, so that it does not enlarge the future of HTTP/1 requests.
+            let sending = Box::pin(send_http2(ctx, &key, pooled.connection, replayable));
+            (sending.await, pooled.is_reused)
         } else {
             let now = Instant::now();
             let pooled = pool.http1(&key, connector, now, replayable.is_safe).await;
@@ -255,7 +257,7 @@ async fn attempt(
                 parts: &replayable.parts,
                 forwarding: ctx.forwarding.as_ref(),
                 body: &mut replayable.body,
-                upload: &ctx.upload,
+                upload: ctx.upload,
                 response_timeout: ctx.options.timeouts.response.std(),
                 continue_timeout: ctx.continue_timeout,
                 pool: PoolHandle::new(pool.clone(), key.clone()),
