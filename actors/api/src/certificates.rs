@@ -204,6 +204,7 @@ fn environment(kind: Option<CaKind>) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_fixtures as fixtures;
     use jaco_model::command::{ApplyDeployment, Command, Envelope};
     use jaco_model::entity::{Certificate, ClusterMeta, IssuedCertificate};
     use jaco_model::spec::{Challenge, RouteSpec, SecretText};
@@ -247,25 +248,11 @@ mod tests {
     /// A state with a wildcard, which has a certificate, and a name below it.
     fn state() -> State {
         let route = |domain: &str| RouteSpec {
-            domain: domain.to_owned(),
-            path: String::new(),
-            target: None,
-            tls: TlsMode::Auto,
             challenge: Challenge::Dns("zone".to_owned()),
-            shared_with: Default::default(),
-            options: Default::default(),
+            ..fixtures::route(domain, "", TlsMode::Auto)
         };
-        let spec = DeploymentSpec {
-            name: DeploymentName::from("shop"),
-            services: BTreeMap::new(),
-            networks: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            history: None,
-            routes: vec![route("*.shop.test"), route("a.shop.test")],
-            acme_email: None,
-            acme_dns: BTreeMap::new(),
-            secrets: BTreeMap::new(),
-        };
+        let routes = vec![route("*.shop.test"), route("a.shop.test")];
+        let spec = DeploymentSpec { routes, ..fixtures::deployment("shop", &[]) };
         let cluster = ClusterMeta {
             cluster_id: ClusterId::from("c"),
             name: "home".to_owned(),

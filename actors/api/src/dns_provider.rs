@@ -38,31 +38,13 @@ pub(crate) fn resolve(spec: &mut DeploymentSpec, known: &[String]) -> Result<(),
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::DeploymentName;
-    use jaco_model::spec::{DnsMethod, DnsProvider, RouteOptions, RouteSpec, TlsMode};
-    use std::collections::{BTreeMap, BTreeSet};
+    use jaco_fixtures as fixtures;
+    use jaco_model::spec::{DnsMethod, DnsProvider, RouteSpec, TlsMode};
 
     fn spec(provider: &str) -> DeploymentSpec {
-        let route = RouteSpec {
-            domain: "*.a.example".to_owned(),
-            path: String::new(),
-            target: None,
-            tls: TlsMode::Auto,
-            challenge: Challenge::Dns(provider.to_owned()),
-            shared_with: BTreeSet::new(),
-            options: RouteOptions::default(),
-        };
-        DeploymentSpec {
-            name: DeploymentName::from("shop"),
-            services: BTreeMap::new(),
-            networks: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            history: None,
-            routes: vec![route],
-            acme_email: None,
-            acme_dns: BTreeMap::new(),
-            secrets: BTreeMap::new(),
-        }
+        let challenge = Challenge::Dns(provider.to_owned());
+        let route = RouteSpec { challenge, ..fixtures::route("*.a.example", "", TlsMode::Auto) };
+        DeploymentSpec { routes: vec![route], ..fixtures::deployment("shop", &[]) }
     }
 
     fn provider() -> DnsProvider {

@@ -7,6 +7,7 @@
 
 mod world;
 
+use jaco_fixtures::golden;
 use jaco_kit_core::Core;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::{Drain, InstanceState, Ipam, Leaving};
@@ -15,47 +16,18 @@ use jaco_model::spec::DeploymentSpec;
 use jaco_model::{InstanceId, NodeName, ReplicaId, Revision, ServiceName};
 use jaco_scheduler::{Dirty, Input, Preview};
 use std::fmt::Write;
-use std::path::Path;
 use std::time::Duration;
 use world::{World, specs};
 
 #[test]
 fn scripts_give_the_expected_output() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata");
-    let update = std::env::var_os("UPDATE_GOLDEN").is_some();
-    let mut files: Vec<_> =
-        std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    files.sort();
-    assert!(!files.is_empty());
-    for file in files {
-        let before = std::fs::read_to_string(&file).unwrap();
-        let after = run_script(&before);
-        if update {
-            std::fs::write(&file, after).unwrap();
-        } else {
-            assert_eq!(before, after, "{}; UPDATE_GOLDEN=1 rewrites it", file.display());
-        }
-    }
+    golden::check_scripts("tests/testdata", run_script);
 }
 
 /// Runs a script and returns it with the actual output.
 fn run_script(text: &str) -> String {
     let mut script = Script { world: World::new(1), spec: specs::deployment("shop") };
-    let mut actual = String::new();
-    for block in text.split("\n\n").map(str::trim).filter(|block| !block.is_empty()) {
-        let commands = block.split("\n----").next().unwrap_or_default();
-        let mut output = String::new();
-        for line in commands.lines() {
-            output += &script.run(line);
-        }
-        let separator = if actual.is_empty() { "" } else { "\n" };
-        let is_comment = commands.lines().all(|line| line.starts_with('#'));
-        match is_comment {
-            true => writeln!(actual, "{separator}{commands}").unwrap(),
-            false => write!(actual, "{separator}{commands}\n----\n{output}").unwrap(),
-        }
-    }
-    actual
+    golden::play(text, |commands| commands.iter().map(|line| script.run(line)).collect())
 }
 
 struct Script {
@@ -68,7 +40,6 @@ impl Script {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         let words: Vec<&str> = rest.split_whitespace().collect();
         match word {
-            "#" => String::new(),
             "nodes" => {
                 let plan = match words.get(1..) {
                     Some([pool, prefix]) => {

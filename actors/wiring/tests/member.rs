@@ -5,11 +5,12 @@ mod clocks;
 #[path = "member/levels.rs"]
 mod levels;
 
+use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_liveness_core::{Checkpoint, Heartbeat};
 use jaco_model::command::{Command, Envelope, InitCluster, JoinNode};
 use jaco_model::entity::Node;
-use jaco_model::{ClusterId, ErrorCode, Identity, NodeId, NodeName, RequestId, WallMs};
+use jaco_model::{ClusterId, ErrorCode, NodeId, NodeName, RequestId, WallMs};
 use jaco_raft_core::eraftpb::HardState;
 use jaco_raft_core::{
     Committed, Config, DurableLog, Members, Payload, Position, RaftCore, SnapshotMeta,
@@ -220,13 +221,7 @@ impl World {
     }
 
     fn submit(&mut self, call_id: u64, request: u128, command: Command) {
-        let envelope = Envelope {
-            request_id: RequestId(request),
-            at: WallMs(2_000_000),
-            identity: Identity::from("local"),
-            os_user: None,
-            command,
-        };
+        let envelope = fixtures::envelope(request, 2_000_000, "local", command);
         let steps = self.router.submit(self.now(), CallId(call_id), &envelope);
         self.steps.extend(steps);
         self.drain();
@@ -270,13 +265,7 @@ fn init() -> Envelope {
             ..Node::new(node_id(), NodeName::from("node-1"), RAFT_ID)
         },
     }));
-    Envelope {
-        request_id: RequestId(1),
-        at: WallMs(1),
-        identity: Identity::from("bootstrap"),
-        os_user: None,
-        command,
-    }
+    fixtures::envelope(1, 1, "bootstrap", command)
 }
 
 /// A command that is written to the log but rejected by the state machine.

@@ -283,7 +283,8 @@ fn build_ports(state: &State, before: &Table) -> BTreeMap<ListenKey, Arc<PortTar
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::spec::{Challenge, RouteSpec};
+    use jaco_fixtures as fixtures;
+    use jaco_model::spec::RouteSpec;
 
     #[test]
     fn routes_share_equal_options_also_with_those_that_are_kept() {
@@ -307,23 +308,11 @@ mod tests {
     #[test]
     fn a_guest_cannot_write_the_path_of_an_owner_in_another_way() {
         let spec = |name: &str, path: &str, guests: &[&str]| DeploymentSpec {
-            name: DeploymentName::new(name),
-            services: BTreeMap::new(),
-            networks: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            history: None,
             routes: vec![RouteSpec {
-                domain: "a.test".to_owned(),
-                path: path.to_owned(),
-                target: None,
-                tls: TlsMode::Off,
-                challenge: Challenge::Http,
                 shared_with: guests.iter().map(|name| DeploymentName::new(*name)).collect(),
-                options: RouteOptions::default(),
+                ..fixtures::route("a.test", path, TlsMode::Off)
             }],
-            acme_email: None,
-            acme_dns: BTreeMap::new(),
-            secrets: BTreeMap::new(),
+            ..fixtures::deployment(name, &[])
         };
         let owner = spec("a", "/k%C3%A4se", &["b"]);
         for written in ["/k%c3%a4se", "/k\u{e4}se", "/%6b%C3%A4se"] {

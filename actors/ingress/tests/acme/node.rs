@@ -1,13 +1,12 @@
 //! The test node's initial commands and its HTTP-01 challenge server.
 
-use jaco_model::command::{ApplyDeployment, Command, InitCluster};
-use jaco_model::entity::{Documents, Node, NodeStatus, Origin};
+use jaco_fixtures as fixtures;
+use jaco_model::command::Command;
 use jaco_model::spec::{
     Challenge, DeploymentSpec, DnsProvider, Redirect, RouteOptions, RouteSpec, SecretText, TlsMode,
 };
-use jaco_model::{ClusterId, DeploymentName, NodeId, NodeName, WallMs};
 use jaco_state::State;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -17,20 +16,7 @@ pub(crate) type Providers = BTreeMap<String, (DnsProvider, Option<SecretText>)>;
 
 /// Returns the command that creates a single-node cluster.
 pub(crate) fn init() -> Command {
-    Command::InitCluster(Box::new(InitCluster {
-        cluster_id: ClusterId::from("c0ffee"),
-        name: "test".to_owned(),
-        hash_key: "5a".repeat(32),
-        history_limit: 10,
-        node: Node {
-            status: NodeStatus::Ready,
-            voter: true,
-            joined_at: WallMs(1),
-            ..Node::new(NodeId::from("n1"), NodeName::from("n1"), 1)
-        },
-        trust: None,
-        ipam: None,
-    }))
+    fixtures::init("c0ffee", fixtures::node("n1", "n1", 1), None)
 }
 
 /// Returns the command that applies a deployment whose routes need certificates.
@@ -38,35 +24,19 @@ pub(crate) fn deployment(routes: &[(&str, Challenge)], own: &Providers) -> Comma
     let redirect =
         Redirect { to: "/".to_owned(), status: 308, keep_path: false, keep_query: false };
     let route = |(domain, challenge): &(&str, Challenge)| RouteSpec {
-        domain: (*domain).to_owned(),
-        path: String::new(),
-        target: None,
-        tls: TlsMode::Auto,
         challenge: challenge.clone(),
-        shared_with: BTreeSet::new(),
         options: RouteOptions { redirect: Some(redirect.clone()), ..RouteOptions::default() },
+        ..fixtures::route(domain, "", TlsMode::Auto)
     };
     let secret = |(provider, secret): &(DnsProvider, Option<SecretText>)| {
         Some((provider.method.secret()?.to_owned(), secret.clone()?))
     };
-    Command::Apply(Box::new(ApplyDeployment {
-        spec: DeploymentSpec {
-            name: DeploymentName::from("shop"),
-            services: BTreeMap::new(),
-            networks: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            history: None,
-            routes: routes.iter().map(route).collect(),
-            acme_email: None,
-            acme_dns: own.iter().map(|(name, one)| (name.clone(), one.0.clone())).collect(),
-            secrets: own.values().filter_map(secret).collect(),
-        },
-        documents: Documents::default(),
-        images: BTreeMap::new(),
-        expected_revision: None,
-        origin: Origin::default(),
-        privileged: BTreeMap::new(),
-    }))
+    fixtures::apply(DeploymentSpec {
+        routes: routes.iter().map(route).collect(),
+        acme_dns: own.iter().map(|(name, one)| (name.clone(), one.0.clone())).collect(),
+        secrets: own.values().filter_map(secret).collect(),
+        ..fixtures::deployment("shop", &[])
+    })
 }
 
 /// Serves HTTP-01 challenges from the state by host and token, as a node does.

@@ -7,9 +7,9 @@ use jaco_ingress::acme::{AcmeDriver, Config, Resolvers};
 use jaco_ingress_core::acme::{AcmeCore, Call, CallFailure, CallResponse, Effect, Input, Settings};
 use jaco_kit::Clock;
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
-use jaco_model::command::{AcmeChange, Command, Envelope};
+use jaco_model::command::{AcmeChange, Command};
 use jaco_model::spec::Challenge;
-use jaco_model::{Identity, NodeId, RequestId, WallMs};
+use jaco_model::{NodeId, WallMs};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -265,13 +265,7 @@ impl World {
 
     fn command(&mut self, command: Command) -> Result<(), jaco_model::Fault> {
         let index = self.state.applied_index + 1;
-        let envelope = Envelope {
-            request_id: RequestId(u128::from(index)),
-            at: WallMs(self.now().wall.0),
-            identity: Identity::from("system"),
-            os_user: None,
-            command,
-        };
+        let envelope = jaco_fixtures::envelope(index.into(), self.now().wall.0, "system", command);
         let applied = jaco_state::apply(&mut self.state, index, &envelope);
         self.state.check().unwrap();
         let read_back = State::from_sections(&self.state.to_sections()).unwrap();

@@ -5,7 +5,7 @@ use jaco_ingress_core::{Route, Table, VirtualHost};
 use jaco_lab::Program;
 use jaco_model::Millis;
 use jaco_model::spec::{
-    BasicAuth, Challenge, Maintenance, RateKey, RateLimit, RouteOptions, RouteSpec, TlsMode,
+    BasicAuth, Maintenance, RateKey, RateLimit, RouteOptions, RouteSpec, TlsMode,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -94,13 +94,9 @@ fn guarded(port: u16, options: RouteOptions) -> Table {
     let mut site = VirtualHost::clone(table.virtual_hosts.get("a.test").unwrap());
     let open = site.routes.get("").unwrap().clone();
     let spec = RouteSpec {
-        domain: "a.test".to_owned(),
-        path: "/admin".to_owned(),
         target: open.spec.target.clone(),
-        tls: TlsMode::Off,
-        challenge: Challenge::Http,
-        shared_with: BTreeSet::new(),
         options,
+        ..jaco_fixtures::route("a.test", "/admin", TlsMode::Off)
     };
     let options = Arc::new(spec.options.clone());
     site.routes.extend([Arc::new(Route::new(open.deployment.clone(), &spec, options))]);

@@ -1,14 +1,13 @@
 //! Golden requests: `UPDATE_GOLDEN=1` rewrites `testdata/create/*.json`.
 
 use super::*;
+use jaco_fixtures as fixtures;
 use jaco_model::spec::ContainerSpec;
 use jaco_model::spec::{
-    BlkioDevice, BlkioLimits, DeploymentSpec, DeviceMapping, DeviceRequest, Isolation, Logging,
-    Mount, MountKind, NetworkMode, PortMode, PortSpec, Protocol, Resources, Security, ServiceSpec,
-    Ulimit,
+    BlkioDevice, BlkioLimits, DeviceMapping, DeviceRequest, Isolation, Logging, Mount, MountKind,
+    NetworkMode, PortMode, PortSpec, Protocol, Resources, Security, ServiceSpec, Ulimit,
 };
 use jaco_runtime_core::{Endpoint, PlannedMount};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 #[test]
@@ -129,41 +128,12 @@ fn check(name: &str, plan: &ContainerPlan, minor: u16) {
         "warnings": request.warnings,
         "body": request.body,
     });
-    let found = format!("{found:#}\n");
-    let path =
-        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/create/{name}.json"));
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        std::fs::write(&path, &found).unwrap();
-    }
-    let golden = std::fs::read_to_string(&path).unwrap();
-    assert_eq!(found, golden, "{name}: run with UPDATE_GOLDEN=1 and look at the difference");
+    fixtures::golden::check(format!("testdata/create/{name}.json"), &format!("{found:#}\n"));
 }
 
 fn plan(container: ContainerSpec) -> ContainerPlan {
-    let service: ServiceSpec = serde_json::from_value(serde_json::json!({
-        "name": "web", "mode": {"kind": "replicated", "replicas": 1},
-        "placement": {"policy": "spread", "hosts": [], "constraints": [], "preferences": [],
-            "max_per_node": null},
-        "container": container, "probe": null, "start_limit": 0, "drain_timeout": 0,
-        "update": policy(), "rollback": policy(),
-        "restart": {"condition": "any", "delay": 1000, "max_attempts": null, "window": 30000},
-        "depends_on": [], "ports": [], "labels": {},
-        "on_node_loss": {"action": "reschedule", "grace": null},
-        "singleton": false, "rebalance": true,
-    }))
-    .unwrap();
-    let spec = DeploymentSpec {
-        name: "shop".into(),
-        services: [("web".into(), service)].into(),
-        networks: BTreeMap::new(),
-        volumes: BTreeMap::new(),
-        history: None,
-        routes: Vec::new(),
-        acme_email: None,
-        acme_dns: BTreeMap::new(),
-        secrets: BTreeMap::new(),
-    };
+    let service = ServiceSpec { container, ..fixtures::service("web", &[]) };
+    let spec = fixtures::deployment("shop", &[service]);
     ContainerPlan {
         keeps_anonymous_volumes: false,
         instance: "shop-web-0.g3".parse().unwrap(),
@@ -180,13 +150,6 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
         name_server: None,
         publish: Vec::new(),
     }
-}
-
-fn policy() -> serde_json::Value {
-    serde_json::json!({
-        "parallelism": 1, "delay": 0, "order": "start-first", "order_explicit": false,
-        "monitor": 5000, "failure_action": "rollback", "max_failure_ppm": 0, "max_unavailable": 0,
-    })
 }
 
 fn mount(kind: MountKind) -> PlannedMount {
@@ -289,14 +252,10 @@ fn full(minor: u16) -> ContainerPlan {
         endpoint("jaco_shop_back", Some("02:42:ac:11:00:03".to_owned())),
     ];
     let port = |target, published, protocol, host_ip| PortSpec {
-        name: None,
-        target,
-        published,
         protocol,
         host_ip,
         mode: PortMode::Host,
-        app_protocol: None,
-        options: Default::default(),
+        ..fixtures::port(target, published)
     };
     plan.publish = vec![
         port(80, Some(8080), Protocol::Tcp, None),

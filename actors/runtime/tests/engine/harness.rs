@@ -1,14 +1,14 @@
 //! Test harness: a driver connected to the engine of a lab host, and plans for the probe image.
 
+use jaco_fixtures as fixtures;
 use jaco_kit_core::{OpId, OpIds};
 use jaco_lab::{Host, Lab, LabOptions, probe_binary};
-use jaco_model::spec::{ContainerSpec, DeploymentSpec};
+use jaco_model::spec::{ContainerSpec, ServiceSpec};
 use jaco_model::{ClusterId, InstanceId};
 use jaco_runtime::{Driver, DriverHandle, Engine, EngineConfig};
 use jaco_runtime_core::{
     ContainerFacts, ContainerPlan, Effect, EngineEvent, EngineFacts, EngineFault, Input,
 };
-use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -178,32 +178,8 @@ fn op_of(input: &Input) -> Option<OpId> {
 /// A plan of the probe image with the labels of the cluster and without any network.
 pub(crate) fn plan(instance: &str, container: ContainerSpec) -> ContainerPlan {
     let instance: InstanceId = instance.parse().unwrap();
-    let policy = json!({
-        "parallelism": 1, "delay": 0, "order": "start-first", "order_explicit": false,
-        "monitor": 5000, "failure_action": "rollback", "max_failure_ppm": 0, "max_unavailable": 0,
-    });
-    let service = json!({
-        "name": "web", "mode": {"kind": "replicated", "replicas": 1},
-        "placement": {"policy": "spread", "hosts": [], "constraints": [], "preferences": [],
-            "max_per_node": null},
-        "container": container, "probe": null, "start_limit": 0, "drain_timeout": 0,
-        "update": policy, "rollback": policy,
-        "restart": {"condition": "any", "delay": 1000, "max_attempts": null, "window": 30000},
-        "depends_on": [], "ports": [], "labels": {},
-        "on_node_loss": {"action": "reschedule", "grace": null},
-        "singleton": false, "rebalance": true,
-    });
-    let spec = DeploymentSpec {
-        name: "shop".into(),
-        services: [("web".into(), serde_json::from_value(service).unwrap())].into(),
-        networks: BTreeMap::new(),
-        volumes: BTreeMap::new(),
-        history: None,
-        routes: Vec::new(),
-        acme_email: None,
-        acme_dns: BTreeMap::new(),
-        secrets: BTreeMap::new(),
-    };
+    let service = ServiceSpec { container, ..fixtures::service("web", &[]) };
+    let spec = fixtures::deployment("shop", &[service]);
     let label = |key: &str, value: String| (format!("jaco.{key}"), value);
     let labels = BTreeMap::from([
         label("cluster_id", CLUSTER.to_owned()),

@@ -4,24 +4,22 @@
 
 pub(crate) mod specs;
 
+use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, Wall};
-use jaco_model::command::{
-    ApplyDeployment, Command, Envelope, InitCluster, InstanceReport, Reply, Step, VolumeReport,
-};
+use jaco_model::command::{Command, InstanceReport, Reply, Step, VolumeReport};
 use jaco_model::entity::{
-    Capacity, Desired, Documents, ImagePin, Instance, InstanceState, Ipam, Leaving, Node,
-    NodeFacts, NodeStatus, Origin, Platform,
+    Capacity, Desired, Instance, InstanceState, Ipam, Leaving, Node, NodeFacts, NodeStatus,
+    Platform,
 };
 use jaco_model::spec::{DeploymentSpec, MountKind};
-use jaco_model::{
-    ClusterId, DeploymentName, ErrorCode, Fault, Identity, InstanceId, NodeId, NodeName, RequestId,
-    WallMs, level, name,
-};
+use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, WallMs, level, name};
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+pub(crate) use jaco_fixtures::apply_request;
 
 /// A simulated cluster.
 pub(crate) struct World {
@@ -48,17 +46,10 @@ impl World {
             commands: Vec::new(),
             requests: 0,
         };
-        world
-            .send(Command::InitCluster(Box::new(InitCluster {
-                cluster_id: ClusterId::new("00000000-0000-0000-0000-000000000001"),
-                name: "test".to_owned(),
-                hash_key: "11".repeat(32),
-                history_limit: 10,
-                trust: None,
-                ipam,
-                node: node(0),
-            })))
-            .unwrap();
+        let mut init =
+            fixtures::init_request("00000000-0000-0000-0000-000000000001", node(0), ipam);
+        init.hash_key = "11".repeat(32);
+        world.send(Command::InitCluster(Box::new(init))).unwrap();
         for index in 1..n_nodes {
             world.put_node(node(index));
         }
@@ -122,13 +113,7 @@ impl World {
     /// Applies a command at the current time.
     pub(crate) fn send(&mut self, command: Command) -> Result<Reply, Fault> {
         self.requests += 1;
-        let envelope = Envelope {
-            request_id: RequestId(self.requests),
-            at: WallMs(self.clock().wall.0),
-            identity: Identity::new("local"),
-            os_user: None,
-            command,
-        };
+        let envelope = fixtures::envelope(self.requests, self.clock().wall.0, "local", command);
         let index = self.state.applied_index + 1;
         jaco_state::apply(&mut self.state, index, &envelope).result
     }
@@ -219,20 +204,12 @@ impl World {
         let is_made = state != InstanceState::Pulling
             && fault.as_ref().is_none_or(|fault| fault.code != ErrorCode::ImagePullFailed);
         let report = InstanceReport {
-            id: id.clone(),
-            state,
             fault,
             container_id: is_made.then(|| id.to_string()),
-            addresses: BTreeMap::new(),
             restarts: instance.status.restarts + more_restarts,
             exit_code: (state == InstanceState::Completed).then_some(0),
-            in_place_done: 0,
-            at: WallMs(self.clock().wall.0),
-            started_at: None,
-            last_health_at: None,
             leased: instance.status.leased,
-            listening: Vec::new(),
-            has_anonymous_volumes: false,
+            ..fixtures::instance_report(id.clone(), state, WallMs(self.clock().wall.0))
         };
         let node = instance.node.clone();
         self.send(Command::Report { node, instances: vec![report], volumes }).unwrap();
@@ -286,34 +263,14 @@ pub(crate) fn node(index: usize) -> Node {
     let name = char::from(b'a' + u8::try_from(index % 26).unwrap());
     let name = if index < 26 { name.to_string() } else { format!("{name}{}", index / 26) };
     Node {
-        status: NodeStatus::Ready,
-        voter: true,
         facts: NodeFacts {
             version: "v9.9.9".to_owned(),
             platform: Platform { os: "linux".to_owned(), arch: "amd64".to_owned() },
             capacity: Capacity { cpu_milli: 4_000, memory: 4 << 30, generic: BTreeMap::new() },
             ..NodeFacts::default()
         },
-        ..Node::new(
-            NodeId::new(format!("{:032x}", index + 1)),
-            NodeName::new(name),
-            index as u64 + 1,
-        )
-    }
-}
-
-/// Builds an apply request whose image digests are derived from the references.
-pub(crate) fn apply_request(spec: DeploymentSpec) -> ApplyDeployment {
-    let pin =
-        |reference: &String| ImagePin::registry(reference.clone(), format!("sha256:{reference}"));
-    let images = spec.services.iter().map(|(name, s)| (name.clone(), pin(&s.container.image)));
-    ApplyDeployment {
-        images: images.collect(),
-        spec,
-        documents: Documents::default(),
-        expected_revision: None,
-        origin: Origin::default(),
-        privileged: BTreeMap::new(),
+        joined_at: WallMs(0),
+        ..fixtures::node(&format!("{:032x}", index + 1), &name, index as u64 + 1)
     }
 }
 

@@ -1,27 +1,16 @@
 //! Builds specs from a short notation such as `web replicas=3 image=1 order=stop-first`.
 
+use jaco_fixtures as fixtures;
 use jaco_model::spec::{
-    Condition, Constraint, ConstraintKey, ContainerSpec, Dependency, DeploymentSpec, FailureAction,
-    Mount, MountKind, NetworkMode, NodeLossAction, NodeLossPolicy, Placement, PlacementPolicy,
-    PortMode, PortSpec, Preference, Protocol, RestartCondition, RestartPolicy, ServiceMode,
-    ServiceSpec, UpdateOrder, UpdatePolicy, VolumeSpec,
+    Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, FailureAction, Mount,
+    MountKind, NetworkMode, PlacementPolicy, PortMode, PortSpec, Preference, RestartCondition,
+    ServiceMode, ServiceSpec, UpdateOrder, VolumeSpec,
 };
-use jaco_model::{DeploymentName, Millis, NodeName, ServiceName, name};
-use std::collections::BTreeMap;
+use jaco_model::{Millis, NodeName, ServiceName, name};
 
 /// Builds a deployment without services.
 pub(crate) fn deployment(name: &str) -> DeploymentSpec {
-    DeploymentSpec {
-        name: DeploymentName::new(name),
-        services: BTreeMap::new(),
-        networks: BTreeMap::new(),
-        volumes: BTreeMap::new(),
-        history: None,
-        routes: Vec::new(),
-        acme_email: None,
-        acme_dns: BTreeMap::new(),
-        secrets: BTreeMap::new(),
-    }
+    fixtures::deployment(name, &[])
 }
 
 /// Parses a service and adds it to the deployment.
@@ -36,40 +25,10 @@ pub(crate) fn add(deployment: &mut DeploymentSpec, words: &str) {
 }
 
 pub(crate) fn service(name: &str) -> ServiceSpec {
-    let policy = UpdatePolicy {
-        parallelism: 1,
-        delay: Millis(0),
-        order: UpdateOrder::StartFirst,
-        order_explicit: false,
-        monitor: Millis::secs(5),
-        failure_action: FailureAction::Rollback,
-        max_failure_ppm: 0,
-        max_unavailable: 0,
-    };
-    ServiceSpec {
-        name: ServiceName::new(name),
-        mode: ServiceMode::Replicated { replicas: 1 },
-        placement: Placement::default(),
-        container: ContainerSpec { image: "1".to_owned(), ..ContainerSpec::default() },
-        probe: None,
-        start_limit: Millis::secs(60),
-        drain_timeout: Millis::secs(30),
-        rollback: UpdatePolicy { failure_action: FailureAction::Pause, ..policy.clone() },
-        update: policy,
-        restart: RestartPolicy {
-            condition: RestartCondition::Any,
-            delay: Millis::secs(1),
-            max_attempts: None,
-            window: Millis::secs(30),
-        },
-        depends_on: Vec::new(),
-        ports: Vec::new(),
-        labels: BTreeMap::new(),
-        on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
-        singleton: false,
-        partition_grace: None,
-        rebalance: true,
-    }
+    let mut service = fixtures::service(name, &[]);
+    service.container.image = "1".to_owned();
+    service.rollback.failure_action = FailureAction::Pause;
+    service
 }
 
 fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, value: &str) {
@@ -155,16 +114,7 @@ fn set_update(service: &mut ServiceSpec, key: &str, value: &str) {
 }
 
 fn port(number: u16, mode: PortMode) -> PortSpec {
-    PortSpec {
-        name: None,
-        target: number,
-        published: Some(number),
-        protocol: Protocol::Tcp,
-        host_ip: None,
-        mode,
-        app_protocol: None,
-        options: Default::default(),
-    }
+    PortSpec { mode, ..fixtures::port(number, Some(number)) }
 }
 
 fn mount(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str) {

@@ -70,33 +70,16 @@ fn check_same_tls_mode(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::spec::{Challenge, RouteOptions, TlsMode};
-    use std::collections::BTreeMap;
+    use jaco_fixtures as fixtures;
+    use jaco_model::spec::TlsMode;
 
     fn route(domain: &str, path: &str, shared: &[&str]) -> RouteSpec {
-        RouteSpec {
-            domain: domain.to_owned(),
-            path: path.to_owned(),
-            target: None,
-            tls: TlsMode::Off,
-            challenge: Challenge::Http,
-            shared_with: shared.iter().map(|name| DeploymentName::from(*name)).collect(),
-            options: RouteOptions::default(),
-        }
+        let shared_with = shared.iter().map(|name| DeploymentName::from(*name)).collect();
+        RouteSpec { shared_with, ..fixtures::route(domain, path, TlsMode::Off) }
     }
 
     fn deployment(name: &str, routes: Vec<RouteSpec>) -> DeploymentSpec {
-        DeploymentSpec {
-            name: DeploymentName::from(name),
-            services: BTreeMap::new(),
-            networks: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            history: None,
-            routes,
-            acme_email: None,
-            acme_dns: BTreeMap::new(),
-            secrets: BTreeMap::new(),
-        }
+        DeploymentSpec { routes, ..fixtures::deployment(name, &[]) }
     }
 
     fn rejection(ours: RouteSpec, held: &[RouteSpec], theirs: RouteSpec) -> Option<ErrorCode> {

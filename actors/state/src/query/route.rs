@@ -48,31 +48,12 @@ pub fn route_of_path<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::DeploymentName;
-    use jaco_model::spec::{Challenge, TlsMode};
-    use std::collections::{BTreeMap, BTreeSet};
+    use jaco_fixtures as fixtures;
+    use jaco_model::spec::TlsMode;
 
     fn spec(paths: &[&str]) -> DeploymentSpec {
-        let route = |path: &&str| RouteSpec {
-            domain: "shop.test".to_owned(),
-            path: (*path).to_owned(),
-            target: None,
-            tls: TlsMode::Auto,
-            challenge: Challenge::Http,
-            shared_with: BTreeSet::new(),
-            options: Default::default(),
-        };
-        DeploymentSpec {
-            name: DeploymentName::from("shop"),
-            services: BTreeMap::new(),
-            networks: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            history: None,
-            routes: paths.iter().map(route).collect(),
-            acme_email: None,
-            acme_dns: BTreeMap::new(),
-            secrets: BTreeMap::new(),
-        }
+        let routes = paths.iter().map(|path| fixtures::route("shop.test", path, TlsMode::Auto));
+        DeploymentSpec { routes: routes.collect(), ..fixtures::deployment("shop", &[]) }
     }
 
     #[test]

@@ -4,24 +4,16 @@ use crate::script::Line;
 use jaco_model::WallMs;
 use jaco_model::command::{AcmeChange, AcmeStep, Command};
 use jaco_model::entity::{CaClockSkew, CaKind, RenewalAdvice, RenewalWindow};
-use jaco_model::spec::{Challenge, RouteOptions, RouteSpec, SecretText, TlsMode};
+use jaco_model::spec::{Challenge, RouteSpec, SecretText, TlsMode};
 use jaco_state::State;
-use std::collections::BTreeSet;
 
 const DIRECTORY: &str = "https://ca.example/dir";
 
 /// Parses `<domain>`, or `<domain>@<provider>` for DNS-01.
 pub(crate) fn route(text: &str) -> RouteSpec {
     let (domain, provider) = text.split_once('@').unwrap_or((text, ""));
-    RouteSpec {
-        domain: domain.to_owned(),
-        path: String::new(),
-        target: None,
-        tls: TlsMode::Auto,
-        challenge: challenge(Some(provider).filter(|name| !name.is_empty())),
-        shared_with: BTreeSet::new(),
-        options: RouteOptions::default(),
-    }
+    let challenge = challenge(Some(provider).filter(|name| !name.is_empty()));
+    RouteSpec { challenge, ..jaco_fixtures::route(domain, "", TlsMode::Auto) }
 }
 
 fn challenge(provider: Option<&str>) -> Challenge {

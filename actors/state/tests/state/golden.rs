@@ -3,6 +3,7 @@
 
 use crate::fixture::Harness;
 use crate::script::{Line, command, dependency, named, pairs};
+use jaco_fixtures::golden;
 use jaco_model::command::Reply;
 use jaco_model::event::Event;
 use jaco_model::{DeploymentName, Fault, Revision};
@@ -12,52 +13,20 @@ use std::path::{Path, PathBuf};
 
 #[test]
 fn scripts_give_the_expected_output() {
-    let update = std::env::var_os("UPDATE_GOLDEN").is_some();
-    for file in scripts() {
-        let expected = std::fs::read_to_string(&file).unwrap();
-        let actual = play(&mut Harness::default(), &expected);
-        if update {
-            std::fs::write(&file, actual).unwrap();
-        } else {
-            assert_eq!(actual, expected, "{}", file.display());
-        }
-    }
+    golden::check_scripts("testdata", |script| play(&mut Harness::default(), script));
 }
 
 pub(crate) fn scripts() -> Vec<PathBuf> {
-    let mut files: Vec<PathBuf> = std::fs::read_dir(testdata())
-        .expect("there are scripts")
-        .map(|entry| entry.expect("it can be read").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "txt"))
-        .collect();
-    files.sort();
-    assert!(files.len() >= 5, "scripts are missing");
-    files
+    golden::scripts(testdata())
 }
 
 pub(crate) fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata")
 }
 
-/// Runs a script and returns it with the actual output. Empty lines separate blocks, and comments
-/// start with `#`.
+/// Runs a script and returns it with the actual output.
 pub(crate) fn play(harness: &mut Harness, script: &str) -> String {
-    let mut text = String::new();
-    for block in script.split("\n\n").map(str::trim_end).filter(|block| !block.is_empty()) {
-        let (input, _) = block.split_once("\n----").unwrap_or((block, ""));
-        if !text.is_empty() {
-            text.push('\n');
-        }
-        writeln!(text, "{input}").expect("writing to a string cannot fail");
-        if input.lines().all(|line| line.starts_with('#')) {
-            continue;
-        }
-        text.push_str("----\n");
-        for line in input.lines().filter(|line| !line.starts_with('#')) {
-            text.push_str(&run(harness, &Line::new(line)));
-        }
-    }
-    text
+    golden::play(script, |lines| lines.iter().map(|line| run(harness, &Line::new(line))).collect())
 }
 
 fn run(harness: &mut Harness, line: &Line<'_>) -> String {

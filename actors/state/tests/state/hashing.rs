@@ -3,7 +3,7 @@
 use crate::fixture::{self, Harness, START};
 use jaco_model::command::Command;
 use jaco_model::entity::InstanceState::{Pulling, Running};
-use jaco_model::spec::{NetworkSpec, PortMode, PortSpec, Protocol, ServiceSpec};
+use jaco_model::spec::{NetworkSpec, PortMode, PortSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ServiceName};
 use jaco_state::State;
 
@@ -92,16 +92,7 @@ fn spec_hash(digit: char, change: impl Fn(&mut ServiceSpec)) -> String {
 }
 
 fn port(mode: PortMode) -> PortSpec {
-    PortSpec {
-        name: None,
-        target: 80,
-        published: Some(8080),
-        protocol: Protocol::Tcp,
-        host_ip: None,
-        mode,
-        app_protocol: None,
-        options: Default::default(),
-    }
+    PortSpec { mode, ..jaco_fixtures::port(80, Some(8080)) }
 }
 
 #[test]

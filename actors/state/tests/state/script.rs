@@ -7,8 +7,8 @@ use jaco_model::entity::{
     InstanceState, NodeFacts, NodeStatus, RevisionStatus, Rollout, Scope, Slot,
 };
 use jaco_model::spec::{
-    Condition, Dependency, Mount, MountKind, NetworkSpec, PortMode, PortSpec, Protocol,
-    ServiceMode, ServiceSpec, VolumeSpec,
+    Condition, Dependency, Mount, MountKind, NetworkSpec, PortMode, PortSpec, ServiceMode,
+    ServiceSpec, VolumeSpec,
 };
 use jaco_model::{
     DeploymentName, ErrorCode, Fault, NodeId, NodeName, ReplicaId, Revision, ServiceName, WallMs,
@@ -179,16 +179,7 @@ fn service(text: &str) -> ServiceSpec {
 }
 
 fn port(number: &str, mode: PortMode) -> PortSpec {
-    PortSpec {
-        name: None,
-        target: 8080,
-        published: Some(number.parse().expect("a port")),
-        protocol: Protocol::Tcp,
-        host_ip: None,
-        mode,
-        app_protocol: None,
-        options: Default::default(),
-    }
+    PortSpec { mode, ..jaco_fixtures::port(8080, Some(number.parse().expect("a port"))) }
 }
 
 pub(crate) fn dependency(service: &str, condition: Condition) -> Dependency {

@@ -3,6 +3,7 @@
 use crate::fixture::Harness;
 use crate::golden::testdata;
 use crate::script::{Line, command};
+use jaco_fixtures::golden;
 use jaco_model::command::Command;
 use jaco_state::{Section, SnapshotError, State};
 
@@ -127,14 +128,10 @@ fn format_7_is_unchanged() {
 }
 
 fn check_golden(file: &str, state: &State) -> Vec<Section> {
-    let path = testdata().join(file);
     let sections = state.to_sections();
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&path, to_text(&sections)).expect("a golden file");
-    }
-    let golden = std::fs::read_to_string(&path).expect("a golden file");
-    assert_eq!(to_text(&sections), golden);
-    let restored = State::from_sections(&from_text(&golden)).expect("a golden file");
+    let text = to_text(&sections);
+    golden::check(testdata().join(file), &text);
+    let restored = State::from_sections(&from_text(&text)).expect("a golden file");
     assert_eq!(&restored, state);
     assert_eq!(restored.hash(), state.hash());
     sections

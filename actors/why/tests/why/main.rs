@@ -9,30 +9,16 @@ mod fake_facts;
 mod ingress;
 mod world;
 
+use jaco_fixtures::golden;
 use jaco_model::view::{WhyQuestion, WhyView};
 use jaco_why::Diagnosis;
 use std::fmt::Write;
-use std::path::Path;
 use std::sync::Arc;
 use world::World;
 
 #[test]
 fn chains_are_as_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata");
-    let update = std::env::var_os("UPDATE_GOLDEN").is_some();
-    let files = std::fs::read_dir(folder).unwrap();
-    let mut files: Vec<_> = files.map(|entry| entry.unwrap().path()).collect();
-    files.sort();
-    assert!(!files.is_empty());
-    for file in files {
-        let before = std::fs::read_to_string(&file).unwrap();
-        let after = run_script(&before);
-        if update {
-            std::fs::write(&file, after).unwrap();
-        } else {
-            assert_eq!(before, after, "{}; UPDATE_GOLDEN=1 rewrites it", file.display());
-        }
-    }
+    golden::check_scripts("tests/testdata", run_script);
 }
 
 /// Runs the blocks of a file and returns it with their outputs.

@@ -1,20 +1,16 @@
 //! A healthy cluster of three nodes and three deployments, and commands that inject failures.
 
 use crate::ingress::ExternalFacts;
-use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, InstanceReport, Step};
-use jaco_model::entity::{
-    Documents, ImagePin, InstanceState, Ipam, MeshFacts, MeshKind, Node, NodeFacts, NodeStatus,
-    Origin, Slot,
-};
+use jaco_fixtures::{self as fixtures, START, service};
+use jaco_model::command::{Command, InstanceReport, Step};
+use jaco_model::entity::{InstanceState, Ipam, MeshFacts, MeshKind, Node, NodeFacts, NodeStatus};
 use jaco_model::spec::{
-    Condition, ContainerSpec, Dependency, DeploymentSpec, FailureAction, NetworkAttachment,
-    NetworkMode, NetworkSpec, NodeLossAction, NodeLossPolicy, Placement, PortMode, PortSpec,
-    Protocol, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, Sharing, UpdateOrder,
-    UpdatePolicy,
+    Condition, Dependency, NetworkAttachment, NetworkMode, NetworkSpec, PortSpec, ServiceSpec,
+    Sharing,
 };
 use jaco_model::{
-    ClusterId, DeploymentName, ErrorCode, Fault, Generation, Identity, InstanceId, Millis, NodeId,
-    NodeName, ReplicaId, RequestId, Revision, ServiceName, WallMs,
+    DeploymentName, ErrorCode, Fault, Generation, InstanceId, NodeId, ReplicaId, ServiceName,
+    WallMs,
 };
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -50,15 +46,7 @@ impl World {
             suspects: Vec::new(),
             ingress: ExternalFacts::default(),
         };
-        world.send(Command::InitCluster(Box::new(InitCluster {
-            cluster_id: ClusterId::from("c1"),
-            name: "test".to_owned(),
-            hash_key: "5a".repeat(32),
-            history_limit: 10,
-            node: node(1),
-            trust: None,
-            ipam: Some(Ipam::default()),
-        })));
+        world.send(fixtures::init("c1", node(1), Some(Ipam::default())));
         for number in 1..=3 {
             world.state.nodes.insert(node(number).id, Arc::new(node(number)));
         }
@@ -96,8 +84,7 @@ impl World {
                 let code = ErrorCode::ALL.iter().find(|known| known.as_str() == *code).unwrap();
                 let waiting = Fault::new(*code, "0 of 3 nodes fit").with("n1", "insufficient_cpu");
                 let (replica, waiting) = (self.add(replica), Some(waiting));
-                let steps = vec![Step::Explain { replica, waiting }];
-                self.send(Command::Schedule { based_on: 0, steps });
+                self.send(fixtures::schedule(vec![Step::Explain { replica, waiting }]));
             }
             ["well"] => {
                 self.overrides.clear();
@@ -126,21 +113,11 @@ impl World {
 
     fn send(&mut self, command: Command) {
         let index = self.state.applied_index + 1;
-        let envelope = Envelope {
-            request_id: RequestId(u128::from(index)),
-            at: WallMs(1_767_225_600_000 + 1_000 * index),
-            identity: Identity::from("ada"),
-            os_user: None,
-            command,
-        };
+        let envelope = fixtures::envelope(index.into(), START + 1_000 * index, "ada", command);
         jaco_state::apply(&mut self.state, index, &envelope).result.unwrap();
     }
 
     fn apply(&mut self, deployment: &str, networks: &[&str], services: &[ServiceSpec]) {
-        let pin = |service: &ServiceSpec| {
-            let reference = format!("{}:1", service.name);
-            (service.name.clone(), ImagePin::registry(reference, "sha256:1"))
-        };
         let network = |key: &&str| {
             let internal = *key == "back";
             let external = (*key == "theirs").then(|| "shop/front".to_owned());
@@ -151,47 +128,24 @@ impl World {
             let network = NetworkSpec { internal, external, shared, ..NetworkSpec::default() };
             ((*key).to_owned(), network)
         };
-        self.send(Command::Apply(Box::new(ApplyDeployment {
-            spec: DeploymentSpec {
-                name: DeploymentName::from(deployment),
-                services: services.iter().map(|s| (s.name.clone(), s.clone())).collect(),
-                networks: networks.iter().map(network).collect(),
-                volumes: BTreeMap::new(),
-                history: None,
-                routes: Vec::new(),
-                acme_email: None,
-                acme_dns: BTreeMap::new(),
-                secrets: BTreeMap::new(),
-            },
-            documents: Documents::default(),
-            images: services.iter().map(pin).collect(),
-            expected_revision: None,
-            origin: Origin::default(),
-            privileged: BTreeMap::new(),
-        })));
+        let mut request = fixtures::apply_request(fixtures::deployment(deployment, services));
+        request.spec.networks = networks.iter().map(network).collect();
+        request.images = fixtures::pins(&request.spec, |_| "1");
+        self.send(Command::Apply(Box::new(request)));
     }
 
     /// Adds the slot `<deployment>-<service>-<index>`.
     fn add(&mut self, name: &str) -> ReplicaId {
         let (rest, index) = name.rsplit_once('-').unwrap();
         let (deployment, service) = rest.split_once('-').unwrap();
-        let replica = ReplicaId::from(name);
-        let step = Step::AddReplica {
-            replica: replica.clone(),
-            deployment: DeploymentName::from(deployment),
-            service: ServiceName::from(service),
-            slot: Slot::Index(index.parse().unwrap()),
-        };
-        self.send(Command::Schedule { based_on: 0, steps: vec![step] });
-        replica
+        let step = fixtures::add_replica(deployment, service, index.parse().unwrap());
+        self.send(fixtures::schedule(vec![step]));
+        ReplicaId::from(name)
     }
 
     fn place(&mut self, name: &str, node: &str) {
-        let replica = self.add(name);
-        let node = NodeId::from(node);
-        let (generation, revision) = (Generation(1), Revision(1));
-        let step = Step::Place { replica, generation, node, revision };
-        self.send(Command::Schedule { based_on: 0, steps: vec![step] });
+        self.add(name);
+        self.send(fixtures::schedule(vec![fixtures::place(name, 1, node, 1)]));
     }
 
     /// Reports the status of a replica's first instance, with addresses from its node's blocks.
@@ -209,20 +163,10 @@ impl World {
         });
         let waits = matches!(state, InstanceState::Pending | InstanceState::Pulling);
         let report = InstanceReport {
-            id,
-            state,
             fault,
             container_id: (!waits).then(|| "4f".repeat(32)),
             addresses: if waits { BTreeMap::new() } else { addresses.collect() },
-            restarts: 0,
-            exit_code: None,
-            in_place_done: 0,
-            at: WallMs(1_767_225_700_000),
-            started_at: None,
-            last_health_at: None,
-            leased: false,
-            listening: Vec::new(),
-            has_anonymous_volumes: false,
+            ..fixtures::instance_report(id, state, WallMs(START + 100_000))
         };
         let node = instance.node.clone();
         self.send(Command::Report { node, instances: vec![report], volumes: Vec::new() });
@@ -238,8 +182,6 @@ fn state_of(text: &str) -> InstanceState {
 fn node(number: u8) -> Node {
     let name = format!("n{number}");
     Node {
-        status: NodeStatus::Ready,
-        voter: true,
         facts: NodeFacts {
             address: format!("192.0.2.{number}:7001"),
             engine_version: "28.5.1".to_owned(),
@@ -251,24 +193,14 @@ fn node(number: u8) -> Node {
             }),
             ..NodeFacts::default()
         },
-        joined_at: WallMs(1),
         mesh_address: Some(Ipv4Addr::new(10, 80, 0, number)),
-        ..Node::new(NodeId::new(name.clone()), NodeName::new(name), u64::from(number))
+        ..fixtures::node(&name, &name, number.into())
     }
 }
 
 fn shop() -> Vec<ServiceSpec> {
     let mut web = service("web", &["_default", "front"]);
-    web.ports.push(PortSpec {
-        name: Some("http".into()),
-        target: 8080,
-        published: None,
-        protocol: Protocol::Tcp,
-        host_ip: None,
-        mode: PortMode::Ingress,
-        app_protocol: None,
-        options: Default::default(),
-    });
+    web.ports.push(PortSpec { name: Some("http".into()), ..fixtures::port(8080, None) });
     web.depends_on.push(Dependency {
         service: ServiceName::from("db"),
         condition: Condition::ServiceHealthy,
@@ -281,51 +213,4 @@ fn shop() -> Vec<ServiceSpec> {
     tool.container.network_mode = NetworkMode::Host;
     let (cache, idle) = (service("cache", &["back"]), service("idle", &["_default"]));
     vec![web, db, cache, tool, idle]
-}
-
-fn policy() -> UpdatePolicy {
-    UpdatePolicy {
-        parallelism: 1,
-        delay: Millis(0),
-        order: UpdateOrder::StartFirst,
-        order_explicit: false,
-        monitor: Millis(0),
-        failure_action: FailureAction::Pause,
-        max_failure_ppm: 0,
-        max_unavailable: 0,
-    }
-}
-
-fn service(name: &str, networks: &[&str]) -> ServiceSpec {
-    let attach = |key: &&str| NetworkAttachment {
-        network: (*key).to_owned(),
-        ..NetworkAttachment::default()
-    };
-    ServiceSpec {
-        name: ServiceName::from(name),
-        mode: ServiceMode::Replicated { replicas: 1 },
-        placement: Placement::default(),
-        container: ContainerSpec {
-            networks: networks.iter().map(attach).collect(),
-            ..ContainerSpec::default()
-        },
-        probe: None,
-        start_limit: Millis::secs(60),
-        drain_timeout: Millis::secs(30),
-        update: policy(),
-        rollback: policy(),
-        restart: RestartPolicy {
-            condition: RestartCondition::Any,
-            delay: Millis::secs(1),
-            max_attempts: None,
-            window: Millis::secs(30),
-        },
-        depends_on: Vec::new(),
-        ports: Vec::new(),
-        labels: BTreeMap::new(),
-        on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
-        singleton: false,
-        partition_grace: None,
-        rebalance: true,
-    }
 }

@@ -6,13 +6,7 @@ use crate::*;
 fn a_forwarded_command_gets_the_time_of_the_leader() {
     let mut world = World::new();
     world.run(1_000);
-    let envelope = Envelope {
-        request_id: RequestId(77),
-        at: WallMs(world.now().wall.0 + YEAR),
-        identity: Identity::from("local"),
-        os_user: None,
-        command: unknown_delete(),
-    };
+    let envelope = fixtures::envelope(77, world.now().wall.0 + YEAR, "local", unknown_delete());
     let data = jaco_wiring::encode(&envelope, 1).unwrap();
     let steps = world.router.forwarded(world.now(), &NodeId::from("n2"), CallId(5), &data);
     world.steps.extend(steps);

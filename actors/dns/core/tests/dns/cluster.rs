@@ -2,81 +2,28 @@
 
 use crate::world::resolve;
 use jaco_dns_core::{DnsCore, Effect, Input, Settings, Zones};
+use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
-use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, InstanceReport, Step};
-use jaco_model::entity::{
-    Documents, ImagePin, InstanceState, Ipam, Node, NodeStatus, Origin, Scope, Slot,
-};
-use jaco_model::spec::{
-    ContainerSpec, DeploymentSpec, FailureAction, NetworkAttachment, NetworkMode, NetworkSpec,
-    NodeLossAction, NodeLossPolicy, Placement, PortMode, PortSpec, Protocol, RestartCondition,
-    RestartPolicy, ServiceMode, ServiceSpec, Sharing, UpdateOrder, UpdatePolicy,
-};
-use jaco_model::{
-    ClusterId, DeploymentName, Generation, Identity, InstanceId, Millis, NodeId, NodeName,
-    RequestId, Revision, ServiceName, WallMs, name,
-};
+use jaco_model::command::Command;
+use jaco_model::entity::{InstanceState, Ipam, Node, Scope};
+use jaco_model::spec::{NetworkMode, NetworkSpec, PortSpec, ServiceSpec, Sharing};
+use jaco_model::{DeploymentName, InstanceId, NodeId, NodeName, ServiceName, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 fn node(id: &str) -> Node {
-    Node {
-        status: NodeStatus::Ready,
-        voter: true,
-        joined_at: WallMs(1),
-        ..Node::new(NodeId::from(id), NodeName::from(id), 1)
-    }
-}
-
-fn policy() -> UpdatePolicy {
-    UpdatePolicy {
-        parallelism: 1,
-        delay: Millis(0),
-        order: UpdateOrder::StartFirst,
-        order_explicit: false,
-        monitor: Millis(0),
-        failure_action: FailureAction::Pause,
-        max_failure_ppm: 0,
-        max_unavailable: 0,
-    }
+    fixtures::node(id, id, 1)
 }
 
 /// Builds a service that has `alias` in each of the given networks.
 fn service(name: &str, networks: &[&str], alias: Option<&str>) -> ServiceSpec {
-    let attach = |key: &&str| NetworkAttachment {
-        network: (*key).to_owned(),
-        aliases: alias.iter().map(|alias| (*alias).to_owned()).collect(),
-        ..NetworkAttachment::default()
-    };
-    ServiceSpec {
-        name: ServiceName::from(name),
-        mode: ServiceMode::Replicated { replicas: 1 },
-        placement: Placement::default(),
-        container: ContainerSpec {
-            networks: networks.iter().map(attach).collect(),
-            ..ContainerSpec::default()
-        },
-        probe: None,
-        start_limit: Millis::secs(60),
-        drain_timeout: Millis::secs(30),
-        update: policy(),
-        rollback: policy(),
-        restart: RestartPolicy {
-            condition: RestartCondition::Any,
-            delay: Millis::secs(1),
-            max_attempts: None,
-            window: Millis::secs(30),
-        },
-        depends_on: Vec::new(),
-        ports: Vec::new(),
-        labels: BTreeMap::new(),
-        on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
-        singleton: false,
-        partition_grace: None,
-        rebalance: true,
+    let mut service = fixtures::service(name, networks);
+    for network in &mut service.container.networks {
+        network.aliases.extend(alias.map(str::to_owned));
     }
+    service
 }
 
 /// A state that is built by commands, and the core of node `n1`.
@@ -100,28 +47,15 @@ impl Cluster {
             unlistened: Vec::new(),
             now: 1_000,
         };
-        cluster.command(Command::InitCluster(Box::new(InitCluster {
-            cluster_id: ClusterId::from("c1"),
-            name: "test".to_owned(),
-            hash_key: "5a".repeat(32),
-            history_limit: 10,
-            node: node("n1"),
-            trust: None,
-            ipam: Some(Ipam::default()),
-        })));
+        cluster.command(fixtures::init("c1", node("n1"), Some(Ipam::default())));
         cluster.state.nodes.insert(NodeId::from("n2"), Arc::new(node("n2")));
         cluster
     }
 
     fn command(&mut self, command: Command) {
         let index = self.state.applied_index + 1;
-        let envelope = Envelope {
-            request_id: RequestId(u128::from(index)),
-            at: WallMs(self.now + 1_767_225_600_000),
-            identity: Identity::from("test"),
-            os_user: None,
-            command,
-        };
+        let envelope =
+            fixtures::envelope(index.into(), fixtures::START + self.now, "test", command);
         let applied = jaco_state::apply(&mut self.state, index, &envelope);
         applied.result.unwrap();
     }
@@ -132,68 +66,30 @@ impl Cluster {
         networks: &[(&str, Option<&str>)],
         services: &[ServiceSpec],
     ) {
-        let pin = |service: &ServiceSpec| {
-            let reference = format!("{}:1", service.name);
-            (service.name.clone(), ImagePin::registry(reference, "sha256:1"))
-        };
         let network = |(key, external): &(&str, Option<&str>)| {
             let external = external.map(str::to_owned);
             let shared = Sharing::Everybody;
             ((*key).to_owned(), NetworkSpec { external, shared, ..NetworkSpec::default() })
         };
-        self.command(Command::Apply(Box::new(ApplyDeployment {
-            spec: DeploymentSpec {
-                name: DeploymentName::from(deployment),
-                services: services.iter().map(|s| (s.name.clone(), s.clone())).collect(),
-                networks: networks.iter().map(network).collect(),
-                volumes: BTreeMap::new(),
-                history: None,
-                routes: Vec::new(),
-                acme_email: None,
-                acme_dns: BTreeMap::new(),
-                secrets: BTreeMap::new(),
-            },
-            documents: Documents { compose: format!("{services:?}"), jaco: String::new() },
-            images: services.iter().map(pin).collect(),
-            expected_revision: None,
-            origin: Origin::default(),
-            privileged: BTreeMap::new(),
-        })));
+        let mut request = fixtures::apply_request(fixtures::deployment(deployment, services));
+        request.spec.networks = networks.iter().map(network).collect();
+        request.documents.compose = format!("{services:?}");
+        self.command(Command::Apply(Box::new(request)));
     }
 
     fn place(&mut self, replica: &str, node: &str) {
         let (rest, index) = replica.rsplit_once('-').unwrap();
         let (deployment, service) = rest.split_once('-').unwrap();
-        let (deployment, service) = (DeploymentName::from(deployment), ServiceName::from(service));
-        let index = index.parse().unwrap();
-        let replica = name::replica_id(&deployment, &service, index);
-        let slot = Slot::Index(index);
-        let add = Step::AddReplica { replica: replica.clone(), deployment, service, slot };
-        let node = NodeId::from(node);
-        let place = Step::Place { replica, generation: Generation(1), node, revision: Revision(1) };
-        self.command(Command::Schedule { based_on: 0, steps: vec![add, place] });
+        let add = fixtures::add_replica(deployment, service, index.parse().unwrap());
+        self.command(fixtures::schedule(vec![add, fixtures::place(replica, 1, node, 1)]));
     }
 
     fn report(&mut self, replica: &str, state: InstanceState, addresses: &[(&str, &str)]) {
         let id: InstanceId = format!("{replica}.g1").parse().unwrap();
         let node = self.state.instances[&id].node.clone();
         let pairs = addresses.iter().map(|(key, address)| ((*key).into(), (*address).into()));
-        let report = InstanceReport {
-            id,
-            state,
-            fault: None,
-            container_id: None,
-            addresses: pairs.collect(),
-            restarts: 0,
-            exit_code: None,
-            in_place_done: 0,
-            at: WallMs(2),
-            started_at: None,
-            last_health_at: None,
-            leased: false,
-            listening: Vec::new(),
-            has_anonymous_volumes: false,
-        };
+        let mut report = fixtures::instance_report(id, state, WallMs(2));
+        report.addresses = pairs.collect();
         self.command(Command::Report { node, instances: vec![report], volumes: Vec::new() });
     }
 
@@ -242,16 +138,7 @@ impl Cluster {
 fn webshop() -> Cluster {
     let mut cluster = Cluster::new();
     let mut web = service("web", &["_default", "front"], Some("www"));
-    web.ports.push(PortSpec {
-        name: Some("http".into()),
-        target: 80,
-        published: None,
-        protocol: Protocol::Tcp,
-        host_ip: None,
-        mode: PortMode::Ingress,
-        app_protocol: None,
-        options: Default::default(),
-    });
+    web.ports.push(PortSpec { name: Some("http".into()), ..fixtures::port(80, None) });
     let mut side = service("side", &[], None);
     side.container.network_mode = NetworkMode::Service(ServiceName::from("web"));
     let db = service("db", &["_default"], None);

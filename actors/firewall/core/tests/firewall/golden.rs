@@ -2,7 +2,7 @@
 
 use crate::fixture::{add_scope, block, example, many_scopes};
 use jaco_firewall_core::{Policy, ruleset};
-use std::path::Path;
+use jaco_fixtures::golden;
 
 #[test]
 fn the_table_is_as_written() {
@@ -14,15 +14,7 @@ fn the_table_is_as_written() {
 }
 
 fn check(file: &str, policy: &Policy) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata").join(file);
-    let actual = ruleset(policy).to_string();
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-        std::fs::write(&file, actual).unwrap();
-    } else {
-        let expected = std::fs::read_to_string(&file).unwrap();
-        assert_eq!(actual, expected, "{}; UPDATE_GOLDEN=1 rewrites it", file.display());
-    }
+    golden::check(format!("tests/testdata/{file}"), &ruleset(policy).to_string());
 }
 
 #[test]

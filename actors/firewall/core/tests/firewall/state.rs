@@ -3,150 +3,52 @@
 use crate::fixture::{host, ip, net};
 use crate::world::World;
 use jaco_firewall_core::{Input, Policy, Prefix, ScopeBlocks};
-use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, Step};
-use jaco_model::entity::{
-    Block, Documents, ImagePin, InstanceState, Ipam, Node, NodeFacts, NodeStatus, Origin, Scope,
-    Slot,
-};
-use jaco_model::spec::{
-    ContainerSpec, DeploymentSpec, FailureAction, NetworkAttachment, NetworkSpec, NodeLossAction,
-    NodeLossPolicy, Placement, PortMode, PortOptions, PortSpec, Protocol, RestartCondition,
-    RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy,
-};
-use jaco_model::{
-    ClusterId, DeploymentName, Generation, Identity, Millis, NodeId, NodeName, RequestId, Revision,
-    ServiceName, WallMs, name,
-};
+use jaco_fixtures as fixtures;
+use jaco_model::command::Command;
+use jaco_model::entity::{Block, InstanceState, Ipam, Node, NodeFacts, Scope};
+use jaco_model::spec::{NetworkSpec, PortMode, PortSpec, Protocol, ServiceSpec};
+use jaco_model::{DeploymentName, NodeId, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 fn node(id: &str, address: &str) -> Node {
     Node {
-        status: NodeStatus::Ready,
-        voter: true,
         facts: NodeFacts {
             address: format!("{address}:7000"),
             api_address: "name.example:7443".to_owned(),
             ..NodeFacts::default()
         },
-        joined_at: WallMs(1),
-        ..Node::new(NodeId::from(id), NodeName::from(id), 1)
+        ..fixtures::node(id, id, 1)
     }
 }
 
 fn service() -> ServiceSpec {
-    let policy = UpdatePolicy {
-        parallelism: 1,
-        delay: Millis(0),
-        order: UpdateOrder::StartFirst,
-        order_explicit: false,
-        monitor: Millis::secs(5),
-        failure_action: FailureAction::Rollback,
-        max_failure_ppm: 0,
-        max_unavailable: 0,
-    };
-    let attach = |network: &str| NetworkAttachment {
-        network: network.to_owned(),
-        ..NetworkAttachment::default()
-    };
-    ServiceSpec {
-        name: ServiceName::from("web"),
-        mode: ServiceMode::Replicated { replicas: 1 },
-        placement: Placement::default(),
-        container: ContainerSpec {
-            image: "web:1".to_owned(),
-            networks: vec![attach("_default"), attach("back")],
-            ..ContainerSpec::default()
-        },
-        probe: None,
-        start_limit: Millis::secs(60),
-        drain_timeout: Millis::secs(10),
-        update: policy.clone(),
-        rollback: policy,
-        restart: RestartPolicy {
-            condition: RestartCondition::Any,
-            delay: Millis::secs(1),
-            max_attempts: None,
-            window: Millis::secs(5),
-        },
-        depends_on: Vec::new(),
-        ports: Vec::new(),
-        labels: BTreeMap::new(),
-        on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
-        singleton: false,
-        partition_grace: None,
-        rebalance: true,
-    }
+    fixtures::service("web", &["_default", "back"])
 }
 
 fn apply_command() -> Command {
-    let service = service();
-    let image = ImagePin::registry("web:1", "sha256:1");
     let back = NetworkSpec { internal: true, block_prefix: Some(24), ..NetworkSpec::default() };
-    Command::Apply(Box::new(ApplyDeployment {
-        images: [(service.name.clone(), image)].into(),
-        spec: DeploymentSpec {
-            name: DeploymentName::from("shop"),
-            services: [(service.name.clone(), service)].into(),
-            networks: [("_default".to_owned(), NetworkSpec::default()), ("back".to_owned(), back)]
-                .into(),
-            volumes: BTreeMap::new(),
-            history: None,
-            routes: Vec::new(),
-            acme_email: None,
-            acme_dns: BTreeMap::new(),
-            secrets: BTreeMap::new(),
-        },
-        documents: Documents { compose: String::new(), jaco: String::new() },
-        expected_revision: None,
-        origin: Origin {
-            directory: "/src".to_owned(),
-            user: "ann".to_owned(),
-            ..Origin::default()
-        },
-        privileged: BTreeMap::new(),
-    }))
+    let mut spec = fixtures::deployment("shop", &[service()]);
+    spec.networks.insert("_default".to_owned(), NetworkSpec::default());
+    spec.networks.insert("back".to_owned(), back);
+    fixtures::apply(spec)
 }
 
 fn init(ipam: Option<Ipam>) -> Command {
-    Command::InitCluster(Box::new(InitCluster {
-        cluster_id: ClusterId::from("c0ffee"),
-        name: "test".to_owned(),
-        hash_key: "5a".repeat(32),
-        history_limit: 10,
-        node: node("n-1", "192.168.7.1"),
-        trust: None,
-        ipam,
-    }))
+    fixtures::init("c0ffee", node("n-1", "192.168.7.1"), ipam)
 }
 
 fn place() -> Command {
-    let (deployment, service) = (DeploymentName::from("shop"), ServiceName::from("web"));
-    let replica = name::replica_id(&deployment, &service, 0);
-    let slot = Slot::Index(0);
-    let steps = vec![
-        Step::AddReplica { replica: replica.clone(), deployment, service, slot },
-        Step::Place {
-            replica,
-            generation: Generation(1),
-            node: NodeId::from("n-1"),
-            revision: Revision(1),
-        },
-    ];
-    Command::Schedule { based_on: 0, steps }
+    let add = fixtures::add_replica("shop", "web", 0);
+    fixtures::schedule(vec![add, fixtures::place("shop-web-0", 1, "n-1", 1)])
 }
 
 fn state(commands: Vec<Command>) -> State {
     let mut state = State::default();
     for (index, command) in (1..).zip(commands) {
-        let envelope = Envelope {
-            request_id: RequestId(u128::from(index)),
-            at: WallMs(1_767_225_600_000 + index),
-            identity: Identity::from("local"),
-            os_user: None,
-            command,
-        };
+        let envelope =
+            fixtures::envelope(u128::from(index), fixtures::START + index, "local", command);
         jaco_state::apply(&mut state, index, &envelope).result.unwrap();
     }
     state
@@ -275,14 +177,10 @@ fn ports_that_are_published_at_the_nodes_address_are_open_to_containers() {
         (2375, Protocol::Tcp, None, PortMode::Ingress),
     ];
     let ports = ports.map(|(number, protocol, address, mode)| PortSpec {
-        name: None,
-        target: number,
-        published: Some(number),
         protocol,
         host_ip: address.map(ip),
         mode,
-        app_protocol: None,
-        options: PortOptions::default(),
+        ..fixtures::port(number, Some(number))
     });
     let Command::Apply(mut apply) = apply_command() else { panic!("not an apply") };
     apply.spec.services.values_mut().for_each(|service| service.ports = ports.to_vec());

@@ -1,29 +1,29 @@
 //! Test fixture: a state, a sequence of leaders and a mock CA.
 
+use jaco_fixtures as fixtures;
 use jaco_ingress_core::acme::{
     AcmeCore, Call, CallFailure, CallResponse, Effect, Input, NameCheck, PeerProgress, Settings,
 };
 use jaco_kit_core::{Core, Mono, Now, Wall};
-use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster};
-use jaco_model::entity::{Certificate, Documents, IssuedCertificate, Node, NodeStatus, Origin};
+use jaco_model::command::Command;
+use jaco_model::entity::{Certificate, IssuedCertificate, Node};
 use jaco_model::spec::{
-    Challenge, DeploymentSpec, DnsMethod, DnsProvider, RouteOptions, RouteSpec, SecretText, TlsMode,
+    Challenge, DeploymentSpec, DnsMethod, DnsProvider, RouteSpec, SecretText, TlsMode,
 };
-use jaco_model::{
-    ClusterId, DeploymentName, ErrorCode, Fault, Identity, NodeId, NodeName, RequestId, WallMs,
-};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use jaco_fixtures::START;
+
 pub(crate) const DOMAIN: &str = "a.example";
 pub(crate) const WILDCARD: &str = "*.a.example";
 pub(crate) const PROVIDER: &str = "zone";
 pub(crate) const HOUR: u64 = 3_600_000;
 pub(crate) const DAY: u64 = 24 * HOUR;
-pub(crate) const START: u64 = 1_767_225_600_000;
 /// Duration of a call in milliseconds.
 const ROUND_TRIP: u64 = 100;
 
@@ -303,13 +303,7 @@ impl World {
 
     pub(crate) fn command(&mut self, command: Command) -> Result<(), Fault> {
         let index = self.state.applied_index + 1;
-        let envelope = Envelope {
-            request_id: RequestId(u128::from(index)),
-            at: WallMs(START + self.now),
-            identity: Identity::from("system"),
-            os_user: None,
-            command,
-        };
+        let envelope = fixtures::envelope(index.into(), START + self.now, "system", command);
         let applied = jaco_state::apply(&mut self.state, index, &envelope);
         assert!(self.state.acme_orders.len() <= 10);
         // Nodes that were inserted without a command are missing from the state hash.
@@ -347,52 +341,18 @@ impl World {
 }
 
 fn node(id: &str) -> Node {
-    Node {
-        status: NodeStatus::Ready,
-        voter: true,
-        joined_at: WallMs(1),
-        ..Node::new(NodeId::from(id), NodeName::from(id), 1)
-    }
+    fixtures::node(id, id, 1)
 }
 
 fn init() -> Command {
-    Command::InitCluster(Box::new(InitCluster {
-        cluster_id: ClusterId::from("c0ffee"),
-        name: "test".to_owned(),
-        hash_key: "5a".repeat(32),
-        history_limit: 10,
-        node: node("n1"),
-        trust: None,
-        ipam: None,
-    }))
+    fixtures::init("c0ffee", node("n1"), None)
 }
 
 pub(crate) fn deployment(routes: &[(&str, Challenge)]) -> Command {
     let route = |(domain, challenge): &(&str, Challenge)| RouteSpec {
-        domain: (*domain).to_owned(),
-        path: String::new(),
-        target: None,
-        tls: TlsMode::Auto,
         challenge: challenge.clone(),
-        shared_with: BTreeSet::new(),
-        options: RouteOptions::default(),
+        ..fixtures::route(domain, "", TlsMode::Auto)
     };
-    Command::Apply(Box::new(ApplyDeployment {
-        spec: DeploymentSpec {
-            name: DeploymentName::from("shop"),
-            services: BTreeMap::new(),
-            networks: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            history: None,
-            routes: routes.iter().map(route).collect(),
-            acme_email: None,
-            acme_dns: BTreeMap::new(),
-            secrets: BTreeMap::new(),
-        },
-        documents: Documents::default(),
-        images: BTreeMap::new(),
-        expected_revision: None,
-        origin: Origin::default(),
-        privileged: BTreeMap::new(),
-    }))
+    let routes = routes.iter().map(route).collect();
+    fixtures::apply(DeploymentSpec { routes, ..fixtures::deployment("shop", &[]) })
 }

@@ -3,9 +3,8 @@
 use jaco_ingress_core::request::{EndpointState, Selection};
 use jaco_ingress_core::{Endpoint, Route};
 use jaco_kit_core::Mono;
-use jaco_model::spec::{Challenge, LbPolicy, LoadBalancing, RouteOptions, RouteSpec, TlsMode};
+use jaco_model::spec::{LbPolicy, LoadBalancing, TlsMode};
 use jaco_model::{DeploymentName, NodeId, WallMs};
-use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,14 +69,6 @@ pub(crate) fn guarded(domain: &str, path: &str) -> Route {
 }
 
 pub(crate) fn route(domain: &str, path: &str) -> Route {
-    let spec = RouteSpec {
-        domain: domain.to_owned(),
-        path: path.to_owned(),
-        target: None,
-        tls: TlsMode::Off,
-        challenge: Challenge::Http,
-        shared_with: BTreeSet::new(),
-        options: RouteOptions::default(),
-    };
+    let spec = jaco_fixtures::route(domain, path, TlsMode::Off);
     Route::new(DeploymentName::new("shop"), &spec, Arc::default())
 }

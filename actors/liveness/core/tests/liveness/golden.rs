@@ -2,51 +2,21 @@
 //! `UPDATE_GOLDEN=1` rewrites the outputs. Every message takes 1 ms.
 
 use crate::world::World;
+use jaco_fixtures::golden;
 use jaco_liveness_core::{Input, Peer};
-use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
 
 #[test]
 fn scripts_end_as_written() {
-    let update = std::env::var_os("UPDATE_GOLDEN").is_some();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata");
-    let mut files: Vec<PathBuf> =
-        std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    files.sort();
-    assert!(files.len() >= 8, "scripts are missing");
-    for file in files {
-        let expected = std::fs::read_to_string(&file).unwrap();
-        let actual = play(&expected);
-        if update {
-            std::fs::write(&file, actual).unwrap();
-        } else {
-            assert_eq!(actual, expected, "{}; UPDATE_GOLDEN=1 rewrites it", file.display());
-        }
-    }
+    golden::check_scripts("tests/testdata", play);
 }
 
 /// Runs a script and returns it with the actual output of each block.
 fn play(script: &str) -> String {
     let mut world = World::new(1, 1);
-    let mut text = String::new();
-    for block in script.split("\n\n").map(str::trim_end).filter(|block| !block.is_empty()) {
-        let (input, _) = block.split_once("\n----").unwrap_or((block, ""));
-        if !text.is_empty() {
-            text.push('\n');
-        }
-        writeln!(text, "{input}").unwrap();
-        if input.lines().all(|line| line.starts_with('#')) {
-            continue;
-        }
-        text.push_str("----\n");
-        for line in input.lines().filter(|line| !line.starts_with('#')) {
-            run_command(&mut world, line);
-        }
-        for line in world.lines.drain(..) {
-            writeln!(text, "{line}").unwrap();
-        }
-    }
-    text
+    golden::play(script, |commands| {
+        commands.iter().for_each(|line| run_command(&mut world, line));
+        world.lines.drain(..).map(|line| line + "\n").collect()
+    })
 }
 
 fn run_command(world: &mut World, line: &str) {

@@ -2,135 +2,35 @@
 
 use crate::fixture::{key, net};
 use crate::state::node;
-use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, Step};
-use jaco_model::entity::{Documents, ImagePin, Ipam, Origin, Slot};
-use jaco_model::spec::{
-    ContainerSpec, DeploymentSpec, FailureAction, NetworkAttachment, NetworkSpec, NodeLossAction,
-    NodeLossPolicy, Placement, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec,
-    UpdateOrder, UpdatePolicy,
-};
-use jaco_model::{
-    ClusterId, DeploymentName, Generation, Identity, Millis, NodeId, RequestId, Revision,
-    ServiceName, WallMs, name,
-};
+use jaco_fixtures as fixtures;
+use jaco_model::NodeId;
+use jaco_model::command::Command;
+use jaco_model::entity::Ipam;
+use jaco_model::spec::NetworkSpec;
 use jaco_netmesh_core::{Settings, desired};
 use jaco_state::State;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// 2026-01-01T00:00:00Z.
-const START: u64 = 1_767_225_600_000;
 
 fn run(state: &mut State, command: Command) {
     let index = state.applied_index + 1;
-    let envelope = Envelope {
-        request_id: RequestId(u128::from(index)),
-        at: WallMs(START + index * 1_000),
-        identity: Identity::from("local"),
-        os_user: None,
-        command,
-    };
+    let envelope =
+        fixtures::envelope(index.into(), fixtures::START + index * 1_000, "local", command);
     jaco_state::apply(state, index, &envelope).result.unwrap();
 }
 
 fn init() -> Command {
-    Command::InitCluster(Box::new(InitCluster {
-        cluster_id: ClusterId::from("c0ffee"),
-        name: "test".to_owned(),
-        hash_key: "5a".repeat(32),
-        history_limit: 10,
-        node: node(1, "192.168.1.1:7001"),
-        trust: None,
-        ipam: Some(Ipam::default()),
-    }))
-}
-
-fn policy() -> UpdatePolicy {
-    UpdatePolicy {
-        parallelism: 1,
-        delay: Millis(0),
-        order: UpdateOrder::StartFirst,
-        order_explicit: false,
-        monitor: Millis::secs(5),
-        failure_action: FailureAction::Rollback,
-        max_failure_ppm: 0,
-        max_unavailable: 0,
-    }
-}
-
-fn service() -> ServiceSpec {
-    ServiceSpec {
-        name: ServiceName::from("web"),
-        mode: ServiceMode::Replicated { replicas: 1 },
-        placement: Placement::default(),
-        container: ContainerSpec {
-            image: "web:1".to_owned(),
-            networks: vec![NetworkAttachment {
-                network: "_default".to_owned(),
-                ..NetworkAttachment::default()
-            }],
-            ..ContainerSpec::default()
-        },
-        probe: None,
-        start_limit: Millis::secs(60),
-        drain_timeout: Millis::secs(10),
-        update: policy(),
-        rollback: policy(),
-        restart: RestartPolicy {
-            condition: RestartCondition::Any,
-            delay: Millis::secs(1),
-            max_attempts: None,
-            window: Millis::secs(5),
-        },
-        depends_on: Vec::new(),
-        ports: Vec::new(),
-        labels: BTreeMap::new(),
-        on_node_loss: NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },
-        singleton: false,
-        partition_grace: None,
-        rebalance: true,
-    }
+    fixtures::init("c0ffee", node(1, "192.168.1.1:7001"), Some(Ipam::default()))
 }
 
 /// A deployment with one replica on the first node.
 fn deploy(state: &mut State, deployment: &str) {
-    let web = ServiceName::from("web");
-    let pin = ImagePin::registry("web:1", "sha256:1");
-    let deployment = DeploymentName::from(deployment);
-    let apply = ApplyDeployment {
-        spec: DeploymentSpec {
-            name: deployment.clone(),
-            services: [(web.clone(), service())].into(),
-            networks: [("_default".to_owned(), NetworkSpec::default())].into(),
-            volumes: BTreeMap::new(),
-            history: None,
-            routes: Vec::new(),
-            acme_email: None,
-            acme_dns: BTreeMap::new(),
-            secrets: BTreeMap::new(),
-        },
-        documents: Documents { compose: String::new(), jaco: String::new() },
-        images: [(web.clone(), pin)].into(),
-        expected_revision: None,
-        origin: Origin {
-            directory: "/src".to_owned(),
-            user: "ann".to_owned(),
-            ..Origin::default()
-        },
-        privileged: BTreeMap::new(),
-    };
-    run(state, Command::Apply(Box::new(apply)));
-    let replica = name::replica_id(&deployment, &web, 0);
-    let slot = Slot::Index(0);
-    let add = Step::AddReplica { replica: replica.clone(), deployment, service: web, slot };
-    let place = Step::Place {
-        replica,
-        generation: Generation(1),
-        node: NodeId::new("n1"),
-        revision: Revision(1),
-    };
-    run(state, Command::Schedule { based_on: 0, steps: vec![add] });
-    run(state, Command::Schedule { based_on: 0, steps: vec![place] });
+    let mut spec = fixtures::deployment(deployment, &[fixtures::service("web", &["_default"])]);
+    spec.networks.insert("_default".to_owned(), NetworkSpec::default());
+    run(state, fixtures::apply(spec));
+    run(state, fixtures::schedule(vec![fixtures::add_replica(deployment, "web", 0)]));
+    let place = fixtures::place(&format!("{deployment}-web-0"), 1, "n1", 1);
+    run(state, fixtures::schedule(vec![place]));
 }
 
 #[test]

@@ -1,17 +1,12 @@
 //! Golden tests of the timeline of repairs.
 
 use crate::paths::Net;
+use jaco_fixtures::golden;
 use jaco_netmesh_core::PathCondition;
-use std::path::Path;
 
 /// Compares with a file in `testdata/`; `UPDATE_GOLDEN=1` writes it.
 fn expect(name: &str, lines: &[String]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata").join(name);
-    let text = lines.join("\n") + "\n";
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&path, &text).unwrap();
-    }
-    assert_eq!(text, std::fs::read_to_string(&path).unwrap(), "{name}");
+    golden::check(format!("tests/testdata/{name}"), &(lines.join("\n") + "\n"));
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Tests of the mesh that is derived from the replicated state.
 
 use crate::fixture::{key, net};
-use jaco_model::entity::{MeshFacts, MeshKind, Node, NodeFacts, NodeStatus};
-use jaco_model::{NodeId, NodeName};
+use jaco_fixtures as fixtures;
+use jaco_model::NodeId;
+use jaco_model::entity::{MeshFacts, MeshKind, Node, NodeFacts};
 use jaco_netmesh_core::{Settings, desired};
 use jaco_state::State;
 use std::collections::BTreeSet;
@@ -17,15 +18,9 @@ pub(crate) fn node(number: u8, address: &str) -> Node {
         mtu: 1420,
     };
     Node {
-        status: NodeStatus::Ready,
-        voter: true,
         facts: NodeFacts { address: address.to_owned(), mesh: Some(mesh), ..NodeFacts::default() },
         mesh_address: Some(Ipv4Addr::new(10, 80, 0, number)),
-        ..Node::new(
-            NodeId::new(format!("n{number}")),
-            NodeName::new(format!("host-{number}")),
-            u64::from(number),
-        )
+        ..fixtures::node(&format!("n{number}"), &format!("host-{number}"), number.into())
     }
 }
 

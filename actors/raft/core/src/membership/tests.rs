@@ -14,8 +14,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs;
-use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
 
@@ -24,20 +22,10 @@ use crate::input::{MemberChange, MemberStatus};
 
 #[test]
 fn plans_are_as_recorded() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/plan");
-    let mut files: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().path()).collect();
-    files.sort();
-    assert!(!files.is_empty());
-    for file in files {
-        let text = fs::read_to_string(&file).unwrap();
-        let (script, expected) = text.split_once("----\n").unwrap_or((&text, ""));
-        let found = run_script(script);
-        if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            fs::write(&file, format!("{script}----\n{found}")).unwrap();
-        } else {
-            assert_eq!(found, expected, "{}; UPDATE_GOLDEN=1 rewrites it", file.display());
-        }
-    }
+    jaco_fixtures::golden::check_scripts("testdata/plan", |text| {
+        let (script, _) = text.split_once("----\n").unwrap_or((text, ""));
+        format!("{script}----\n{}", run_script(script))
+    });
 }
 
 fn run_script(script: &str) -> String {

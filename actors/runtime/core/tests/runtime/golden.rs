@@ -3,6 +3,7 @@
 
 use crate::fixture;
 use crate::world::World;
+use jaco_fixtures::golden;
 use jaco_kit_core::Core;
 use jaco_model::command::{Command, RestartTarget, Step};
 use jaco_model::entity::{Node, NodeStatus};
@@ -10,30 +11,11 @@ use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId, Revision, name};
 use jaco_runtime_core::{Condition, EngineEvent, Health, Input, PullReason};
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 #[test]
 fn scripts_give_the_expected_effects() {
-    let update = std::env::var_os("UPDATE_GOLDEN").is_some();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata");
-    let mut files: Vec<PathBuf> = std::fs::read_dir(folder)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "txt"))
-        .collect();
-    files.sort();
-    assert!(files.len() >= 8, "scripts are missing");
-    for file in files {
-        let expected = std::fs::read_to_string(&file).unwrap();
-        let actual = Script::play(&expected);
-        if update {
-            std::fs::write(&file, actual).unwrap();
-        } else {
-            assert_eq!(actual, expected, "{}", file.display());
-        }
-    }
+    golden::check_scripts("tests/testdata", Script::play);
 }
 
 struct Script {
@@ -47,25 +29,10 @@ impl Script {
         let world = World::new(Box::new(|| 10));
         let mut script_state = Script { world, services: Vec::new() };
         script_state.world.may_stop = true;
-        let mut text = String::new();
-        for block in script.split("\n\n").map(str::trim_end).filter(|block| !block.is_empty()) {
-            let (input, _) = block.split_once("\n----").unwrap_or((block, ""));
-            if !text.is_empty() {
-                text.push('\n');
-            }
-            writeln!(text, "{input}").expect("writing to a String cannot fail");
-            if input.lines().all(|line| line.starts_with('#')) {
-                continue;
-            }
-            text.push_str("----\n");
-            for line in input.lines().filter(|line| !line.starts_with('#')) {
-                script_state.run_command(line);
-            }
-            for line in script_state.world.lines.drain(..) {
-                writeln!(text, "{line}").expect("writing to a String cannot fail");
-            }
-        }
-        text
+        golden::play(script, |commands| {
+            commands.iter().for_each(|line| script_state.run_command(line));
+            script_state.world.lines.drain(..).map(|line| line + "\n").collect()
+        })
     }
 
     fn run_command(&mut self, line: &str) {

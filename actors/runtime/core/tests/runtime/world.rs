@@ -5,10 +5,10 @@ use crate::engine::{FakeEngine, retryable_error};
 use crate::fixture::{self, CLUSTER, NODE, START};
 use crate::trace;
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
-use jaco_model::command::{Command, Envelope};
+use jaco_model::command::Command;
 use jaco_model::entity::{Capacity, Desired, Platform};
 use jaco_model::event::Event;
-use jaco_model::{ClusterId, ErrorCode, Fault, Identity, InstanceId, NodeId, RequestId, WallMs};
+use jaco_model::{ClusterId, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_runtime_core::{
     Effect, EngineEvent, EngineFacts, ExecOutcome, Host, Input, PullFault, PullReason, RuntimeCore,
     Settings,
@@ -128,13 +128,7 @@ impl World {
     /// Like `write`, but returns the faults of dropped steps.
     fn apply(&mut self, command: Command) -> Vec<Fault> {
         self.requests += 1;
-        let envelope = Envelope {
-            request_id: RequestId(self.requests),
-            at: WallMs(START + self.now),
-            identity: Identity::from("system"),
-            os_user: None,
-            command,
-        };
+        let envelope = jaco_fixtures::envelope(self.requests, START + self.now, "system", command);
         let index = self.state.applied_index + 1;
         let applied = jaco_state::apply(&mut self.state, index, &envelope);
         applied.result.expect("commands of tests are valid");
