@@ -5,11 +5,12 @@ mod clocks;
 #[path = "member/levels.rs"]
 mod levels;
 
+use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_liveness_core::{Checkpoint, Heartbeat};
 use jaco_model::command::{Command, Envelope, InitCluster, JoinNode};
 use jaco_model::entity::Node;
-use jaco_model::{ClusterId, ErrorCode, Identity, NodeId, NodeName, RequestId, WallMs};
+use jaco_model::{ClusterId, ErrorCode, NodeId, NodeName, RequestId, WallMs};
 use jaco_raft_core::eraftpb::HardState;
 use jaco_raft_core::{
     Committed, Config, DurableLog, Members, Payload, Position, RaftCore, SnapshotMeta,
@@ -220,13 +221,7 @@ impl World {
     }
 
     fn submit(&mut self, call_id: u64, request: u128, command: Command) {
-        let envelope = Envelope {
-            request_id: RequestId(request),
-            at: WallMs(2_000_000),
-            identity: Identity::from("local"),
-            os_user: None,
-            command,
-        };
+        let envelope = fixtures::envelope(request, 2_000_000, "local", command);
         let steps = self.router.submit(self.now(), CallId(call_id), &envelope);
         self.steps.extend(steps);
         self.drain();
@@ -270,13 +265,7 @@ fn init() -> Envelope {
             ..Node::new(node_id(), NodeName::from("node-1"), RAFT_ID)
         },
     }));
-    Envelope {
-        request_id: RequestId(1),
-        at: WallMs(1),
-        identity: Identity::from("bootstrap"),
-        os_user: None,
-        command,
-    }
+    fixtures::envelope(1, 1, "bootstrap", command)
 }
 
 /// A command that is written to the log but rejected by the state machine.
@@ -453,47 +442,20 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
     }
     let mine = checkpoint(&world).expect("the log is long enough");
     assert_eq!(mine.index, 1_024);
-    let heartbeat = |hash: &str, index| {
+    // Returns whether this member is in the minority, if a divergence is reported.
+    let mut receive = |from: &str, hash: &str, index| {
         let checkpoint = Some(Checkpoint { index, hash: hash.to_owned() });
-        Heartbeat { checkpoint, ..Heartbeat::default() }
+        let heartbeat = Heartbeat { checkpoint, ..Heartbeat::default() };
+        match &world.router.heartbeat_received(world.now(), &NodeId::from(from), &heartbeat)[..] {
+            [] => None,
+            [Step::Io(Io::Diverged { index: 1_024, is_minority, .. })] => Some(*is_minority),
+            other => panic!("{other:?}"),
+        }
     };
-    let (second, third) = (NodeId::from("n2"), NodeId::from("n3"));
-    assert!(
-        world
-            .router
-            .heartbeat_received(world.now(), &second, &heartbeat(&mine.hash, 1_024))
-            .is_empty()
-    );
-    assert!(
-        world
-            .router
-            .heartbeat_received(world.now(), &second, &heartbeat("other", 2_048))
-            .is_empty(),
-        "another index"
-    );
-    let found = |steps: Vec<Step>| match &steps[..] {
-        [Step::Io(Io::Diverged { index: 1_024, is_minority, .. })] => *is_minority,
-        other => panic!("{other:?}"),
-    };
-    assert!(
-        !found(world.router.heartbeat_received(world.now(), &second, &heartbeat("other", 1_024))),
-        "one against one"
-    );
-    assert!(
-        world
-            .router
-            .heartbeat_received(world.now(), &second, &heartbeat("other", 1_024))
-            .is_empty(),
-        "reported once"
-    );
-    assert!(
-        world
-            .router
-            .heartbeat_received(world.now(), &third, &heartbeat("a third one", 1_024))
-            .is_empty()
-    );
-    assert!(
-        found(world.router.heartbeat_received(world.now(), &third, &heartbeat("other", 1_024))),
-        "two of three"
-    );
+    assert_eq!(receive("n2", &mine.hash, 1_024), None);
+    assert_eq!(receive("n2", "other", 2_048), None, "another index");
+    assert_eq!(receive("n2", "other", 1_024), Some(false), "one against one");
+    assert_eq!(receive("n2", "other", 1_024), None, "reported once");
+    assert_eq!(receive("n3", "a third one", 1_024), None);
+    assert_eq!(receive("n3", "other", 1_024), Some(true), "two of three");
 }
