@@ -6,6 +6,7 @@ use crate::stream::{ndjson, next_state};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Query};
 use futures_util::stream;
+use jaco_model::entity::{AuditEvent, AuditType};
 use serde::Deserialize;
 
 /// Query of `GET /v1/audit`; times in milliseconds since the Unix epoch.
@@ -23,10 +24,11 @@ pub(crate) struct AuditQuery {
 }
 
 impl AuditQuery {
-    fn wants(&self, event: &jaco_model::entity::AuditEvent) -> bool {
+    fn wants(&self, event: &AuditEvent) -> bool {
+        let has_type = |list| AuditType::parse_list(list).any(|kind| kind == event.kind);
         self.since.is_none_or(|since| event.ts.0 >= since)
             && self.until.is_none_or(|until| event.ts.0 < until)
-            && self.kinds.as_deref().is_none_or(|k| k.split(',').any(|k| k == event.kind))
+            && self.kinds.as_deref().is_none_or(has_type)
             && self.identity.as_deref().is_none_or(|who| who == event.identity.as_str())
     }
 }

@@ -32,7 +32,7 @@ impl AuditLine {
     pub(crate) fn size(&self) -> u64 {
         let event = &self.event;
         let pairs = event.payload.iter().map(|(key, value)| key.len() + value.len());
-        let text = event.kind.len() + event.identity.as_str().len() + pairs.sum::<usize>();
+        let text = event.kind.as_str().len() + event.identity.as_str().len() + pairs.sum::<usize>();
         text as u64 + AuditLine::FIXED_SIZE
     }
 

@@ -14,8 +14,8 @@ pub use report::{InstanceReport, VolumeReport};
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 
 use crate::entity::{
-    ClusterCaPem, Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts, NodeStatus, Origin,
-    RevisionStatus, Rollout, Scope, Slot,
+    AuditType, ClusterCaPem, Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts,
+    NodeStatus, Origin, RevisionStatus, Rollout, Scope, Slot,
 };
 use crate::spec::DeploymentSpec;
 use crate::{
@@ -232,14 +232,13 @@ pub enum NodeEvent {
 }
 
 impl NodeEvent {
-    /// Returns the audit event type.
-    pub const fn as_str(self) -> &'static str {
+    pub const fn audit_type(self) -> AuditType {
         match self {
-            NodeEvent::IsolationUnavailable => "isolation_unavailable",
-            NodeEvent::IsolationSelfTestFailed => "isolation_self_test_failed",
-            NodeEvent::IsolationRulesetReconciled => "isolation_ruleset_reconciled",
-            NodeEvent::RebalanceMoved => "rebalance_moved",
-            NodeEvent::RebalanceSkipped => "rebalance_skipped",
+            NodeEvent::IsolationUnavailable => AuditType::IsolationUnavailable,
+            NodeEvent::IsolationSelfTestFailed => AuditType::IsolationSelfTestFailed,
+            NodeEvent::IsolationRulesetReconciled => AuditType::IsolationRulesetReconciled,
+            NodeEvent::RebalanceMoved => AuditType::RebalanceMoved,
+            NodeEvent::RebalanceSkipped => AuditType::RebalanceSkipped,
         }
     }
 }

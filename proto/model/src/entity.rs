@@ -5,6 +5,7 @@
 
 mod acme;
 mod address;
+mod audit;
 mod certificate;
 mod image;
 mod instance;
@@ -22,6 +23,7 @@ pub use address::{
     Block, CLUSTER_OWNER, DEFAULT_NETWORK, IMPLICIT_KEY, Ipam, MeshFacts, MeshKind, Quarantine,
     Scope, ScopeRecord, SlotAddress,
 };
+pub use audit::{AuditEvent, AuditType};
 pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
 };
@@ -39,23 +41,3 @@ pub use revision::{
     Deployment, Documents, Origin, RevisionRecord, RevisionStatus, ScaleOverride, Volume,
 };
 pub use rollout::{Rollout, RolloutState};
-
-use crate::{Identity, WallMs};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-
-/// An audit log entry, written by the same command as the change that it describes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditEvent {
-    /// The event type, such as `apply` or `scale`.
-    #[serde(rename = "type")]
-    pub kind: String,
-    /// The identity that made the change.
-    pub identity: Identity,
-    /// Cluster time of the change.
-    pub ts: WallMs,
-    /// The log index of the change.
-    pub raft_index: u64,
-    /// Details. Never contains a secret, a token or an environment value.
-    pub payload: BTreeMap<String, String>,
-}

@@ -6,7 +6,7 @@ use crate::cli::stream::for_each_item;
 use crate::cli::time::{now, parse_time_flag};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::entity::AuditEvent;
+use jaco_model::entity::{AuditEvent, AuditType};
 use jaco_model::suggest::closest;
 use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
@@ -33,73 +33,6 @@ pub(crate) struct Audit {
     follow: bool,
 }
 
-/// All event types that `--type` accepts, including reserved ones that match nothing.
-const TYPES: [&str; 63] = [
-    "apply",
-    "auth_denied",
-    "backup_taken",
-    "ca_rotated",
-    "certificate_failed",
-    "certificate_issued",
-    "certificate_renewed",
-    "clock_set_back",
-    "cluster_config_changed",
-    "cluster_init",
-    "cluster_recover",
-    "config_remove",
-    "config_write",
-    "copy_session",
-    "data_key_rotated",
-    "delete",
-    "drill_run",
-    "epoch_conflict",
-    "exec_session",
-    "failover_moved",
-    "feature_level_raised",
-    "image_prune",
-    "image_push",
-    "isolation_ruleset_reconciled",
-    "isolation_self_test_failed",
-    "isolation_unavailable",
-    "job_run",
-    "network_create",
-    "network_remove",
-    "node_cert_rotated",
-    "node_cordon",
-    "node_down",
-    "node_drain",
-    "node_join",
-    "node_label",
-    "node_rejoined",
-    "node_remove",
-    "node_returned",
-    "node_uncordon",
-    "overlay_exempt_failed",
-    "port_forward_session",
-    "privileged_workload_admitted",
-    "rebalance_moved",
-    "rebalance_skipped",
-    "registry_credential_remove",
-    "registry_credential_upsert",
-    "restart",
-    "restore_completed",
-    "rollback",
-    "rollout_invariant_hold",
-    "rollout_paused",
-    "rollout_resumed",
-    "rollout_rolled_back",
-    "route_claimed",
-    "route_released",
-    "scale",
-    "secret_remove",
-    "secret_write",
-    "snat_exempt_failed",
-    "token_issue",
-    "token_revoke",
-    "upgrade_failed",
-    "upgrade_succeeded",
-];
-
 /// The printed form of an audit event.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
@@ -115,7 +48,7 @@ pub(super) struct Row {
 impl From<AuditEvent> for Row {
     fn from(event: AuditEvent) -> Row {
         Row {
-            kind: event.kind,
+            kind: event.kind.to_string(),
             identity: event.identity.to_string(),
             ts: event.ts.to_string(),
             raft_index: event.raft_index,
@@ -169,11 +102,11 @@ fn line(kind: &str, ts: &str, identity: &str, payload: &str) -> String {
 }
 
 fn check_types(list: &str) -> Result<(), Failure> {
-    let unknown = list.split(',').find(|kind| !kind.is_empty() && !TYPES.contains(kind));
+    let unknown = AuditType::parse_list(list).find(|kind| matches!(kind, AuditType::Unknown(_)));
     let Some(kind) = unknown else { return Ok(()) };
     let message = format!("--type: unknown event type \"{kind}\"");
     let fault = Fault::new(ErrorCode::Usage, message).with("flag", "--type");
-    Err(match closest(kind, TYPES) {
+    Err(match closest(kind.as_str(), AuditType::NAMES.iter().copied()) {
         Some(near) => fault.with("suggestion", near).into(),
         None => fault.into(),
     })
@@ -188,7 +121,7 @@ mod tests {
     fn an_event_shows_its_payload_sorted() {
         let payload = [("revision", "4"), ("deployment", "shop")];
         let event = AuditEvent {
-            kind: "apply".into(),
+            kind: AuditType::Apply,
             identity: Identity::from("local"),
             ts: WallMs(0),
             raft_index: 7,
@@ -206,16 +139,11 @@ apply  1970-01-01T00:00:00Z  local     deployment=shop revision=4
 
     #[test]
     fn an_unknown_type_is_named() {
-        assert!(check_types("apply,scale").is_ok());
+        assert!(check_types("apply,clock_skew,volume_remove,drill_run,").is_ok());
         let failure = check_types("apply,scael").unwrap_err();
         let fault = failure.fault().unwrap();
         assert_eq!(fault.code.exit_code(), 2);
         assert!(fault.message.contains("scael"));
         assert_eq!(fault.detail("suggestion"), Some("scale"));
-    }
-
-    #[test]
-    fn types_are_sorted_and_unique() {
-        assert!(TYPES.windows(2).all(|pair| pair[0] < pair[1]));
     }
 }

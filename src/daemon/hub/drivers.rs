@@ -82,7 +82,7 @@ pub(super) fn publish(
             Event::Audited(line) => {
                 tracing::info!(
                     target: "audit",
-                    kind = line.kind, identity = %line.identity, index = line.raft_index,
+                    kind = line.kind.as_str(), identity = %line.identity, index = line.raft_index,
                     payload = ?line.payload, "audit event"
                 );
                 channels.renewals.send_if_modified(|renewals| is_leader && renewals.count(line));

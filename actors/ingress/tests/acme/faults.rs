@@ -211,7 +211,9 @@ fn renewed(ca: &MockCa, body: impl Fn(u64) -> String + Send + Sync + 'static) ->
     let mut world = World::with_mock_ca(ca, &[DOMAIN]);
     world.run(false);
     let begin = world.now().wall.0;
-    world.run_until(false, |state| state.audit().any(|event| event.kind == "certificate_renewed"));
+    world.run_until(false, |state| {
+        state.audit().any(|event| event.kind.as_str() == "certificate_renewed")
+    });
     world.now().wall.0 - begin
 }
 

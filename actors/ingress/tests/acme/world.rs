@@ -285,7 +285,7 @@ impl World {
     }
 
     pub(crate) fn audited(&self) -> Vec<String> {
-        let lines = self.state.audit().map(|event| event.kind.clone());
+        let lines = self.state.audit().map(|event| event.kind.to_string());
         lines.filter(|kind| kind.starts_with("certificate")).collect()
     }
 

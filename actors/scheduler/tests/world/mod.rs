@@ -333,7 +333,7 @@ pub(crate) fn describe(world: &World, commands: &[Command]) -> String {
                 lines += &format!("roll back {} to {to}: {cause}\n", back.deployment);
             }
             Command::Witness { sight, facts, .. } => {
-                lines += &format!("{} {facts:?}\n", sight.as_str())
+                lines += &format!("{} {facts:?}\n", sight.audit_type())
             }
             other => lines += &format!("{}\n", other.name()),
         }

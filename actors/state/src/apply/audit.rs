@@ -4,7 +4,7 @@
 use super::Tx;
 use crate::AuditLine;
 use jaco_model::Millis;
-use jaco_model::entity::AuditEvent;
+use jaco_model::entity::{AuditEvent, AuditType};
 use jaco_model::event::Event;
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ const VALUE_MAX: usize = 512;
 
 impl Tx<'_> {
     /// Appends an entry. `facts` must not contain secrets, tokens or environment values.
-    pub(super) fn audit(&mut self, kind: &str, facts: &[(&str, String)]) {
+    pub(super) fn audit(&mut self, kind: AuditType, facts: &[(&str, String)]) {
         let event = AuditEvent {
-            kind: kind.to_owned(),
+            kind,
             identity: self.identity.clone(),
             ts: self.now,
             raft_index: self.index,

@@ -10,8 +10,9 @@ use crate::store::Entity;
 use crate::{AuditLine, RequestRecord, State};
 use jaco_model::command::Reply;
 use jaco_model::entity::{
-    AcmeAccount, AcmeDirectoryState, AcmeOrder, Block, Certificate, ChallengeToken, Deployment,
-    Instance, JoinToken, Node, Quarantine, Replica, RevisionRecord, Rollout, Tombstone, Volume,
+    AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditType, Block, Certificate, ChallengeToken,
+    Deployment, Instance, JoinToken, Node, Quarantine, Replica, RevisionRecord, Rollout, Tombstone,
+    Volume,
 };
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, WallMs};
@@ -44,7 +45,7 @@ pub(super) fn set_back(tx: &mut Tx<'_>, to: WallMs) -> Result<Reply, Fault> {
     tx.state.put_cluster(cluster);
     tx.now = to;
     tx.events.push(Event::ClusterChanged);
-    tx.audit("clock_set_back", &[("seconds", ((from.0 - to.0) / 1_000).to_string())]);
+    tx.audit(AuditType::ClockSetBack, &[("seconds", ((from.0 - to.0) / 1_000).to_string())]);
     Ok(Reply::Done)
 }
 

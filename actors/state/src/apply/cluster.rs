@@ -3,7 +3,7 @@
 use super::node::invalid;
 use super::{Tx, address, volume};
 use jaco_model::command::{InitCluster, Reply};
-use jaco_model::entity::{ClusterMeta, Node, NodeStatus};
+use jaco_model::entity::{AuditType, ClusterMeta, Node, NodeStatus};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, level};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ pub(super) fn init_cluster(tx: &mut Tx<'_>, init: &InitCluster) -> Result<Reply,
         ("name", init.name.clone()),
         ("host", init.node.name.to_string()),
     ];
-    tx.audit("cluster_init", &facts);
+    tx.audit(AuditType::ClusterInit, &facts);
     Ok(Reply::Done)
 }
 
@@ -69,7 +69,7 @@ pub(super) fn raise_feature_level(tx: &mut Tx<'_>, level: u32) -> Result<Reply, 
         volume::assign_all_owners(tx);
         super::slot_address::allocate_all(tx);
         tx.events.push(Event::ClusterChanged);
-        tx.audit("feature_level_raised", &[("level", level.to_string())]);
+        tx.audit(AuditType::FeatureLevelRaised, &[("level", level.to_string())]);
     }
     Ok(Reply::Done)
 }
@@ -123,7 +123,10 @@ pub(super) fn change_settings(
     tx.events.push(Event::ClusterChanged);
     let set = set.iter().map(|(key, value)| format!("{key}={value}"));
     let changed = set.chain(remove.iter().map(|key| format!("{key}-")));
-    tx.audit("cluster_config_changed", &[("settings", changed.collect::<Vec<_>>().join(" "))]);
+    tx.audit(
+        AuditType::ClusterConfigChanged,
+        &[("settings", changed.collect::<Vec<_>>().join(" "))],
+    );
     Ok(Reply::Done)
 }
 

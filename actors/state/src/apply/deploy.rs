@@ -5,7 +5,7 @@ use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
 use super::{Tx, being_deleted, conflicts, restart, shared_networks, volume, with_suggestion};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
-use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus};
+use jaco_model::entity::{AuditType, Deployment, RevisionRecord, RevisionStatus};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, name};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply,
         },
     );
     let facts = [("deployment", name.to_string()), ("revision", revision.to_string())];
-    tx.audit("apply", &facts);
+    tx.audit(AuditType::Apply, &facts);
     audit_privileged(tx, request, revision);
     let previous = current.map(|record| record.number);
     Ok(Reply::Revised { revision, previous, changed: true, restored: None })
@@ -117,7 +117,7 @@ fn audit_privileged(tx: &mut Tx<'_>, request: &ApplyDeployment, revision: Revisi
             ("revision", revision.to_string()),
             ("fields", fields.join(", ")),
         ];
-        tx.audit("privileged_workload_admitted", &facts);
+        tx.audit(AuditType::PrivilegedWorkloadAdmitted, &facts);
     }
 }
 
@@ -156,11 +156,11 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
         ("restored", target.number.to_string()),
     ];
     match &rollback.cause {
-        None => tx.audit("rollback", &facts),
+        None => tx.audit(AuditType::Rollback, &facts),
         Some(cause) => {
             facts.push(("failed_revision", failed.to_string()));
             facts.push(("code", cause.code.to_string()));
-            tx.audit("rollout_rolled_back", &facts);
+            tx.audit(AuditType::RolloutRolledBack, &facts);
         }
     }
     let restored = Some(target.number);
@@ -224,7 +224,10 @@ pub(super) fn delete(
     deployment.updated_at = tx.now;
     tx.state.put(deployment);
     tx.mark_changed(name);
-    tx.audit("delete", &[("deployment", name.to_string()), ("volumes", volumes.to_string())]);
+    tx.audit(
+        AuditType::Delete,
+        &[("deployment", name.to_string()), ("volumes", volumes.to_string())],
+    );
     release_volumes(tx, name);
     Ok(Reply::Done)
 }

@@ -2,7 +2,7 @@
 
 use super::Tx;
 use jaco_model::WallMs;
-use jaco_model::entity::{Credential, CredentialKey, StoredImage};
+use jaco_model::entity::{AuditType, Credential, CredentialKey, StoredImage};
 
 /// Minimum retention of an unused image in milliseconds, so that its apply has time to arrive.
 const GRACE: u64 = 86_400_000;
@@ -12,7 +12,7 @@ pub(super) fn store(tx: &mut Tx<'_>, mut image: StoredImage) {
     let unused = tx.state.unused_images(WallMs(tx.now.0.saturating_sub(GRACE)), false);
     remove(tx, &unused);
     let names = image.references.iter().cloned().collect::<Vec<_>>().join(",");
-    tx.audit("image_push", &[("digest", image.digest.clone()), ("reference", names)]);
+    tx.audit(AuditType::ImagePush, &[("digest", image.digest.clone()), ("reference", names)]);
     // A reference names one image: move it away from the image that had it before.
     for old in tx.state.images.clone().values() {
         if old.digest == image.digest {
@@ -31,7 +31,7 @@ pub(super) fn store(tx: &mut Tx<'_>, mut image: StoredImage) {
 pub(super) fn remove_name(tx: &mut Tx<'_>, reference: &str) {
     let Some(mut image) = tx.state.image_by_reference(reference).cloned() else { return };
     image.references.remove(&jaco_model::image::canonical_reference(reference));
-    tx.audit("image_prune", &[("reference", reference.to_owned())]);
+    tx.audit(AuditType::ImagePrune, &[("reference", reference.to_owned())]);
     if image.references.is_empty() && tx.state.image_users(&image.digest).is_empty() {
         tx.state.take::<StoredImage>(&image.digest);
     } else {
@@ -42,19 +42,19 @@ pub(super) fn remove_name(tx: &mut Tx<'_>, reference: &str) {
 pub(super) fn remove(tx: &mut Tx<'_>, digests: &[String]) {
     for digest in digests {
         if tx.state.take::<StoredImage>(digest).is_some() {
-            tx.audit("image_prune", &[("digest", digest.clone())]);
+            tx.audit(AuditType::ImagePrune, &[("digest", digest.clone())]);
         }
     }
 }
 
 pub(super) fn store_credential(tx: &mut Tx<'_>, credential: &Credential) {
     tx.state.put(Credential { updated_at: tx.now, ..credential.clone() });
-    tx.audit("registry_credential_upsert", &facts(credential));
+    tx.audit(AuditType::RegistryCredentialUpsert, &facts(credential));
 }
 
 pub(super) fn remove_credential(tx: &mut Tx<'_>, key: &CredentialKey) {
     if let Some(credential) = tx.state.take::<Credential>(key) {
-        tx.audit("registry_credential_remove", &facts(&credential));
+        tx.audit(AuditType::RegistryCredentialRemove, &facts(&credential));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::Tx;
 use super::node::unknown_node;
 use jaco_model::command::{KeyringChange, Reply};
-use jaco_model::entity::KeyringMember;
+use jaco_model::entity::{AuditType, KeyringMember};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId};
 
@@ -40,7 +40,7 @@ pub(super) fn change(
         KeyringChange::Rotate(keys) => {
             keyring.generation += 1;
             keyring.members.clone_from(&keys.members);
-            tx.audit("data_key_rotated", &[("generation", keyring.generation.to_string())]);
+            tx.audit(AuditType::DataKeyRotated, &[("generation", keyring.generation.to_string())]);
         }
     }
     if tx.state.put(keyring) {

@@ -13,8 +13,8 @@ use super::report::end_instance;
 use super::{Tx, address, restart, volume};
 use jaco_model::command::{JoinNode, Reply};
 use jaco_model::entity::{
-    ClusterCaPem, Instance, InstanceState, JoinToken, JoinTokenUse, Leaving, Node, NodeStatus,
-    Slot, Tombstone,
+    AuditType, ClusterCaPem, Instance, InstanceState, JoinToken, JoinTokenUse, Leaving, Node,
+    NodeStatus, Slot, Tombstone,
 };
 use jaco_model::event::Event;
 use jaco_model::spec::MountKind;
@@ -58,7 +58,7 @@ pub(super) fn issue_join_token(
     let (issued_at, issuer) = (tx.now, tx.identity.clone());
     let secret_hash = secret_hash.to_owned();
     tx.state.put(JoinToken { secret_hash, issued_at, expires_at, issuer, used: None });
-    tx.audit("token_issue", &[("kind", "join".to_owned())]);
+    tx.audit(AuditType::TokenIssue, &[("kind", "join".to_owned())]);
     Ok(Reply::Done)
 }
 
@@ -107,7 +107,7 @@ pub(super) fn join(tx: &mut Tx<'_>, join: &JoinNode) -> Result<Reply, Fault> {
     tx.state.put(member);
     tx.events.push(Event::NodeChanged(id.clone()));
     let facts = [("host", node.name.to_string()), ("address", node.facts.address.clone())];
-    tx.audit("node_join", &facts);
+    tx.audit(AuditType::NodeJoin, &facts);
     Ok(Reply::Joined { node: id, raft_id: node.raft_id })
 }
 
@@ -185,7 +185,7 @@ pub(super) fn rejoin(
     };
     tx.state.put(Node { raft_id, status, voter: false, ..member.as_ref().clone() });
     tx.events.push(Event::NodeChanged(id.clone()));
-    tx.audit("node_rejoined", &[("host", member.name.to_string())]);
+    tx.audit(AuditType::NodeRejoined, &[("host", member.name.to_string())]);
     Ok(Reply::Joined { node: id.clone(), raft_id })
 }
 
@@ -244,7 +244,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, id: &NodeId, leaving: Leaving) -> Result<R
     tx.events.push(Event::NodeChanged(id.clone()));
     let facts =
         [("host", member.name.to_string()), ("force", (leaving == Leaving::Force).to_string())];
-    tx.audit("node_drain", &facts);
+    tx.audit(AuditType::NodeDrain, &facts);
     Ok(Reply::Done)
 }
 
@@ -327,7 +327,7 @@ pub(super) fn forget(tx: &mut Tx<'_>, id: &NodeId) -> Result<Reply, Fault> {
     add_tombstone(tx, &member, false);
     tx.state.take::<Node>(id);
     tx.events.push(Event::NodeChanged(id.clone()));
-    tx.audit("node_remove", &[("host", member.name.to_string())]);
+    tx.audit(AuditType::NodeRemove, &[("host", member.name.to_string())]);
     Ok(Reply::Done)
 }
 
@@ -349,7 +349,7 @@ pub(super) fn record_certificate(
     tx.state.put(member);
     tx.events.push(Event::NodeChanged(id.clone()));
     if is_renewal {
-        tx.audit("node_cert_rotated", &[("host", name), ("serial", serial.to_owned())]);
+        tx.audit(AuditType::NodeCertRotated, &[("host", name), ("serial", serial.to_owned())]);
     }
     Ok(Reply::Done)
 }
@@ -402,7 +402,7 @@ pub(super) fn set_liveness(
     tx.state.put(member);
     tx.events.push(Event::NodeChanged(id.clone()));
     let seen_by: Vec<&str> = evidence.iter().map(NodeName::as_str).collect();
-    let kind = if up { "node_returned" } else { "node_down" };
+    let kind = if up { AuditType::NodeReturned } else { AuditType::NodeDown };
     tx.audit(kind, &[("host", name), ("seen_by", seen_by.join(","))]);
     Ok(Reply::Done)
 }

@@ -41,7 +41,7 @@ pub(super) fn record_node_event(
     let host = ("host", node.name.to_string());
     let facts = facts.iter().map(|(key, value)| (key.as_str(), value.clone()));
     let facts: Vec<_> = std::iter::once(host).chain(facts).collect();
-    tx.audit(sight.as_str(), &facts);
+    tx.audit(sight.audit_type(), &facts);
     Ok(Reply::Done)
 }
 

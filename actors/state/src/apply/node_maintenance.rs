@@ -4,7 +4,7 @@ use super::Tx;
 use super::membership::check_not_pinned;
 use super::node::{invalid, unknown_node};
 use jaco_model::command::{NodeAction, Reply};
-use jaco_model::entity::{Drain, Node};
+use jaco_model::entity::{AuditType, Drain, Node};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId};
 
@@ -22,11 +22,11 @@ pub(super) fn manage(tx: &mut Tx<'_>, id: &NodeId, action: &NodeAction) -> Resul
     let event = match action {
         NodeAction::Cordon => {
             node.schedulable = false;
-            "node_cordon"
+            AuditType::NodeCordon
         }
         NodeAction::Uncordon => {
             (node.schedulable, node.drain) = (true, None);
-            "node_uncordon"
+            AuditType::NodeUncordon
         }
         NodeAction::Drain { drain } => {
             if *drain == Drain::Move {
@@ -36,7 +36,7 @@ pub(super) fn manage(tx: &mut Tx<'_>, id: &NodeId, action: &NodeAction) -> Resul
             }
             (node.schedulable, node.drain) = (false, Some(*drain));
             facts.push(("force", (*drain == Drain::Stop).to_string()));
-            "node_drain"
+            AuditType::NodeDrain
         }
         NodeAction::Label { set, remove } => {
             for (key, value) in set {
@@ -51,7 +51,7 @@ pub(super) fn manage(tx: &mut Tx<'_>, id: &NodeId, action: &NodeAction) -> Resul
             node.labels.retain(|key, _| !remove.contains(key));
             facts.extend((!set.is_empty()).then(|| ("set", list(set.keys()))));
             facts.extend((!remove.is_empty()).then(|| ("removed", list(remove.iter()))));
-            "node_label"
+            AuditType::NodeLabel
         }
     };
     if tx.state.put(node) {

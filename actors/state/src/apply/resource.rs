@@ -5,8 +5,9 @@ use super::revisions::{RevisionContent, create_revision};
 use super::{Tx, image};
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::{
-    ClusterNetwork, Object, ObjectKey, RevisionRecord, RevisionStatus, Scope,
+    AuditType, ClusterNetwork, Object, ObjectKey, RevisionRecord, RevisionStatus, Scope,
 };
+use jaco_model::spec::ObjectKind;
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, name};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,7 +43,11 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fau
                         .with("hint", "with --force, kept revisions go on with the value they have")
                 })?;
             tx.state.take::<Object>(key);
-            tx.audit(&format!("{}_remove", key.kind), &facts(key));
+            let event = match key.kind {
+                ObjectKind::Secret => AuditType::SecretRemove,
+                ObjectKind::Config => AuditType::ConfigRemove,
+            };
+            tx.audit(event, &facts(key));
         }
         ResourceChange::CreateNetwork(network) => {
             check_new(
@@ -51,7 +56,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fau
                 tx.state.cluster_network_users().contains_key(&network.name),
             )?;
             tx.state.put(network.clone());
-            network_changed(tx, "network_create", &network.name);
+            network_changed(tx, AuditType::NetworkCreate, &network.name);
         }
         ResourceChange::RemoveNetwork(name) => {
             let Some(users) = tx.state.cluster_network_users().remove(name) else {
@@ -61,7 +66,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fau
             };
             check_unused("network", name, users)?;
             tx.state.take::<ClusterNetwork>(name);
-            network_changed(tx, "network_remove", name);
+            network_changed(tx, AuditType::NetworkRemove, name);
         }
         ResourceChange::StoreImage(stored) => image::store(tx, stored.clone()),
         ResourceChange::RemoveImageName(reference) => image::remove_name(tx, reference),
@@ -104,7 +109,11 @@ fn rotate(tx: &mut Tx<'_>, key: &ObjectKey, content: &ContentId, roll: bool) -> 
 fn write(tx: &mut Tx<'_>, object: Object) {
     let mut facts = facts(&object.key);
     facts.push(("version", object.version.to_string()));
-    tx.audit(&format!("{}_write", object.key.kind), &facts);
+    let event = match object.key.kind {
+        ObjectKind::Secret => AuditType::SecretWrite,
+        ObjectKind::Config => AuditType::ConfigWrite,
+    };
+    tx.audit(event, &facts);
     tx.state.put(object);
 }
 
@@ -138,7 +147,7 @@ fn repin(tx: &mut Tx<'_>, record: &RevisionRecord, key: &ObjectKey, content: &Co
     }
 }
 
-fn network_changed(tx: &mut Tx<'_>, event: &str, name: &str) {
+fn network_changed(tx: &mut Tx<'_>, event: AuditType, name: &str) {
     // Idle blocks of an earlier network of this name may still be there.
     super::address::refresh(tx, &Scope::of_cluster(name).deployment);
     tx.audit(event, &[("name", name.to_owned())]);

@@ -4,7 +4,7 @@ use super::scale::unknown_service;
 use super::{Tx, with_suggestion};
 use crate::ServiceKey;
 use jaco_model::command::{Reply, RestartTarget};
-use jaco_model::entity::{Desired, Replica, Rollout, RolloutState, Slot};
+use jaco_model::entity::{AuditType, Desired, Replica, Rollout, RolloutState, Slot};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, WallMs, level};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) fn restart(
     if !replicas.is_empty() {
         let mut facts = facts(target);
         facts.push(("in_place", in_place.to_string()));
-        tx.audit("restart", &facts);
+        tx.audit(AuditType::Restart, &facts);
     }
     Ok(Reply::Restarted { instances })
 }
@@ -72,7 +72,7 @@ fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
     });
     tx.mark_changed(&service.0);
     tx.audit(
-        "rollout_resumed",
+        AuditType::RolloutResumed,
         &[("deployment", service.0.to_string()), ("service", service.1.to_string())],
     );
     Some(paused.started_at)

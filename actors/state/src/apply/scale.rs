@@ -3,7 +3,7 @@
 use super::node::invalid;
 use super::{Tx, volume, with_suggestion};
 use jaco_model::command::Reply;
-use jaco_model::entity::ScaleOverride;
+use jaco_model::entity::{AuditType, ScaleOverride};
 use jaco_model::spec::{DeploymentSpec, PlacementPolicy, ServiceMode, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ pub(super) fn scale(
             ("from", from.to_string()),
             ("to", to.to_string()),
         ];
-        tx.audit("scale", &facts);
+        tx.audit(AuditType::Scale, &facts);
     }
     Ok(Reply::Scaled { services })
 }

@@ -7,7 +7,7 @@ use super::revisions::kept_revisions;
 use super::{Tx, address, next_generation, slot_address, volume};
 use jaco_model::command::{Reply, Step};
 use jaco_model::entity::{
-    Deployment, Desired, Instance, InstanceState, InstanceStatus, NodeStatus, Replica,
+    AuditType, Deployment, Desired, Instance, InstanceState, InstanceStatus, NodeStatus, Replica,
     RevisionRecord, RevisionStatus, Rollout, RolloutState, Slot, Transition,
 };
 use jaco_model::spec::ServiceMode;
@@ -265,7 +265,7 @@ fn set_rollout(tx: &mut Tx<'_>, rollout: &Rollout) -> Result<(), Fault> {
             ("revision", rollout.to.to_string()),
         ];
         facts.extend(rollout.reason.as_ref().map(|reason| ("code", reason.code.to_string())));
-        tx.audit("rollout_paused", &facts);
+        tx.audit(AuditType::RolloutPaused, &facts);
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use super::Tx;
 use super::node::invalid;
 use crate::{State, host_of};
 use jaco_model::command::{Reply, VolumeReport};
-use jaco_model::entity::{Deployment, Desired, Instance, Slot, Volume};
+use jaco_model::entity::{AuditType, Deployment, Desired, Instance, Slot, Volume};
 use jaco_model::spec::{DeploymentSpec, PlacementPolicy, PortMode, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, level};
 use std::sync::Arc;
@@ -258,7 +258,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     for volume in existing {
         discard(tx, &volume);
     }
-    tx.audit("volume_remove", &[("volume", name.to_owned())]);
+    tx.audit(AuditType::VolumeRemove, &[("volume", name.to_owned())]);
     Ok(Reply::Done)
 }
 

@@ -105,5 +105,5 @@ fn a_time_that_is_ahead_sets_nothing_back() {
     let ahead = WallMs(before.0 + HOUR);
     harness.run(Command::SetClockBack { to: ahead }).unwrap();
     assert!(harness.state.cluster_time() < ahead);
-    assert_eq!(harness.state.audit().last().unwrap().kind, "cluster_init");
+    assert_eq!(harness.state.audit().last().unwrap().kind.as_str(), "cluster_init");
 }

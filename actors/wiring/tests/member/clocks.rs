@@ -37,7 +37,7 @@ fn cluster_time_that_ran_ahead_is_set_back_once_all_members_know_how() {
         assert!(ahead(&world), "the clock may not stay as it is");
         world.run(2 * MINUTE);
         let state = world.router.state();
-        let is_set_back = state.audit().any(|line| line.kind == "clock_set_back");
+        let is_set_back = state.audit().any(|line| line.kind.as_str() == "clock_set_back");
         assert_eq!((ahead(&world), is_set_back), (level == 1, level == 2), "level {level}");
         let seen = world.router.cluster_now(world.now()).wall.0;
         assert_eq!(seen.abs_diff(world.now().wall.0) < MINUTE, level == 2, "level {level}");

@@ -5,7 +5,7 @@ use super::cluster_network;
 use crate::event::HostId;
 use crate::host::{Host, Membership, Process};
 use crate::world::World;
-use jaco_model::entity::{AuditEvent, Node, NodeStatus, Replica};
+use jaco_model::entity::{AuditEvent, AuditType, Node, NodeStatus, Replica};
 use jaco_model::{DeploymentName, ErrorCode};
 use jaco_raft_core::Role;
 use jaco_state::{DeploymentStatus, DeploymentStatusSummary, State, deployment_status};
@@ -72,7 +72,7 @@ impl World {
             let number = revision.to_string();
             let tells = |event: &&AuditEvent| {
                 let says = |key, what: &str| event.payload.get(key).is_some_and(|v| v == what);
-                event.kind == "apply"
+                event.kind == AuditType::Apply
                     && says("deployment", name.as_str())
                     && says("revision", &number)
             };

@@ -51,7 +51,8 @@ fn a_record_that_does_not_propagate_fails_the_order() {
     assert_eq!((world.orders.len(), n_validations), (2, 1), "only the second order was validated");
     assert_eq!(world.audited("certificate_failed"), 1);
     assert!(world.records.is_empty() && world.issued().is_some());
-    let failed = world.state.audit().find(|event| event.kind == "certificate_failed").unwrap();
+    let failed =
+        world.state.audit().find(|event| event.kind.as_str() == "certificate_failed").unwrap();
     assert!(failed.payload["detail"].contains("ns1.example has nothing"), "{:?}", failed.payload);
 }
 

@@ -329,7 +329,7 @@ impl World {
     }
 
     pub(crate) fn audited(&self, kind: &str) -> usize {
-        self.state.audit().filter(|event| event.kind == kind).count()
+        self.state.audit().filter(|event| event.kind.as_str() == kind).count()
     }
 
     pub(crate) fn order_times(&self) -> Vec<u64> {

@@ -5,7 +5,7 @@ use crate::apply::Tx;
 use crate::query::ORDERS_WINDOW;
 use jaco_model::Fault;
 use jaco_model::command::AcmeChange;
-use jaco_model::entity::{AccountFailure, AcmeAccount, AcmeDirectoryState};
+use jaco_model::entity::{AccountFailure, AcmeAccount, AcmeDirectoryState, AuditType};
 
 /// Maximum number of order timestamps to keep. It exceeds every order budget.
 const ORDERS_KEPT: usize = 300;
@@ -57,7 +57,10 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
             if record.clock.is_some() != suspicion.is_some() {
                 let facts = [("directory", directory.clone())];
                 let is_over = suspicion.is_none();
-                tx.audit(if is_over { "clock_skew_over" } else { "clock_skew" }, &facts);
+                tx.audit(
+                    if is_over { AuditType::ClockSkewOver } else { AuditType::ClockSkew },
+                    &facts,
+                );
             }
             put_directory_state(tx, AcmeDirectoryState { clock: *suspicion, term, ..record });
         }

@@ -4,7 +4,8 @@ use super::{UNUSED_KEPT, certificate_or_default, emit_changed};
 use crate::apply::Tx;
 use crate::query::{CERTIFICATES_WINDOW, acme_domains, is_token_expired, needs_acme_sweep};
 use jaco_model::entity::{
-    AcmeOrder, CaKind, Certificate, CertificateFailure, ChallengeToken, IssuedCertificate,
+    AcmeOrder, AuditType, CaKind, Certificate, CertificateFailure, ChallengeToken,
+    IssuedCertificate,
 };
 use jaco_model::{Millis, WallMs};
 
@@ -53,7 +54,10 @@ pub(super) fn succeed(tx: &mut Tx<'_>, order: &AcmeOrder, issued: IssuedCertific
     tx.state.put(certificate);
     close_order(tx, order);
     facts.push(("attempt", order.attempt.to_string()));
-    tx.audit(if is_renewal { "certificate_renewed" } else { "certificate_issued" }, &facts);
+    tx.audit(
+        if is_renewal { AuditType::CertificateRenewed } else { AuditType::CertificateIssued },
+        &facts,
+    );
 }
 
 fn count_certificate(counted: &mut Vec<WallMs>, now: WallMs) {
@@ -92,7 +96,7 @@ pub(super) fn fail(
         ("retry_after", retry_at.to_string()),
         ("detail", detail.to_owned()),
     ];
-    tx.audit("certificate_failed", &facts);
+    tx.audit(AuditType::CertificateFailed, &facts);
 }
 
 pub(super) fn sweep(tx: &mut Tx<'_>) {
