@@ -48,6 +48,12 @@ pub const SLOT_ADDRESSES: u32 = 3;
 /// Enables the content store and full docker compose compatibility.
 pub const COMPOSE: u32 = 4;
 
+/// [`Command::SetClockBack`] also moves the times of node liveness, objects, images and credentials.
+pub const CLOCK_MOVES_ALL_TIMES: u32 = 5;
+
+/// The facts of [`Command::Witness`] cannot replace the `host` of the audit event.
+pub const VERIFIED_AUDIT_HOST: u32 = 5;
+
 /// Enables [`crate::entity::ImagePin::variants`].
 pub const IMAGE_VARIANTS: u32 = 5;
 

@@ -11,11 +11,11 @@ use crate::{AuditLine, RequestRecord, State};
 use jaco_model::command::Reply;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditType, Block, Certificate, ChallengeToken,
-    Deployment, Instance, JoinToken, Node, Quarantine, Replica, RevisionRecord, Rollout, Tombstone,
-    Volume,
+    Credential, Deployment, Instance, JoinToken, Node, Object, Quarantine, Replica, RevisionRecord,
+    Rollout, StoredImage, Tombstone, Volume,
 };
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, WallMs, level};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn set_back(tx: &mut Tx<'_>, to: WallMs) -> Result<Reply, Fault> {
@@ -91,13 +91,26 @@ fn visit_all(state: &mut State, visit: Visit<'_>) {
     visit_each::<Certificate>(state, visit);
     visit_each::<RequestRecord>(state, visit);
     visit_each::<AuditLine>(state, visit);
+    if state.feature_level() >= level::CLOCK_MOVES_ALL_TIMES {
+        visit_each::<Object>(state, visit);
+        visit_each::<StoredImage>(state, visit);
+        visit_each::<Credential>(state, visit);
+        update_each(state, |node: &mut Node| {
+            node.liveness_since.iter_mut().for_each(&mut *visit);
+            node.steadiness.times_mut().for_each(&mut *visit);
+        });
+    }
 }
 
 fn visit_each<E: Timestamped>(state: &mut State, visit: Visit<'_>) {
+    update_each(state, |entity: &mut E| entity.visit(visit));
+}
+
+fn update_each<E: Entity>(state: &mut State, mut update: impl FnMut(&mut E)) {
     let all: Vec<_> = E::map(state).values().cloned().collect();
     for entity in all {
         let mut entity = entity.as_ref().clone();
-        entity.visit(visit);
+        update(&mut entity);
         state.put(entity);
     }
 }
@@ -232,5 +245,24 @@ impl Timestamped for RequestRecord {
 impl Timestamped for AuditLine {
     fn visit(&mut self, visit: Visit<'_>) {
         visit(&mut self.event.ts);
+    }
+}
+
+impl Timestamped for Object {
+    fn visit(&mut self, visit: Visit<'_>) {
+        visit(&mut self.created_at);
+        visit(&mut self.updated_at);
+    }
+}
+
+impl Timestamped for StoredImage {
+    fn visit(&mut self, visit: Visit<'_>) {
+        visit(&mut self.stored_at);
+    }
+}
+
+impl Timestamped for Credential {
+    fn visit(&mut self, visit: Visit<'_>) {
+        visit(&mut self.updated_at);
     }
 }

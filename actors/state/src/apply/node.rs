@@ -4,7 +4,7 @@ use super::{Tx, address};
 use jaco_model::command::{NodeEvent, Reply};
 use jaco_model::entity::{NodeFacts, NodeStatus};
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{ErrorCode, Fault, NodeId, level};
 use std::collections::BTreeMap;
 
 pub(super) fn report_node(
@@ -39,7 +39,9 @@ pub(super) fn record_node_event(
 ) -> Result<Reply, Fault> {
     let Some(node) = tx.state.nodes.get(id) else { return Err(unknown_node(id)) };
     let host = ("host", node.name.to_string());
-    let facts = facts.iter().map(|(key, value)| (key.as_str(), value.clone()));
+    let keeps_host = tx.state.feature_level() >= level::VERIFIED_AUDIT_HOST;
+    let facts = facts.iter().filter(|(key, _)| !(keeps_host && *key == "host"));
+    let facts = facts.map(|(key, value)| (key.as_str(), value.clone()));
     let facts: Vec<_> = std::iter::once(host).chain(facts).collect();
     tx.audit(sight.audit_type(), &facts);
     Ok(Reply::Done)

@@ -35,7 +35,9 @@ impl State {
     /// Updates the time since which all nodes support a higher level.
     pub(crate) fn update_upgraded_since(&mut self) {
         let is_upgraded = self.supported_level() > self.feature_level();
-        let since = self.upgraded_since.unwrap_or_else(|| self.cluster_time());
+        // Cluster time may have been set back.
+        let now = self.cluster_time();
+        let since = self.upgraded_since.map_or(now, |since| since.min(now));
         self.upgraded_since = is_upgraded.then_some(since);
     }
 }

@@ -1,7 +1,7 @@
 //! Tests that the feature level never decreases, and rises only if all nodes support it.
 
-use crate::fixture::{START, envelope, init, node};
-use jaco_model::command::{Command, Reply};
+use crate::fixture::{Harness, START, envelope, init, node};
+use jaco_model::command::{Command, NodeEvent, Reply};
 use jaco_model::entity::{NodeFacts, NodeStatus};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
@@ -20,6 +20,12 @@ fn report(version: &str) -> Command {
         status: NodeStatus::Ready,
         facts: Box::new(NodeFacts { version: version.to_owned(), ..node("n1", "alpha").facts }),
     }
+}
+
+/// Upgrades the only node and raises the level.
+pub(crate) fn raise_level(harness: &mut Harness, level: u32) {
+    harness.run(report(&jaco_model::level::first_version(level))).expect("the node exists");
+    harness.run(Command::RaiseFeatureLevel { level }).expect("the node supports the level");
 }
 
 #[test]
@@ -43,4 +49,24 @@ fn the_level_waits_for_the_last_member_and_never_goes_back() {
     run(&mut state, 600, raise()).unwrap();
     run(&mut state, 601, Command::RaiseFeatureLevel { level: 1 }).unwrap();
     assert_eq!((state.feature_level(), state.level_rises_at()), (2, None));
+}
+
+#[test]
+fn the_automatic_raise_follows_a_clock_that_is_set_back() {
+    let mut harness = Harness::initialised();
+    harness.run(report("v0.2.0")).unwrap();
+    harness.run(Command::SetClockBack { to: WallMs(START - DAY) }).unwrap();
+    assert_eq!(harness.state.level_rises_at(), Some(WallMs(START)));
+}
+
+#[test]
+fn from_level_5_facts_cannot_replace_the_host_of_an_audit_event() {
+    let mut harness = Harness::initialised();
+    for (level, host) in [(4, "other"), (5, "alpha")] {
+        raise_level(&mut harness, level);
+        let facts = [("host".to_owned(), "other".to_owned())].into();
+        let sight = NodeEvent::IsolationUnavailable;
+        harness.run(Command::Witness { node: "n1".into(), sight, facts }).unwrap();
+        assert_eq!(harness.state.audit().last().unwrap().payload["host"], host);
+    }
 }

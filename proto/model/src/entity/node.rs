@@ -187,6 +187,11 @@ impl FlapDamping {
         self.until = Some(WallMs(at.0.saturating_add(penalty)));
     }
 
+    /// Returns all stored timestamps, for setting cluster time back.
+    pub fn times_mut(&mut self) -> impl Iterator<Item = &mut WallMs> {
+        self.downs.iter_mut().chain(&mut self.until)
+    }
+
     /// Returns the end of the penalty if it is still in effect at `at`.
     pub fn damped_until(&self, at: WallMs) -> Option<WallMs> {
         self.until.filter(|until| *until > at)
