@@ -132,7 +132,10 @@ impl Allocations {
                 self.update_replacements(&changed.id.replica);
             }
         }
-
+        // A removed node stays until its last instance has been subtracted.
+        self.by_node.retain(|node, _| {
+            state.nodes.contains_key(node) || state.instances_on(node).next().is_some()
+        });
         deployments
     }
 
@@ -205,4 +208,17 @@ fn claims_key(instance: &Instance) -> (DeploymentName, Revision, ServiceName) {
 /// Returns the fields that determine the allocation of an instance.
 fn allocation_key(instance: &Instance) -> (&NodeId, Revision, Desired) {
     (&instance.node, instance.revision, instance.desired)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_node_is_dropped() {
+        let mut allocations = Allocations::default();
+        allocations.by_node.insert("gone".into(), NodeAllocation::default());
+        allocations.update(&State::default());
+        assert!(allocations.by_node.is_empty());
+    }
 }

@@ -130,6 +130,7 @@ impl Pressure {
     /// Drops the gauges of removed nodes.
     pub(crate) fn retain_members(&mut self, state: &State) {
         self.gauges.retain(|node, _| state.nodes.contains_key(node));
+        self.overloaded.retain(|node| state.nodes.contains_key(node));
     }
 
     /// Returns the load of a node, or `None` if three consecutive samples are missing.
@@ -181,4 +182,17 @@ fn share(part: u64, whole: u64) -> u64 {
 fn smooth(old: u64, new: u64, elapsed_ms: u64) -> u64 {
     let sum = old.saturating_mul(WINDOW_MS).saturating_add(new.saturating_mul(elapsed_ms));
     sum / WINDOW_MS.saturating_add(elapsed_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_node_is_dropped() {
+        let mut pressure = Pressure::default();
+        pressure.overloaded.insert("gone".into());
+        pressure.retain_members(&State::default());
+        assert!(pressure.overloaded.is_empty());
+    }
 }

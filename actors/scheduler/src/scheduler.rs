@@ -290,7 +290,7 @@ impl Core for Scheduler {
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         match input {
             Input::StateChanged { state, dirty } => {
-                if state.nodes.len() < self.state.nodes.len() {
+                if !state.nodes.ptr_eq(&self.state.nodes) {
                     self.local.pressure.retain_members(&state);
                 }
                 self.state = state;
