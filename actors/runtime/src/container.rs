@@ -1,6 +1,6 @@
 //! Containers: list, inspect, create, start, stop, remove.
 
-use crate::create::{CreateRequest, ImageDefaults, create_request, hash_map, whole_seconds};
+use crate::create::{CreateRequest, ImageDefaults, create_request, whole_seconds};
 use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
 use crate::files::Files;
@@ -14,7 +14,7 @@ use bollard::query_parameters::{
 use futures_util::stream::{StreamExt as _, TryStreamExt as _};
 use jaco_kit::Clock;
 use jaco_model::Millis;
-use jaco_runtime_core::{ContainerFacts, ContainerPlan, EngineFault, inherit_search};
+use jaco_runtime_core::{ContainerFacts, ContainerPlan, EngineFault, Label, inherit_search};
 use std::time::Duration;
 
 /// Maximum number of concurrent inspections during an observation.
@@ -229,8 +229,9 @@ impl Engine {
         let found = found.map_err(|_| fault("create", &conflict))?;
         let theirs = found.config.as_ref().and_then(|config| config.labels.clone());
         let theirs = theirs.unwrap_or_default();
-        let ours = hash_map(&plan.labels);
-        let is_same = plan.labels.keys().all(|key| theirs.get(key) == ours.get(key));
+        // A retry is planned anew, usually at a later log index.
+        let mut ours = plan.labels.iter().filter(|(key, _)| *key != Label::RaftIndex.key());
+        let is_same = ours.all(|(key, value)| theirs.get(key) == Some(value));
         let facts = container_facts(found);
         if !is_same || !facts.never_started {
             return Err(fault("create", &conflict));

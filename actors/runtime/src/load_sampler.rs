@@ -95,10 +95,10 @@ impl Engine {
     }
 
     async fn reading(&self, container: ContainerSummary) -> Option<(String, Reading)> {
+        let has_data = has_anonymous_volumes(&container);
         let (id, labels) = (container.id?, container.labels?);
         let options = StatsOptionsBuilder::new().stream(false).one_shot(true).build();
         let stats = Box::pin(self.query_client().stats(&id, Some(options))).next().await?.ok()?;
-        let mut volumes = container.mounts.into_iter().flatten().filter_map(|mount| mount.name);
         let reading = Reading {
             service: (
                 labels.get(Label::Deployment.key())?.as_str().into(),
@@ -107,12 +107,18 @@ impl Engine {
             at_ms: Clock::since_boot(),
             cpu_ns: stats.cpu_stats.and_then(|cpu| cpu.cpu_usage?.total_usage).unwrap_or(0),
             memory: stats.memory_stats.and_then(resident_bytes).unwrap_or(0),
-            // The engine names anonymous volumes with 64 hex digits.
-            has_data: volumes
-                .any(|name| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit())),
+            has_data,
         };
         Some((id, reading))
     }
+}
+
+/// Returns true for volumes that JACO named after the replica, which a label lists, and for those
+/// that the engine named with 64 hex digits.
+fn has_anonymous_volumes(container: &ContainerSummary) -> bool {
+    let mut names = container.mounts.iter().flatten().filter_map(|mount| mount.name.as_ref());
+    container.labels.as_ref().is_some_and(|it| it.contains_key(Label::AnonymousVolumes.key()))
+        || names.any(|name| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
 /// Memory without the file cache, which `MemAvailable` counts as free.
@@ -160,5 +166,14 @@ mod tests {
         let next = [reading("old", 2_000, 4_000_000_000, 5), reading("new", 2_000, u64::MAX, 9)];
         let expected = Footprint { cpu_milli: 1_500, memory: 9, has_data: false };
         assert_eq!(sampler.footprints(next.into()), [("shop".into(), "web".into(), expected)]);
+    }
+
+    #[test]
+    fn anonymous_volumes_are_found_by_label_or_name() {
+        use serde_json::json;
+        let has = |container| has_anonymous_volumes(&serde_json::from_value(container).unwrap());
+        assert!(has(json!({"Labels": {"jaco.anonymous_volumes": "jaco_shop-db-0_1a2b"}})));
+        assert!(has(json!({"Mounts": [{"Name": "a".repeat(64)}]})));
+        assert!(!has(json!({"Mounts": [{"Name": "jaco_shop_data"}]})));
     }
 }

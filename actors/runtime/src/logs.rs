@@ -186,19 +186,15 @@ impl Assembler {
     /// Adds a piece: a timestamp, a space and text. A trailing newline completes the line.
     fn piece(&mut self, source: LogSource, piece: &[u8]) {
         let Some((ts_ns, text)) = split_time(piece) else { return };
-        let slot = &mut self.open[source as usize];
         // All pieces of a line have the same timestamp. A different one means that the process
         // exited in the middle of the line.
-        if let Some((open_ns, open)) = slot.take_if(|(open_ns, _)| *open_ns != ts_ns) {
-            self.ready.extend(line(open_ns, source, &open));
+        if self.open[source as usize].as_ref().is_some_and(|(open_ns, _)| *open_ns != ts_ns) {
+            self.flush(source);
         }
-        let (_, open) = slot.get_or_insert((ts_ns, Vec::new()));
+        let (_, open) = self.open[source as usize].get_or_insert((ts_ns, Vec::new()));
         open.extend_from_slice(text);
-        if (open.ends_with(b"\n") || open.len() >= LINE_MAX)
-            && let Some((_, open)) = slot.take()
-            && (self.since_ns..=self.until_ns).contains(&ts_ns)
-        {
-            self.ready.extend(line(ts_ns, source, &open));
+        if open.ends_with(b"\n") || open.len() >= LINE_MAX {
+            self.flush(source);
         }
     }
 
@@ -221,20 +217,19 @@ impl Assembler {
 
     fn end(&mut self) {
         self.ended = true;
-        for source in [LogSource::Stdout, LogSource::Stderr] {
-            if let Some((ts_ns, open)) = self.open[source as usize].take()
-                && (self.since_ns..=self.until_ns).contains(&ts_ns)
-            {
-                self.ready.extend(line(ts_ns, source, &open));
-            }
+        self.flush(LogSource::Stdout);
+        self.flush(LogSource::Stderr);
+    }
+
+    /// Ends the unfinished line of a stream, and emits it if it is within the time bounds.
+    fn flush(&mut self, stream: LogSource) {
+        if let Some((ts_ns, text)) = self.open[stream as usize].take()
+            && (self.since_ns..=self.until_ns).contains(&ts_ns)
+        {
+            let line = String::from_utf8_lossy(&text).trim_end_matches(['\n', '\r']).to_owned();
+            self.ready.push_back(LogLine { ts_ns, stream, line });
         }
     }
-}
-
-fn line(ts_ns: u64, stream: LogSource, text: &[u8]) -> Option<LogLine> {
-    let text = String::from_utf8_lossy(text);
-    let line = text.trim_end_matches(['\n', '\r']).to_owned();
-    Some(LogLine { ts_ns, stream, line })
 }
 
 /// Takes `2026-11-23T09:09:19.123456789Z ` off the front.
@@ -293,8 +288,11 @@ mod tests {
 
     #[test]
     fn since_is_exact_to_the_millisecond() {
-        let frames =
-            [(LogSource::Stdout, format!("{T0}old\n")), (LogSource::Stdout, format!("{T1}new\n"))];
+        let frames = [
+            (LogSource::Stdout, format!("{T0}old\n")),
+            (LogSource::Stdout, format!("{T0}unfinished")),
+            (LogSource::Stdout, format!("{T1}new\n")),
+        ];
         let query = LogQuery { since: Some(WallMs(1_500)), ..LogQuery::default() };
         let texts: Vec<String> = read(&frames, &query).into_iter().map(|l| l.2).collect();
         assert_eq!(texts, ["new"]);

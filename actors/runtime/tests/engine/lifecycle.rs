@@ -115,7 +115,9 @@ async fn a_container_lives_from_create_to_remove() {
     assert!(!refused.unwrap_err().retry);
 
     let id = harness.create(web()).await.unwrap();
-    assert_eq!(harness.create(web()).await.unwrap(), id, "a container never started is taken over");
+    let mut retry = web();
+    retry.labels.extend([jaco_runtime_core::Label::RaftIndex.entry(99)]);
+    assert_eq!(harness.create(retry).await.unwrap(), id, "a container never started is taken over");
     let facts = harness.inspect(&id).await.unwrap();
     assert!(facts.never_started && !facts.running && facts.exit_code.is_none());
 
