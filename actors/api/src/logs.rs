@@ -50,6 +50,11 @@ impl From<Result<LogLine, Fault>> for Line {
 
 /// `GET /v1/logs`
 pub(crate) async fn logs(api: Data<Api>, query: Query<LogsQuery>) -> ApiResult<HttpResponse> {
+    if query.previous && query.follow {
+        let fault =
+            Fault::new(ErrorCode::ValidationFailed, "previous cannot be combined with follow");
+        return Err(fault.with("field", "previous").with("reason", "conflict").into());
+    }
     let state = api.state()?;
     let target = Target::parse(&state, &query.target)?;
     let wanted = LogQuery {

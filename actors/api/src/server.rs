@@ -190,4 +190,10 @@ mod tests {
         assert_eq!(status, StatusCode::NOT_FOUND);
         assert!(body.contains("there is no endpoint GET /v1/nope"), "{body}");
     }
+
+    #[actix_web::test]
+    async fn the_log_of_an_ended_container_cannot_be_followed() {
+        let (_, body) = call("GET", "/v1/logs?target=x&previous=true&follow=true").await;
+        assert!(body.contains(r#""code":"validation_failed""#), "{body}");
+    }
 }
