@@ -108,7 +108,7 @@ pub enum Effect {
     Probe {
         /// Answered by `Probed`.
         op: OpId,
-        /// The replica's address; loopback in host mode.
+        /// The replica's address: loopback in host mode, and empty while its namespace host is down.
         address: String,
         check: ProbeCheck,
         timeout: Millis,

@@ -12,7 +12,7 @@ use crate::shared_namespaces::{HostStatus, NamespaceHosts};
 use crate::task::{Phase, Task};
 use crate::{Effect, EngineFault, Host, PullFault, PullReason, Settings};
 use jaco_kit_core::{Mono, Now, OpId};
-use jaco_model::spec::{NetworkMode, RestartCondition};
+use jaco_model::spec::RestartCondition;
 use jaco_model::{ErrorCode, Fault, InstanceId, WallMs};
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -295,24 +295,12 @@ impl Task {
 
     fn drive_checks(&mut self, ready: bool, cx: &mut Context<'_>) {
         let Some(container) = self.container.as_ref() else { return };
-        let address = self.probe_address(container);
+        let address = cx.namespaces.probe_address(self).unwrap_or_default();
         let at = (&self.instance.id, container.id.as_str(), address.as_str());
         self.checks.drive(cx.now.mono, ready, cx.ops, at);
         if self.checks.needs_ports() {
             self.poll_ports(container.id.clone(), cx);
         }
-    }
-
-    fn probe_address(&self, container: &crate::task::Container) -> String {
-        let spec = &self.service.container;
-        let own = match spec.network_mode {
-            NetworkMode::Networks => {
-                let attached = spec.networks.iter();
-                attached.filter_map(|a| container.addresses.get(&a.network)).next()
-            }
-            NetworkMode::Host | NetworkMode::None | NetworkMode::Service(_) => None,
-        };
-        own.cloned().unwrap_or_else(|| "127.0.0.1".to_owned())
     }
 
     /// Stops a running container that has failed. The restart policy decides what follows.

@@ -5,6 +5,7 @@
 use crate::plan::SharedNamespaces;
 use crate::task::{Phase, Task};
 use jaco_model::entity::Slot;
+use jaco_model::spec::NetworkMode;
 use jaco_model::{DeploymentName, InstanceId, ServiceName};
 use std::collections::BTreeMap;
 
@@ -24,6 +25,15 @@ struct TaskSnapshot {
     /// The hosts whose namespaces the container has joined.
     joined: Vec<Run>,
     has_container: bool,
+    probe_target: Option<ProbeTarget>,
+}
+
+/// The destination of a container's network probes.
+#[derive(Clone, Debug)]
+enum ProbeTarget {
+    Address(String),
+    /// The container uses the network namespace of this service.
+    Host(ServiceName),
 }
 
 /// One run of a container: the engine's id and when its process started.
@@ -54,6 +64,7 @@ impl NamespaceHosts {
             run: task.run(),
             joined: task.joined.clone(),
             has_container: task.container.is_some() && !matches!(task.phase, Phase::Gone),
+            probe_target: task.probe_target(),
         };
         NamespaceHosts(tasks.values().map(other).collect())
     }
@@ -75,22 +86,15 @@ impl NamespaceHosts {
         Ok((shared, runs))
     }
 
-    /// Picks a host: the current one first, then the one in the same slot, then the lowest id.
+    /// Picks the host that `task` should join.
     fn host(&self, task: &Task, service: &ServiceName) -> Option<Run> {
         let fits = |other: &&TaskSnapshot| {
             other.deployment == task.instance.deployment
                 && other.service == *service
                 && other.wanted
         };
-        let mut runs: Vec<_> = self.0.iter().filter(fits).filter(|p| p.run.is_some()).collect();
-        runs.sort_by_key(|other| {
-            let present = other
-                .run
-                .as_ref()
-                .is_some_and(|(id, _)| task.joined.iter().any(|(joined, _)| joined == id));
-            (!present, other.slot != task.instance.slot, other.id.clone())
-        });
-        runs.first().and_then(|other| other.run.clone())
+        let hosts = self.0.iter().filter(fits).filter(|it| it.run.is_some());
+        hosts.min_by_key(|it| it.rank(&task.joined, &task.instance.slot))?.run.clone()
     }
 
     pub(crate) fn host_status(&self, task: &Task) -> HostStatus {
@@ -105,10 +109,41 @@ impl NamespaceHosts {
         if same { HostStatus::Restarted } else { HostStatus::Replaced }
     }
 
+    /// Returns the address at which `task` is probed. A guest has the address of its host, and none
+    /// while the host is down.
+    pub(crate) fn probe_address(&self, task: &Task) -> Option<String> {
+        let (mut target, mut joined) = (task.probe_target()?, &task.joined);
+        // A host can be a guest itself. The bound ends a cycle between revisions.
+        for _ in 0..=self.0.len() {
+            let service = match target {
+                ProbeTarget::Address(address) => return Some(address),
+                ProbeTarget::Host(service) => service,
+            };
+            // A retired host counts too: its guests serve until it stops.
+            let hosts = self.0.iter().filter(|it| {
+                it.deployment == task.instance.deployment
+                    && it.service == service
+                    && it.run.is_some()
+            });
+            let host = hosts.min_by_key(|it| it.rank(joined, &task.instance.slot))?;
+            (target, joined) = (host.probe_target.clone()?, &host.joined);
+        }
+        None
+    }
+
     /// Returns true while retired guests of `container` still exist. Guests stop before their host.
     pub(crate) fn has_leaving_guests(&self, container: &str) -> bool {
         let has_joined = |other: &TaskSnapshot| other.joined.iter().any(|(id, _)| id == container);
         self.0.iter().any(|other| !other.wanted && other.has_container && has_joined(other))
+    }
+}
+
+impl TaskSnapshot {
+    /// Orders the hosts of a guest: the current one first, then the one in the same slot, then the
+    /// lowest id.
+    fn rank(&self, joined: &[Run], slot: &Slot) -> (bool, bool, InstanceId) {
+        let is_current = self.run.as_ref().is_some_and(|run| joined.iter().any(|it| it.0 == run.0));
+        (!is_current, self.slot != *slot, self.id.clone())
     }
 }
 
@@ -122,5 +157,15 @@ impl Task {
     pub(crate) fn run(&self) -> Option<Run> {
         let container = self.running()?;
         container.started_at_ms.map(|start| (container.id.clone(), Some(start)))
+    }
+
+    fn probe_target(&self) -> Option<ProbeTarget> {
+        let (spec, addresses) = (&self.service.container, &self.container.as_ref()?.addresses);
+        let own = match &spec.network_mode {
+            NetworkMode::Service(host) => return Some(ProbeTarget::Host(host.clone())),
+            NetworkMode::Networks => spec.networks.iter().find_map(|it| addresses.get(&it.network)),
+            NetworkMode::Host | NetworkMode::None => None,
+        };
+        Some(ProbeTarget::Address(own.map_or("127.0.0.1", String::as_str).to_owned()))
     }
 }

@@ -17,6 +17,9 @@ pub(crate) async fn probe(
     check: &ProbeCheck,
     timeout: Millis,
 ) -> Result<(), String> {
+    if address.is_empty() {
+        return Err("the service whose network it shares is not running".to_owned());
+    }
     let run = async {
         match check {
             ProbeCheck::Http(http) => http::probe(address, http).await,

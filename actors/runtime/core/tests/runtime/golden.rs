@@ -36,6 +36,16 @@ fn scripts_give_the_expected_effects() {
     }
 }
 
+#[test]
+fn a_guest_is_probed_at_the_address_of_its_host() {
+    let output = Script::play(
+        "service app probe shares=side\nservice side shares=vpn\nservice vpn\napply\nengine up\n\
+         place shop-vpn-0.g1 shop-side-0.g1 shop-app-0.g1\nrun 9\ndaemon restart\nrun 9",
+    );
+    let addresses = output.lines().filter_map(|line| Some(line.split_once("  probe ")?.1));
+    assert_eq!(addresses.collect::<BTreeSet<_>>(), ["10.80.32.2"].into(), "{output}");
+}
+
 struct Script {
     world: World,
     services: Vec<ServiceSpec>,
