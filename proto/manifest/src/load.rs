@@ -196,7 +196,9 @@ fn profiles(
     }
     let extension = compose.get("x-jaco");
     for node in [overlay, extension].into_iter().flatten() {
-        enabled.extend(texts(node.get("profiles")));
+        // Unlike the key of a service, this one may be a single name.
+        let names = node.get("profiles");
+        enabled.extend(texts(names).chain(names.and_then(Node::text).map(str::to_owned)));
     }
     enabled
 }

@@ -2,8 +2,8 @@
 
 use super::context::{Context, Fields, Item};
 use super::deploy::{Deploy, memory_limit};
-use super::devices;
 use super::schema::{Schema, compose, honoured};
+use super::{devices, units};
 use crate::Reason;
 use jaco_model::spec::{BlkioDevice, BlkioLimits, Resources, Ulimit};
 
@@ -95,10 +95,12 @@ fn memory_swap(cx: &mut Context, fields: &Fields<'_>) -> Option<i64> {
 /// Decodes a number of microseconds, or a duration.
 fn microseconds(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Option<i64> {
     let item = fields.get(key)?;
-    if item.text(cx)?.parse::<i64>().is_ok() {
+    let text = item.text(cx)?;
+    if text.parse::<i64>().is_ok() {
         return item.int(cx, -1..=i64::MAX);
     }
-    i64::try_from(item.duration(cx)?.0.checked_mul(1_000)?).ok()
+    let micros = units::duration_ns(text).and_then(|ns| i64::try_from(ns / 1_000).ok());
+    item.parsed(cx, text, micros, "a duration such as 400us or 50ms")
 }
 
 /// Decodes a CPU list such as `0-2,4`.

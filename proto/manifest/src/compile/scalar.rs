@@ -136,7 +136,13 @@ impl<'n> Item<'n> {
         Some(mode)
     }
 
-    fn parsed<T>(&self, cx: &mut Context, text: &str, value: Option<T>, wanted: &str) -> Option<T> {
+    pub(super) fn parsed<T>(
+        &self,
+        cx: &mut Context,
+        text: &str,
+        value: Option<T>,
+        wanted: &str,
+    ) -> Option<T> {
         if value.is_none() {
             let message = format!("expected {wanted}, got \"{text}\"");
             cx.fail(&self.location, Reason::Format, message);

@@ -87,7 +87,7 @@ pub(super) fn decode(
     Draft {
         networks: networks::decode_attachments(cx, &fields),
         joins,
-        mac_address_at: fields.get("mac_address").map(|item| item.location),
+        mac_address_at: fields.unless_empty(cx, "mac_address").map(|item| item.location),
         mounts: mounts::decode(cx, &fields),
         build: super::build::decode(cx, &fields),
         may_complete: !["deploy", "ports", "expose", "healthcheck"]

@@ -5,8 +5,13 @@ use jaco_model::Millis;
 
 /// Parses a duration such as `1h30m`, `500ms`, `1.5s` or `7d`. Only `0` may omit the unit.
 pub fn duration(text: &str) -> Option<Millis> {
+    u64::try_from(duration_ns(text)? / 1_000_000).ok().map(Millis)
+}
+
+/// Parses a duration without rounding it down to milliseconds.
+pub(super) fn duration_ns(text: &str) -> Option<u128> {
     if text == "0" {
-        return Some(Millis(0));
+        return Some(0);
     }
     let mut rest = text;
     let mut total_ns: u128 = 0;
@@ -26,8 +31,7 @@ pub fn duration(text: &str) -> Option<Millis> {
         total_ns = total_ns.checked_add(scaled(number, unit_ns)?)?;
         rest = tail;
     }
-    (!text.is_empty()).then_some(())?;
-    u64::try_from(total_ns / 1_000_000).ok().map(Millis)
+    (!text.is_empty()).then_some(total_ns)
 }
 
 /// Parses a size such as `1g`, `512m`, `10MiB`, `1.5gb` or plain bytes. Units are powers of 1024,

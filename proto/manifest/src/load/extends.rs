@@ -64,8 +64,8 @@ struct Extender<'e, 'a> {
     main: &'e Path,
     base_dir: &'e Path,
     variables: &'e Variables,
-    /// Unresolved services by file. An unreadable file maps to an empty set.
-    services: BTreeMap<PathBuf, BTreeMap<String, Node>>,
+    /// Unresolved services by file; `None` if the file is unreadable.
+    services: BTreeMap<PathBuf, Option<BTreeMap<String, Node>>>,
     /// Cache of resolved services; `None` if resolving failed.
     done: BTreeMap<(PathBuf, String), Option<Node>>,
 }
@@ -78,7 +78,7 @@ impl Extender<'_, '_> {
             }
             Some(Value::Null | Value::Scalar { .. } | Value::List(_)) | None => BTreeMap::new(),
         };
-        self.services.insert(path.to_owned(), services);
+        self.services.insert(path.to_owned(), Some(services));
     }
 
     /// Returns a service merged over its bases. `chain` holds the services being resolved, for
@@ -94,7 +94,7 @@ impl Extender<'_, '_> {
             let done = done.clone()?;
             return self.session.charge(&done).then_some(done);
         }
-        let own = self.services.get(path)?.get(name)?.clone();
+        let own = self.services.get(path)?.as_ref()?.get(name)?.clone();
         if !self.session.charge(&own) {
             return None;
         }
@@ -132,15 +132,13 @@ impl Extender<'_, '_> {
         if !self.services.contains_key(&base_path) {
             self.read(&base_path, at, &field);
         }
-        let known = self.services.get(&base_path);
-        if !known.is_some_and(|services| services.contains_key(&base_name)) {
-            // An unreadable file has already been reported.
-            if known.is_some_and(|services| !services.is_empty()) {
-                let shown = self.session.display(&base_path);
-                let message = format!("{shown} has no service {base_name}");
-                let problem = Problem::new(ErrorCode::UnknownService, at, field, message);
-                self.session.error(problem.with("service", base_name));
-            }
+        // An unreadable file has already been reported.
+        let known = self.services.get(&base_path)?.as_ref()?;
+        if !known.contains_key(&base_name) {
+            let shown = self.session.display(&base_path);
+            let message = format!("{shown} has no service {base_name}");
+            let problem = Problem::new(ErrorCode::UnknownService, at, field, message);
+            self.session.error(problem.with("service", base_name));
             return None;
         }
         let base = self.resolve(&base_path, &base_name, chain)?;
@@ -196,7 +194,7 @@ impl Extender<'_, '_> {
         match root {
             Some(root) => self.add_services(path, &root),
             None => {
-                self.services.insert(path.to_owned(), BTreeMap::new());
+                self.services.insert(path.to_owned(), None);
             }
         }
     }

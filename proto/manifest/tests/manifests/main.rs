@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 mod compose;
+mod edge_cases;
 mod golden;
 mod mutations;
 mod project_paths;
