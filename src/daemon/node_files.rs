@@ -13,6 +13,9 @@ const PEERS: &str = "peers.json";
 /// Holds the host address that this node prefers.
 pub(crate) const ADDRESS: &str = "address";
 
+/// Caches the cluster's settings.
+pub(crate) const SETTINGS: &str = "settings.json";
+
 /// The renamed marker of the cluster that this node last belonged to.
 const LEFT: &str = "left";
 
@@ -46,7 +49,7 @@ pub(crate) fn delete_membership(data_dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    for name in ["node.crt", "node.key", "ca.crt", PEERS, FENCED, ADDRESS] {
+    for name in ["node.crt", "node.key", "ca.crt", PEERS, FENCED, ADDRESS, SETTINGS] {
         match std::fs::remove_file(node.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
@@ -158,5 +161,16 @@ mod tests {
         }
         file.lift_fence().unwrap();
         assert_eq!(file.fenced(), None);
+    }
+
+    #[test]
+    fn a_removed_node_drops_the_settings_of_its_cluster() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(node_dir(dir.path())).unwrap();
+        let file = crate::daemon::config::SettingsFile::of(dir.path());
+        file.write(&[("rebalance".to_owned(), "off".to_owned())].into());
+        assert_eq!(file.read().len(), 1);
+        delete_membership(dir.path()).unwrap();
+        assert!(file.read().is_empty());
     }
 }

@@ -6,7 +6,7 @@
 use super::keys::{self, KEYS, Key};
 use super::sources::load_with;
 use super::{Loaded, parse};
-use crate::daemon::node_files::{node_dir, write_atomic};
+use crate::daemon::node_files::{SETTINGS, node_dir, write_atomic};
 use jaco_model::suggest::closest;
 use jaco_model::view::{SettingView, SettingsView};
 use jaco_model::{ErrorCode, Fault};
@@ -82,7 +82,7 @@ pub(crate) struct SettingsFile(PathBuf);
 
 impl SettingsFile {
     pub(crate) fn of(data_dir: &Path) -> SettingsFile {
-        SettingsFile(node_dir(data_dir).join("settings.json"))
+        SettingsFile(node_dir(data_dir).join(SETTINGS))
     }
 
     /// Reads the cached settings. A missing or corrupt file counts as empty.
