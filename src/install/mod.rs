@@ -34,6 +34,8 @@ pub(crate) const PREFIX: &str = "/usr/local/bin";
 /// A link to the binary for hosts whose sudo does not search its directory.
 const SUDO_LINK: &str = "/usr/bin/jaco";
 
+const CONFIG_FILE: &str = "/etc/jaco/jacod.yaml";
+
 /// The data directory that the unit gives the daemon.
 const STATE_DIR: &str = "/var/lib/jaco";
 
@@ -118,7 +120,7 @@ pub(crate) fn install(
     step: &mut dyn FnMut(&str),
 ) -> Result<Installed, Error> {
     let mut done = Installed::default();
-    preflight::data(&target.at(STATE_DIR))?;
+    preflight::data(target)?;
     if target.is_live() {
         require_root()?;
         step("Checking the host");
@@ -135,7 +137,7 @@ pub(crate) fn install(
         installer.link(&target.prefix.join("jaco").to_string_lossy(), &target.at(SUDO_LINK))?;
     }
     step("Writing the configuration");
-    installer.write_default("/etc/jaco/jacod.yaml", dist::CONFIG, 0o640, Owner::RootJaco)?;
+    installer.write_default(CONFIG_FILE, dist::CONFIG, 0o640, Owner::RootJaco)?;
     if target.is_live() {
         user_and_service::create_state_dir(Path::new(STATE_DIR))?;
     }

@@ -1,6 +1,6 @@
 //! Preflight checks that run before the installation changes anything.
 
-use super::{Error, Target};
+use super::{CONFIG_FILE, Error, STATE_DIR, Target};
 use std::path::Path;
 
 /// Checks the host. Fails if JACO cannot run, and otherwise returns warnings.
@@ -33,11 +33,20 @@ pub(super) fn run(target: &Target) -> Result<Vec<String>, Error> {
 
 /// Checks that this binary can read the format of existing data. Corruption is ignored here,
 /// because the daemon reports it and offers recovery.
-pub(super) fn data(directory: &Path) -> Result<(), Error> {
-    match jaco_raft::check_formats(&jaco_raft::HostDisk, directory) {
+pub(super) fn data(target: &Target) -> Result<(), Error> {
+    let directory = target.at(configured_data_dir(target).as_deref().unwrap_or(STATE_DIR));
+    match jaco_raft::check_formats(&jaco_raft::HostDisk, &directory) {
         Err(error @ jaco_raft::Error::NeedsNewer { .. }) => Err(Error::Data(error.to_string())),
         _ => Ok(()),
     }
+}
+
+/// Reads `data_dir` without validating the rest of the file, because the configuration of a newer
+/// version may have keys that this version rejects.
+fn configured_data_dir(target: &Target) -> Option<String> {
+    let text = std::fs::read_to_string(target.at(CONFIG_FILE)).ok()?;
+    let root = jaco_manifest::parse_document(&text, CONFIG_FILE).ok()?;
+    root.get("data_dir")?.text().map(str::to_owned)
 }
 
 /// Returns true if sudo's `secure_path` lacks the binary's directory, as on RHEL.

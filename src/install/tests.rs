@@ -75,6 +75,11 @@ fn a_version_that_cannot_read_the_data_is_not_installed() {
     // Corrupt data must not block the installation, because a newer version may repair it.
     fs::write(data.join("node/id"), "damaged").unwrap();
     assert!(install(&target(&root), &binary, true, &mut |_| {}).is_ok());
+    // A configured directory is checked too, even if this version rejects other keys.
+    fs::write(data.join("node/id"), r#"{ "format": 9 }"#).unwrap();
+    fs::rename(&data, root.join("moved")).unwrap();
+    fs::write(target(&root).at(CONFIG_FILE), "data_dir: /moved\nnewer_key: 1\n").unwrap();
+    assert!(matches!(install(&target(&root), &binary, true, &mut |_| {}), Err(Error::Data(_))));
 }
 
 #[test]
