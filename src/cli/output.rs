@@ -3,13 +3,19 @@
 use super::{Format, Globals};
 use jaco_manifest::node::{Entry, Node, Position, Value};
 use serde::Serialize;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 
 /// Prints to standard output. If the pipe is closed, the program exits quietly like a Unix filter.
+/// Any other error, such as a full disk, ends it with exit code 1.
 pub(crate) fn print(text: &str) {
     let mut out = std::io::stdout().lock();
-    if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_err() {
-        std::process::exit(0);
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Ok(()) => {}
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(0),
+        Err(error) => {
+            eprint_line(&format!("Error: cannot write to standard output: {error}"));
+            std::process::exit(1);
+        }
     }
 }
 

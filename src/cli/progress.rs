@@ -4,6 +4,7 @@
 use super::client::{Call, Client, escape};
 use super::failed_revision::add_log_tail;
 use super::output::{eprint_line, upper};
+use super::time::parse_duration_flag;
 use super::{Failure, Globals};
 use jaco_kit::Clock;
 use jaco_model::view::{Progress, ServiceProgress, WaitFor};
@@ -198,12 +199,7 @@ fn line(service: &ServiceProgress) -> String {
 
 /// Parses `--timeout`; `0` disables the timeout.
 pub(crate) fn parse_timeout(text: &str) -> Result<Millis, Failure> {
-    if text == "0" {
-        return Ok(Millis(0));
-    }
-    jaco_manifest::parse_duration(text).ok_or_else(|| {
-        Failure::usage(format!("--timeout: {text} is not a duration such as 30s or 5m"))
-    })
+    parse_duration_flag("--timeout", text)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::Failure;
 use jaco_kit::Clock;
 use jaco_manifest::parse_duration;
-use jaco_model::WallMs;
+use jaco_model::{Millis, WallMs};
 
 const SECOND: u64 = 1_000;
 const MINUTE: u64 = 60 * SECOND;
@@ -13,6 +13,13 @@ const DAY: u64 = 24 * HOUR;
 /// Returns the current time in milliseconds since the Unix epoch.
 pub(crate) fn now() -> u64 {
     Clock::new().wall().0
+}
+
+/// Parses a flag such as `--deadline`, whose value is a duration.
+pub(crate) fn parse_duration_flag(flag: &str, text: &str) -> Result<Millis, Failure> {
+    parse_duration(text).ok_or_else(|| {
+        Failure::usage(format!("{flag}: {text} is not a duration such as 30s or 5m"))
+    })
 }
 
 /// Parses a flag such as `--since`: a duration before `now`, or an RFC 3339 timestamp. Returns

@@ -6,7 +6,7 @@ use crate::response::ApiResult;
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data, Path};
 use jaco_model::command::ResourceChange;
-use jaco_model::entity::{ClusterNetwork, Scope};
+use jaco_model::entity::{Block, ClusterNetwork, Instance, Scope};
 use jaco_model::view::{ClusterNetworkView, NetworkView, RemovedView};
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -14,18 +14,29 @@ use std::collections::BTreeMap;
 /// `GET /v1/networks`
 pub(crate) async fn list_in_use(api: Data<Api>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
-    let mut used: BTreeMap<(String, String, String), u32> = BTreeMap::new();
+    let mut views = BTreeMap::new();
     for instance in state.instances.values() {
-        let host = jaco_state::host_of(&state, &instance.node);
         for network in instance.status.addresses.keys() {
-            let name = jaco_model::name::network_name(&instance.deployment, network);
-            *used.entry((name, instance.deployment.to_string(), host.clone())).or_default() += 1;
+            let view = empty_view(&state, instance, network);
+            let key = (view.name.clone(), view.deployment.clone(), view.host.clone());
+            views.entry(key).or_insert(view).used += 1;
         }
     }
-    let views = used.into_iter();
-    let views =
-        views.map(|((name, deployment, host), used)| NetworkView { name, deployment, host, used });
-    Ok(HttpResponse::Ok().json(views.collect::<Vec<_>>()))
+    Ok(HttpResponse::Ok().json(views.into_values().collect::<Vec<_>>()))
+}
+
+/// Describes one network of an instance on its node, with no addresses counted.
+fn empty_view(state: &State, instance: &Instance, network: &str) -> NetworkView {
+    let scope = state.specs_of(instance).map(|(spec, _)| spec.scope_of(network));
+    let block = scope.and_then(|scope| state.block(&scope, &instance.node));
+    NetworkView {
+        name: jaco_model::name::network_name(&instance.deployment, network),
+        deployment: instance.deployment.to_string(),
+        host: jaco_state::host_of(state, &instance.node),
+        subnet: block.map(|block| block.net.to_string()),
+        used: 0,
+        size: block.map(|block| Block::capacity(block.net.prefix_len())),
+    }
 }
 
 /// `GET /v1/cluster/networks`

@@ -1,6 +1,6 @@
 //! `jaco apply`: sends a deployment's files and follows the rollout.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::{Call, Client, escape};
 use crate::cli::docker::{Docker, missing_image};
 use crate::cli::manifest::{Checked, input_flags, load_valid, warn_from_server};
 use crate::cli::output::{eprint_line, json, notice, print, yaml};
@@ -245,7 +245,7 @@ fn confirm(
         return Ok(());
     }
     let name = &checked.documents.name;
-    let call = Call::get(format!("/v1/deployments/{name}"));
+    let call = Call::get(format!("/v1/deployments/{}", escape(name)));
     let Ok(current) = client.call::<DeploymentView>(&call) else { return Ok(()) };
     if origin::is_same(origin, &current) {
         return Ok(());

@@ -47,7 +47,7 @@ pub(super) struct Settings {
 #[cfg_attr(test, derive(serde::Deserialize))]
 struct Check {
     id: &'static str,
-    /// Hostname; empty for checks of this host or of the whole cluster.
+    /// Hostname; empty for checks of the daemon or of the whole cluster.
     host: String,
     /// Older name of `host`, kept for compatibility.
     node: String,
@@ -71,8 +71,8 @@ impl Check {
         Check { result: "fail", hint: Some(hint.to_owned()), ..Check::ok(id, message) }
     }
 
-    fn for_node(self, node: &NodeView) -> Check {
-        Check { host: node.hostname.clone(), node: node.hostname.clone(), ..self }
+    fn on_host(self, name: &str) -> Check {
+        Check { host: name.to_owned(), node: name.to_owned(), ..self }
     }
 }
 
@@ -212,7 +212,7 @@ fn ports(node: &NodeView) -> Option<Check> {
         let message = "an ingress port is in use by another process";
         Check::warn("ports", message, "`jaco why node HOST` shows the port, `ss -ltnp` the process")
     })?;
-    Some(check.for_node(node))
+    Some(check.on_host(&node.hostname))
 }
 
 /// The node condition that `ports` reports; `engine` reports all others.
@@ -231,7 +231,7 @@ fn engine(node: &NodeView) -> Check {
         (false, true) => Check::ok("engine", format!("Docker Engine {}", node.engine_version)),
         (false, false) => Check::warn("engine", conditions.join(", "), remedy(conditions[0])),
     };
-    check.for_node(node)
+    check.on_host(&node.hostname)
 }
 
 fn remedy(condition: &str) -> &'static str {

@@ -154,14 +154,13 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
 fn networks(globals: &Globals, client: &Client) -> Outcome {
     let rows: Vec<NetworkView> = client.call(&Call::get("/v1/networks"))?;
     show(globals, &rows, || {
-        // SUBNET is a placeholder: this command does not fill it in.
         let mut table = Table::new(&["NETWORK", "DEPLOYMENT", "NODE", "SUBNET", "USED"]);
         for row in &rows {
             table.row([
                 row.name.clone(),
                 row.deployment.clone(),
                 row.host.clone(),
-                String::new(),
+                row.subnet.clone().unwrap_or_default(),
                 row.used.to_string(),
             ]);
         }

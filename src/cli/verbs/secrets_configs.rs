@@ -165,6 +165,7 @@ impl<'a> Objects<'a> {
         let value = self.client.block_on(self.client.fetch_bytes(&call))?;
         io::stdout()
             .write_all(&value)
+            .and_then(|()| io::stdout().flush())
             .map(|()| 0)
             .map_err(|error| Failure::internal(error.to_string()))
     }

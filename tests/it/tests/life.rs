@@ -146,8 +146,20 @@ fn inspecting(c: &Node) -> Result<()> {
     has_keys(&volume, "name deployment host driver in_use_by")?;
     ensure!(volume["in_use_by"] == json!(["shop-store-0.g1"]), "{volume:#}");
     let network = only(&c.ok(&["get", "networks"])?)?.clone();
-    has_keys(&network, "name deployment host used")?;
+    has_keys(&network, "name deployment host subnet used size")?;
+    errors_name_their_cause(c)?;
     logs(c)
+}
+
+fn errors_name_their_cause(c: &Node) -> Result<()> {
+    let run = c.jaco(&["get", "route", "a b?c"])?;
+    ensure!(run.stderr.contains("not_found") && run.stderr.contains("a b?c"), "{}", run.stderr);
+    let run = c.jaco(&["node", "drain", "nowhere", "--deadline", "soon"])?.exits(2)?;
+    ensure!(run.stderr.contains("--deadline: soon"), "{}", run.stderr);
+    let full_disk = std::fs::File::options().write(true).open("/dev/full")?;
+    let output = c.command(&["get", "networks"]).stdout(full_disk).output()?;
+    ensure!(output.status.code() == Some(1), "{output:?}");
+    Ok(())
 }
 
 fn logs(c: &Node) -> Result<()> {

@@ -332,8 +332,14 @@ pub struct NetworkView {
     pub deployment: String,
     /// The node.
     pub host: String,
+    /// The network's block on this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subnet: Option<String>,
     /// Addresses in use.
     pub used: u32,
+    /// Addresses that the block has for containers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u32>,
 }
 
 /// One line of `GET /v1/logs`.

@@ -9,7 +9,6 @@ use std::process::Command;
 
 /// Runs all host checks and labels them with the hostname.
 pub(super) fn checks() -> Vec<Check> {
-    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let mut checks = match config::load(None, &crate::daemon::variables()) {
         Ok(loaded) => {
             let config = loaded.config;
@@ -23,14 +22,18 @@ pub(super) fn checks() -> Vec<Check> {
     };
     checks.extend([clock(time::now()), kernel(), nftables(), mesh()]);
     checks.extend(conntrack(Path::new("/proc/sys/net/netfilter")));
-    checks.into_iter().map(|check| Check { node: name.clone(), ..check }).collect()
+    checks.into_iter().map(on_this_host).collect()
+}
+
+fn on_this_host(check: Check) -> Check {
+    check.on_host(&rustix::system::uname().nodename().to_string_lossy())
 }
 
 /// Warns if the systemd unit is not enabled.
 pub(super) fn boot() -> Option<Check> {
     let output = Command::new("systemctl").args(["is-enabled", "jaco.service"]).output().ok()?;
     let check = Check::warn("boot", "jacod does not start at boot", "systemctl enable jaco");
-    output.stdout.starts_with(b"disabled").then_some(check)
+    output.stdout.starts_with(b"disabled").then(|| on_this_host(check))
 }
 
 fn settings(warnings: &[String]) -> Check {
@@ -230,5 +233,12 @@ mod tests {
             std::fs::write(settings.path().join("nf_conntrack_count"), count).unwrap();
             assert_eq!(conntrack(settings.path()).is_some(), warns);
         }
+    }
+
+    #[test]
+    fn a_host_check_has_the_hostname_in_both_fields() {
+        let check = on_this_host(clock(0));
+        assert!(!check.host.is_empty());
+        assert_eq!(check.host, check.node);
     }
 }

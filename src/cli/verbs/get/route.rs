@@ -1,6 +1,6 @@
 //! `jaco get routes` and `jaco get route`.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::{Table, show};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -47,7 +47,7 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: Routes) -> Outcome 
 }
 
 pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Route) -> Outcome {
-    let path = format!("/v1/routes/{}", verb.domain);
+    let path = format!("/v1/routes/{}", escape(&verb.domain));
     let view: RouteView = client.call(&Call::get(path))?;
     show(globals, &view, || {
         let mut table =

@@ -3,7 +3,7 @@
 use super::list::members;
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::{notice, show, yaml};
-use crate::cli::progress::parse_timeout;
+use crate::cli::time::parse_duration_flag;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_kit::Clock;
@@ -96,7 +96,7 @@ pub(super) fn uncordon(globals: &Globals, verb: &Uncordon) -> Outcome {
 }
 
 pub(super) fn drain(globals: &Globals, verb: &Drain) -> Outcome {
-    let limit = parse_timeout(&verb.deadline)?;
+    let limit = parse_duration_flag("--deadline", &verb.deadline)?;
     let host = &verb.host;
     let client = Client::new(globals)?;
     let request = DrainNodeRequest { force: verb.force };

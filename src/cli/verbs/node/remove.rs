@@ -3,8 +3,8 @@
 use super::list::members;
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::{eprint_line, show};
-use crate::cli::progress::parse_timeout;
 use crate::cli::prompt::ask_yes_no;
+use crate::cli::time::parse_duration_flag;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_kit::Clock;
@@ -34,7 +34,7 @@ pub(crate) struct Remove {
 const POLL_INTERVAL_MS: u64 = 200;
 
 pub(super) fn remove(globals: &Globals, verb: &Remove) -> Outcome {
-    let limit = parse_timeout(&verb.deadline)?;
+    let limit = parse_duration_flag("--deadline", &verb.deadline)?;
     let host = &verb.host;
     if verb.force && !globals.yes && std::io::stdin().is_terminal() {
         let question = format!("Remove {host} without moving its replicas first?");
