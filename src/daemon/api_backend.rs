@@ -65,7 +65,6 @@ pub(crate) struct DaemonBackend {
     dns_providers: Vec<String>,
     /// The DNS resolvers that ACME orders use.
     resolvers: Resolvers,
-    metrics_enabled: bool,
     raises_level: bool,
     /// Path of the configuration file.
     file: Option<PathBuf>,
@@ -102,7 +101,6 @@ impl DaemonBackend {
             admission,
             dns_providers,
             resolvers,
-            metrics_enabled: config.metrics.enabled,
             raises_level: config.auto_feature_level,
             file,
         }
@@ -278,7 +276,7 @@ impl Backend for DaemonBackend {
     }
 
     fn metrics(&self) -> Option<String> {
-        self.metrics_enabled.then(|| crate::daemon::metrics::text(&self.channels))
+        crate::daemon::metrics::text(&self.channels)
     }
 
     fn admission(&self) -> Admission {

@@ -67,6 +67,7 @@ pub(crate) fn run(config: Config, options: Options) -> u8 {
     let outcome = system.block_on(async move {
         let supervisor = Supervisor::new(clock);
         logging::hook_panics(supervisor.recorder().clone());
+        super::metrics::start(&config.metrics)?;
         serve(config, options, supervisor).await
     });
     match outcome {

@@ -2,6 +2,7 @@
 //! wiring.
 
 use super::{Hub, StatusChannels};
+use crate::daemon::metrics::renewals;
 use jaco_kit::{Clock, DriverFailed, EffectDriver};
 use jaco_kit_core::Now;
 use jaco_model::event::Event;
@@ -85,7 +86,9 @@ pub(super) fn publish(
                     kind = line.kind, identity = %line.identity, index = line.raft_index,
                     payload = ?line.payload, "audit event"
                 );
-                channels.renewals.send_if_modified(|renewals| is_leader && renewals.count(line));
+                if is_leader {
+                    renewals::count(line);
+                }
             }
             Event::InstanceChanged { id, from, to } => {
                 let from = from.map_or("new", |state| state.as_str());

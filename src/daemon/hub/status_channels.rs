@@ -32,7 +32,6 @@ pub(crate) struct StatusChannels {
     pub(crate) closed: watch::Sender<BTreeMap<ListenKey, ListenError>>,
     /// Metrics handles of the HTTP proxy and the port balancer, once they have started.
     pub(crate) meters: watch::Sender<Option<(Option<StatsReader>, Option<PortStatsReader>)>>,
-    pub(crate) renewals: watch::Sender<crate::daemon::metrics::Renewals>,
     /// The peer transport, once it has started.
     pub(crate) peers: watch::Sender<Option<Peers>>,
     /// Set when this node learns that it was removed from the cluster.
@@ -85,7 +84,6 @@ impl Default for StatusChannels {
             mesh: watch::Sender::new(MeshView::default()),
             closed: watch::Sender::new(BTreeMap::new()),
             meters: watch::Sender::new(None),
-            renewals: watch::Sender::default(),
             peers: watch::Sender::new(None),
             removed: watch::Sender::new(false),
         }

@@ -1,0 +1,182 @@
+//! Metrics that each scrape reads from the ingress's counters and from the replicated state.
+//!
+//! Every scrape starts with an empty recorder, so the series of a deleted object disappear. Label
+//! values come only from declared objects; all values that clients control share one label.
+
+use jaco_ingress::{PortCounts, StatsSnapshot};
+use jaco_ingress_core::ListenKey;
+use jaco_state::{State, Wildcards, acme_domains};
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use std::collections::BTreeMap;
+
+/// The `domain` label of requests that match no route.
+const UNROUTED_DOMAIN: &str = "other";
+
+pub(super) fn record_proxy(stats: &StatsSnapshot) {
+    let counts = &stats.counts;
+    for (name, help, value) in [
+        ("jaco_ingress_connections_total", "Connections.", counts.connections),
+        ("jaco_ingress_retries_total", "Upstream retries.", counts.retries),
+        ("jaco_ingress_config_swaps_total", "Routing table swaps.", counts.swaps),
+        ("jaco_ingress_unlogged_total", "Requests that the access log left out.", stats.unlogged),
+        (
+            "jaco_ingress_handshakes_failed_total",
+            "Failed TLS handshakes.",
+            counts.handshakes_failed,
+        ),
+    ] {
+        describe_counter!(name, help);
+        counter!(name).increment(value);
+    }
+    describe_gauge!("jaco_ingress_active_connections", "Open connections.");
+    gauge!("jaco_ingress_active_connections").set(counts.open as f64);
+    describe_gauge!("jaco_ingress_active_requests", "Requests in flight.");
+    gauge!("jaco_ingress_active_requests").set(counts.active as f64);
+    record_requests(stats);
+    record_rejections(stats);
+    record_upstreams(stats);
+}
+
+fn record_requests(stats: &StatsSnapshot) {
+    let name = "jaco_ingress_requests_total";
+    describe_counter!(name, "Completed requests.");
+    let routes =
+        stats.routes.iter().map(|it| (it.domain.as_str(), it.service.as_str(), &it.requests));
+    for (domain, service, requests) in routes.chain([(UNROUTED_DOMAIN, "", &stats.unrouted)]) {
+        for (method, code, count) in &requests.responses {
+            let labels =
+                [("domain", domain), ("service", service), ("code", code), ("method", method)];
+            let labels = labels.map(|(key, value)| (key, value.to_owned()));
+            counter!(name, &labels).increment(*count);
+        }
+    }
+}
+
+fn record_rejections(stats: &StatsSnapshot) {
+    let name = "jaco_ingress_rejected_total";
+    describe_counter!(name, "Rejected requests and connections.");
+    // `stats.rejected` already includes the connections that were closed for a flood.
+    let connections = [
+        ("crowded", stats.counts.over_client_limit),
+        ("no_proxy_header", stats.counts.no_proxy_header),
+    ];
+    let all = stats.rejected.iter().map(|(reason, count)| (*reason, *count)).chain(connections);
+    for (reason, count) in all.filter(|(_, count)| *count > 0) {
+        counter!(name, "reason" => reason).increment(count);
+    }
+}
+
+fn record_upstreams(stats: &StatsSnapshot) {
+    let name = "jaco_ingress_upstreams";
+    describe_gauge!(name, "Replicas by eligibility for requests.");
+    for (service, &(eligible, wanted)) in &stats.upstreams {
+        for (label, count) in [("true", eligible), ("false", wanted.saturating_sub(eligible))] {
+            gauge!(name, "service" => service.clone(), "eligible" => label).set(count as f64);
+        }
+    }
+}
+
+pub(super) fn record_ports(ports: &BTreeMap<ListenKey, PortCounts>, state: &State) {
+    describe_counter!("jaco_l4_connections_total", "Connections and sessions.");
+    describe_gauge!("jaco_l4_active", "Open connections and sessions.");
+    describe_counter!("jaco_l4_no_upstream_total", "Connections without an upstream.");
+    describe_counter!("jaco_l4_refused_total", "Connections over a limit.");
+    describe_counter!("jaco_l4_bytes_total", "Bytes from clients (in) and to them (out).");
+    let owners = owners(state);
+    for (key, counts) in ports {
+        let service = owners.get(&key.address.port()).cloned().unwrap_or_default();
+        let labels = [("service", service), ("listener", key.to_string())];
+        counter!("jaco_l4_connections_total", &labels).increment(counts.connections);
+        gauge!("jaco_l4_active", &labels).set(counts.active as f64);
+        counter!("jaco_l4_no_upstream_total", &labels).increment(counts.no_upstream);
+        counter!("jaco_l4_refused_total", &labels).increment(counts.refused);
+        for (direction, bytes) in [("in", counts.received), ("out", counts.sent)] {
+            let labels = [&labels[..], &[("direction", direction.to_owned())]].concat();
+            counter!("jaco_l4_bytes_total", &labels).increment(bytes);
+        }
+    }
+}
+
+/// Maps each published port to its `deployment/service`.
+fn owners(state: &State) -> BTreeMap<u16, String> {
+    let services = jaco_state::routed_specs(state)
+        .flat_map(|spec| spec.services.values().map(move |service| (spec, service)));
+    let ports = services.flat_map(|(spec, service)| {
+        let published = service.ports.iter().filter_map(|port| port.published);
+        published.map(move |port| (port, format!("{}/{}", spec.name, service.name)))
+    });
+    ports.collect()
+}
+
+pub(super) fn record_certificates(state: &State) {
+    let name = "jaco_cert_expiry_timestamp_seconds";
+    describe_gauge!(name, "Expiry time of an ACME certificate.");
+    let (wildcards, wanted) = (Wildcards::of(state), acme_domains(state));
+    for certificate in state.certificates.values() {
+        if let Some(issued) =
+            certificate.issued.as_ref().filter(|_| certificate.unused_since.is_none())
+        {
+            let domain = certificate.domain.as_str();
+            // A certificate superseded by a wildcard is not renewed; report the wildcard's expiry.
+            let wildcard = wanted
+                .get(domain)
+                .and_then(|request| wildcards.serving(state, domain, &request.owner)?.validity);
+            let end = wildcard.map_or(issued.not_after, |(_, end)| end);
+            gauge!(name, "domain" => domain.to_owned()).set((end.0 / 1_000) as f64);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::metrics::render_once;
+    use crate::daemon::metrics::tests::samples;
+    use jaco_ingress::{RequestCounts, RouteStats};
+
+    fn counts(answers: &[(&'static str, &str, u64)]) -> RequestCounts {
+        let answers = answers.iter().map(|(m, code, n)| (*m, (*code).to_owned(), *n));
+        RequestCounts { responses: answers.collect(), ..RequestCounts::default() }
+    }
+
+    #[test]
+    fn routes_of_one_domain_and_service_are_one_series() {
+        let route = |answers| RouteStats {
+            domain: "shop.test".to_owned(),
+            service: "shop/web".to_owned(),
+            requests: counts(answers),
+        };
+        let stats = StatsSnapshot {
+            routes: vec![route(&[("GET", "200", 2)]), route(&[("GET", "200", 3)])],
+            unrouted: counts(&[("GET", "404", 7)]),
+            ..StatsSnapshot::default()
+        };
+        let text = render_once(|| record_proxy(&stats));
+        let expected = [
+            r#"{domain="other",service="",code="404",method="GET"} 7"#,
+            r#"{domain="shop.test",service="shop/web",code="200",method="GET"} 5"#,
+        ];
+        assert_eq!(samples(&text, "jaco_ingress_requests_total"), expected);
+    }
+
+    #[test]
+    fn ineligible_replicas_are_counted_separately() {
+        let upstreams = BTreeMap::from([("shop/web".to_owned(), (1, 3))]);
+        let stats = StatsSnapshot { upstreams, ..StatsSnapshot::default() };
+        let text = render_once(|| record_proxy(&stats));
+        let expected = [
+            r#"{service="shop/web",eligible="false"} 2"#,
+            r#"{service="shop/web",eligible="true"} 1"#,
+        ];
+        assert_eq!(samples(&text, "jaco_ingress_upstreams"), expected);
+    }
+
+    #[test]
+    fn a_flood_is_counted_once() {
+        let mut stats = StatsSnapshot::default();
+        stats.rejected.insert("flood", 4);
+        stats.counts.floods = 3;
+        let text = render_once(|| record_proxy(&stats));
+        assert_eq!(samples(&text, "jaco_ingress_rejected_total"), [r#"{reason="flood"} 4"#]);
+    }
+}
