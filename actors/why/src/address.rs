@@ -8,8 +8,10 @@ use jaco_model::NodeId;
 use jaco_model::entity::{Block, Node, Scope};
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Ports of nodes that containers never reach.
+/// Ports of nodes that containers never reach. Each node adds its own mesh port.
 const CONTROL_PORTS: [u16; 6] = [7000, 7001, 51820, 2375, 2376, 2377];
+/// Address of the instance metadata service of cloud providers.
+const METADATA: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
 /// Port of the DNS responder on the gateway of each network.
 const DNS_PORT: u16 = 53;
 
@@ -30,8 +32,13 @@ pub(crate) fn explain(
         chain.add("network", "state", egress_link(cx, source));
         cx.node_link(chain, "source_node", source.node());
         cx.isolation_link(chain, source.node());
-        if chain.is_intact() {
-            let host = cx.host(source.node());
+        let host = cx.host(source.node());
+        let table = cx.facts(source.node()).and_then(|facts| facts.filter.table.as_ref());
+        if at == METADATA && table.is_some_and(|table| table.blocks_metadata) {
+            let detail = format!("{host} blocks the cloud metadata address");
+            let fix = format!("turn off `isolation.block_metadata` of {host} to open it");
+            chain.add("way_out", &host, Err(BrokenLink::new("metadata", detail, fix)));
+        } else if chain.is_intact() {
             let detail = format!(
                 "{host} forwards it with its own source address; JACO cannot check further"
             );
@@ -52,7 +59,7 @@ pub(crate) fn resolve(
         IpAddr::V4(address) => Some(*address),
         IpAddr::V6(_) => None,
     });
-    let found = all.min_by_key(|at| node_at(cx, *at).map(|owner| &owner.id) != node);
+    let found = all.min_by_key(|at| node_at(cx, *at, node).map(|owner| &owner.id) != node);
     let link = found.map(|at| format!("{domain} resolves to {at}")).ok_or_else(|| {
         let detail = format!("{domain} is not a replica and has no public IPv4 address");
         BrokenLink::new("dns", detail, "specify a replica, or a domain with an A record")
@@ -72,7 +79,7 @@ fn open_on_own_node(
 ) -> bool {
     let (node, number) = (source.node(), port.number);
     let is_gateway = cx.state.blocks_on(node).any(|(_, block)| block.gateway() == at);
-    let is_own = node_at(cx, at).is_some_and(|owner| owner.id == *node)
+    let is_own = node_at(cx, at, Some(node)).is_some_and(|owner| owner.id == *node)
         || (is_gateway && number != DNS_PORT);
     let table = cx.facts(node).and_then(|facts| facts.filter.table.as_ref());
     let Some(table) = table.filter(|_| is_own) else { return false };
@@ -94,7 +101,7 @@ fn open_on_own_node(
 fn target(cx: Context<'_>, source: &Endpoint<'_>, at: Ipv4Addr, port: Option<&Port>) -> Link {
     let state = cx.state;
     let number = port.map(|port| port.number);
-    if let Some(node) = node_at(cx, at) {
+    if let Some(node) = node_at(cx, at, Some(source.node())) {
         return node_target_link(cx, source, node, at, number);
     }
     if !state.pool().contains(&at) {
@@ -160,7 +167,8 @@ fn node_target_link(
         );
         return Err(BrokenLink::new("host", detail, fix));
     }
-    if let Some(port) = port.filter(|port| CONTROL_PORTS.contains(port)) {
+    let mesh_port = cx.mesh_port(source.node());
+    if let Some(port) = port.filter(|port| CONTROL_PORTS.contains(port) || *port == mesh_port) {
         let detail = format!("{what}, and {port} is a control port of the cluster");
         return Err(BrokenLink::new(
             "control",
@@ -171,14 +179,17 @@ fn node_target_link(
     Ok(format!("{what}, which is reachable like any external host"))
 }
 
-fn node_at<'a>(cx: Context<'a>, at: Ipv4Addr) -> Option<&'a Node> {
+/// Returns the node with this address. Several nodes may have the same private address; then `own`
+/// receives the packets.
+fn node_at<'a>(cx: Context<'a>, at: Ipv4Addr, own: Option<&NodeId>) -> Option<&'a Node> {
     let has = |node: &&Node| {
         let advertised = [&node.facts.address, &node.facts.api_address];
         let hosts =
             advertised.into_iter().filter_map(|text| text.rsplit_once(':').map(|(host, _)| host));
         hosts.into_iter().any(|host| host.parse::<Ipv4Addr>() == Ok(at))
+            || node.facts.other_addresses.contains(&at)
     };
-    cx.state.nodes.values().map(AsRef::as_ref).find(has)
+    cx.state.nodes.values().map(AsRef::as_ref).filter(has).min_by_key(|node| Some(&node.id) != own)
 }
 
 /// Checks that at least one network of the container is not internal.

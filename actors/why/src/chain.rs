@@ -105,6 +105,7 @@ impl Chain {
 fn verdict(code: &str, source: &str) -> &'static str {
     match code {
         "cross_scope" | "host" | "control" | "internal" if source == "state" => "denied at",
+        "metadata" => "denied at",
         "pending" | "pulling" | "starting" | "updating" | "draining" => "waiting at",
         // The node's containers may still be running and reachable.
         "node_unreachable" => "unknown beyond",

@@ -23,6 +23,12 @@ impl<'a> Context<'a> {
         hostname(self.state, node)
     }
 
+    /// Returns the UDP port of a node's tunnel, or the default until the node reports one.
+    pub(crate) fn mesh_port(&self, node: &NodeId) -> u16 {
+        let mesh = self.state.nodes.get(node).and_then(|node| node.facts.mesh.as_ref());
+        mesh.map_or(51820, |mesh| mesh.port)
+    }
+
     /// Returns the facts of a node that was queried and responded.
     pub(crate) fn facts(&self, node: &NodeId) -> Option<&'a Facts> {
         self.observed.facts.get(node)?.as_ref().ok()
@@ -176,7 +182,7 @@ impl<'a> Context<'a> {
         };
         let tunnel =
             format!("{} tunnel with MTU {} to {there} at {at}, {handshake}", mesh.kind, mesh.mtu);
-        let port = peer.endpoint.map_or(51820, |at| at.port());
+        let port = peer.endpoint.map_or(self.mesh_port(other), |at| at.port());
         let fix = format!(
             "allow UDP {port} between {host} and {there} in both directions; the mesh then \
              recovers automatically"

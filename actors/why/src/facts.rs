@@ -88,6 +88,8 @@ pub struct TableFacts {
     pub published_tcp: BTreeSet<u16>,
     /// Published UDP ports.
     pub published_udp: BTreeSet<u16>,
+    /// True if the cloud metadata address is closed to containers.
+    pub blocks_metadata: bool,
 }
 
 /// The mesh status of a node.

@@ -9,7 +9,7 @@ use crate::ingress::listener_link;
 use jaco_model::entity::Node;
 use jaco_model::view::WhyView;
 use jaco_model::{ErrorCode, NodeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Queries only the node itself. The empty `host` requests the ingress listeners without a route.
 pub(crate) fn requests(id: &NodeId) -> BTreeMap<NodeId, FactsRequest> {
@@ -84,15 +84,14 @@ fn engine(node: &Node) -> Link {
 fn mesh(cx: Context<'_>, id: &NodeId, facts: &Facts) -> Link {
     cx.tunnel(id, facts)?;
     let (mesh, host) = (&facts.mesh, cx.host(id));
-    let broken: Vec<String> = mesh
-        .paths
-        .iter()
-        .filter(|(_, condition)| *condition != "ok")
-        .map(|(node, condition)| format!("{} ({condition})", cx.host(node)))
-        .collect();
+    let paths = || mesh.paths.iter().filter(|(_, condition)| *condition != "ok");
+    let broken: Vec<String> =
+        paths().map(|(node, condition)| format!("{} ({condition})", cx.host(node))).collect();
     if !broken.is_empty() {
         let detail = format!("container traffic does not pass to and from {}", list(&broken));
-        let fix = "allow the mesh port, UDP 51820, between the nodes in both directions";
+        let ends = paths().map(|(node, _)| node).chain([id]);
+        let ports: BTreeSet<u16> = ends.map(|node| cx.mesh_port(node)).collect();
+        let fix = format!("allow UDP {} between the nodes in both directions", list(ports));
         return Err(BrokenLink::new("mesh_dead", detail, fix));
     }
     if let Some(fault) = &mesh.fault {

@@ -92,6 +92,7 @@ fn table(look: &FactsRequest, found: &Ruleset) -> TableFacts {
         host_ports,
         published_tcp,
         published_udp,
+        blocks_metadata: found.blocks_metadata(),
         rules: found.rule_count(),
         allowed: look.flows.iter().map(|flow| found.allows(flow.from, flow.to)).collect(),
         fenced: ends.filter(|address| found.is_blocked(*address)).collect(),

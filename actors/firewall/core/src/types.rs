@@ -5,6 +5,7 @@
 
 use crate::expr::Expr;
 use crate::prefix::Prefix;
+use crate::rule_builder::counter;
 use crate::sets::{BLOCKED, HOST_PORTS, PUBLISHED_TCP, PUBLISHED_UDP, allow_len};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -122,6 +123,12 @@ impl Ruleset {
     pub fn is_blocked(&self, address: Ipv4Addr) -> bool {
         let blocked = self.sets.get(BLOCKED);
         blocked.is_some_and(|set| set.elements.contains(address.octets().as_slice()))
+    }
+
+    /// Returns true if a rule denies containers access to the cloud metadata address.
+    pub fn blocks_metadata(&self) -> bool {
+        let count = Expr::Count(counter("metadata"));
+        self.chains.values().flat_map(|chain| &chain.rules).any(|rule| rule.0.contains(&count))
     }
 
     /// Returns the host ports that containers may reach: configured, published TCP, published UDP.

@@ -114,6 +114,7 @@ fn apply_override(facts: &mut Facts, words: &[&str]) {
                 table.allowed.iter_mut().for_each(|allowed| *allowed = true);
             }
         }
+        ["metadata", "blocked"] => facts.filter.table.as_mut().unwrap().blocks_metadata = true,
         ["fault", why @ ..] => facts.filter.fault = Some(why.join(" ")),
         ["mesh", "down"] => facts.mesh.is_up = false,
         ["mesh", "unrouted"] => facts.mesh.has_route = false,

@@ -108,6 +108,12 @@ impl World {
             ["condition", node, word] => {
                 self.change(node, |node| node.facts.conditions.push((*word).to_owned()));
             }
+            ["mesh_port", node, port] => self.change(node, |node| {
+                node.facts.mesh.as_mut().unwrap().port = port.parse().unwrap();
+            }),
+            ["address", node, at] => {
+                self.change(node, |node| node.facts.other_addresses.push(at.parse().unwrap()));
+            }
             ["silent", node, why @ ..] => drop(self.silent.insert(id(node), why.join(" "))),
             ["suspect", node] => self.suspects.push(id(node)),
             ["sees", node, words @ ..] => {

@@ -11,6 +11,7 @@ fn the_table_is_as_written() {
     wide.block_metadata = true;
     add_scope(&mut wide, "jaco-cccccccccc", block(1, 24), &[block(2, 24)], true);
     check("two_lengths.txt", &wide);
+    assert!(ruleset(&wide).blocks_metadata() && !ruleset(&example()).blocks_metadata());
 }
 
 fn check(file: &str, policy: &Policy) {
