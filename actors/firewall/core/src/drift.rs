@@ -95,12 +95,28 @@ fn compare_chains(name: &str, desired: &Chain, found: &Chain, all: &mut Vec<Stri
     if (desired.kind, desired.hook, desired.priority) != (found.kind, found.hook, found.priority) {
         all.push(format!("chain {name} is attached at {found} instead of {desired}"));
     }
+    let listed = all.len();
     let lost = desired.rules.iter().filter(|rule| !found.rules.contains(rule));
     all.extend(lost.map(|rule| format!("chain {name} lacks: {rule}")));
     let extra = found.rules.iter().filter(|rule| !desired.rules.contains(rule));
     all.extend(extra.map(|rule| format!("chain {name} also has: {rule}")));
-    let is_same_set = all.is_empty() && desired.rules != found.rules;
-    if is_same_set {
+    if all.len() == listed && desired.rules != found.rules {
         all.push(format!("chain {name} has its rules in another order"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_reordered_chain_is_listed() {
+        let prefix = |len| crate::Prefix::new([10, 80, 0, 0].into(), len);
+        let desired = crate::ruleset(&crate::Policy::closed(prefix(12), prefix(24)));
+        let mut found = desired.clone();
+        for name in ["forward", "input"] {
+            found.chains.get_mut(name).unwrap().rules.reverse();
+        }
+        assert_eq!(difference(&desired, Some(&found)).matches("in another order").count(), 2);
     }
 }
