@@ -194,6 +194,10 @@ impl NetmeshCore {
 
     fn on_failure(&mut self, now: Mono, fault: &MeshError) {
         self.stage = Stage::Idle;
+        self.retry_later(now, fault);
+    }
+
+    fn retry_later(&mut self, now: Mono, fault: &MeshError) {
         self.is_due = true;
         self.retry_at = Some(now.plus(self.backoff.next_delay()));
         self.fault = Some(format!("{}: {}", fault.op, fault.reason));
@@ -219,9 +223,8 @@ impl NetmeshCore {
                 self.listening = Some(address);
                 self.probe_at.get_or_insert(now);
             }
-            Err(fault) => {
-                self.on_failure(now, &fault);
-            }
+            // The stage stays, because it belongs to another operation.
+            Err(fault) => self.retry_later(now, &fault),
         }
     }
 

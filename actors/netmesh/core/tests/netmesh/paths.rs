@@ -342,3 +342,18 @@ fn strange_probes_are_harmless() {
     assert_eq!(net.condition(1, 2), PathCondition::Ok);
     assert_eq!(net.view(1).paths.len(), 1);
 }
+
+#[test]
+fn a_failed_listen_does_not_abandon_another_operation() {
+    let installed = Net::new(1).kernel(1).installed.clone();
+    let settings = Settings { me: NodeId::new("n1"), port: 51820, mtu: None, seed: 1 };
+    let (mut core, now) = (NetmeshCore::new(settings), Now::default());
+    let effects = core.set_desired(now, Some(mesh([])));
+    let Effect::Observe { op, .. } = effects[0] else { panic!("{effects:?}") };
+    let effects = core.step(now, Input::Observed { op, result: Ok(installed) });
+    let Effect::Listen { op, .. } = effects[0] else { panic!("{effects:?}") };
+    assert!(matches!(core.step(now, Input::KernelChanged)[0], Effect::Observe { .. }));
+    let result = Err(MeshError { op: "listen", reason: "in use".to_owned() });
+    core.step(now, Input::Listening { op, result });
+    assert_eq!(core.deadline(), None, "no retry while the observation is in flight");
+}
