@@ -3,9 +3,10 @@
 use super::{Action, DnsError, TTL};
 use crate::acme::http::{CLIENT_NAME, connector, error_chain};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Body;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
-use hyper::{HeaderMap, Method, Request, Response, Uri};
+use hyper::{HeaderMap, Method, Request, Uri};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -16,7 +17,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum size in bytes of a response body that is quoted in an error.
+/// Number of bytes of a response body that are quoted in an error.
 const ERROR_BODY_MAX: usize = 1_024;
 
 pub(super) struct Webhook {
@@ -73,16 +74,21 @@ impl Webhook {
         if status.is_success() {
             return Ok(());
         }
-        let body = timeout(TIMEOUT, error_body(response)).await.unwrap_or_default();
+        let body = timeout(TIMEOUT, error_body(response.into_body())).await.unwrap_or_default();
         Err(DnsError::Rejected(format!("{url} rejected {} with {status}{body}", action.name())))
     }
 }
 
-/// Formats the response body as a suffix for an error message; empty if the body is too large.
-async fn error_body(response: Response<hyper::body::Incoming>) -> String {
-    let body = Limited::new(response.into_body(), ERROR_BODY_MAX).collect().await;
-    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-    let text = String::from_utf8_lossy(&body);
+/// Formats the start of a response body as a suffix for an error message.
+async fn error_body(mut body: impl Body<Data = Bytes> + Unpin) -> String {
+    let mut start = Vec::new();
+    while start.len() < ERROR_BODY_MAX
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        start.extend_from_slice(&frame.into_data().unwrap_or_default());
+    }
+    start.truncate(ERROR_BODY_MAX);
+    let text = String::from_utf8_lossy(&start);
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if text.is_empty() { text } else { format!(": {text}") }
 }
@@ -122,5 +128,11 @@ mod tests {
         for url in ["http://a.example/", "/x", "https://", "no url"] {
             assert!(Webhook::new(url, None, None).is_err(), "{url}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_long_error_body_is_truncated() {
+        let quoted = error_body(Full::<Bytes>::from("x".repeat(5_000))).await;
+        assert_eq!(quoted, format!(": {}", "x".repeat(ERROR_BODY_MAX)));
     }
 }

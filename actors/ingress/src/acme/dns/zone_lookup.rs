@@ -4,7 +4,8 @@ use super::DnsError;
 use crate::acme::dns_client::{self, LookupError, PORT, Resolvers};
 use hickory_proto::op::Message;
 use hickory_proto::rr::{Name, RData, RecordType};
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 
 /// Maximum length of a CNAME chain.
 const ALIASES_MAX: usize = 8;
@@ -67,17 +68,24 @@ pub(super) async fn authoritative_servers(
     }
     let Some(zone) = zone else { return Ok(Vec::new()) };
     let answer = resolvers.query(&zone, RecordType::NS).await?;
-    let mut servers = Vec::new();
+    let mut lookups = Vec::new();
     for record in &answer.answers {
-        let RData::NS(host) = &record.data else { continue };
-        for address in resolvers.addresses(&host.0).await? {
-            let server = SocketAddr::new(address, PORT);
-            if !servers.contains(&server) {
-                servers.push(server);
-            }
+        if let RData::NS(host) = &record.data {
+            lookups.push(resolvers.addresses(&host.0).await);
         }
     }
-    Ok(servers)
+    resolved_servers(lookups)
+}
+
+/// Skips servers whose name does not resolve, as the CA's resolver does, unless none is left.
+fn resolved_servers(
+    lookups: Vec<Result<Vec<IpAddr>, LookupError>>,
+) -> Result<Vec<SocketAddr>, LookupError> {
+    let addresses: BTreeSet<IpAddr> = lookups.iter().flatten().flatten().copied().collect();
+    match lookups.into_iter().find_map(Result::err) {
+        Some(error) if addresses.is_empty() => Err(error),
+        _ => Ok(addresses.into_iter().map(|address| SocketAddr::new(address, PORT)).collect()),
+    }
 }
 
 /// Returns the owner of an SOA record above `name` from the answer or authority section. The root
@@ -89,4 +97,17 @@ fn soa_owner(answer: &Message, name: &Name) -> Option<Name> {
         is_start && !record.name.is_root() && record.name.zone_of(name)
     });
     found.map(|record| record.name.to_lowercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_lookup_counts_only_if_no_server_is_left() {
+        let server = SocketAddr::from(([192, 0, 2, 1], PORT));
+        let failed = || Err(LookupError::NoServer);
+        assert_eq!(resolved_servers(vec![failed(), Ok(vec![server.ip()])]), Ok(vec![server]));
+        assert_eq!(resolved_servers(vec![failed(), Ok(vec![])]), Err(LookupError::NoServer));
+    }
 }
