@@ -19,7 +19,7 @@ use crate::run::Run;
 use crate::topology::{Endpoint, Topology};
 
 /// Send interval of each flow: 50 packets per second.
-const EVERY_MS: &str = "20";
+const EVERY_MS: u64 = 20;
 
 /// Flow IDs are never reused, so late packets of an earlier watch are not counted.
 static NEXT_FLOW_ID: AtomicU32 = AtomicU32::new(1);
@@ -57,6 +57,15 @@ struct Arrivals {
     first: u64,
     last: u64,
     longest_gap: u64,
+}
+
+impl Arrivals {
+    /// Estimates the times for a container's counter, which has none. Each packet stands for one
+    /// send interval, and nothing shows that the packets stopped before the `end` of the watch.
+    fn from_count(count: u64, end: u64) -> Arrivals {
+        let first = end.saturating_sub(count * EVERY_MS);
+        Arrivals { count, first, last: end, longest_gap: u64::MAX }
+    }
 }
 
 #[derive(Debug)]
@@ -156,7 +165,7 @@ impl LeakWatch {
             let rows = run.stdout.lines().filter_map(|line| line.split_once(' '));
             for (id, count) in rows.filter_map(|(id, n)| Some((id.parse().ok()?, n.parse().ok()?)))
             {
-                let arrivals = Arrivals { count, first: 0, last: 0, longest_gap: u64::MAX };
+                let arrivals = Arrivals::from_count(count, self.began + closed_ms);
                 seen.entry((id, endpoint.replica.clone())).or_insert(arrivals);
             }
         }
@@ -196,7 +205,10 @@ impl LeakWatch {
 
 impl Watcher {
     fn start(name: &str, mut command: Command) -> Result<Watcher> {
-        command.env("PROBE_EVERY_MS", EVERY_MS).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .env("PROBE_EVERY_MS", EVERY_MS.to_string())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let mut child = command.spawn().with_context(|| format!("a watcher in {name}"))?;
         let stdin = child.stdin.take().context("no stdin")?;
         let stdout = BufReader::new(child.stdout.take().context("no stdout")?);
@@ -272,5 +284,16 @@ impl LeakReport {
         let is_closed = self.leaks.is_empty() || limit_ms > 0 && self.leak_ms <= limit_ms;
         ensure!(is_closed, "leaks for {} ms:\n{}", self.leak_ms, self.leaks.join("\n"));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_counter_alone_gives_a_duration() {
+        let Arrivals { first, last, .. } = Arrivals::from_count(100, 9_000);
+        assert_eq!((first, last), (7_000, 9_000));
     }
 }
