@@ -2,6 +2,7 @@
 
 use crate::error::{Error, error_message, fault};
 use crate::inspect::parse_rfc3339_ms;
+use bollard::models::LocalNodeState;
 use bollard::{BollardRequest, Docker};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::uri::PathAndQuery;
@@ -98,6 +99,14 @@ impl Engine {
     /// Queries the engine's version and the capabilities of its host.
     pub async fn facts(&self) -> Result<EngineFacts, EngineFault> {
         self.facts_and_time().await.map(|(facts, _)| facts)
+    }
+
+    /// Returns true if live-restore is off and can be turned on. In Swarm mode the engine does not
+    /// start with it.
+    pub async fn can_enable_live_restore(&self) -> Result<bool, EngineFault> {
+        let info = self.query_client().info().await.map_err(|error| fault("info", &error))?;
+        let swarm = info.swarm.and_then(|swarm| swarm.local_node_state);
+        Ok(info.live_restore_enabled == Some(false) && swarm == Some(LocalNodeState::INACTIVE))
     }
 
     /// As [`Engine::facts`], with the engine's time in milliseconds since the Unix epoch, from

@@ -46,17 +46,20 @@ fn docker(docker_host: &str) -> Check {
     let response = runtime.map_err(|error| error.to_string()).and_then(|runtime| {
         runtime.block_on(async {
             let engine = Engine::connect(docker_host).await.map_err(|error| error.to_string())?;
-            engine.facts().await.map_err(|fault| fault.reason)
+            let facts = engine.facts().await.map_err(|fault| fault.reason)?;
+            let version = format!("Engine {}, API {}", facts.version, facts.api);
+            Ok(running_engine(version, engine.can_enable_live_restore().await.unwrap_or(false)))
         })
     });
-    match response {
-        Ok(facts) => Check::ok("docker", format!("Engine {}, API {}", facts.version, facts.api)),
-        Err(message) => Check::fail(
-            "docker",
-            message,
-            "JACO needs Docker 20.10 or newer, and permission to use its socket",
-        ),
-    }
+    let hint = "JACO needs Docker 20.10 or newer, and permission to use its socket";
+    response.unwrap_or_else(|message| Check::fail("docker", message, hint))
+}
+
+/// Recommends live-restore. It is safe for singletons, because the lease watchdog needs no engine.
+fn running_engine(version: String, can_enable_live_restore: bool) -> Check {
+    let hint = "to keep containers running while Docker restarts, set \"live-restore\": true in \
+                /etc/docker/daemon.json and reload Docker";
+    Check { hint: can_enable_live_restore.then(|| hint.to_owned()), ..Check::ok("docker", version) }
 }
 
 /// Minimum free space for the data directory, in bytes.
@@ -229,6 +232,14 @@ mod tests {
         for (count, warns) in [("79\n", false), ("80\n", true)] {
             std::fs::write(settings.path().join("nf_conntrack_count"), count).unwrap();
             assert_eq!(conntrack(settings.path()).is_some(), warns);
+        }
+    }
+
+    #[test]
+    fn live_restore_is_only_a_recommendation() {
+        for is_off in [true, false] {
+            let check = running_engine(String::new(), is_off);
+            assert_eq!((check.result, check.hint.is_some()), ("ok", is_off));
         }
     }
 }
