@@ -8,6 +8,7 @@ mod boot;
 pub(crate) mod config;
 mod container_logs;
 mod content;
+mod drop_log;
 mod host_lock;
 mod hub;
 mod init;

@@ -59,6 +59,7 @@ impl NetworkSetup<'_> {
             self.netmesh(Entropy.seed()?);
         }
         actix::spawn(self.hub.clone().watch_host());
+        actix::spawn(super::drop_log::run());
         Ok(())
     }
 
