@@ -7,7 +7,7 @@ use crate::upstreams::Upstreams;
 use arc_swap::ArcSwap;
 use jaco_dns_core::{
     Cache, CacheKey, ConcurrencyLimiter, FORWARDS_PER_NODE, FORWARDS_PER_SOURCE, Query, Reply,
-    ReplyAction, Request, Transport, UpstreamHealth, UpstreamOrder, rcode,
+    ReplyAction, Request, Transport, UpstreamHealth, UpstreamOrder, Zones, rcode,
 };
 use jaco_kit::Entropy;
 use std::cell::RefCell;
@@ -69,12 +69,23 @@ impl Forwarder {
         let zones = handler.zones.load_full();
         let own = self.own();
         self.upstreams.probe_for_loops(&zones, &own).await;
+        self.forget_unused(&zones);
         self.publish_status();
+    }
+
+    /// Forgets the failures of resolvers that neither the node nor a service uses any more.
+    fn forget_unused(&self, zones: &Zones) {
+        let known = self.upstreams.known();
+        self.health.borrow_mut().retain(|upstream| {
+            known.iter().any(|(address, _)| address == upstream) || zones.forwards_to(upstream)
+        });
     }
 
     /// Checks whether an incoming message is one of this responder's loop probes.
     pub(crate) fn detect_loop(&self, packet: &[u8]) {
-        self.upstreams.detect_loop(packet);
+        if self.upstreams.detect_loop(packet) {
+            self.publish_status();
+        }
     }
 
     /// Returns the encoded answer to a query; `SERVFAIL` if the name cannot be resolved.
@@ -181,5 +192,22 @@ struct ForwardPermit<'f> {
 impl Drop for ForwardPermit<'_> {
     fn drop(&mut self) {
         self.forwarder.in_flight.borrow_mut().release(self.source);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_of_unused_resolvers_are_forgotten() {
+        let [used, unused] = [1, 2].map(|host| SocketAddr::from(([192, 0, 2, host], 53)));
+        let upstreams = Upstreams::new(vec![used], "unread".into(), jaco_kit::Clock::new());
+        let forwarder = Forwarder::new(upstreams, Arc::default());
+        for upstream in [used, unused] {
+            forwarder.health.borrow_mut().record_failure(jaco_kit_core::Mono(0), upstream);
+        }
+        forwarder.forget_unused(&Zones::default());
+        assert!(forwarder.health.borrow().failing().eq([used]));
     }
 }

@@ -135,10 +135,11 @@ impl Upstreams {
         }
     }
 
-    /// Marks a resolver as looping if `packet` contains the token of its probe.
-    pub(crate) fn detect_loop(&self, packet: &[u8]) {
+    /// Marks a resolver as looping if `packet` contains the token of its probe. Returns true if
+    /// the loop is new.
+    pub(crate) fn detect_loop(&self, packet: &[u8]) -> bool {
         if self.probes.borrow().is_empty() {
-            return;
+            return false;
         }
         let now = self.clock.mono();
         let mut probes = self.probes.borrow_mut();
@@ -146,12 +147,15 @@ impl Upstreams {
         // The resolver may have randomised the letter case.
         let lower = packet.to_ascii_lowercase();
         let is_in = |token: &str| lower.windows(token.len()).any(|part| part == token.as_bytes());
+        let mut is_new = false;
         for probe in probes.iter().filter(|probe| is_in(&probe.token)) {
             if self.loops.borrow_mut().insert(probe.upstream) {
                 let upstream = probe.upstream;
                 tracing::warn!(%upstream, "upstream resolver forwards back to this node, not used");
+                is_new = true;
             }
         }
+        is_new
     }
 
     /// Returns the default resolvers as last read, each with true if it loops.

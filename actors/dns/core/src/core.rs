@@ -66,12 +66,14 @@ impl DnsCore {
                 self.refresh()
             }
             Input::LocalAddresses(local_addresses) => {
+                // A container is about to start, and its bridge may just have been recreated.
+                let known = &self.facts.local_addresses;
+                let changed = local_addresses.iter().filter(|(id, own)| known.get(id) != Some(own));
+                for address in changed.flat_map(|(_, own)| own.values()).flat_map(|it| it.parse()) {
+                    self.listeners.recheck(self.now, address);
+                }
                 self.facts.local_addresses = local_addresses;
                 self.refresh()
-            }
-            Input::LinksChanged => {
-                self.listeners.recheck_all(self.now);
-                Vec::new()
             }
             Input::Listening { op, result } => {
                 self.listeners.on_result(self.now, op, result, &self.settings);

@@ -16,8 +16,6 @@ pub enum Input {
     /// The addresses of local containers by network key; replaces the previous map. They arrive
     /// ahead of the replicated state, so a container can send queries as soon as it starts.
     LocalAddresses(BTreeMap<InstanceId, BTreeMap<String, String>>),
-    /// Host interfaces were added or removed, so a socket may be bound to a deleted interface.
-    LinksChanged,
     /// Result of [`crate::Effect::Listen`].
     Listening {
         op: OpId,

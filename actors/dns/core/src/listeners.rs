@@ -6,7 +6,7 @@
 //! | opening | success | open |
 //! | opening | failure | waiting |
 //! | waiting | back-off elapsed | opening |
-//! | open | check due, or links changed | opening |
+//! | open | check due, or a container gets an address | opening |
 //! | any | block removed, or bridge replaced | -, sockets closed |
 
 use crate::effect::Effect;
@@ -70,13 +70,14 @@ impl Listeners {
         effects
     }
 
-    /// Schedules an immediate check of all listeners, after host interfaces have changed.
-    pub(crate) fn recheck_all(&mut self, now: Mono) {
-        for listener in self.by_gateway.values_mut() {
-            if !matches!(listener.phase, Phase::Opening(_)) {
-                listener.phase = Phase::Waiting { until: now };
-                listener.backoff.reset();
-            }
+    /// Schedules an immediate check of the listener that serves the container at `address`.
+    pub(crate) fn recheck(&mut self, now: Mono, address: Ipv4Addr) {
+        // A gateway is the lowest address of its block.
+        if let Some((_, listener)) = self.by_gateway.range_mut(..=address).next_back()
+            && !matches!(listener.phase, Phase::Opening(_))
+        {
+            listener.phase = Phase::Waiting { until: now };
+            listener.backoff.reset();
         }
     }
 

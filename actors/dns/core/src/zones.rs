@@ -104,6 +104,11 @@ impl Zones {
         self.pool.is_some_and(|pool| pool.contains(&address))
     }
 
+    /// Returns true if the service of a client lists `upstream` as its resolver.
+    pub fn forwards_to(&self, upstream: &SocketAddr) -> bool {
+        self.sources.values().filter_map(Client::forwarders).any(|list| list.contains(upstream))
+    }
+
     /// Returns the number of client addresses.
     pub fn sources_len(&self) -> usize {
         self.sources.len()

@@ -40,6 +40,7 @@ fn a_resolver_that_forwards_back_is_detected() {
         world.handle.counts().answered > 0
     };
     assert!((0..200).any(|round| is_found(&round)), "the test did not come back");
+    assert!(world.handle.upstreams().iter().map(|upstream| upstream.is_loop).eq([true, false]));
     assert_eq!(
         summarize(&resolve(web(), "a.example A")).1,
         ["192.0.2.131".parse::<std::net::Ipv4Addr>().unwrap()]

@@ -450,10 +450,14 @@ fn a_listener_is_retried_and_checked_periodically() {
     cluster.wake_at(retry);
     cluster.answer(Ok(()));
     assert_eq!(cluster.core.closed().count(), 0);
-    // Listeners are checked every five seconds, and when interfaces change.
+    // Listeners are checked every five seconds, and when a container gets an address.
     assert_eq!(cluster.core.deadline(), Some(Mono(retry + 5_000)));
-    assert_eq!(cluster.input(Input::LinksChanged), 1);
+    let address = cluster.state.blocks.values().next().unwrap().net.hosts().nth(1).unwrap();
+    let own = BTreeMap::from([("_default".to_owned(), address.to_string())]);
+    let assigned = Input::LocalAddresses([("webshop-web-0.g1".parse().unwrap(), own)].into());
+    cluster.input(assigned.clone());
     cluster.answer(Ok(()));
+    assert_eq!(cluster.input(assigned), 0);
     assert_eq!(cluster.wake_at(retry + 4_999), 0);
     assert_eq!(cluster.wake_at(retry + 5_000), 1);
     // The result for a bridge that was removed in the meantime is ignored.
