@@ -22,6 +22,8 @@ pub(crate) struct NetworkState {
     last_sent: Option<Arc<State>>,
     /// Firewall status; `None` until the first report.
     firewall: Option<Result<(), Fault>>,
+    /// True if the firewall last reported this node as exposed.
+    is_exposed: bool,
     /// True if this node runs a mesh, even without peers.
     expects_mesh: bool,
     /// Mesh status; `None` until the first report.
@@ -45,6 +47,10 @@ impl EffectRouter {
                     }
                 });
                 steps.extend(self.update_isolation());
+                let is_exposed = matches!(isolation, Isolation::Unavailable { exposed: true, .. });
+                if std::mem::replace(&mut self.network.is_exposed, is_exposed) != is_exposed {
+                    steps.push(set_condition(Condition::FirewallMissing, is_exposed));
+                }
             }
             steps.extend(self.audit_report(now, report));
         }
@@ -220,9 +226,11 @@ impl EffectRouter {
     }
 
     /// Resends the last isolation status, for a rebuilt runtime core.
-    pub(crate) fn resend_isolation(&self) -> Option<Step> {
-        let status = self.network.sent_isolation.clone()?;
-        Some(deliver(Delivery::Runtime(jaco_runtime_core::Input::Isolation(status))))
+    pub(crate) fn resend_isolation(&self) -> Vec<Step> {
+        let status = self.network.sent_isolation.clone().map(jaco_runtime_core::Input::Isolation);
+        let missing =
+            self.network.is_exposed.then(|| set_condition(Condition::FirewallMissing, true));
+        status.map(Delivery::Runtime).map(deliver).into_iter().chain(missing).collect()
     }
 }
 
@@ -290,7 +298,7 @@ mod tests {
     fn the_isolation_status_is_sent_once() {
         let mut router = router();
         let now = Now::default();
-        assert!(router.resend_isolation().is_none(), "nothing is known yet");
+        assert!(router.resend_isolation().is_empty(), "nothing is known yet");
         let available = || report(Report::Isolation(Isolation::Available));
         assert_eq!(isolation(&router.from_firewall(now, available())), Some(&Ok(())));
         assert_eq!(isolation(&router.from_firewall(now, available())), None);
@@ -299,7 +307,30 @@ mod tests {
         let steps = router.from_firewall(now, failing);
         let Some(Err(fault)) = isolation(&steps) else { panic!("{steps:?}") };
         assert_eq!(fault.code, ErrorCode::IsolationUnavailable);
-        assert!(router.resend_isolation().is_some(), "a rebuilt runtime receives it too");
+        assert!(!router.resend_isolation().is_empty(), "a rebuilt runtime receives it too");
+    }
+
+    #[test]
+    fn a_missing_table_is_a_condition_until_it_is_restored() {
+        let condition = |steps: Vec<Step>| {
+            steps.into_iter().find_map(|step| {
+                let Step::Deliver(delivery) = step else { return None };
+                let Delivery::Runtime(input) = *delivery else { return None };
+                match input {
+                    jaco_runtime_core::Input::Condition(Condition::FirewallMissing, is) => Some(is),
+                    _ => None,
+                }
+            })
+        };
+        let (mut router, now) = (router(), Now::default());
+        let failing = |exposed| {
+            report(Report::Isolation(Isolation::Unavailable { reason: Reason::Changed, exposed }))
+        };
+        assert_eq!(condition(router.from_firewall(now, failing(false))), None);
+        assert_eq!(condition(router.from_firewall(now, failing(true))), Some(true));
+        assert_eq!(condition(router.publish_all()), Some(true));
+        let available = report(Report::Isolation(Isolation::Available));
+        assert_eq!(condition(router.from_firewall(now, available)), Some(false));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use crate::zone_input::{Attachment, ContainerEntry, NamedPort, ServiceEntry, ZoneInput};
 use jaco_model::entity::{Block, Instance, InstanceState, NodeStatus, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortSpec, ServiceSpec};
-use jaco_model::{InstanceId, NodeId};
+use jaco_model::{DeploymentName, InstanceId, NodeId};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -55,25 +55,47 @@ pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u3
             }
         }
     }
+    let mut exposed = Vec::new();
     for instance in state.instances.values() {
         let Some((spec, service)) = state.specs_of(instance) else { continue };
         if scopes_of(spec, service).iter().any(|scope| local.contains(scope)) {
-            input.containers.push(container_entry(state, me, facts, instance, spec, service));
+            let entry = container_entry(state, me, facts, instance, spec, service);
+            match lacks_firewall(state, &instance.node) {
+                true => exposed.push(entry),
+                false => input.containers.push(entry),
+            }
         }
     }
+    add_as_last_resort(&mut input.containers, exposed);
     fall_back_to_running(&mut input.containers);
     input
+}
+
+/// Adds the containers of nodes without a firewall. A service resolves to them only if it has no
+/// ready replica elsewhere, because the same fault may have hit every node.
+fn add_as_last_resort(containers: &mut Vec<ContainerEntry>, exposed: Vec<ContainerEntry>) {
+    let served = ready_services(containers);
+    for mut entry in exposed {
+        entry.is_ready &= !served.contains(&service_key(&entry));
+        containers.push(entry);
+    }
 }
 
 /// Lets a service without a ready replica resolve to its running replicas, because the replicas of
 /// a clustered application become healthy only after they have found each other.
 fn fall_back_to_running(containers: &mut [ContainerEntry]) {
-    let service = |entry: &ContainerEntry| (entry.deployment.clone(), entry.service.clone());
-    let served: BTreeSet<_> =
-        containers.iter().filter(|entry| entry.is_ready).map(service).collect();
+    let served = ready_services(containers);
     for entry in containers {
-        entry.is_ready |= entry.is_running && !served.contains(&service(entry));
+        entry.is_ready |= entry.is_running && !served.contains(&service_key(entry));
     }
+}
+
+fn ready_services(containers: &[ContainerEntry]) -> BTreeSet<(DeploymentName, String)> {
+    containers.iter().filter(|entry| entry.is_ready).map(service_key).collect()
+}
+
+fn service_key(entry: &ContainerEntry) -> (DeploymentName, String) {
+    (entry.deployment.clone(), entry.service.clone())
 }
 
 /// Returns the service that owns the network namespace of `service`.
@@ -159,7 +181,9 @@ fn container_entry(
         is_ready: is_up && status.is_ready(),
         is_local: is_local && (local_addresses.is_some() || !has_ended(status)),
         shares_namespace: matches!(service.container.network_mode, NetworkMode::Service(_)),
-        manages_routes: is_local && spec.manages_routes(service),
+        // Slot addresses are translated by the firewall of the caller's node.
+        needs_direct_addresses: is_local
+            && (spec.manages_routes(service) || lacks_firewall(state, me)),
         forwarders: forwarders(&service.container.dns),
     }
 }
@@ -168,6 +192,10 @@ fn container_entry(
 fn is_alive(state: &State, node: &NodeId, suspects: &BTreeSet<NodeId>) -> bool {
     let is_up = state.nodes.get(node).is_some_and(|node| node.status != NodeStatus::Down);
     is_up && !suspects.contains(node)
+}
+
+fn lacks_firewall(state: &State, node: &NodeId) -> bool {
+    state.nodes.get(node).is_some_and(|node| node.lacks_firewall())
 }
 
 /// Returns true if the container has ended, so that its address may have been reused.

@@ -72,8 +72,8 @@ pub struct ContainerEntry {
     pub is_local: bool,
     /// The container uses the network namespace, and so the addresses, of another container.
     pub shares_namespace: bool,
-    /// The container may change its routes, so its answers never contain slot addresses.
-    pub manages_routes: bool,
+    /// The container cannot use slot addresses: it may change its routes, or the firewall is gone.
+    pub needs_direct_addresses: bool,
     /// Upstream resolvers from the service's `dns:` key; empty to use those of the node.
     pub forwarders: Vec<SocketAddr>,
 }

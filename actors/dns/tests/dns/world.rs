@@ -61,7 +61,7 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
         is_ready,
         is_local: true,
         shares_namespace: false,
-        manages_routes: false,
+        needs_direct_addresses: false,
         forwarders: forwarders.to_vec(),
     };
     let service = ServiceEntry {

@@ -10,7 +10,7 @@ pub enum Isolation {
     /// The table is not verified. Running containers continue, but no new ones start.
     Unavailable {
         reason: Reason,
-        /// The table has been missing for `Settings::exposed_after`. The daemon logs this.
+        /// The table has been missing for `Settings::exposed_after`, so the node leaves routing.
         exposed: bool,
     },
 }

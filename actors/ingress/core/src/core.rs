@@ -147,14 +147,17 @@ fn cluster_ca(state: &State) -> Option<&ClusterCaPem> {
     state.cluster.as_ref()?.trust.as_ref()
 }
 
-/// Returns true if both states have the same nodes with the same status and tunnel. Other node
-/// fields change often and do not affect routing.
+/// Returns true if both states have the same nodes with the same status, tunnel and firewall. Other
+/// node fields change often and do not affect routing.
 fn have_same_node_status(before: &State, now: &State) -> bool {
     let mut pairs = before.nodes.iter().zip(now.nodes.iter());
     before.nodes.ptr_eq(&now.nodes)
         || (before.nodes.len() == now.nodes.len()
             && pairs.all(|(a, b)| {
-                a.0 == b.0 && a.1.status == b.1.status && a.1.facts.mesh == b.1.facts.mesh
+                a.0 == b.0
+                    && a.1.status == b.1.status
+                    && a.1.facts.mesh == b.1.facts.mesh
+                    && a.1.lacks_firewall() == b.1.lacks_firewall()
             }))
 }
 
@@ -188,7 +191,7 @@ impl Core for IngressCore {
 mod tests {
     use super::*;
     use crate::table::TicketSecret;
-    use jaco_model::entity::ClusterMeta;
+    use jaco_model::entity::{ClusterMeta, Node};
     use jaco_model::{ClusterId, NodeId, WallMs};
 
     fn state(time: u64, key: Option<&str>) -> Input {
@@ -232,5 +235,17 @@ mod tests {
         let other = secrets(vec![state(1, Some("k")), state(2, Some("other"))]);
         assert!(other.len() == 2 && other[0] == one[0] && other[1] != one[0], "{other:?}");
         assert_eq!(format!("{:?}", one[0]), "Some((ticket secret))");
+    }
+
+    #[test]
+    fn a_missing_firewall_rebuilds_the_table() {
+        let with = |condition: &str| {
+            let (mut state, mut node) = (State::default(), Node::new("n1".into(), "n1".into(), 1));
+            node.facts.conditions.push(condition.to_owned());
+            state.nodes.insert(node.id.clone(), Arc::new(node));
+            state
+        };
+        assert!(have_same_node_status(&with("port_in_use"), &with("disk_pressure")));
+        assert!(!have_same_node_status(&with("port_in_use"), &with(Node::FIREWALL_MISSING)));
     }
 }

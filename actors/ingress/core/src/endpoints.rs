@@ -38,6 +38,7 @@ pub(crate) fn service_of(
             }
         }
     }
+    avoid_exposed_nodes(state, &mut endpoints);
     let deployment = state.deployments.get(&spec.name);
     let wanted = deployment.and_then(|deployment| state.wanted_replicas(deployment, service));
     Service {
@@ -49,6 +50,16 @@ pub(crate) fn service_of(
         endpoints,
         wanted: wanted.unwrap_or(meant_to_run),
         drain_timeout: service.drain_timeout,
+    }
+}
+
+/// Removes the endpoints on nodes without a firewall, unless no other is left: the same fault may
+/// have hit every node.
+fn avoid_exposed_nodes(state: &State, endpoints: &mut Vec<Endpoint>) {
+    let is_protected =
+        |it: &Endpoint| state.nodes.get(&it.node).is_some_and(|node| !node.lacks_firewall());
+    if endpoints.iter().any(is_protected) {
+        endpoints.retain(is_protected);
     }
 }
 
@@ -107,4 +118,37 @@ fn address_of(state: &State, local: &LocalView, instance: &Instance) -> Option<I
         .filter_map(|(key, address)| Some((rank(&spec.scope_of(key))?, address.parse().ok()?)))
         .min_by_key(|(rank, _)| *rank)
         .map(|(_, address)| address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::WallMs;
+    use jaco_model::entity::Node;
+
+    #[test]
+    fn a_node_without_a_firewall_is_the_last_resort() {
+        let chosen = |exposed: &[&str]| {
+            let (mut state, mut endpoints) = (State::default(), Vec::new());
+            for name in ["n1", "n2"] {
+                let mut node = Node::new(name.into(), name.into(), 1);
+                if exposed.contains(&name) {
+                    node.facts.conditions.push(Node::FIREWALL_MISSING.to_owned());
+                }
+                state.nodes.insert(name.into(), node.into());
+                endpoints.push(Endpoint {
+                    instance: "shop-web-0.g1".parse().unwrap(),
+                    address: Ipv4Addr::LOCALHOST,
+                    node: name.into(),
+                    is_local: name == "n1",
+                    ready_since: WallMs(0),
+                    client_option: None,
+                });
+            }
+            avoid_exposed_nodes(&state, &mut endpoints);
+            endpoints.iter().map(|it| it.node.to_string()).collect::<Vec<_>>()
+        };
+        assert_eq!(chosen(&["n1"]), ["n2"]);
+        assert_eq!(chosen(&["n1", "n2"]), ["n1", "n2"]);
+    }
 }

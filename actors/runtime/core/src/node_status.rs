@@ -19,6 +19,8 @@ const UNAVAILABLE: &str = "engine_unavailable";
 pub enum Condition {
     /// The firewall cannot be installed.
     IsolationUnavailable,
+    /// The firewall table is gone and cannot be restored, so traffic is routed around the node.
+    FirewallMissing,
     /// Something else on the host uses addresses of the cluster's pool.
     PoolConflict,
     /// Something else on the host has an address of the ingress or of a published port.
@@ -37,6 +39,7 @@ impl Condition {
     fn as_str(self) -> &'static str {
         match self {
             Condition::IsolationUnavailable => "isolation_unavailable",
+            Condition::FirewallMissing => Node::FIREWALL_MISSING,
             Condition::PoolConflict => "pool_conflict",
             Condition::PortInUse => "port_in_use",
             Condition::DiskPressure => "disk_pressure",

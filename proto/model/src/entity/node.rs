@@ -211,6 +211,9 @@ impl Node {
     /// Number of accepted certificates per node: the current one and its replacement.
     pub const SERIALS_KEPT: usize = 2;
 
+    /// The condition of a node whose firewall table is gone and cannot be restored.
+    pub const FIREWALL_MISSING: &str = "firewall_missing";
+
     /// Creates the record of a joining node that has not reported any facts yet.
     pub fn new(id: NodeId, name: NodeName, raft_id: u64) -> Node {
         Node {
@@ -255,6 +258,11 @@ impl Node {
             ConstraintKey::Label(key) => self.label(key),
         };
         (fact == constraint.value) == constraint.equal
+    }
+
+    /// Returns true if the node has the condition [`Node::FIREWALL_MISSING`].
+    pub fn lacks_firewall(&self) -> bool {
+        self.facts.conditions.iter().any(|condition| condition == Node::FIREWALL_MISSING)
     }
 }
 

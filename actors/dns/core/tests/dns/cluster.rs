@@ -327,6 +327,21 @@ fn a_container_in_a_shared_namespace_has_the_owners_addresses() {
 }
 
 #[test]
+fn a_node_without_a_firewall_is_the_last_resort() {
+    let mut cluster = webshop();
+    let all = cluster.resolve(WEB, "web A");
+    for (name, expected) in [("n2", "NOERROR | 10.81.0.2 ttl=5 | 10.81.0.66 ttl=5"), ("n1", &all)] {
+        let mut exposed = node(name);
+        exposed.facts.conditions.push(Node::FIREWALL_MISSING.to_owned());
+        cluster.state.nodes.insert(NodeId::from(name), Arc::new(exposed));
+        cluster.deliver_state();
+        assert_eq!(cluster.resolve(WEB, "web A"), expected);
+        assert_eq!(cluster.resolve(WEB, "tasks.web A"), all);
+        assert_eq!(cluster.resolve(WEB, "db A"), "NOERROR | 10.81.0.131 ttl=5");
+    }
+}
+
+#[test]
 fn an_unrelated_change_does_not_rebuild_the_zones() {
     let mut cluster = webshop();
     assert_eq!(cluster.deliver_state(), 0);

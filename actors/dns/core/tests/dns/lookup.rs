@@ -316,6 +316,6 @@ fn other_services_are_known_by_their_slot_addresses() {
     }
     let reverse = explain(&zones, WEB, "3.2.95.10.in-addr.arpa");
     assert_eq!(reverse, Explanation::Pointer("webshop-db-0.db.webshop.jaco.internal".to_owned()));
-    zone_input.containers[0].manages_routes = true;
+    zone_input.containers[0].needs_direct_addresses = true;
     assert_eq!(explain(&Zones::build(&zone_input, 0), WEB, "db"), Explanation::Addresses(vec![DB]));
 }

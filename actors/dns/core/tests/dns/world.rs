@@ -44,7 +44,7 @@ pub(crate) fn container(replica: &str, networks: &[(&str, &str)], flags: &str) -
         is_ready: flags.contains('r'),
         is_local: flags.contains('l'),
         shares_namespace: false,
-        manages_routes: false,
+        needs_direct_addresses: false,
         forwarders: Vec::new(),
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn zones() -> Result<Zones> {
         is_ready: true,
         is_local,
         shares_namespace: false,
-        manages_routes: false,
+        needs_direct_addresses: false,
         forwarders: Vec::new(),
     };
     let clients =
