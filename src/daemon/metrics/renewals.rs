@@ -44,7 +44,7 @@ mod tests {
             ("clock_skew", ""),
         ];
         let events = events.map(|(kind, env)| AuditEvent {
-            kind: kind.to_owned(),
+            kind: kind.into(),
             identity: Identity::from("system"),
             ts: WallMs(1),
             raft_index: 1,

@@ -22,6 +22,7 @@ use crate::workspace::target_dir;
 /// Runs the tests in the guests. `filters` select runs or tests by name.
 pub(crate) fn test(filters: &[String]) -> Result<ExitCode> {
     jaco_lab::ensure_tools()?;
+    jaco_lab::ensure_test_tools()?;
     let cache = target_dir()?.join("kernel");
     println!("==> unpack qemu and a kernel");
     let system = packages::fetch(&cache)?;

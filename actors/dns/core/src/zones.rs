@@ -104,6 +104,11 @@ impl Zones {
         self.pool.is_some_and(|pool| pool.contains(&address))
     }
 
+    /// Returns true if the service of a client lists `upstream` as its resolver.
+    pub fn forwards_to(&self, upstream: &SocketAddr) -> bool {
+        self.sources.values().filter_map(Client::forwarders).any(|list| list.contains(upstream))
+    }
+
     /// Returns the number of client addresses.
     pub fn sources_len(&self) -> usize {
         self.sources.len()
@@ -121,7 +126,7 @@ fn direct_addresses(input: &ZoneInput, client: &ContainerEntry) -> BTreeMap<Ipv4
     let others = input
         .containers
         .iter()
-        .filter(|it| it.is_ready && (client.manages_routes || is_sibling(it)));
+        .filter(|it| it.is_ready && (client.needs_direct_addresses || is_sibling(it)));
     // The client comes last, so that it wins its own slot even while a predecessor still runs.
     let attachments = others.chain([client]).flat_map(|it| it.networks.values());
     attachments.filter_map(|it| it.slot_address.zip(it.address)).collect()

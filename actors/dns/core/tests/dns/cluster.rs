@@ -214,6 +214,21 @@ fn a_container_in_a_shared_namespace_has_the_owners_addresses() {
 }
 
 #[test]
+fn a_node_without_a_firewall_is_the_last_resort() {
+    let mut cluster = webshop();
+    let all = cluster.resolve(WEB, "web A");
+    for (name, expected) in [("n2", "NOERROR | 10.81.0.2 ttl=5 | 10.81.0.66 ttl=5"), ("n1", &all)] {
+        let mut exposed = node(name);
+        exposed.facts.conditions.push(Node::FIREWALL_MISSING.to_owned());
+        cluster.state.nodes.insert(NodeId::from(name), Arc::new(exposed));
+        cluster.deliver_state();
+        assert_eq!(cluster.resolve(WEB, "web A"), expected);
+        assert_eq!(cluster.resolve(WEB, "tasks.web A"), all);
+        assert_eq!(cluster.resolve(WEB, "db A"), "NOERROR | 10.81.0.131 ttl=5");
+    }
+}
+
+#[test]
 fn an_unrelated_change_does_not_rebuild_the_zones() {
     let mut cluster = webshop();
     assert_eq!(cluster.deliver_state(), 0);
@@ -337,10 +352,14 @@ fn a_listener_is_retried_and_checked_periodically() {
     cluster.wake_at(retry);
     cluster.answer(Ok(()));
     assert_eq!(cluster.core.closed().count(), 0);
-    // Listeners are checked every five seconds, and when interfaces change.
+    // Listeners are checked every five seconds, and when a container gets an address.
     assert_eq!(cluster.core.deadline(), Some(Mono(retry + 5_000)));
-    assert_eq!(cluster.input(Input::LinksChanged), 1);
+    let address = cluster.state.blocks.values().next().unwrap().net.hosts().nth(1).unwrap();
+    let own = BTreeMap::from([("_default".to_owned(), address.to_string())]);
+    let assigned = Input::LocalAddresses([("webshop-web-0.g1".parse().unwrap(), own)].into());
+    cluster.input(assigned.clone());
     cluster.answer(Ok(()));
+    assert_eq!(cluster.input(assigned), 0);
     assert_eq!(cluster.wake_at(retry + 4_999), 0);
     assert_eq!(cluster.wake_at(retry + 5_000), 1);
     // The result for a bridge that was removed in the meantime is ignored.
