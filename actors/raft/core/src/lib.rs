@@ -7,7 +7,7 @@
 //!
 //! Only one [`Batch`] is written at a time. Meanwhile the raft node is paused and inputs wait in a
 //! bounded queue. So no message is sent before the state it depends on is durable, and the queued
-//! proposals share the next fsync (group commit).
+//! proposals share the next fsync (group commit). Only keepalives continue (`node::stall`).
 //!
 //! The leader reconciles the member list with [`Input::Roster`] by single-step changes
 //! (`membership`). Reads use ReadIndex, never a leader lease (`reads`). Incoming messages are

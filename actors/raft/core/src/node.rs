@@ -10,10 +10,12 @@ mod handle_input;
 mod members;
 mod reads;
 mod ready;
+mod stall;
 mod status;
 
 use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jaco_kit_core::{Core, Mono, Now};
 use raft::{RawNode, ReadOnlyOption, Ready};
@@ -61,6 +63,8 @@ pub struct RaftCore {
     now: Now,
     next_tick: Mono,
     tick_due: bool,
+    /// The used part of the budget for missed ticks (see `stall`).
+    stalled_for: Duration,
     is_started: bool,
     is_halted: bool,
 }
@@ -134,6 +138,7 @@ impl RaftCore {
             now: Now::default(),
             next_tick: Mono(0),
             tick_due: false,
+            stalled_for: Duration::ZERO,
             is_started: false,
             is_halted: false,
         };
@@ -331,7 +336,7 @@ impl Core for RaftCore {
         if self.needs_ticks() && now.mono >= self.next_tick {
             // Do not make up for missed ticks: after a pause the member must receive its peers'
             // messages before it times out.
-            self.tick_due = true;
+            self.queue_tick(&mut out);
             self.next_tick = now.mono.plus(self.config.tick);
         }
         self.pump(&mut out);

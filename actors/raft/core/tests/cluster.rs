@@ -9,6 +9,8 @@ mod injected_bugs;
 mod membership;
 #[path = "cluster/reads.rs"]
 mod reads;
+#[path = "cluster/stall.rs"]
+mod stall;
 mod support;
 
 use std::collections::BTreeSet;

@@ -116,7 +116,7 @@ impl RaftCore {
         self.sync_status(out);
     }
 
-    fn send(&self, messages: Vec<Message>, out: &mut Vec<Effect>) {
+    pub(super) fn send(&self, messages: Vec<Message>, out: &mut Vec<Effect>) {
         if !messages.is_empty() {
             out.push(Effect::Send(coalesce(messages, self.config.limits.message_max)));
         }

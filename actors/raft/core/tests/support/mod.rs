@@ -141,6 +141,8 @@ pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<u64, Node>,
     pub(crate) network: VecDeque<Message>,
     pub(crate) cut: BTreeSet<u64>,
+    /// Members whose disk writes `settle` leaves unfinished.
+    pub(crate) stalled: BTreeSet<u64>,
     pub(crate) now: Mono,
     pub(crate) random: Random,
     pub(crate) last_op: u64,
@@ -167,6 +169,7 @@ impl Cluster {
             nodes: nodes.collect(),
             network: VecDeque::new(),
             cut: BTreeSet::new(),
+            stalled: BTreeSet::new(),
             now: Mono(0),
             random: Random(seed),
             last_op: 0,
@@ -312,7 +315,8 @@ impl Cluster {
             let mut is_quiet = true;
             for id in &ids {
                 self.wake(*id);
-                let written = self.node(*id).finish_write();
+                let written =
+                    if self.stalled.contains(id) { None } else { self.node(*id).finish_write() };
                 let reply = self.node(*id).replies.pop_front();
                 for input in written.into_iter().chain(reply) {
                     self.step(*id, input);

@@ -1,0 +1,82 @@
+//! Leadership while disk writes stall.
+
+use std::time::Duration;
+
+use jaco_raft_core::Input;
+use jaco_raft_core::eraftpb::{Message, MessageType};
+
+use crate::support::Cluster;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns clusters with different election timeouts, each with its leader.
+fn clusters() -> impl Iterator<Item = (Cluster, u64)> {
+    (0..8).map(|seed| {
+        let mut cluster = Cluster::new(&[1, 2, 3], seed, |_| {});
+        cluster.advance(8 * SECOND);
+        let leader = cluster.leader().expect("a leader");
+        (cluster, leader)
+    })
+}
+
+#[test]
+fn stalls_of_a_few_seconds_cause_no_election_and_confirm_nothing() {
+    for (mut cluster, leader) in clusters() {
+        let status = cluster.node(leader).core.status();
+        let followers = (1..=3).filter(|id| *id != leader).collect();
+        for stalled in [vec![leader], followers, vec![1, 2, 3]] {
+            cluster.stalled.extend(stalled);
+            let (write, read) = (cluster.propose(leader, "a"), cluster.read(leader));
+            cluster.advance(4 * SECOND);
+            let node = cluster.node(leader);
+            assert!(!node.done.contains(&write) && !node.reads.contains_key(&read));
+            cluster.stalled.clear();
+            cluster.advance(5 * SECOND);
+            assert_eq!(cluster.node(leader).core.status(), status);
+            assert!(cluster.node(leader).done.contains(&write));
+        }
+        assert!(cluster.nodes.values().all(|node| node.violations.is_empty()));
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_is_replaced_before_leases_expire() {
+    for (mut cluster, old) in clusters() {
+        cluster.stalled.insert(old);
+        cluster.propose(old, "a");
+        cluster.advance(8 * SECOND);
+        let new = cluster.leader().expect("a leader");
+        assert_ne!(new, old);
+        cluster.propose(new, "b");
+        cluster.stalled.clear();
+        cluster.advance(SECOND);
+        assert!(cluster.nodes.values().all(|node| node.applied == ["a", "b"]));
+    }
+}
+
+#[test]
+fn a_leader_whose_every_write_stalls_is_replaced() {
+    for (mut cluster, old) in clusters() {
+        cluster.stalled.insert(old);
+        for _ in 0..4 {
+            cluster.propose(old, "a");
+            cluster.advance(3 * SECOND);
+            let written = cluster.node(old).finish_write();
+            cluster.step_all(old, written.into_iter().collect());
+        }
+        assert!(cluster.leader().is_some_and(|new| new != old));
+    }
+}
+
+#[test]
+fn a_term_is_not_sent_before_it_is_durable() {
+    let mut cluster = Cluster::new(&[1, 2, 3], 1, |_| {});
+    let msg_type = MessageType::MsgHeartbeat as i32;
+    let heartbeat = Message { msg_type, from: 2, to: 1, term: 5, ..Message::default() };
+    cluster.step(1, Input::PeerMessage(Box::new(heartbeat)));
+    for _ in 0..3 {
+        cluster.now = cluster.now.plus(SECOND);
+        cluster.wake(1);
+    }
+    assert_eq!(cluster.network, []);
+}
