@@ -14,8 +14,9 @@ use crate::error::Error;
 use crate::marker::Marker;
 
 const FORMAT: u64 = 1;
-/// The log is mirrored in memory, so the cache only has to hold the tree above the leaves.
-const CACHE_BYTES: usize = 4 << 20;
+/// The log is mirrored in memory, so the cache only has to hold the pages that one batch changes.
+/// redb fills any further space with a second copy of the log.
+const CACHE_BYTES: usize = 512 << 10;
 
 const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries");
 const VALUES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("values");

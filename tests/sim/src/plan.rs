@@ -199,11 +199,10 @@ impl Plan {
             think: [(MILLI, 50 * MILLI), (50 * MILLI, 800 * MILLI)][random.weighted(&[1, 3])],
             snapshots: SnapshotPolicy {
                 every_entries,
-                every_bytes: 64 << 20,
+                log_bytes_min: 64 << 20,
                 interval_min: Duration::from_millis(random.between(200, 3_000)),
                 interval_min_for_peers: Duration::from_millis(random.between(50, 1_000)),
                 trailing_entries: random.between(0, every_entries),
-                trailing_bytes: 64 << 20,
                 ..SnapshotPolicy::default()
             },
             tick: Duration::from_millis(100),

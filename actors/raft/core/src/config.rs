@@ -70,8 +70,11 @@ impl Default for Limits {
 pub struct SnapshotPolicy {
     /// Take a snapshot after this many applied entries.
     pub every_entries: u64,
-    /// Take a snapshot after this many bytes of applied entries.
-    pub every_bytes: u64,
+    /// Lower bound of the log's byte limit, which follows the size of the latest snapshot. That
+    /// many bytes of applied entries trigger a snapshot, and as many are kept for slow followers.
+    pub log_bytes_min: u64,
+    /// Upper bound of the log's byte limit.
+    pub log_bytes_max: u64,
     /// A single-node cluster takes a snapshot this long after a change, because it has no peer to
     /// recover from if its log is damaged.
     pub lone_after: Duration,
@@ -81,23 +84,21 @@ pub struct SnapshotPolicy {
     pub interval_min: Duration,
     /// Shorter minimum interval if a peer needs a snapshot, which happens once per new member.
     pub interval_min_for_peers: Duration,
-    /// Entries kept for slow followers.
+    /// Entries kept for slow followers, unless the byte limit is stricter.
     pub trailing_entries: u64,
-    /// Bytes kept for slow followers. The stricter of the two limits applies.
-    pub trailing_bytes: u64,
 }
 
 impl Default for SnapshotPolicy {
     fn default() -> SnapshotPolicy {
         SnapshotPolicy {
             every_entries: 8_192,
-            every_bytes: 64 << 20,
+            log_bytes_min: 512 << 10,
+            log_bytes_max: 64 << 20,
             lone_after: Duration::from_secs(60 * 60),
             lone_every: Duration::from_secs(24 * 60 * 60),
             interval_min: Duration::from_secs(30),
             interval_min_for_peers: Duration::from_secs(1),
             trailing_entries: 10_240,
-            trailing_bytes: 64 << 20,
         }
     }
 }

@@ -13,6 +13,8 @@ pub(crate) struct Snapshots {
     policy: SnapshotPolicy,
     entries: u64,
     bytes: u64,
+    /// Size of the latest snapshot. Zero after a restart, which at worst causes one early snapshot.
+    snapshot_bytes: u64,
     /// A peer needs a newer snapshot.
     is_demanded: bool,
     /// The last attempt failed to encode.
@@ -34,6 +36,7 @@ impl Snapshots {
             policy,
             entries: 0,
             bytes: 0,
+            snapshot_bytes: 0,
             is_demanded: false,
             needs_retry: false,
             changed: None,
@@ -81,6 +84,10 @@ impl Snapshots {
         self.taking.take_if(|meta| meta.at == at)
     }
 
+    pub(crate) fn record_size(&mut self, file: &SnapshotFile) {
+        self.snapshot_bytes = file.data.len() as u64;
+    }
+
     /// Schedules another attempt after the minimum interval.
     pub(crate) fn retry(&mut self) {
         self.needs_retry = true;
@@ -107,7 +114,7 @@ impl Snapshots {
         while keep_from > by_count + 1 {
             let Some(entry) = log.entry(keep_from - 1) else { break };
             bytes = bytes.saturating_add(size_of_entry(entry));
-            if bytes > self.policy.trailing_bytes {
+            if bytes > self.byte_limit() {
                 break;
             }
             keep_from -= 1;
@@ -119,6 +126,12 @@ impl Snapshots {
         }
     }
 
+    /// Keeps the log, which is held in memory, in proportion to the state (Ongaro's dissertation,
+    /// section 5.1.2). A follower that lags by more receives fewer bytes with a snapshot.
+    fn byte_limit(&self) -> u64 {
+        (2 * self.snapshot_bytes).max(self.policy.log_bytes_min).min(self.policy.log_bytes_max)
+    }
+
     fn not_before(&self) -> Mono {
         let SnapshotPolicy { interval_min, interval_min_for_peers, .. } = self.policy;
         let interval =
@@ -127,8 +140,7 @@ impl Snapshots {
     }
 
     fn is_due(&self) -> bool {
-        let is_long =
-            self.entries >= self.policy.every_entries || self.bytes >= self.policy.every_bytes;
+        let is_long = self.entries >= self.policy.every_entries || self.bytes >= self.byte_limit();
         (is_long || self.is_demanded || self.needs_retry) && self.is_idle()
     }
 

@@ -258,6 +258,27 @@ fn snapshots_compact_and_a_restart_goes_on_from_them() {
 }
 
 #[test]
+fn the_log_stays_in_proportion_to_the_state() {
+    // Applies 400 commands of 16 KiB. Returns the longest log and the number of snapshots.
+    let run = |state_bytes: usize, pause_ms| {
+        let mut cluster = Cluster::new(&[1], 3, |_| {});
+        let (mut longest, mut snapshots) = (0, BTreeSet::new());
+        for _ in 0..400 {
+            cluster.node(1).applied = vec!["s".repeat(state_bytes)];
+            cluster.propose(1, &"c".repeat(16 << 10));
+            cluster.advance(Duration::from_millis(pause_ms));
+            let disk = &cluster.node(1).disk;
+            longest = longest.max(disk.entries.len());
+            snapshots.insert(disk.snapshot.at);
+        }
+        (longest, snapshots.len() - 1)
+    };
+    assert!(matches!(run(0, 1_000), (60..=66, 12)), "a small state");
+    assert!(matches!(run(1 << 20, 1_000), (250..=262, 3)), "a large state");
+    assert_eq!(run(0, 50).1, 1, "a burst does not shorten the interval");
+}
+
+#[test]
 fn an_inconsistent_disk_is_named_before_the_library_panics() {
     let members = Members { voters: vec![1], learners: Vec::new() };
     let good = first_disk(&members);

@@ -63,6 +63,7 @@ impl RaftCore {
             batch.members = Some((index, self.members.clone()));
         }
         if let Some(file) = self.snapshots.taken.take() {
+            self.snapshots.record_size(&file);
             batch.trim = self.snapshots.trim(self.durable(), file.meta.at);
             batch.snapshot = Some(file);
         }
@@ -127,6 +128,7 @@ impl RaftCore {
         self.members_unsaved = None;
         self.applied = at;
         self.snapshots.reset();
+        self.snapshots.record_size(file);
         let (members, data) = (self.members.clone(), file.data.clone());
         out.push(Effect::Restore { at, members, data });
     }
