@@ -453,47 +453,20 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
     }
     let mine = checkpoint(&world).expect("the log is long enough");
     assert_eq!(mine.index, 1_024);
-    let heartbeat = |hash: &str, index| {
+    // Returns whether this member is in the minority, if a divergence is reported.
+    let mut receive = |from: &str, hash: &str, index| {
         let checkpoint = Some(Checkpoint { index, hash: hash.to_owned() });
-        Heartbeat { checkpoint, ..Heartbeat::default() }
+        let heartbeat = Heartbeat { checkpoint, ..Heartbeat::default() };
+        match &world.router.heartbeat_received(world.now(), &NodeId::from(from), &heartbeat)[..] {
+            [] => None,
+            [Step::Io(Io::Diverged { index: 1_024, is_minority, .. })] => Some(*is_minority),
+            other => panic!("{other:?}"),
+        }
     };
-    let (second, third) = (NodeId::from("n2"), NodeId::from("n3"));
-    assert!(
-        world
-            .router
-            .heartbeat_received(world.now(), &second, &heartbeat(&mine.hash, 1_024))
-            .is_empty()
-    );
-    assert!(
-        world
-            .router
-            .heartbeat_received(world.now(), &second, &heartbeat("other", 2_048))
-            .is_empty(),
-        "another index"
-    );
-    let found = |steps: Vec<Step>| match &steps[..] {
-        [Step::Io(Io::Diverged { index: 1_024, is_minority, .. })] => *is_minority,
-        other => panic!("{other:?}"),
-    };
-    assert!(
-        !found(world.router.heartbeat_received(world.now(), &second, &heartbeat("other", 1_024))),
-        "one against one"
-    );
-    assert!(
-        world
-            .router
-            .heartbeat_received(world.now(), &second, &heartbeat("other", 1_024))
-            .is_empty(),
-        "reported once"
-    );
-    assert!(
-        world
-            .router
-            .heartbeat_received(world.now(), &third, &heartbeat("a third one", 1_024))
-            .is_empty()
-    );
-    assert!(
-        found(world.router.heartbeat_received(world.now(), &third, &heartbeat("other", 1_024))),
-        "two of three"
-    );
+    assert_eq!(receive("n2", &mine.hash, 1_024), None);
+    assert_eq!(receive("n2", "other", 2_048), None, "another index");
+    assert_eq!(receive("n2", "other", 1_024), Some(false), "one against one");
+    assert_eq!(receive("n2", "other", 1_024), None, "reported once");
+    assert_eq!(receive("n3", "a third one", 1_024), None);
+    assert_eq!(receive("n3", "other", 1_024), Some(true), "two of three");
 }
