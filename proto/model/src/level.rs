@@ -10,9 +10,10 @@
 //! | 2 | 0.2.0 | `timeouts.min_rate` of routes; setting cluster time back; down times of nodes; reuse of replica indexes; node and volume management |
 //! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses|
 //! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53; stored images and credentials; endpoints and other addresses of nodes |
-//! | 5 | 0.5.0 | images built for several architectures; client addresses through userspace tunnels |
+//! | 5 | 0.5.0 | images built for several architectures; client addresses through userspace tunnels; growing the pool; all stored times follow a clock that is set back; facts cannot replace an audit event's host |
 
 use crate::command::{Command, NodeEvent};
+use crate::entity::Ipam;
 use crate::spec::{DnsMethod, RouteTimeouts};
 
 /// The highest level that this version supports.
@@ -57,6 +58,9 @@ pub const VERIFIED_AUDIT_HOST: u32 = 5;
 /// Enables [`crate::entity::ImagePin::variants`].
 pub const IMAGE_VARIANTS: u32 = 5;
 
+/// Enables the setting [`Ipam::POOL_SETTING`].
+pub const POOL_GROWTH: u32 = 5;
+
 /// Every mesh helper restores [`crate::client_address::ClientOption::Masked`].
 pub const MASKED_CLIENT_OPTION: u32 = 5;
 
@@ -91,6 +95,9 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         }
         Command::ManageNode { .. } => return Some(("cordoning, draining or labelling a node", 2)),
         Command::RemoveVolume { .. } => return Some(("removing a volume", 2)),
+        Command::ChangeSettings { set, .. } if set.contains_key(Ipam::POOL_SETTING) => {
+            return Some(("growing the address pool", POOL_GROWTH));
+        }
         Command::ChangeSettings { .. } => return Some(("changing cluster settings", 3)),
         Command::ChangeResource { .. } => {
             return Some((

@@ -100,7 +100,10 @@ fn unknown_versions_are_rejected_by_name() {
     assert_eq!(entry[..2], [8, 1], "the format is the first field");
     entry[1] = 9;
     let refused = decode_entry::<Value>(&entry);
-    assert!(matches!(refused, Err(Error::UnknownFormat { found: 9, supported: jaco_model::level::NEWEST, .. })));
+    assert!(matches!(
+        refused,
+        Err(Error::UnknownFormat { found: 9, supported: jaco_model::level::NEWEST, .. })
+    ));
 
     let s = snapshot();
     let mut bytes = encode_snapshot(&s.header, &s.sections).unwrap();

@@ -90,8 +90,8 @@ pub(crate) fn build_in(
     if artifact.is_static {
         command.args(["--target", STATIC_TARGET]);
         // A release aborts on panic and has no symbols, so nothing reads its unwind tables.
-let extra = if artifact.is_release { " -C force-unwind-tables=no" } else { "" };
-command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags() + extra);
+        let extra = if artifact.is_release { " -C force-unwind-tables=no" } else { "" };
+        command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags() + extra);
     }
     run_build(&mut command, artifact.package)
 }

@@ -26,7 +26,6 @@ const PROGRAMS: [(&str, &str); 15] = [
     ("nsenter", "util-linux"),
     ("openssl", "openssl"),
     ("pebble", "pebble"),
-    
     ("runc", "runc"),
     ("setsid", "util-linux"),
     ("unshare", "util-linux"),
@@ -39,8 +38,8 @@ const TEST_PROGRAMS: [(&str, &str); 6] = [
     ("dig", "bind9-dnsutils"),
     ("docker-registry", "docker-registry"),
     ("musl-gcc", "musl-tools"),
-// The first release needs it to build.
-("protoc", "protobuf-compiler"),
+    // The first release needs it to build.
+    ("protoc", "protobuf-compiler"),
     ("python3", "python3"),
 ];
 
@@ -129,9 +128,8 @@ mod tests {
             missing(&PROGRAMS, true, |p| p != "apparmor_parser"),
             BTreeSet::from(["apparmor"])
         );
-        let packages = missing(&PROGRAMS, false, |program| {
-            !["nsenter", "unshare", "nft"].contains(&program)
-        });
+        let packages =
+            missing(&PROGRAMS, false, |program| !["nsenter", "unshare", "nft"].contains(&program));
         assert_eq!(packages, BTreeSet::from(["nftables", "util-linux"]));
     }
 }

@@ -47,9 +47,9 @@ fn nft_understands_what_was_written() {
             assert!(listing.contains(line), "{line}\n{listing}");
         }
         // `nft` must be able to parse its own listing, and show no raw payload matches except those
-// of the client address option, for which it has no name.
-let named = listing.replace("@nh,160,32", "").replace("@nh,192,32", "");
-assert!(!named.contains("@nh") && !named.contains("@th"), "{listing}");
+        // of the client address option, for which it has no name.
+        let named = listing.replace("@nh,160,32", "").replace("@nh,192,32", "");
+        assert!(!named.contains("@nh") && !named.contains("@th"), "{listing}");
         std::fs::write(shown_file(), format!("flush ruleset\n{listing}")).unwrap();
         nft(&format!("--check --file {}", shown_file()));
         std::fs::remove_file(shown_file()).unwrap();

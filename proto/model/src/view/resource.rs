@@ -58,8 +58,8 @@ pub struct ProjectFiles {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<String, super::EngineImage>,
     /// For an image that was built for several architectures, the references of the other builds.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub variants: BTreeMap<String, Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variants: Option<BTreeMap<String, Vec<String>>>,
     /// The caller's credentials for the registries of the images.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub logins: Vec<super::Login>,
