@@ -9,25 +9,29 @@ use jaco_manifest::{Build, Loaded};
 use jaco_model::entity::Node;
 use jaco_model::name::repository;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::view::{NodeView, NodesView, ProjectFiles};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::view::{ClusterView, DocumentsRequest, EngineImage, NodeView, NodesView};
+use jaco_model::{ErrorCode, Fault, level};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
 
-/// The references of the built images, each with those of its builds for other platforms.
+/// Images of the caller's engine, by reference.
+type Images = BTreeMap<String, EngineImage>;
+
+/// The references of the built images, each with its builds for other platforms.
 #[derive(Default)]
-pub(crate) struct Built(BTreeMap<String, Vec<String>>);
+pub(crate) struct Built(BTreeMap<String, Images>);
 
 impl Built {
-    pub(crate) fn add_to(self, client: &Client, project: &mut ProjectFiles) {
-        for (reference, variants) in self.0 {
+    pub(crate) fn add_to(&self, documents: &mut DocumentsRequest) {
+        let Some(project) = &mut documents.project else { return };
+        for (reference, variants) in &self.0 {
             // A fully cached build may keep its old tag time, but its image must still be used.
             project.images.entry(reference.clone()).and_modify(|it| it.tagged_at = None);
             if !variants.is_empty() {
-                let references = variants.iter().map(String::as_str).collect();
-                project.images.extend(Docker { client, host: None }.images(&references));
-                project.variants.insert(reference, variants);
+                project.images.extend(variants.clone());
+                project.variants.insert(reference.clone(), variants.keys().cloned().collect());
             }
         }
     }
@@ -46,9 +50,11 @@ pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Resu
     let Some(spec) = &checked.outcome.spec else { return Ok(built) };
     let nodes = client.call_once::<NodesView>(&Call::get("/v1/nodes"));
     let nodes: Vec<_> = nodes.into_iter().flat_map(|it| it.nodes).map(node_of).collect();
+    let cluster = client.call_once::<ClusterView>(&Call::get("/v1/cluster"));
+    let level = cluster.ok().and_then(|it| it.features).map_or(1, |it| it.level);
     for service in spec.services.values() {
         let Some(build) = checked.outcome.builds.get(&service.name) else { continue };
-        let targets = targets(spec, service, &nodes);
+        let targets = targets(spec, service, &nodes, level);
         for target in &targets {
             notice(globals, &format!("Building {}", target.tag));
             run(globals, &checked.loaded, target, build).map_err(|error| {
@@ -59,7 +65,7 @@ pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Resu
                 }
             })?;
         }
-        let variants = targets.into_iter().skip(1).map(|it| it.tag).collect();
+        let variants = variants(client, service, &targets)?;
         built.0.insert(service.container.image.clone(), variants);
     }
     Ok(built)
@@ -75,7 +81,12 @@ fn node_of(view: NodeView) -> Node {
 }
 
 /// Returns the builds of a service. The first has the image's name, the others `<tag>-<arch>`.
-fn targets(spec: &DeploymentSpec, service: &ServiceSpec, nodes: &[Node]) -> Vec<Target> {
+fn targets(
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+    nodes: &[Node],
+    level: u32,
+) -> Vec<Target> {
     let image = &service.container.image;
     // A worker often runs the image that another service builds.
     let users = || spec.services.values().filter(|it| it.container.image == *image);
@@ -88,7 +99,9 @@ fn targets(spec: &DeploymentSpec, service: &ServiceSpec, nodes: &[Node]) -> Vec<
         .map(|node| &node.facts.platform.arch)
         .filter(|arch| !arch.is_empty())
         .collect();
-    if service.container.platform.is_some() || architectures.is_empty() {
+    // An older cluster would run the first build on all nodes, and an older daemon rejects variants.
+    let is_unsupported = architectures.len() > 1 && level < level::IMAGE_VARIANTS;
+    if service.container.platform.is_some() || architectures.is_empty() || is_unsupported {
         return vec![Target { tag: image.clone(), platform: service.container.platform.clone() }];
     }
     let default_tag = if repository(image) == image { ":latest" } else { "" };
@@ -99,7 +112,30 @@ fn targets(spec: &DeploymentSpec, service: &ServiceSpec, nodes: &[Node]) -> Vec<
     architectures.into_iter().enumerate().map(target).collect()
 }
 
-fn build_failed(service: &ServiceSpec, error: &io::Error) -> Fault {
+/// Returns the images of all targets but the first.
+///
+/// Fails if a target has another platform than requested. The cache of Docker's legacy builder
+/// ignores the platform, and so does a base image that exists for only one.
+fn variants(client: &Client, service: &ServiceSpec, targets: &[Target]) -> Result<Images, Fault> {
+    let [first, _, ..] = targets else { return Ok(Images::new()) };
+    let tags = targets.iter().map(|it| it.tag.as_str()).collect();
+    let mut images = Docker { client, host: None }.images(&tags);
+    for Target { tag, platform } in targets {
+        let found = images.get(tag).map(|it| format!("linux/{}", it.arch));
+        if let Some(wanted) = platform
+            && found != *platform
+        {
+            let hint =
+                "use BuildKit (docker-buildx) and multi-platform base images, or set `platform`";
+            let reason = format!("{tag} was not built for {wanted}");
+            return Err(build_failed(service, &reason).with("hint", hint));
+        }
+    }
+    images.remove(&first.tag);
+    Ok(images)
+}
+
+fn build_failed(service: &ServiceSpec, error: &dyn Display) -> Fault {
     let message =
         format!("docker build for service {}: {error}; nothing was applied", service.name);
     Fault::new(ErrorCode::DockerError, message).with("op", "build").with("service", &service.name)

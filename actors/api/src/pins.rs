@@ -61,10 +61,7 @@ impl Pins {
                     Some(_) => built_variants(&caller, &image.pin)
                         .map(|(_, it)| (it.arch.clone(), it.id.clone()))
                         .collect(),
-                    // An apply without a build keeps the variants of an unchanged image.
-                    None => {
-                        old.filter(|it| it.digest == image.pin.digest).unwrap_or_default().variants
-                    }
+                    None => known_variants(state, old.as_ref(), &image.pin.digest),
                 };
             }
             found.insert(name.clone(), image);
@@ -146,7 +143,7 @@ impl Pins {
     fn with_variants(&self) -> impl Iterator<Item = (&ServiceName, ResolvedImage)> {
         self.found.iter().flat_map(|(name, found)| {
             let variants = built_variants(&self.caller, &found.pin)
-                .filter(|(_, image)| found.pin.variants.contains_key(&image.arch))
+                .filter(|(_, image)| found.pin.variants.get(&image.arch) == Some(&image.id))
                 .map(|(tag, image)| {
                     ImagePin { reference: tag.clone(), ..found.pin.for_arch(&image.arch) }.into()
                 });
@@ -164,6 +161,22 @@ fn built_variants<'a>(
     references.filter_map(|it| caller.images.get_key_value(it))
 }
 
+/// Returns the variants that an earlier apply has built with an image. After a rollback, or for a
+/// new service, they are in another revision than the `current` pin.
+fn known_variants(
+    state: &State,
+    current: Option<&ImagePin>,
+    digest: &str,
+) -> BTreeMap<String, String> {
+    let has_them = |pin: &&ImagePin| pin.digest == digest && !pin.variants.is_empty();
+    let kept = state
+        .revisions
+        .values()
+        .filter_map(|it| Some((it.applied_at, it.images.values().find(has_them)?)));
+    let newest = kept.max_by_key(|(at, _)| *at).map(|(_, pin)| pin);
+    current.filter(has_them).or(newest).map(|pin| pin.variants.clone()).unwrap_or_default()
+}
+
 /// Returns a warning if some node cannot use the cluster's copy of an image.
 fn availability_warning(state: &State, service: &ServiceSpec, pin: &ImagePin) -> Option<String> {
     if pin.local && state.feature_level() < level::COMPOSE && state.nodes.len() > 1 {
@@ -173,7 +186,9 @@ fn availability_warning(state: &State, service: &ServiceSpec, pin: &ImagePin) ->
             pin.reference
         ));
     }
-    let arch = &state.images.get(&pin.digest)?.arch;
+    // `platform` already keeps the service off the other nodes.
+    let arch =
+        &state.images.get(&pin.digest).filter(|_| service.container.platform.is_none())?.arch;
     let node = state
         .nodes
         .values()

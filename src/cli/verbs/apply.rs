@@ -92,9 +92,7 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let built =
         if verb.build { build::all(globals, &client, &checked)? } else { build::Built::default() };
     let mut documents = upload::project(&client, &checked, volumes)?;
-    if let Some(project) = &mut documents.project {
-        built.add_to(&client, project);
-    }
+    built.add_to(&mut documents);
     let request = ApplyRequest {
         origin,
         documents,

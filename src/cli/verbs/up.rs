@@ -54,10 +54,9 @@ pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
     let client = Client::new(globals)?;
     super::apply::confirm_routes(globals, &client, &checked)?;
     let dir = state_dir(&verb, &checked.loaded.compose_dir)?;
-    if verb.build {
-        build::all(globals, &client, &checked)?;
-    }
-    let session = Session { verb, dir, checked };
+    let built =
+        if verb.build { build::all(globals, &client, &checked)? } else { build::Built::default() };
+    let session = Session { verb, dir, checked, built };
     if has_member(&client)? {
         return session.run_in_cluster(globals, &client);
     }
@@ -80,6 +79,7 @@ struct Session {
     /// The state directory.
     dir: PathBuf,
     checked: Checked,
+    built: build::Built,
 }
 
 impl Session {
@@ -141,7 +141,8 @@ impl Session {
     fn apply(&self, globals: &Globals, client: &Client) -> Result<AppliedView, Failure> {
         let volumes =
             upload::volume_choice([self.verb.adopt_volumes, self.verb.new_volumes, false])?;
-        let documents = upload::project(client, &self.checked, volumes)?;
+        let mut documents = upload::project(client, &self.checked, volumes)?;
+        self.built.add_to(&mut documents);
         let request = ApplyRequest {
             documents,
             origin: origin::of(&self.checked.loaded.compose_dir),

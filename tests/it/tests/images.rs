@@ -2,13 +2,14 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::image_builds::{all_run, build, everywhere};
-use jaco_it::{Cluster, Run, Stack, with_cluster};
-use jaco_lab::{Program, Server};
+use jaco_it::{Cluster, Run, Stack, probe, with_cluster};
+use jaco_lab::{Program, Server, until};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 /// Port 5001 has a namespace for each user; 5002 is a mirror of Docker Hub.
 const REGISTRY_PROXY_CONF: &str = r#"
@@ -29,6 +30,25 @@ http {
         }
     }
     server { listen 5002; location / { proxy_pass http://127.0.0.1:5000; } }
+}
+"#;
+/// Makes an amd64 engine report 386. The TCP port only signals that nginx has started.
+const ENGINE_PROXY_CONF: &str = r#"
+daemon off; master_process off; pid DIR/pid; events {}
+http {
+    access_log off;
+    client_body_temp_path DIR; proxy_temp_path DIR; fastcgi_temp_path DIR; scgi_temp_path DIR; uwsgi_temp_path DIR;
+    proxy_http_version 1.1; proxy_buffering off; proxy_read_timeout 1h; client_max_body_size 0;
+    upstream engine { server unix:SOCKET; }
+    server {
+        listen unix:SOCKET.386;
+        location / { proxy_pass http://engine; }
+        location ~ /version$ {
+            proxy_pass http://engine;
+            sub_filter '"Arch":"amd64"' '"Arch":"386"'; sub_filter_types *; sub_filter_once off;
+        }
+    }
+    server { listen 127.0.0.1:5003; return 204; }
 }
 "#;
 const USERS: &str = "red:{PLAIN}red-secret\nblue:{PLAIN}blue-secret\nAWS:{PLAIN}aws-secret\n";
@@ -67,8 +87,8 @@ fn every_node_gets_its_image() -> Result<()> {
         setup.a_pin_survives_a_moved_tag_and_a_rate_limit(&red)?;
         let directories = c.nodes().iter().map(jaco_it::Node::daemon_dir);
         Run::of(Command::new("grep").args(["-rlE", "(red|blue|aws)-secret"]).args(directories))?
-            .exits(1)
-            .map(drop)
+            .exits(1)?;
+        each_node_runs_the_build_of_its_architecture(c)
     })
 }
 
@@ -270,6 +290,66 @@ impl Setup<'_> {
     fn requests(&self) -> Result<String> {
         Ok(fs::read_to_string(self.dir.join("access.log"))?)
     }
+}
+
+fn each_node_runs_the_build_of_its_architecture(c: &mut Cluster) -> Result<()> {
+    let _proxy = report_386(c, 1)?;
+    let at_once = json!({ "monitor": "0s", "parallelism": 0 });
+    let deploy = json!({ "mode": "global", "update_config": at_once, "rollback_config": at_once });
+    let app = probe(
+        json!({ "image": null, "pull_policy": null, "build": ".", "network_mode": "none", "deploy": deploy }),
+    );
+    let stack = Stack::new("mixed", json!({ "services": { "app": app } }))?;
+    fs::copy(c.probe(), stack.dir().join("probe"))?;
+    let runs = |version: &str| {
+        all_run(c, &stack, version)?;
+        for (node, arch) in c.nodes().iter().zip(["amd64", "386", "amd64"]) {
+            let container = node.engine().inspect(&node.container("mixed", "app")?.id)?;
+            let id = container["Image"].as_str().context("its image")?;
+            let image = node.engine().get(&format!("/images/{id}/json"))?;
+            ensure!(image["Architecture"] == arch, "{}: {image}", node.name());
+        }
+        Ok(())
+    };
+
+    // The first builds are uploaded from another engine, and the second are in the node's own.
+    for (version, builder) in [("one", 2), ("two", 0)] {
+        let dockerfile =
+            format!("FROM scratch\nCOPY probe /\nLABEL file={version}\nENTRYPOINT [\"/probe\"]\n");
+        fs::write(stack.dir().join("Dockerfile"), dockerfile)?;
+        let mut apply = c.node(0).command(&["apply", "--build", &stack.path(), "--timeout", "60s"]);
+        // The distribution's client has BuildKit, which a static one lacks.
+        apply
+            .env("PATH", format!("/usr/bin:{}", std::env::var("PATH")?))
+            .env("DOCKER_BUILDKIT", "1");
+        Run::of(apply.env("DOCKER_HOST", c.node(builder).host().docker_host()))?.exits(0)?;
+        runs(version)?;
+    }
+    let plan = c.node(0).ok(&["plan", &stack.path()])?;
+    ensure!(plan["from_revision"] == plan["to_revision"], "{plan}");
+    c.node(0).ok(&["image", "prune", "--all-unused", "--yes"])?;
+    c.node(0).ok(&["rollback", "mixed", "--timeout", "60s"])?;
+    runs("one")?;
+    c.node(0).ok(&["apply", &stack.path(), "--timeout", "60s"])?;
+    runs("two")
+}
+
+/// Restarts a node's daemon behind the proxy of [`ENGINE_PROXY_CONF`].
+fn report_386(c: &mut Cluster, node: usize) -> Result<Server> {
+    let host = c.node(node).host().clone();
+    let conf = ENGINE_PROXY_CONF
+        .replace("DIR", &host.data_dir().display().to_string())
+        .replace("SOCKET", &host.docker_socket().display().to_string());
+    let proxy = Server::start(&host, &Program::fetch("nginx", "nginx")?, &["-c"], &conf, 5003)?;
+    let daemon = c.node_mut(node).daemon();
+    daemon.stop()?;
+    daemon.set_env("JACO_DOCKER_HOST", &format!("{}.386", host.docker_host()));
+    daemon.start_again()?;
+    until("the new architecture", Duration::from_secs(60), || {
+        let view = c.node(0).view()?;
+        Ok((jaco_it::row_of(&view, host.name())["platform"]["arch"] == "386").then_some(()))
+    })?;
+    c.healthy(&[0, 1, 2]).map(|_| proxy)
 }
 
 fn column<'a>(rows: &'a Value, field: &str) -> Vec<&'a str> {
