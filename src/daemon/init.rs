@@ -3,8 +3,8 @@
 
 use crate::daemon::boot::Error;
 use crate::daemon::config::Config;
-use crate::daemon::logging;
 use crate::daemon::membership::CERTIFICATE_TTL;
+use crate::daemon::{inventory, logging};
 use ipnet::Ipv4Net;
 use jaco_kit::{Clock, Entropy};
 use jaco_model::command::{Command, Envelope, InitCluster};
@@ -55,7 +55,7 @@ pub(crate) fn create_cluster(
         created_at_ms: now.0,
     };
     let (pool, pool_reason) = pool(config)?;
-    let plan = Ipam { pool, block_prefix: config.block_prefix };
+    let plan = Ipam { pool, block_prefix: config.block_prefix, mesh: None };
     let hostname = node_name(config);
     let cluster_id = ClusterId::new(uuid_text(cluster));
     let name = name.unwrap_or_else(|| hostname.to_string());
@@ -99,7 +99,7 @@ pub(crate) fn create_cluster(
 /// Picks the address pool. If the default overlaps a network of this host, returns another pool and
 /// the reason. An explicitly configured pool is never replaced.
 fn pool(config: &Config) -> Result<(Ipv4Net, Option<String>), Error> {
-    let mut in_use = match jaco_netmesh::in_use() {
+    let in_use = match inventory::host_networks() {
         Ok(in_use) => in_use,
         Err(error) => {
             let error = logging::chain(&error);
@@ -107,11 +107,6 @@ fn pool(config: &Config) -> Result<(Ipv4Net, Option<String>), Error> {
             return Ok((config.ipam_pool, None));
         }
     };
-    // Networks behind the default route show up only as the remote ends of open connections.
-    for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
-        let table = std::fs::read_to_string(table).unwrap_or_default();
-        in_use.extend(jaco_netmesh_core::connected_peers(&table, &in_use));
-    }
     choose_pool(config.ipam_pool, config.has_ipam_pool, &in_use)
 }
 

@@ -1,12 +1,14 @@
-//! Checks which volumes and paths exist on a node, so that an apply can find existing data.
+//! Checks which volumes, paths and networks exist on a node, before an apply or a growth of the pool.
 
 use crate::daemon::hub::StatusChannels;
 use crate::daemon::membership::internal;
 use jaco_api::{BoxFuture, Inventory, InventoryRequest};
 use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_netmesh_core::InUse;
 use jaco_runtime::Engine;
 use jaco_runtime::engine_unavailable;
 use jaco_wire::peer::Method;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Timeout per host and per path, because a dead network file system blocks forever.
@@ -17,9 +19,18 @@ pub(crate) async fn local(
     engine: Option<Engine>,
     request: InventoryRequest,
 ) -> Result<Inventory, Fault> {
-    let (engine, mut found) = (engine.ok_or_else(engine_unavailable)?, Inventory::default());
+    let mut found = Inventory::default();
+    if let Some((old, new)) = request.pool_growth {
+        let listed = tokio::task::spawn_blocking(host_networks).await.map_err(internal)?;
+        let mut in_use = listed.map_err(internal)?;
+        // Containers also have open connections to this host.
+        in_use.retain(|other| !old.pool.contains(&other.net));
+        found.pool_conflict = jaco_netmesh_core::conflict(new.pool, &in_use).map(InUse::to_string);
+    }
     for name in request.volumes {
         let in_use = engine
+            .as_ref()
+            .ok_or_else(engine_unavailable)?
             .is_volume_in_use(&name)
             .await
             .map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
@@ -31,6 +42,17 @@ pub(crate) async fn local(
         }
     }
     Ok(found)
+}
+
+/// Returns the prefixes that this host uses outside JACO. It blocks.
+pub(crate) fn host_networks() -> Result<BTreeSet<InUse>, jaco_netmesh::Error> {
+    let mut in_use = jaco_netmesh::in_use()?;
+    // Networks behind the default route show up only as the remote ends of open connections.
+    for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
+        let table = std::fs::read_to_string(table).unwrap_or_default();
+        in_use.extend(jaco_netmesh_core::connected_peers(&table, &in_use));
+    }
+    Ok(in_use)
 }
 
 /// Requests the inventory of a peer.

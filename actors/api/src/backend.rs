@@ -3,7 +3,7 @@
 use crate::admission::Admission;
 use futures_util::Stream;
 use jaco_model::command::{ApplyDeployment, Envelope, Reply};
-use jaco_model::entity::Instance;
+use jaco_model::entity::{Instance, Ipam};
 use jaco_model::view::{
     InitView, JoinRequest, JoinTokenView, JoinView, LogLine, PlanView, SettingsView, VersionView,
     WhyQuestion, WhyView,
@@ -71,7 +71,7 @@ pub struct Requester {
     pub os_user: Option<String>,
 }
 
-/// Volumes and paths to look for on a node.
+/// Volumes, paths and networks to look for on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct InventoryRequest {
@@ -79,6 +79,8 @@ pub struct InventoryRequest {
     pub volumes: BTreeSet<String>,
     /// Absolute paths.
     pub paths: BTreeSet<String>,
+    /// The current and the proposed address pool.
+    pub pool_growth: Option<(Ipam, Ipam)>,
 }
 
 /// A node's response to an [`InventoryRequest`].
@@ -89,6 +91,8 @@ pub struct Inventory {
     pub volumes: BTreeMap<String, bool>,
     /// True for each path that exists. Paths that the daemon cannot access are omitted.
     pub paths: BTreeMap<String, bool>,
+    /// A network that the proposed pool would hide, such as `10.70.0.0/16 on eth1`.
+    pub pool_conflict: Option<String>,
 }
 
 /// The rest of the daemon. One value serves all requests, from any thread.
@@ -134,7 +138,7 @@ pub trait Backend: Send + Sync + 'static {
     /// This node's content store.
     fn content(&self) -> Result<&jaco_content::Store, Fault>;
 
-    /// Checks which of the requested volumes and paths exist on `node`.
+    /// Checks which of the requested volumes, paths and networks exist on `node`.
     fn inventory(
         &self,
         node: &NodeId,

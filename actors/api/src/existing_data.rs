@@ -37,6 +37,7 @@ pub(crate) async fn apply_to_spec(
             .filter_map(Mount::bind_source)
             .map(str::to_owned)
             .collect(),
+        pool_growth: None,
     };
     if request == InventoryRequest::default() {
         return Ok(Vec::new());

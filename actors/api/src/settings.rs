@@ -1,12 +1,16 @@
 //! Handlers for `/v1/cluster/settings`.
 
+use crate::backend::InventoryRequest;
 use crate::context::Api;
 use crate::request::{RequestContext, parse_body};
 use crate::response::ApiResult;
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data};
+use futures_util::future::join_all;
 use jaco_model::command::Command;
-use jaco_model::view::{ChangeSettingsRequest, SettingsView};
+use jaco_model::entity::{Ipam, NodeStatus};
+use jaco_model::view::{ChangeSettingsRequest, SettingView, SettingsView};
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 
 /// `GET /v1/cluster/settings`
@@ -25,7 +29,10 @@ pub(crate) async fn change(
     api.state()?;
     let removed = remove.iter().map(|key| (key, None));
     for (key, value) in set.iter().map(|(key, value)| (key, Some(value.as_str()))).chain(removed) {
-        api.backend.check_setting(key, value)?;
+        match key.as_str() {
+            Ipam::POOL_SETTING => check_pool(&api, value).await?,
+            _ => api.backend.check_setting(key, value)?,
+        }
     }
     let requested: Vec<String> = set.keys().chain(&remove).cloned().collect();
     api.propose(&request, Command::ChangeSettings { set, remove }).await?;
@@ -34,12 +41,41 @@ pub(crate) async fn change(
     Ok(HttpResponse::Ok().json(view))
 }
 
+/// Rejects a pool that conflicts with a network of any node that is not down. Growth cannot be
+/// undone, so each of them must respond.
+async fn check_pool(api: &Api, value: Option<&str>) -> ApiResult<()> {
+    let Some(value) = value else {
+        let fault = Fault::new(ErrorCode::ValidationFailed, "the pool can only grow, not be reset");
+        return Err(fault.with("field", Ipam::POOL_SETTING).with("reason", "range").into());
+    };
+    let state = api.read(true).await?;
+    let (old, new) = (state.ipam(), state.grown_ipam(value)?);
+    if old == new {
+        return Ok(());
+    }
+    let request = InventoryRequest { pool_growth: Some((old, new)), ..InventoryRequest::default() };
+    let nodes = || state.nodes.values().filter(|node| node.status != NodeStatus::Down);
+    let responses = join_all(nodes().map(|node| api.backend.inventory(&node.id, &request))).await;
+    for (node, response) in nodes().zip(responses) {
+        let hint = "the routes of each node are checked first; retry when it is ready or down";
+        if let Some(other) = response.map_err(|fault| fault.with("hint", hint))?.pool_conflict {
+            let message = format!("the pool {} overlaps {other} of {}", new.pool, node.name);
+            let fault = Fault::new(ErrorCode::PoolConflict, message);
+            return Err(fault.with("pool", new.pool).with("host", &node.name).into());
+        }
+    }
+    Ok(())
+}
+
 fn show(api: &Api, state: &State) -> ApiResult<SettingsView> {
     let Some(cluster) = &state.cluster else { return Ok(SettingsView::default()) };
     let mut view = api.backend.settings(&cluster.settings)?;
-    // The cluster stores this setting from `cluster init` on, so the local value never applies.
+    // The cluster stores these settings from `cluster init` on, so the local values never apply.
     if let Some(limit) = view.settings.get_mut("history_limit") {
         (limit.value, limit.source) = (cluster.history_limit.to_string(), "cluster".to_owned());
     }
+    let (value, source) = (state.pool().to_string(), "cluster".to_owned());
+    let pool = SettingView { value, source, at_restart: false };
+    view.settings.insert(Ipam::POOL_SETTING.to_owned(), pool);
     Ok(view)
 }

@@ -71,9 +71,11 @@ impl Script {
             "#" => String::new(),
             "nodes" => {
                 let plan = match words.get(1..) {
-                    Some([pool, prefix]) => {
-                        Ipam { pool: pool.parse().unwrap(), block_prefix: prefix.parse().unwrap() }
-                    }
+                    Some([pool, prefix]) => Ipam {
+                        pool: pool.parse().unwrap(),
+                        block_prefix: prefix.parse().unwrap(),
+                        mesh: None,
+                    },
                     _ => Ipam::default(),
                 };
                 self.world = World::with_ipam(words[0].parse().unwrap(), Some(plan));

@@ -323,7 +323,10 @@ pub(crate) fn fix_for(code: ErrorCode, replica: &ReplicaId) -> String {
         ErrorCode::CannotSatisfyHostPlacement => {
             "bring the node back, or change `hosts`".to_owned()
         }
-        ErrorCode::SubnetPoolExhausted | ErrorCode::NetworkBlockFull => {
+        ErrorCode::SubnetPoolExhausted => {
+            "remove unused networks, or run `jaco cluster set ipam_pool=<superset>`".to_owned()
+        }
+        ErrorCode::NetworkBlockFull => {
             "remove networks that are not needed, or spread the service over more nodes".to_owned()
         }
         ErrorCode::DependsOnUnmet => "run `jaco why` on the service it is waiting for".to_owned(),

@@ -13,6 +13,7 @@
 //! | 5 | 0.5.0 | images built for several architectures; client addresses through userspace tunnels |
 
 use crate::command::{Command, NodeEvent};
+use crate::entity::Ipam;
 use crate::spec::{DnsMethod, RouteTimeouts};
 
 /// The highest level that this version supports.
@@ -51,6 +52,9 @@ pub const COMPOSE: u32 = 4;
 /// Enables [`crate::entity::ImagePin::variants`].
 pub const IMAGE_VARIANTS: u32 = 5;
 
+/// Enables the setting [`Ipam::POOL_SETTING`].
+pub const POOL_GROWTH: u32 = 5;
+
 /// Every mesh helper restores [`crate::client_address::ClientOption::Masked`].
 pub const MASKED_CLIENT_OPTION: u32 = 5;
 
@@ -85,6 +89,9 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         }
         Command::ManageNode { .. } => return Some(("cordoning, draining or labelling a node", 2)),
         Command::RemoveVolume { .. } => return Some(("removing a volume", 2)),
+        Command::ChangeSettings { set, .. } if set.contains_key(Ipam::POOL_SETTING) => {
+            return Some(("growing the address pool", POOL_GROWTH));
+        }
         Command::ChangeSettings { .. } => return Some(("changing cluster settings", 3)),
         Command::ChangeResource { .. } => {
             return Some((

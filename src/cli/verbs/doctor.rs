@@ -153,8 +153,7 @@ fn addresses(view: &ClusterView) -> Option<Check> {
     Some(match used < POOL_NEARLY_FULL {
         true => Check::ok("addresses", message),
         false => {
-            let hint =
-                "remove deployments or networks that are not needed, or put them on fewer nodes";
+            let hint = "run `jaco cluster set ipam_pool=<superset>`, or remove unused deployments";
             Check::warn("addresses", message, hint)
         }
     })

@@ -23,6 +23,9 @@ const LEAK_MS: u64 = 3_000;
 /// Required leak-free period after the firewall is restored.
 const CLOSED: Duration = Duration::from_secs(2);
 
+/// Longest pause in a flow that still counts as uninterrupted on a slow machine.
+const GAP_MS: u64 = 2_000;
+
 /// Duration of the partition.
 const CUT: Duration = Duration::from_secs(8);
 
@@ -55,6 +58,8 @@ fn all_faults(m: &mut Matrix<'_>) -> Result<()> {
     m.under_watch("partition", 0, partition)?;
     m.under_watch("engine restarted", 0, engine_restarted)?;
     m.under_watch("engine killed", 0, engine_killed)?;
+    // An engine cannot create networks after its chains were flushed, so this step is earlier.
+    the_pool_grows_downwards(m)?;
     nothing_went_in_clear(m.cluster)?;
     // These come last because, without the table, outgoing packets are not masqueraded.
     m.under_watch("table deleted", LEAK_MS, table_deleted)?;
@@ -97,8 +102,8 @@ fn watch_the_wire(c: &Cluster) -> Result<()> {
     let rules = format!(
         "table inet wire {{\n counter bare {{ }}\n chain out {{\n \
          type filter hook postrouting priority 400; policy accept;\n \
-         {outside} ip saddr 10.80.0.0/12 counter name bare\n \
-         {outside} ip daddr 10.80.0.0/12 counter name bare\n }}\n}}"
+         {outside} ip saddr 10.64.0.0/11 counter name bare\n \
+         {outside} ip daddr 10.64.0.0/11 counter name bare\n }}\n}}"
     );
     for node in ALL {
         Run::of(c.node(node).host().command("nft").arg(&rules))?.exits(0)?;
@@ -211,4 +216,32 @@ fn leaks_are_detected_without_a_firewall(m: &mut Matrix<'_>) -> Result<()> {
     let closed = Duration::from_millis(report.closed_ms);
     ensure!(closed >= CLOSED, "open until {closed:?} before the end:\n{}", report.leaks.join("\n"));
     Ok(())
+}
+
+fn the_pool_grows_downwards(m: &mut Matrix<'_>) -> Result<()> {
+    let grow = |pool| ["cluster", "set", "ipam_pool", pool];
+    let host = m.cluster.node(2).host();
+    Run::of(host.command("ip").args(["route", "add", "10.100.0.0/24", "dev", "lo"]))?.exits(0)?;
+    let error = m.cluster.node(0).fails(1, &grow("10.64.0.0/10"))?;
+    ensure!(error["code"] == "pool_conflict" && error["details"]["host"] == host.name(), "{error}");
+
+    let before = (m.cluster.start_times("alpha")?, m.topology.nodes.clone());
+    let report =
+        m.under_watch("pool grown", 0, |m| m.cluster.node(0).ok(&grow("10.64.0.0/11")).map(drop))?;
+    ensure!(report.outage.as_ref().is_none_or(|(ms, _)| *ms < GAP_MS), "{report:?}");
+
+    let daemon = m.cluster.node_mut(1).daemon();
+    daemon.stop()?;
+    daemon.set_env("JACO_IPAM_POOL", "10.80.0.0/12");
+    daemon.start_again()?;
+    m.cluster.healthy(&ALL)?;
+    let web = echo(&json!({ "deploy": { "replicas": 3 } }));
+    let stack = Stack::new("gamma", json!({ "services": { "web": web } }))?;
+    m.cluster.node(1).ok(&["apply", &stack.path()])?;
+    let added = m.cluster.containers("gamma")?;
+    ensure!(added.iter().all(|(_, it)| it.address.starts_with("10.64.")), "{added:?}");
+    let nodes = Matrix::new(m.cluster, &ALL, &["alpha", "gamma"])?.topology.nodes;
+    ensure!(before == (m.cluster.start_times("alpha")?, nodes), "changed: {before:?}");
+    m.cluster.node(1).ok(&["delete", "gamma", "--yes"])?;
+    m.settle()
 }

@@ -1,9 +1,9 @@
 //! Cluster-wide commands: initialisation, settings and the feature level.
 
 use super::node::invalid;
-use super::{Tx, address, volume};
+use super::{Tx, address, slot_address, volume};
 use jaco_model::command::{InitCluster, Reply};
-use jaco_model::entity::{ClusterMeta, Node, NodeStatus};
+use jaco_model::entity::{ClusterMeta, Ipam, Node, NodeStatus};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, level};
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +67,7 @@ pub(super) fn raise_feature_level(tx: &mut Tx<'_>, level: u32) -> Result<Reply, 
         // Backfill the data that lower levels do not record.
         backfill_down_times(tx);
         volume::assign_all_owners(tx);
-        super::slot_address::allocate_all(tx);
+        slot_address::allocate_all(tx);
         tx.events.push(Event::ClusterChanged);
         tx.audit("feature_level_raised", &[("level", level.to_string())]);
     }
@@ -116,10 +116,20 @@ pub(super) fn change_settings(
         next.history_limit = limit.unwrap_or_default();
         check_history_limit(next.history_limit)?;
     }
+    if tx.state.feature_level() >= level::POOL_GROWTH
+        && let Some(pool) = next.settings.remove(Ipam::POOL_SETTING)
+    {
+        next.ipam = Some(tx.state.grown_ipam(&pool)?);
+    }
     if next == *cluster {
         return Ok(Reply::Done);
     }
+    let has_grown = next.ipam != cluster.ipam;
     tx.state.put_cluster(next);
+    if has_grown {
+        // Slots that were placed while the pool was exhausted have no address.
+        slot_address::allocate_all(tx);
+    }
     tx.events.push(Event::ClusterChanged);
     let set = set.iter().map(|(key, value)| format!("{key}={value}"));
     let changed = set.chain(remove.iter().map(|key| format!("{key}-")));

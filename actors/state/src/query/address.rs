@@ -4,9 +4,10 @@ use super::last_apply_at;
 use crate::{FreeBlocks, State};
 use imbl::OrdSet;
 use ipnet::Ipv4Net;
-use jaco_model::entity::{Block, Instance, Ipam, Scope, ScopeRecord};
-use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
+use jaco_model::entity::{Block, Instance, Ipam, NodeFacts, Scope, ScopeRecord};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs, level};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// Time for which a block is kept after the last replica of its scope has left the node.
@@ -29,6 +30,44 @@ impl State {
     /// Returns the range of the nodes' mesh addresses.
     pub fn mesh_range(&self) -> Ipv4Net {
         self.ipam().mesh_range()
+    }
+
+    /// Returns the IPAM configuration with the pool grown to the prefix in `text`.
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed` unless it is a valid superset of the pool, and `pool_conflict` if it adds
+    /// the address of a node.
+    pub fn grown_ipam(&self, text: &str) -> Result<Ipam, Fault> {
+        let invalid = |message: String, reason: &str| {
+            let fault = Fault::new(ErrorCode::ValidationFailed, message);
+            fault.with("field", Ipam::POOL_SETTING).with("reason", reason)
+        };
+        let Some(old) = self.cluster.as_ref().and_then(|cluster| cluster.ipam) else {
+            return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no pool yet"));
+        };
+        let Ok(pool) = text.parse::<Ipv4Net>() else {
+            return Err(invalid(format!("the pool {text:?} is not an IPv4 prefix"), "format"));
+        };
+        if pool == old.pool {
+            return Ok(old);
+        }
+        let grown = Ipam { pool, mesh: Some(old.mesh_range()), ..old };
+        grown.check()?;
+        if !pool.contains(&old.pool) {
+            let message = format!("the pool can only grow: {pool} does not contain {}", old.pool);
+            return Err(invalid(message, "range"));
+        }
+        let is_added = |address: &Ipv4Addr| pool.contains(address) && !old.pool.contains(address);
+        for node in self.nodes.values() {
+            if let Some(address) = host_addresses(&node.facts).find(is_added) {
+                let message =
+                    format!("the pool {pool} contains {address}, an address of {}", node.name);
+                let fault = Fault::new(ErrorCode::PoolConflict, message);
+                return Err(fault.with("pool", pool).with("host", &node.name));
+            }
+        }
+        Ok(grown)
     }
 
     /// Returns true if the inputs of mesh, firewall and DNS are unchanged. Compares pointers only,
@@ -165,8 +204,13 @@ impl State {
         users.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(b.0)));
         let users: Vec<String> =
             users.iter().take(USERS_NAMED).map(|(scope, n)| format!("{scope}: {n}")).collect();
+        // The error is stored with the replica, so its text must be the same in older versions.
+        let can_grow =
+            self.feature_level() >= level::POOL_GROWTH && pool.prefix_len() > Ipam::POOL_PREFIXES.0;
         let hint = if quarantined > 0 {
             "addresses that were given back are free again within a minute"
+        } else if can_grow && let Some(doubled) = pool.supernet() {
+            &format!("run `jaco cluster set ipam_pool={doubled}`, or remove unused deployments")
         } else {
             "remove deployments or networks that are not needed, or put them on fewer nodes"
         };
@@ -179,4 +223,15 @@ impl State {
             .with("largest_users", users.join(", "))
             .with("hint", hint)
     }
+}
+
+/// Returns the IPv4 addresses that a node has reported.
+fn host_addresses(facts: &NodeFacts) -> impl Iterator<Item = Ipv4Addr> {
+    let advertised = [&facts.address, &facts.api_address].into_iter().flat_map(|it| it.parse());
+    let ipv4 = |socket: SocketAddr| match socket.ip() {
+        IpAddr::V4(address) => Some(address),
+        IpAddr::V6(_) => None,
+    };
+    let sockets = advertised.chain(facts.endpoints.iter().copied());
+    sockets.filter_map(ipv4).chain(facts.other_addresses.iter().copied())
 }

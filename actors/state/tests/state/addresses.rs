@@ -12,9 +12,9 @@ use proptest::prelude::*;
 
 const IDLE: u64 = 600_000;
 
-fn init(pool: &str, block_prefix: u8) -> Command {
+pub(crate) fn init(pool: &str, block_prefix: u8) -> Command {
     let Command::InitCluster(mut init) = fixture::init(3) else { unreachable!() };
-    init.ipam = Some(Ipam { pool: pool.parse().expect("a prefix"), block_prefix });
+    init.ipam = Some(Ipam { pool: pool.parse().expect("a prefix"), block_prefix, mesh: None });
     Command::InitCluster(init)
 }
 
@@ -33,7 +33,7 @@ fn run(harness: &mut Harness, command: Command) -> Vec<jaco_model::event::Event>
 }
 
 /// Creates a deployment with one placed replica.
-fn deploy(harness: &mut Harness, deployment: &str, node: &str) {
+pub(crate) fn deploy(harness: &mut Harness, deployment: &str, node: &str) {
     run(
         harness,
         Command::Apply(Box::new(fixture::apply_request(
@@ -58,7 +58,7 @@ fn release(harness: &mut Harness, deployment: &str, node: &str) {
     run(harness, fixture::schedule(vec![Step::ReleaseBlock { scope, node }]));
 }
 
-fn net(harness: &Harness, deployment: &str, node: &str) -> Option<String> {
+pub(crate) fn net(harness: &Harness, deployment: &str, node: &str) -> Option<String> {
     let block = harness.state.block(&scope(deployment, "default"), &node_id(node))?;
     Some(block.net.to_string())
 }
@@ -192,7 +192,7 @@ fn configuring_ipam_allocates_for_existing_nodes_and_instances() {
     let mesh = harness.state.nodes[&node_id("n1")].mesh_address;
     assert_eq!(mesh.unwrap().to_string(), "10.80.0.1");
     let before = harness.state.blocks.clone();
-    let other = Ipam { pool: "10.64.0.0/12".parse().unwrap(), block_prefix: 26 };
+    let other = Ipam { pool: "10.64.0.0/12".parse().unwrap(), ..Ipam::default() };
     run(&mut harness, Command::EstablishAddresses(other));
     assert_eq!((harness.state.pool(), &harness.state.blocks), (Ipam::default().pool, &before));
 }

@@ -10,6 +10,7 @@ mod golden;
 mod hashing;
 mod limits;
 mod members;
+mod pool_growth;
 mod properties;
 mod resources;
 mod script;

@@ -202,17 +202,22 @@ pub struct Ipam {
     pub pool: Ipv4Net,
     /// Default prefix length of blocks.
     pub block_prefix: u8,
+    /// The mesh range of the original pool; `None` until the pool has grown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesh: Option<Ipv4Net>,
 }
 
 /// `10.80.0.0/12` in blocks of `/26`.
 impl Default for Ipam {
     fn default() -> Ipam {
         let pool = Ipv4Net::new_assert(Ipv4Addr::new(10, 80, 0, 0), 12);
-        Ipam { pool, block_prefix: 26 }
+        Ipam { pool, block_prefix: 26, mesh: None }
     }
 }
 
 impl Ipam {
+    /// Key of the cluster setting that grows the pool.
+    pub const POOL_SETTING: &str = "ipam_pool";
     /// Shortest and longest prefix of a pool.
     pub const POOL_PREFIXES: (u8, u8) = (8, 20);
     /// Shortest and longest prefix of a block.
@@ -220,11 +225,11 @@ impl Ipam {
     /// Maximum number of distinct block sizes in a cluster. Each size needs its own firewall rules.
     pub const DISTINCT_PREFIXES: usize = 4;
 
-    /// Returns the range of the nodes' mesh addresses: the first sixteenth of the pool, at most a
-    /// `/19`.
+    /// Returns the range of the nodes' mesh addresses: the first sixteenth of the original pool, at
+    /// most a `/19`.
     pub fn mesh_range(&self) -> Ipv4Net {
         let prefix = self.pool.prefix_len().saturating_add(4).clamp(19, 32);
-        Ipv4Net::new(self.pool.network(), prefix).unwrap_or(self.pool)
+        self.mesh.or(Ipv4Net::new(self.pool.network(), prefix).ok()).unwrap_or(self.pool)
     }
 
     /// Validates the pool and the block size.
@@ -331,7 +336,7 @@ mod tests {
     use super::*;
 
     fn plan(pool: &str, block_prefix: u8) -> Ipam {
-        Ipam { pool: pool.parse().unwrap(), block_prefix }
+        Ipam { pool: pool.parse().unwrap(), block_prefix, mesh: None }
     }
 
     #[test]

@@ -58,6 +58,14 @@ pub(super) fn set(globals: &Globals, verb: Set) -> Outcome {
 }
 
 fn changes(words: &[String]) -> Result<ChangeSettingsRequest, Failure> {
+    // A single setting may also be written `KEY VALUE`.
+    if let [key, value] = words
+        && !key.contains('=')
+        && !key.ends_with('-')
+        && !value.contains('=')
+    {
+        return changes(&[format!("{key}={value}")]);
+    }
     let mut request = ChangeSettingsRequest::default();
     for word in words {
         match (word.split_once('='), word.strip_suffix('-')) {
