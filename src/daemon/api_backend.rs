@@ -217,11 +217,11 @@ impl Backend for DaemonBackend {
     fn plan(
         &self,
         state: &State,
-        wish: ApplyDeployment,
+        request: ApplyDeployment,
         without_nodes: Vec<NodeName>,
     ) -> Result<PlanView, Fault> {
         let without_nodes = without_nodes.into_iter().collect();
-        jaco_scheduler::preview(state, &jaco_scheduler::Preview { request: wish, without_nodes })
+        jaco_scheduler::preview(state, &jaco_scheduler::Preview { request, without_nodes })
     }
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {

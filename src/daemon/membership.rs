@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_of_a_member_is_told_apart_from_the_member_itself() {
+    fn a_copy_of_a_member_is_distinguished_from_the_member_itself() {
         let node = |name: &str, address: &str| Node {
             facts: NodeFacts { address: address.to_owned(), ..NodeFacts::default() },
             ..Node::new(name.into(), name.into(), 1)

@@ -16,7 +16,7 @@ pub(crate) fn live_nodes(state: &State) -> impl Iterator<Item = &NodeId> {
 }
 
 /// The members in the order in which they keep one content. This is rendezvous hashing: a join or a
-/// loss moves only that node's share, and nobody has to record who has what.
+/// loss moves only that node's share, and locations need not be recorded.
 pub(crate) fn ranking<'a>(state: &'a State, id: &ContentId) -> Vec<&'a NodeId> {
     let mut nodes: Vec<_> =
         live_nodes(state).filter(|node| state.nodes[*node].leaving.is_none()).collect();

@@ -73,7 +73,7 @@ impl Forwarder {
         self.publish_status();
     }
 
-    /// Forgets the failures of resolvers that neither the node nor a service uses any more.
+    /// Forgets the failures of resolvers that neither the node nor a service still uses.
     fn forget_unused(&self, zones: &Zones) {
         let known = self.upstreams.known();
         self.health.borrow_mut().retain(|upstream| {

@@ -84,8 +84,8 @@ impl Batch {
             received.extend(messages.map(|message| {
                 (message.bytes, message.address.map_or(no_sender, SocketAddrV4::from))
             }));
-            // A short batch has emptied the queue. `WouldBlock` clears the socket's readiness,
-            // which saves the system call that would find nothing.
+            // A short batch has emptied the queue. `WouldBlock` clears the socket's readiness
+            // and so saves the system call that would find nothing.
             if received.len() < BATCH { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
         match result {

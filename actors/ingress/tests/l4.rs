@@ -41,9 +41,10 @@ impl Fixture {
     }
 
     fn open(&self) {
-        let (tell, told) = mpsc::channel();
-        self.l4.open(self.key, move |result| tell.send(result).expect("somebody waits"));
-        told.recv_timeout(TIMEOUT).expect("an answer").expect("a socket");
+        let (result_tx, result_rx) = mpsc::channel();
+        self.l4
+            .open(self.key, move |result| result_tx.send(result).expect("the receiver is alive"));
+        result_rx.recv_timeout(TIMEOUT).expect("a response").expect("a socket");
     }
 
     fn serve(&self, backends: &[u8]) {
@@ -122,12 +123,12 @@ impl Fixture {
 
 fn read_bytes(stream: &mut TcpStream, count: usize) -> Vec<u8> {
     let mut bytes = vec![0; count];
-    stream.read_exact(&mut bytes).expect("an answer");
+    stream.read_exact(&mut bytes).expect("a response");
     bytes
 }
 
 #[test]
-fn bytes_go_both_ways_and_each_direction_ends_by_itself() {
+fn tcp_is_relayed_in_both_directions_with_half_close() {
     let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
     fixture.echo(2);
     fixture.serve(&[2]);
@@ -137,17 +138,17 @@ fn bytes_go_both_ways_and_each_direction_ends_by_itself() {
     let expected = [&[2], sent.as_slice(), b"!"].concat();
     let writing = thread::spawn(move || {
         writer.write_all(&sent).expect("room");
-        writer.shutdown(Shutdown::Write).expect("half an end");
+        writer.shutdown(Shutdown::Write).expect("half-close");
     });
     let mut got = Vec::new();
-    stream.read_to_end(&mut got).expect("all of it");
+    stream.read_to_end(&mut got).expect("read to EOF");
     writing.join().expect("a writer");
     assert!(got == expected, "{} of {} bytes", got.len(), expected.len());
     assert_eq!(fixture.counts().received, 3_000_000);
 }
 
 #[test]
-fn a_dead_replica_is_passed_over_and_none_is_a_reset() {
+fn a_dead_replica_is_skipped_and_no_replica_causes_a_reset() {
     let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
     fixture.echo(3);
     // The local replica is tried first and refuses the connection.
@@ -203,14 +204,14 @@ fn all_ports_together_have_a_limit() {
     drop(first);
     let clock = Clock::new();
     while fixture.counts().active > 0 {
-        assert!(clock.mono().0 < 20_000, "it ends");
+        assert!(clock.mono().0 < 20_000, "the stream ends");
         thread::yield_now();
     }
     assert_eq!(read_bytes(&mut fixture.connect(), 1), [2]);
 }
 
 #[test]
-fn silence_ends_a_connection() {
+fn an_idle_connection_is_closed() {
     let options = PortOptions { idle_timeout: Some(Millis(200)), ..PortOptions::default() };
     let fixture = Fixture::new(Protocol::Tcp, options);
     fixture.echo(2);
@@ -222,7 +223,7 @@ fn silence_ends_a_connection() {
 }
 
 #[test]
-fn the_replica_is_told_who_its_client_is() {
+fn the_replica_receives_the_client_address() {
     for version in [ProxyVersion::V1, ProxyVersion::V2] {
         let options = PortOptions { proxy_protocol: Some(version), ..PortOptions::default() };
         let fixture = Fixture::new(Protocol::Tcp, options);
@@ -259,7 +260,7 @@ fn on_all_addresses(protocol: Protocol, options: PortOptions) -> (Fixture, Socke
 }
 
 #[test]
-fn a_port_on_all_addresses_takes_ipv6_and_says_so_in_the_header() {
+fn a_port_on_all_addresses_accepts_ipv6_and_reports_it_in_the_proxy_header() {
     for version in [ProxyVersion::V1, ProxyVersion::V2] {
         let options = PortOptions { proxy_protocol: Some(version), ..PortOptions::default() };
         let (fixture, at) = on_all_addresses(Protocol::Tcp, options);
@@ -294,7 +295,7 @@ fn connect_soon(at: SocketAddr) -> TcpStream {
             stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
             return stream;
         }
-        assert!(clock.mono().0 < 20_000, "nobody answers at {at}");
+        assert!(clock.mono().0 < 20_000, "no response from {at}");
         thread::yield_now();
     }
 }
@@ -315,7 +316,7 @@ fn a_port_in_use_on_ipv6_still_opens_on_ipv4() {
 }
 
 #[test]
-fn datagrams_of_ipv6_clients_come_back_from_the_address_that_was_asked() {
+fn ipv6_udp_replies_come_from_the_requested_address() {
     let options = PortOptions { proxy_protocol: Some(ProxyVersion::V2), ..PortOptions::default() };
     let (fixture, at) = on_all_addresses(Protocol::Udp, options);
     let two = fixture.udp(2);
@@ -344,7 +345,7 @@ fn datagrams_of_ipv6_clients_come_back_from_the_address_that_was_asked() {
 }
 
 #[test]
-fn connections_go_on_for_a_while_when_their_replica_or_listener_goes() {
+fn connections_drain_when_their_replica_or_listener_is_removed() {
     let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
     fixture.echo(2);
     fixture.echo(3);
@@ -354,7 +355,7 @@ fn connections_go_on_for_a_while_when_their_replica_or_listener_goes() {
     fixture.serve(&[3]);
     let mut new = fixture.connect();
     assert_eq!(read_bytes(&mut new, 1), [3]);
-    let error = old.read(&mut [0]).expect_err("the time is over");
+    let error = old.read(&mut [0]).expect_err("the drain timeout has expired");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     new.write_all(b"x").expect("room");
     assert_eq!(read_bytes(&mut new, 1), b"x");
@@ -365,7 +366,7 @@ fn connections_go_on_for_a_while_when_their_replica_or_listener_goes() {
 }
 
 #[test]
-fn two_hundred_connections_live_through_changes_of_the_table() {
+fn two_hundred_connections_survive_table_updates() {
     let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
     fixture.echo(2);
     fixture.echo(3);
@@ -385,7 +386,7 @@ fn two_hundred_connections_live_through_changes_of_the_table() {
 }
 
 #[test]
-fn datagrams_come_back_from_the_address_that_was_asked_and_move_with_their_replica() {
+fn udp_replies_come_from_the_requested_address_and_sessions_follow_the_replica() {
     let options = PortOptions { proxy_protocol: Some(ProxyVersion::V2), ..PortOptions::default() };
     let mut fixture = Fixture::new(Protocol::Udp, options);
     // Listen on all addresses and move the backends to another port.
@@ -439,7 +440,7 @@ fn senders(fixture: &Fixture, two: &UdpSocket, count: usize, datagrams: usize) -
 }
 
 #[test]
-fn one_source_has_at_most_1024_sessions_that_go_on() {
+fn one_source_has_at_most_1024_established_sessions() {
     let mut fixture = Fixture::new(Protocol::Udp, PortOptions::default());
     fixture.port = fixture.port.checked_sub(1).expect("a port");
     let two = fixture.udp(2);
@@ -448,7 +449,7 @@ fn one_source_has_at_most_1024_sessions_that_go_on() {
     let late = UdpSocket::bind("127.0.0.1:0").expect("udp");
     late.send_to(b"x", fixture.key.address).expect("sent");
     two.set_read_timeout(Some(Duration::from_millis(500))).expect("a timeout");
-    two.recv_from(&mut [0; 10]).expect_err("nothing for the last one");
+    two.recv_from(&mut [0; 10]).expect_err("the last datagram is dropped");
     assert_eq!(fixture.counts().refused, 1);
 }
 
@@ -482,12 +483,12 @@ fn a_stop_waits_for_connections_and_takes_no_new_ones() {
     while TcpStream::connect(fixture.key.address).is_ok() {
         assert!(!is_late(), "it is closed");
     }
-    stream.write_all(b"on").expect("it goes on");
+    stream.write_all(b"on").expect("the stream stays open");
     assert_eq!(read_bytes(&mut stream, 2), b"on");
     assert!(!stopping.is_finished());
     drop(stream);
     while !stopping.is_finished() {
-        assert!(!is_late(), "it ends with the last connection");
+        assert!(!is_late(), "shutdown ends with the last connection");
         thread::yield_now();
     }
 }

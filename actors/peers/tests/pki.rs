@@ -157,7 +157,7 @@ fn retries_of_one_key_have_one_digest() {
 }
 
 #[test]
-fn damaged_tokens_are_told_apart() {
+fn damaged_tokens_are_distinguished() {
     let text = JoinToken { digest: [1; 32], secret: [2; 16] }.to_string();
     let (digest, secret) = (&text[6..58], &text[59..]);
     assert_eq!((digest.len(), secret.len()), (52, 26));

@@ -229,7 +229,7 @@ impl Engine {
         let found = found.map_err(|_| fault("create", &conflict))?;
         let theirs = found.config.as_ref().and_then(|config| config.labels.clone());
         let theirs = theirs.unwrap_or_default();
-        // A retry is planned anew, usually at a later log index.
+        // A retry is planned again, usually at a later log index.
         let mut ours = plan.labels.iter().filter(|(key, _)| *key != Label::RaftIndex.key());
         let is_same = ours.all(|(key, value)| theirs.get(key) == Some(value));
         let facts = container_facts(found);

@@ -109,8 +109,8 @@ impl Engine {
         Ok(info.live_restore_enabled == Some(false) && swarm == Some(LocalNodeState::INACTIVE))
     }
 
-    /// As [`Engine::facts`], with the engine's time in milliseconds since the Unix epoch, from
-    /// which events can be replayed.
+    /// As [`Engine::facts`], with the engine's time in milliseconds since the Unix epoch.
+    /// Events can be replayed from that time.
     pub(crate) async fn facts_and_time(&self) -> Result<(EngineFacts, u64), EngineFault> {
         let docker = self.query_client();
         let about = docker.version().await.map_err(|error| fault("version", &error))?;

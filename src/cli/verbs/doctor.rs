@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_reported_when_somebody_must_act() {
+    fn a_certificate_is_reported_when_it_needs_action() {
         let row = |state: &str, alarm: Option<&str>| CertificateView {
             domain: "shop.test".to_owned(),
             state: state.to_owned(),

@@ -126,7 +126,7 @@ impl LeakWatch {
         for (id, flow) in &flows {
             let Flow { from, kind, source, target, port, .. } = flow;
             let watcher = watchers.iter_mut().find(|watcher| watcher.name == *from);
-            let watcher = watcher.with_context(|| format!("nobody to send {flow}"))?;
+            let watcher = watcher.with_context(|| format!("no sender for {flow}"))?;
             let every = if flow.expects_reply { 2 } else { 1 };
             writeln!(watcher.stdin, "path {id} {kind} {source} {target} {port} {every}")?;
         }

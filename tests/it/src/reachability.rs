@@ -40,7 +40,7 @@ pub struct TrialCounts {
 
 /// Checks that exactly the allowed pairs are reachable. The error lists every mismatch.
 pub fn check_matrix(c: &Cluster, topology: &Topology) -> Result<TrialCounts> {
-    ensure!(topology.endpoints.len() > 1, "nobody to reach: {topology:#?}");
+    ensure!(topology.endpoints.len() > 1, "too few endpoints: {topology:#?}");
     let mut sources: Vec<(String, Command, Vec<Trial>)> = Vec::new();
     for from in &topology.endpoints {
         let trials = trials_of(from, topology);

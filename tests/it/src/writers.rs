@@ -252,7 +252,7 @@ impl Batch {
             }
         }
         let known = |mark: &String| self.writes.iter().any(|write| write.mark == *mark);
-        ensure!(found.iter().all(|(_, mark)| known(mark)), "nobody wrote that: {found:?}");
+        ensure!(found.iter().all(|(_, mark)| known(mark)), "unknown write: {found:?}");
         Ok(())
     }
 }

@@ -59,7 +59,7 @@ impl Clocks {
 }
 
 fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("a path that is no text")
+    path.to_str().context("the path is not UTF-8")
 }
 
 /// Returns the offset of cluster time in seconds, derived from the expiry of a one-hour token.

@@ -20,7 +20,7 @@ fn curl(node: &Node, args: &[&str]) -> Result<(u16, String)> {
     let mut command = node.host().command("curl");
     let fixed = ["--silent", "--max-time", REQUEST_TIMEOUT, "--write-out", "\n%{http_code}"];
     let run = Run::of(command.args(fixed).args(args))?;
-    let (body, status) = run.stdout.rsplit_once('\n').context("curl said nothing")?;
+    let (body, status) = run.stdout.rsplit_once('\n').context("curl printed nothing")?;
     Ok((status.parse().unwrap_or_default(), body.to_owned()))
 }
 

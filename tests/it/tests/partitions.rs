@@ -46,9 +46,9 @@ fn a_cluster_goes_on_where_the_majority_is() -> Result<()> {
         ensure!(steady(c)? == before, "containers were touched");
         a_resumed_leader_serves_no_stale_read(c)?;
         ensure!(steady(c)? == before, "containers were touched");
-        one_way_cuts_stop_nobody(c)?;
+        one_way_cuts_stop_no_node(c)?;
         ensure!(steady(c)? == before, "containers were touched");
-        nobody_writes_without_a_majority(c)?;
+        no_write_succeeds_without_a_majority(c)?;
         ensure!(steady(c)? == before, "containers were touched");
         Ok(())
     })
@@ -88,7 +88,7 @@ fn an_isolated_leader_refuses_writes_and_shows_what_it_has(c: &Cluster) -> Resul
     let error = write_error(c, isolated)?;
     ensure!(error["code"] == "no_leader", "{error:#}");
     let seen = wanted(c, isolated)?;
-    ensure!(seen == 0, "the minority shows {seen}, which nobody acknowledged to it");
+    ensure!(seen == 0, "the minority shows {seen}, which was never acknowledged");
     // The CLI retries for ten seconds.
     let error = write(c, isolated, 7)?.exits(1)?.error()?;
     ensure!(["no_leader", "quorum_lost"].contains(&error["code"].as_str().unwrap_or("")));
@@ -123,7 +123,7 @@ fn a_resumed_leader_serves_no_stale_read(c: &mut Cluster) -> Result<()> {
 }
 
 /// Losing one direction of one link is harmless while two of three nodes are connected.
-fn one_way_cuts_stop_nobody(c: &Cluster) -> Result<()> {
+fn one_way_cuts_stop_no_node(c: &Cluster) -> Result<()> {
     for to_follower in [true, false] {
         let leader = c.caught_up(&ALL)?;
         let [follower, other] = others(leader);
@@ -144,7 +144,7 @@ fn one_way_cuts_stop_nobody(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn nobody_writes_without_a_majority(c: &mut Cluster) -> Result<()> {
+fn no_write_succeeds_without_a_majority(c: &mut Cluster) -> Result<()> {
     let left = c.caught_up(&ALL)?;
     for lost in others(left) {
         c.node_mut(lost).daemon().kill()?;

@@ -40,7 +40,7 @@ fn all_faults(m: &mut Matrix<'_>) -> Result<()> {
     m.under_watch("new mesh key", 0, new_mesh_key)?;
     // While removed, the node is an ordinary external host that containers may reach.
     m.exempt.insert(m.cluster.node(2).host().address());
-    m.under_watch("removed by force and joined anew", 0, replaced).map(drop)
+    m.under_watch("removed by force and rejoined", 0, replaced).map(drop)
 }
 
 fn reboots(m: &mut Matrix<'_>, is_engine_first: bool) -> Result<()> {

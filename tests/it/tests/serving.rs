@@ -291,7 +291,7 @@ fn everything_changes(c: &mut Cluster, changer: &Changer, entry: usize) -> Resul
 fn lose_a_node(c: &mut Cluster, entry: usize, begun: u64) -> Result<f64> {
     let leader = c.leader(&ALL)?;
     let victim = ALL.into_iter().find(|node| ![entry, leader].contains(node));
-    let victim = victim.context("nobody to lose")?;
+    let victim = victim.context("no node to fail")?;
     let at = Duration::from_millis(unix_ms() - begun).as_secs_f64();
     let name = c.node(victim).name().to_owned();
     c.lab().isolate(&name)?;

@@ -108,7 +108,7 @@ fn a_pool_that_a_host_uses_is_left_alone() -> Result<()> {
         let expected = "addresses:  10.64.0.0/12 (this host has 10.82.0.0/16 on lo)";
         ensure!(begun.stdout.contains(expected), "{begun:?}");
         add(c, 0, "10.70.0.0/24")?;
-        jaco_lab::until("the conflict to be told", std::time::Duration::from_secs(40), || {
+        jaco_lab::until("the conflict to be reported", std::time::Duration::from_secs(40), || {
             let shown = c.node(0).jaco(&["cluster", "status"])?.exits(0)?;
             Ok(shown.stdout.contains("POOL_CONFLICT").then_some(()))
         })?;

@@ -81,7 +81,7 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
             ensure!(text.contains(first_line) && text.contains("Applied revision: 1"), "{text}");
             ensure!(up.line()?.starts_with("[play-web-0"), "no log line");
             ensure!(containers()?.len() == 1);
-            ensure!(up.interrupt()? == Some(0), "an ended session is no error");
+            ensure!(up.interrupt()? == Some(0), "an ended session is not an error");
             ensure!(containers()?.is_empty(), "containers stay after Ctrl-C");
             let volumes = c.engine().get("/volumes")?.to_string();
             ensure!(volumes.contains("jaco_play_data"), "the volume is gone");

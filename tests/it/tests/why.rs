@@ -88,7 +88,7 @@ fn what_is_allowed_is_open(c: &Cluster, from: &Endpoint, to: &Endpoint) -> Resul
     }
     let addresses = link(&view, "addresses")?["detail"].to_string();
     ensure!(addresses.contains(&to.address().to_string()), "{addresses}");
-    ensure!(dials(c, from, to)?, "said to be open, and is not");
+    ensure!(dials(c, from, to)?, "reported as open, but is blocked");
     // The other node must agree.
     let other = c.node(1).ok(&["why", "path", &from.replica, &target])?;
     ensure!(other["ok"] == true, "{other:#}");
@@ -118,7 +118,7 @@ fn cross_scope_paths_are_denied(c: &Cluster, from: &Endpoint, to: &Endpoint) -> 
     let denied = broken(&view).context("a denied link")?;
     ensure!(denied["step"] == "network" && denied["code"] == "cross_scope", "{view:#}");
     ensure!(link(&view, "source_filter")?["ok"] == true, "the firewall is missing: {view:#}");
-    ensure!(!dials(c, from, to)?, "said to be denied, and is open");
+    ensure!(!dials(c, from, to)?, "reported as denied, but is open");
     let name = c.node(0).ok(&["why", "name", "web.beta.jaco.internal", "--from", &from.replica])?;
     ensure!(broken(&name).context("a denied link")?["step"] == "networks", "{name:#}");
     ensure!(link(&name, "answer")?["code"] == "dns_no_name", "{name:#}");

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn engines_are_told_from_other_programs() {
+    fn engines_are_distinguished_from_other_programs() {
         let process = |program: &str| Process { pid: 1, program: program.to_owned() };
         assert!(is_engine(&process("containerd-shim")));
         assert!(!is_engine(&process("jacod")));

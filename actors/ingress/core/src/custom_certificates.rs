@@ -24,8 +24,8 @@ pub(crate) fn custom_certificate(
     now.entry(hash).or_insert_with(read).clone()
 }
 
-/// Splits a PEM bundle into its chain (leaf first) and key. Returns `None` for an invalid bundle,
-/// which `jaco apply` rejects.
+/// Splits a PEM bundle into its chain (leaf first) and key. Returns `None` for an invalid bundle.
+/// `jaco apply` rejects such bundles.
 pub fn split_pem(text: &str) -> Option<ServedCertificate> {
     let PemBundle { chain, key, .. } = PemBundle::read(text).ok()?;
     Some(ServedCertificate { chain_pem: chain, key_pem: key })

@@ -31,7 +31,7 @@ fn an_account_is_bound_to_the_customer() {
     let (pebble, mut world) = start(Some(KEY));
     world.run(false);
     pebble.verify(&world.chain(DOMAIN), DOMAIN);
-    assert_eq!(world.n_orders(), 1, "orders asked for");
+    assert_eq!(world.n_orders(), 1, "new-order requests");
 }
 
 #[test]

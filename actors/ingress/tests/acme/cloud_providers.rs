@@ -190,7 +190,7 @@ fn the_closest_public_zone_is_found_or_an_error_is_reported() {
 }
 
 #[test]
-fn a_value_that_somebody_else_wrote_meanwhile_is_kept() {
+fn a_concurrently_written_value_is_kept() {
     let racing: Api = |values, head, body| {
         if head.starts_with("POST") && values.is_empty() {
             values.push("foreign".to_owned());

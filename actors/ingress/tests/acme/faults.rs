@@ -64,7 +64,7 @@ fn a_busy_ca_is_retried_with_backoff() {
 }
 
 #[test]
-fn connections_that_break_anywhere_cost_no_second_order() {
+fn connection_resets_cause_no_second_order() {
     for kind in Endpoint::ALL {
         let ca = MockCa::start();
         ca.fail(kind, 2, InjectedFault::Reset);
@@ -133,7 +133,7 @@ fn the_retry_after_of_a_rate_limit_is_honoured() {
 }
 
 #[test]
-fn a_limit_without_a_time_holds_for_an_hour() {
+fn a_rate_limit_without_retry_after_lasts_an_hour() {
     let ca = MockCa::start();
     ca.fail(Endpoint::NewOrder, 1, problem(429, "rateLimited"));
     let mut world = World::with_mock_ca(&ca, &[DOMAIN]);
@@ -159,7 +159,7 @@ fn failed_orders_are_retried_with_backoff() {
     assert_about(&gaps[..4], &[15 * MINUTE, 30 * MINUTE, HOUR, HOUR]);
     ca.clear_faults();
     world.run(false);
-    assert!(!has_failed(&world.state()), "success forgets failures");
+    assert!(!has_failed(&world.state()), "success clears the failures");
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn a_past_window_renews_at_the_earliest_time() {
 }
 
 #[test]
-fn a_window_too_far_away_is_overruled_before_the_end() {
+fn a_late_ari_window_is_overridden_before_expiry() {
     let ca = MockCa::start();
     let begin = ca.now();
     let wait = renewed(&ca, move |_| window(begin, 3_000, 3_010));

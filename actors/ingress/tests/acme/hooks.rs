@@ -102,7 +102,7 @@ fn a_program_that_fails_is_quoted_and_leaves_nothing_behind() {
         let is_gone = state.map_or(true, |state| state.contains(") Z "));
         Ok(is_gone.then_some(()))
     };
-    until("the end of what the program left behind", Duration::from_secs(10), ends).unwrap();
+    until("the exit of the program's child", Duration::from_secs(10), ends).unwrap();
 }
 
 #[test]

@@ -27,20 +27,20 @@ fn a_domain_gets_one_certificate_of_one_order() {
     let mut world = World::new(&pebble, &[DOMAIN]);
     world.run(false);
     pebble.verify(&world.chain(DOMAIN), DOMAIN);
-    assert_eq!(world.n_orders(), 1, "orders asked for");
+    assert_eq!(world.n_orders(), 1, "new-order requests");
     assert_eq!(world.audited(), ["certificate_issued"]);
     world.assert_idle();
     assert_eq!(world.n_orders(), 1, "no second order");
 }
 
 #[test]
-fn leaders_that_die_after_every_step_get_one_certificate_of_one_order() {
+fn leader_crashes_after_every_step_yield_one_order_and_certificate() {
     let pebble = Pebble::start();
     let mut world = World::new(&pebble, &[DOMAIN]);
     world.run(true);
     pebble.verify(&world.chain(DOMAIN), DOMAIN);
     assert!(world.n_leaders() >= 6, "{} leaders", world.n_leaders());
-    assert_eq!(world.n_orders(), 1, "orders asked for");
+    assert_eq!(world.n_orders(), 1, "new-order requests");
     assert_eq!(world.audited(), ["certificate_issued"]);
 }
 
@@ -54,7 +54,7 @@ fn many_domains_are_ordered_each_once() {
     for domain in &domains {
         pebble.verify(&world.chain(domain), domain);
     }
-    assert_eq!(world.n_orders(), 15, "orders asked for");
+    assert_eq!(world.n_orders(), 15, "new-order requests");
     assert!(world.max_concurrent_orders() <= 10, "{} at a time", world.max_concurrent_orders());
 }
 

@@ -15,7 +15,7 @@ const DOMAIN: &str = "shop.example.test";
 const WILDCARD: &str = "*.shop.example.test";
 
 #[test]
-fn a_wildcard_is_proven_by_a_record_whatever_leaders_do() {
+fn a_wildcard_is_validated_by_dns_despite_leader_crashes() {
     let pebble = Pebble::start_with(PebbleOptions::default());
     let dir = tempfile::tempdir().unwrap();
     let providers =
@@ -24,7 +24,7 @@ fn a_wildcard_is_proven_by_a_record_whatever_leaders_do() {
     let mut world = World::with(&pebble, &[(WILDCARD, by_hook())], providers);
     world.run(true);
     pebble.verify(&world.chain(WILDCARD), "any.shop.example.test");
-    assert_eq!(world.n_orders(), 1, "orders asked for");
+    assert_eq!(world.n_orders(), 1, "new-order requests");
     // The record is removed after issuance.
     world.run_until(true, |state| state.challenge_tokens.is_empty());
 }
@@ -46,7 +46,7 @@ fn prove_by_updates(make: impl FnOnce(&Pebble, &[(&str, Challenge)], Providers) 
     world.run(false);
     pebble.verify(&world.chain(ZONE), ZONE);
     pebble.verify(&world.chain(&wildcard), &format!("any.{ZONE}"));
-    assert_eq!(world.n_orders(), 2, "orders asked for");
+    assert_eq!(world.n_orders(), 2, "new-order requests");
     assert_eq!(world.audited(), ["certificate_issued", "certificate_issued"]);
     world.run_until(false, |state| state.challenge_tokens.is_empty());
     let records = world.changes().iter().filter_map(|change| match change {
@@ -54,7 +54,7 @@ fn prove_by_updates(make: impl FnOnce(&Pebble, &[(&str, Challenge)], Providers) 
         _ => None,
     });
     let records: Vec<&String> = records.collect();
-    assert_eq!(records.len(), 2, "both are proven by a record");
+    assert_eq!(records.len(), 2, "both use DNS-01");
     for record in records {
         let name = format!("_acme-challenge.{ZONE}");
         assert!(!has_propagated(&publisher, &name, record), "{record} is removed");
@@ -62,12 +62,12 @@ fn prove_by_updates(make: impl FnOnce(&Pebble, &[(&str, Challenge)], Providers) 
 }
 
 #[test]
-fn a_domain_and_its_wildcard_are_proven_in_a_zone_of_a_name_server() {
+fn a_domain_and_its_wildcard_are_validated_through_rfc2136() {
     prove_by_updates(World::with);
 }
 
 #[test]
-fn a_deployment_proves_its_domains_by_a_provider_of_its_own() {
+fn a_deployment_can_use_its_own_dns_provider() {
     prove_by_updates(|pebble, routes, own| World::with_deployment_providers(pebble, routes, &own));
 }
 
@@ -88,7 +88,7 @@ fn nine_of_ten_nonces_may_be_rejected() {
     let mut world = World::new(&pebble, &[DOMAIN]);
     world.run(false);
     pebble.verify(&world.chain(DOMAIN), DOMAIN);
-    assert_eq!(world.n_orders(), 1, "orders asked for");
+    assert_eq!(world.n_orders(), 1, "new-order requests");
     assert_eq!(world.audited(), ["certificate_issued"], "no attempt was lost");
 }
 

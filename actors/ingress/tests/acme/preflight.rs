@@ -80,7 +80,7 @@ fn a_name_that_only_the_forwarders_know_resolves() {
 }
 
 #[test]
-fn caa_is_looked_for_up_the_tree() {
+fn caa_lookup_checks_parent_domains() {
     let world = World::new();
     world.caa("test", "issue", ";");
     let detail = world.rejection(DOMAIN, "dns-01", PreflightCause::CaaForbids);
@@ -96,7 +96,7 @@ fn caa_is_looked_for_up_the_tree() {
 }
 
 #[test]
-fn accounts_and_methods_of_caa_count() {
+fn caa_account_and_method_restrictions_apply() {
     let world = World::new();
     world.caa("example.test", "issue", "ca.example; accounturi=https://ca.example/acct/2");
     let detail = world.rejection(DOMAIN, "dns-01", PreflightCause::CaaForbids);
@@ -132,5 +132,8 @@ fn caa_identities_come_from_the_directory() {
     let nothing = format!("{directory}/nothing");
     let error = block_on(caa_identities(&nothing, Some(&pebble.roots()))).unwrap_err();
     assert!(error.contains("404"), "{error}");
-    assert!(block_on(caa_identities(&directory, None)).is_err(), "its root is not the host's");
+    assert!(
+        block_on(caa_identities(&directory, None)).is_err(),
+        "the host does not trust the root"
+    );
 }

@@ -75,7 +75,7 @@ fn assert_renewed(pebble: &Pebble, world: &World, first: &IssuedCertificate) -> 
     let after = (second.issued_at.0 - first.issued_at.0) / MINUTE;
     // A third of the lifetime must pass first, regardless of ARI.
     assert!((20..=31).contains(&after), "renewed after {after} minutes");
-    assert_eq!(world.n_orders(), 2, "orders asked for");
+    assert_eq!(world.n_orders(), 2, "new-order requests");
     assert_eq!(world.audited(), ["certificate_issued", "certificate_renewed"]);
     let replaced = replaced(world);
     let [None, Some(id)] = replaced.as_slice() else { panic!("{replaced:?}") };
@@ -100,7 +100,7 @@ fn a_certificate_of_an_hour_is_renewed_in_time_and_replaced_once() {
 
 /// The leader crashes after every step and during every kind of call.
 #[test]
-fn leaders_that_die_anywhere_in_a_renewal_make_one_order() {
+fn leader_crashes_during_a_renewal_yield_one_order() {
     let pebble = pebble(90);
     let (mut world, first) = with_certificate(&pebble);
     world.crash_during(&CALLS);
@@ -125,6 +125,6 @@ fn an_already_replaced_certificate_is_renewed_without_replaces() {
     pebble.verify(&third.chain, DOMAIN);
     let is_given_up = |change: &&AcmeChange| matches!(change, AcmeChange::NotReplacing { .. });
     assert_eq!(world.changes().iter().filter(is_given_up).count(), 1);
-    assert_eq!(world.n_orders(), 3, "orders asked for");
+    assert_eq!(world.n_orders(), 3, "new-order requests");
     assert_eq!(world.audited(), ["certificate_issued", "certificate_renewed"]);
 }

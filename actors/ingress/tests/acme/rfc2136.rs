@@ -126,7 +126,9 @@ fn a_record_is_visible_when_the_last_server_of_its_zone_shows_it() {
     };
     block_on(of(&primary).publish(NAME, "one")).unwrap();
     let seen = block_on(of(&primary).check_propagation(NAME, "one")).unwrap();
-    let Propagation::Pending { detail } = seen else { panic!("the second server knows nothing") };
+    let Propagation::Pending { detail } = seen else {
+        panic!("the second server lacks the record")
+    };
     assert!(detail.contains(&second.server().to_string()), "{detail}");
     block_on(of(&second).publish(NAME, "one")).unwrap();
     assert!(has_propagated(&of(&primary), NAME, "one"));

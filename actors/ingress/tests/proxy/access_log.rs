@@ -17,7 +17,7 @@ async fn lines(path: &Path, wanted: usize) -> Vec<String> {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, reading).await.expect("the lines come")
+    tokio::time::timeout(TIMEOUT, reading).await.expect("the log lines are written")
 }
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn a_line_has_client_request_and_replica_but_no_secret() {
         assert_eq!(line[field], value, "{field}: {line:#}");
     }
     assert!(line["bytes_out"].as_u64() > Some(0) && line["upstream_us"].is_u64(), "{line:#}");
-    assert!(line.get("trusted_chain").is_none(), "nobody is trusted: {line:#}");
+    assert!(line.get("trusted_chain").is_none(), "no proxy is trusted: {line:#}");
     assert!(line.get("tls_version").is_none(), "{line:#}");
     let line: serde_json::Value = serde_json::from_str(&all[1]).unwrap();
     assert_eq!((&line["status"], &line["reason"]), (&404.into(), &"no_route".into()));
@@ -68,7 +68,7 @@ async fn a_line_has_client_request_and_replica_but_no_secret() {
 
 /// The path identifies each request in the log.
 #[tokio::test]
-async fn a_route_says_which_requests_are_written_down() {
+async fn a_route_selects_the_requests_to_log() {
     let upstream = echo("127.0.0.1:0").await;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("access.log");

@@ -30,7 +30,7 @@ async fn a_route_may_wait_for_its_certificate() {
 }
 
 #[tokio::test]
-async fn a_route_may_stay_plain_beside_its_certificate() {
+async fn a_route_with_a_certificate_may_serve_plain_http() {
     let (proxy, _) = proxy_to_echo(true, |spec| spec.options.https_redirect = false).await;
     let response = proxy.send_request("GET", "/", "").await;
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
@@ -40,7 +40,7 @@ async fn a_route_may_stay_plain_beside_its_certificate() {
 }
 
 #[tokio::test]
-async fn challenges_of_others_pass_where_the_route_says_so() {
+async fn foreign_challenges_are_forwarded_if_configured() {
     for (tls, passes, status) in
         [(TlsMode::Off, true, "200"), (TlsMode::Off, false, "404"), (TlsMode::Auto, true, "404")]
     {
@@ -63,13 +63,13 @@ async fn a_rejected_method_gets_the_allow_header() {
     for (method, status) in [("GET", "200"), ("PUT", "200"), ("POST", "405"), ("DELETE", "405")] {
         let response = proxy.send_request(method, "/", "Content-Length: 0\r\n").await;
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{method}: {response}");
-        let told = response.contains("allow: GET, PUT\r\n");
-        assert_eq!(told, status == "405", "{method}: {response}");
+        let has_allow = response.contains("allow: GET, PUT\r\n");
+        assert_eq!(has_allow, status == "405", "{method}: {response}");
     }
 }
 
 #[tokio::test]
-async fn the_service_sees_the_host_that_the_route_says() {
+async fn the_service_sees_the_configured_host() {
     for (host, wanted) in [
         (HostHeader::Client, "host: a.test\n".to_owned()),
         (HostHeader::Literal("shop.internal:81".to_owned()), "host: shop.internal:81\n".to_owned()),

@@ -51,10 +51,10 @@ async fn connections_per_client_are_limited() {
     assert!(send_request(&mut one).await.is_some() && send_request(&mut other).await.is_some());
     assert_eq!(attempt(&proxy).await, None);
     assert_eq!(proxy.handle.counts().over_client_limit, 1);
-    assert!(send_request(&mut one).await.is_some(), "those that are open go on");
+    assert!(send_request(&mut one).await.is_some(), "open connections still work");
     drop(one);
     let again = async { while attempt(&proxy).await.is_none() {} };
-    tokio::time::timeout(TIMEOUT, again).await.expect("its seat is free again");
+    tokio::time::timeout(TIMEOUT, again).await.expect("the permit is released");
 }
 
 /// Captures the log lines about rejected clients, with their fields.
@@ -107,7 +107,7 @@ async fn the_first_rejection_of_a_minute_is_logged() {
 
 /// Models clients behind the NAT of an office or mobile provider, with 100 ms of latency.
 #[tokio::test]
-async fn hundreds_behind_one_address_get_through_at_once() {
+async fn hundreds_of_clients_behind_one_address_are_served() {
     let proxy = Proxy::start(|_| {});
     let began = Instant::now();
     let clients = (0..700).map(|_| {
@@ -127,7 +127,7 @@ async fn hundreds_behind_one_address_get_through_at_once() {
 }
 
 #[tokio::test]
-async fn a_trusted_proxy_has_as_many_as_it_likes() {
+async fn a_trusted_proxy_is_exempt_from_the_client_limit() {
     let proxy = Proxy::start(|config| {
         config.connections.client = 1;
         config.connections.handshakes = 1;
@@ -151,10 +151,13 @@ async fn a_full_node_queues_new_connections_and_disables_keep_alive() {
             yield_now().await
         }
     };
-    tokio::time::timeout(TIMEOUT, counted).await.expect("it is the first");
+    tokio::time::timeout(TIMEOUT, counted).await.expect("the first connection is counted");
     let mut second = connect(&proxy).await;
     let mut waiting = std::pin::pin!(send_request(&mut second));
-    assert!(tokio::time::timeout(MOMENT, waiting.as_mut()).await.is_err(), "it waits");
+    assert!(
+        tokio::time::timeout(MOMENT, waiting.as_mut()).await.is_err(),
+        "the second connection waits"
+    );
     let head = send_request(&mut first).await.unwrap().to_lowercase();
     assert!(head.contains("connection: close"), "others wait: {head}");
     assert!(waiting.await.is_some());
@@ -201,7 +204,10 @@ async fn the_handshake_limit_delays_only_the_same_client() {
     let mut second = connect(&proxy).await;
     second.write_all(from(7).as_bytes()).await.unwrap();
     let mut waiting = std::pin::pin!(send_request(&mut second));
-    assert!(tokio::time::timeout(MOMENT, waiting.as_mut()).await.is_err(), "it waits");
+    assert!(
+        tokio::time::timeout(MOMENT, waiting.as_mut()).await.is_err(),
+        "the second connection waits"
+    );
     assert!(send_request(&mut silent).await.is_some());
     assert!(waiting.await.is_some());
 }
@@ -234,11 +240,13 @@ async fn requests_per_connection_are_limited() {
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, refused).await.expect("the connection takes no more");
+    tokio::time::timeout(TIMEOUT, refused)
+        .await
+        .expect("the connection accepts no further requests");
 }
 
 #[tokio::test]
-async fn a_body_must_not_drip() {
+async fn uploads_have_a_minimum_rate() {
     let proxy = Proxy::start(|config| config.min_rate_grace = MOMENT);
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
@@ -256,7 +264,7 @@ async fn a_body_must_not_drip() {
     tokio::select! {
         () = dripping => {}
         read = tokio::time::timeout(TIMEOUT, responses.read_exact(&mut response)) => {
-            read.expect("it is stopped").unwrap();
+            read.expect("the slow upload is rejected").unwrap();
         }
     }
     assert_eq!(&response, b"HTTP/1.1 408");

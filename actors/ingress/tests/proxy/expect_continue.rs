@@ -176,7 +176,7 @@ async fn a_silent_replica_gets_the_body_anyway() {
 
 /// HTTP/1.0 has no expectations, and without a body there is nothing to wait for.
 #[tokio::test]
-async fn an_expectation_that_means_nothing_is_not_passed_on() {
+async fn an_inapplicable_expect_header_is_not_forwarded() {
     let proxy = proxy_with_long_continue_timeout();
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
@@ -255,7 +255,7 @@ async fn http2_clients_wait_too() {
             .body(Full::new(Bytes::from_static(b"hello")))
             .unwrap();
         let response = tokio::time::timeout(TIMEOUT, client.send_request(request)).await;
-        assert_eq!(response.expect("an answer").unwrap().status(), status);
+        assert_eq!(response.expect("a response").unwrap().status(), status);
     }
 }
 

@@ -118,18 +118,18 @@ async fn a_flood_is_cut_off() {
     let mut stream = connect(&proxy).await;
     stream.write_all(PREFACE).await.unwrap();
     let flooding = async { while stream.write_all(&SETTINGS.repeat(50)).await.is_ok() {} };
-    timeout(TIMEOUT, flooding).await.expect("it is cut off");
+    timeout(TIMEOUT, flooding).await.expect("the connection is closed");
     assert_eq!(proxy.handle.counts().floods, 1);
 }
 
 /// The HTTP/2 preface releases the handshake permit.
 #[tokio::test]
-async fn clients_that_connect_early_keep_nobody_waiting() {
+async fn preconnected_clients_do_not_block_others() {
     let proxy = Proxy::start(|config| config.connections.handshakes = 1);
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.tls = TlsMode::Off));
     let _early = client(connect(&proxy).await).await;
     let mut other = client(connect(&proxy).await).await;
     let response = timeout(TIMEOUT / 4, other.send_request(get("http://a.test/"))).await;
-    assert_eq!(response.expect("its turn comes").unwrap().status(), 200);
+    assert_eq!(response.expect("the client is served").unwrap().status(), 200);
 }

@@ -43,19 +43,19 @@ async fn health_is_served_without_a_host_and_by_address() {
 }
 
 #[tokio::test]
-async fn a_request_without_a_host_goes_to_the_route_for_any() {
+async fn a_request_without_a_host_uses_the_catch_all_route() {
     let proxy = proxy().await;
     let response = proxy.raw("GET /x HTTP/1.0\r\n\r\n").await;
     assert!(response.contains("GET /x") && response.contains("host: 127.0.0.1\n"), "{response}");
     let response = proxy.raw("GET /x HTTP/1.1\r\nConnection: close\r\n\r\n").await;
-    assert!(response.starts_with("HTTP/1.1 400"), "HTTP/1.1 has to say one: {response}");
+    assert!(response.starts_with("HTTP/1.1 400"), "HTTP/1.1 requires a host: {response}");
     proxy.serve(Table::default());
     let response = proxy.raw("GET /x HTTP/1.0\r\n\r\n").await;
     assert!(response.contains(" 404 "), "{response}");
 }
 
 #[tokio::test]
-async fn the_host_of_the_target_counts() {
+async fn the_host_of_an_absolute_target_is_used() {
     let proxy = proxy().await;
     for (target, host, wanted) in [
         ("http://a.test:80/x", "a.test", "200"),
@@ -70,7 +70,7 @@ async fn the_host_of_the_target_counts() {
 
 /// A proxy in front that redirects everything to HTTPS also redirects the ACME CA.
 #[tokio::test]
-async fn tokens_are_answered_by_tls_too() {
+async fn challenges_are_also_served_over_tls() {
     let port = echo("127.0.0.1:0").await.port();
     let proxy = Proxy::start(|_| {});
     let mut table = table(&[LOCALHOST], port, |_| {});

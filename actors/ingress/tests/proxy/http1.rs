@@ -25,7 +25,7 @@ async fn forwarding_headers_are_set_and_cannot_be_spoofed() {
     assert!(response.contains("x-forwarded-for: 127.0.0.1\n"), "{response}");
     assert!(response.contains("x-forwarded-proto: http\n"), "{response}");
     assert!(response.contains("host: a.test\n"), "{response}");
-    assert!(response.contains("GET /a/../b?q=1\n"), "the path goes on as it came: {response}");
+    assert!(response.contains("GET /a/../b?q=1\n"), "the path is forwarded unchanged: {response}");
     assert!(response.to_lowercase().contains("\r\nx-request-id: "), "{response}");
     for lie in ["9.9.9.9", "8.8.8.8", "7.7.7.7", "6.6.6.6", "evil", "keep-alive: 5"] {
         assert!(!response.contains(lie), "{lie}: {response}");
@@ -85,7 +85,7 @@ async fn requests_without_an_upstream_get_an_error() {
 }
 
 #[tokio::test]
-async fn a_replica_that_refuses_is_passed_over_whatever_the_method() {
+async fn a_refused_connection_is_retried_for_any_method() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let dead = [Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3)];
@@ -230,7 +230,7 @@ async fn bytes_pass_both_ways_after_an_upgrade() {
 }
 
 #[tokio::test]
-async fn bodies_pass_piece_by_piece() {
+async fn bodies_are_streamed() {
     let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
@@ -405,5 +405,5 @@ async fn stopping_lets_running_requests_end() {
     let stopping = proxy.handle.stop(TIMEOUT);
     let (response, ()) = tokio::join!(read_all(&mut running), stopping);
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-    assert!(TcpStream::connect(proxy.http).await.is_err(), "nothing is accepted any more");
+    assert!(TcpStream::connect(proxy.http).await.is_err(), "the listener is closed");
 }

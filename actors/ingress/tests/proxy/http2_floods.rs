@@ -98,7 +98,7 @@ async fn floods(by: DetectedBy, begin: Vec<u8>, each: fn(u32) -> Vec<u8>) {
     for _ in 0..5 {
         assert_eq!(flood(open().await, &begin, each).await, Some(ENHANCE_YOUR_CALM));
         let response = honest.send_request(tls::get("https://a.test/")).await.unwrap();
-        assert_eq!(response.status(), 200, "the one beside it");
+        assert_eq!(response.status(), 200, "the other client is served");
     }
     assert!(by == DetectedBy::Parser || proxy.handle.counts().floods == 5);
     let grown = resident().saturating_sub(before);
@@ -169,7 +169,7 @@ async fn requests_that_are_reset_while_they_run() {
                     break;
                 }
                 Some(_) => {}
-                None => panic!("it ends without a word"),
+                None => panic!("closed without a GOAWAY"),
             }
         }
         let resets: Vec<u8> =

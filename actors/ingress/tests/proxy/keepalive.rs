@@ -36,7 +36,7 @@ async fn read<S: AsyncRead + Unpin>(stream: &mut S) -> String {
             response.push(stream.read_u8().await.unwrap());
         }
     };
-    timeout(TIMEOUT, reading).await.expect("an answer comes");
+    timeout(TIMEOUT, reading).await.expect("a response arrives");
     String::from_utf8(response).unwrap()
 }
 
@@ -79,7 +79,7 @@ async fn each_request_after_a_pause_gets_its_own_forwarding_headers() {
 }
 
 #[tokio::test]
-async fn after_a_pause_requests_come_in_pieces_and_in_numbers() {
+async fn split_and_pipelined_requests_work_after_a_pause() {
     let (proxy, root) = proxy(Duration::from_secs(60)).await;
     let plain = TcpStream::connect(proxy.http).await.unwrap();
     let secure = TcpStream::connect(proxy.https).await.unwrap();
@@ -114,7 +114,7 @@ async fn pieces<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
 }
 
 #[tokio::test]
-async fn a_silent_connection_ends_in_time_and_with_the_proxy() {
+async fn an_idle_connection_closes_on_timeout_and_on_shutdown() {
     let (proxy, root) = proxy(Duration::from_secs(1)).await;
     let mut plain = TcpStream::connect(proxy.http).await.unwrap();
     let secure = TcpStream::connect(proxy.https).await.unwrap();
@@ -151,7 +151,7 @@ async fn a_malformed_request_after_a_pause_is_rejected() {
 }
 
 #[tokio::test]
-async fn a_balancer_in_front_may_be_silent_for_longer() {
+async fn a_trusted_proxy_has_a_longer_idle_timeout() {
     let idle = Duration::from_secs(1);
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[LOCALHOST], service.port(), |spec| spec.options.https_redirect = false);

@@ -47,7 +47,7 @@ fn policy(policy: LbPolicy) -> impl FnOnce(&mut RouteSpec) {
 }
 
 #[tokio::test]
-async fn policies_without_a_memory_use_all_replicas() {
+async fn policies_without_affinity_use_all_replicas() {
     let proxy = trusting_proxy();
     let port = echoes(3).await;
     for (of, least) in
@@ -60,7 +60,7 @@ async fn policies_without_a_memory_use_all_replicas() {
 }
 
 #[tokio::test]
-async fn two_routes_in_turn_do_not_take_each_others_turns() {
+async fn round_robin_is_independent_per_route() {
     let proxy = trusting_proxy();
     let port = echoes(2).await;
     let mut both = table(&ALL[..2], port, policy(LbPolicy::RoundRobin));
@@ -79,7 +79,7 @@ async fn two_routes_in_turn_do_not_take_each_others_turns() {
 }
 
 #[tokio::test]
-async fn policies_with_a_hash_keep_a_client_and_spread_the_many() {
+async fn hash_policies_are_sticky_and_spread_clients() {
     let proxy = trusting_proxy();
     let port = echoes(3).await;
     for (of, header) in [
@@ -110,7 +110,7 @@ async fn policies_with_a_hash_keep_a_client_and_spread_the_many() {
 }
 
 #[tokio::test]
-async fn the_own_node_is_preferred_while_it_has_a_replica() {
+async fn the_local_node_is_preferred_while_it_has_a_replica() {
     let proxy = trusting_proxy();
     let port = echoes(3).await;
     let with = |locals: &[bool]| {
@@ -146,7 +146,7 @@ async fn a_replica_is_ejected_after_three_connect_failures() {
     let served = shares(&proxy, (0..60).map(|_| String::new())).await;
     assert_eq!(served.values().sum::<u32>(), 60, "none fails");
     let retries = proxy.handle.counts().retries;
-    assert!((3..=8).contains(&retries), "{retries}: after three it is asked no more");
+    assert!((3..=8).contains(&retries), "{retries}: ejected after three failures");
 }
 
 #[tokio::test]
@@ -186,7 +186,9 @@ async fn an_ejected_replica_is_tried_again_later() {
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10) + TIMEOUT, back).await.expect("it is asked");
+    tokio::time::timeout(Duration::from_secs(10) + TIMEOUT, back)
+        .await
+        .expect("the replica is tried again");
     assert!(began.mono() >= Mono(9_000), "{:?}", began.mono());
     let after = shares(&proxy, (0..30).map(|_| String::new())).await;
     assert_eq!(after.get(&third), Some(&10), "its failures are forgotten: {after:?}");

@@ -132,7 +132,7 @@ async fn a_password_holds_for_every_spelling_as_behind_nginx() {
 }
 
 #[tokio::test]
-async fn a_password_for_a_guard_stays_here() {
+async fn a_guard_password_is_not_forwarded() {
     let proxy = Proxy::start(|_| {});
     let service = crate::support::echo("127.0.0.1:0").await;
     let users = BTreeMap::from([("u".to_owned(), bcrypt::hash("p", 4).unwrap())]);

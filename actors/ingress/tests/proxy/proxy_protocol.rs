@@ -56,7 +56,7 @@ async fn the_address_of_the_header_is_the_clients() {
 }
 
 #[tokio::test]
-async fn addresses_are_judged_by_the_header() {
+async fn address_rules_use_the_proxy_header() {
     let proxy = behind_a_balancer();
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
@@ -69,11 +69,11 @@ async fn addresses_are_judged_by_the_header() {
 }
 
 #[tokio::test]
-async fn a_header_is_due_from_a_balancer_and_from_nobody_else() {
+async fn the_header_is_expected_only_from_a_balancer() {
     let proxy = behind_a_balancer();
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
-    assert_eq!(send_bytes(&proxy, &[REQUEST]).await, "", "without a header nothing is answered");
+    assert_eq!(send_bytes(&proxy, &[REQUEST]).await, "", "no response without a header");
     assert_eq!(send_bytes(&proxy, &[b"PROXY TCP5 1 2 3 4\r\n", REQUEST]).await, "");
     let proxy = Proxy::start(|_| {});
     proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
@@ -85,7 +85,7 @@ async fn a_header_is_due_from_a_balancer_and_from_nobody_else() {
 }
 
 #[tokio::test]
-async fn it_comes_before_the_handshake_of_tls() {
+async fn the_header_precedes_the_tls_handshake() {
     let proxy = behind_a_balancer();
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[LOCALHOST], service.port(), |_| {});

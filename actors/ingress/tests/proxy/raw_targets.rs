@@ -96,7 +96,7 @@ async fn connected(proxy: &Proxy, root: &[u8]) -> TlsStream<TcpStream> {
 async fn body(stream: &mut (impl AsyncReadExt + Unpin)) -> String {
     let mut text = String::new();
     loop {
-        let frame = tokio::time::timeout(TIMEOUT, next(stream)).await.expect("an answer");
+        let frame = tokio::time::timeout(TIMEOUT, next(stream)).await.expect("a response");
         match frame {
             Some((0, data)) => text.push_str(&String::from_utf8_lossy(&data)),
             Some((kind @ (3 | 7), payload)) => return format!("frame {kind}: {payload:?}"),
@@ -187,7 +187,7 @@ async fn a_client_may_refer_to_paths_as_long_as_they_are_in_its_table() {
 
 /// A route matches both the raw and the encoded form of its path.
 #[tokio::test]
-async fn a_route_beyond_ascii_is_found_by_both_writings() {
+async fn a_non_ascii_route_matches_raw_and_encoded_paths() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |spec| {
@@ -210,12 +210,13 @@ async fn by_curl() {
         let mut command = Command::new("curl");
         command.args(["-sgk", version, "--noproxy", "*", "--max-time", "10", "--resolve"]);
         command.arg(format!("a.test:{port}:127.0.0.1")).arg(&url);
-        let told = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
-        let text = String::from_utf8_lossy(&told.stdout).into_owned();
+        let curl_output =
+            tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+        let text = String::from_utf8_lossy(&curl_output.stdout).into_owned();
         assert!(
             text.contains("\nGET /series?match[]=up{job=%22x%22}\n"),
             "{url} {version}: {} {text}",
-            told.status
+            curl_output.status
         );
     }
 }

@@ -7,7 +7,7 @@ use jaco_ingress_core::{Table, TicketSecret};
 use std::net::{IpAddr, Ipv4Addr};
 
 #[tokio::test]
-async fn a_name_leads_here_when_every_address_answers_for_this_cluster() {
+async fn the_probe_passes_if_every_address_reaches_this_cluster() {
     let (ours, theirs) = (TicketSecret([1; 32]), TicketSecret([2; 32]));
     let proxy = Proxy::start(|_| {});
     proxy.serve(Table { ticket_secret: Some(ours.clone()), ..table(&[], 80, |_| {}) });

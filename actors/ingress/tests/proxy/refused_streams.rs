@@ -153,7 +153,7 @@ async fn an_unread_body_is_sent_with_the_retry() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, waiting).await.expect("the good one hears of it");
+        tokio::time::timeout(TIMEOUT, waiting).await.expect("the good replica gets the request");
         stream.write_all(b"hello").await.unwrap();
         read_all(&mut stream).await
     };
@@ -176,13 +176,13 @@ async fn a_possibly_processed_request_is_not_retried() {
         let send_request =
             async |proxy: &Proxy, _: &AtomicUsize| proxy.send_request("GET", "/", "").await;
         let (_, served, all) = responses(behaviour, 1, send_request).await;
-        assert_eq!(served, all.len(), "{behaviour:?}: a GET does no harm");
+        assert_eq!(served, all.len(), "{behaviour:?}: a GET is safe to retry");
     }
 }
 
 /// After the continue timeout the body is released, so the replica may have processed the request.
 #[tokio::test]
-async fn a_replica_that_may_have_the_body_is_not_passed_over() {
+async fn a_request_with_a_released_body_is_not_retried() {
     let proxy = Proxy::start(|config| config.continue_timeout = Duration::from_millis(100));
     let (port, seen) = replica("127.0.0.1:0", Behaviour::DiesLate).await;
     proxy.serve(table(&[LOCALHOST], port, |spec| {
@@ -197,7 +197,7 @@ async fn a_replica_that_may_have_the_body_is_not_passed_over() {
 
 /// Retries are limited even if all replicas refuse.
 #[tokio::test]
-async fn two_more_tries_are_enough() {
+async fn a_request_is_retried_at_most_twice() {
     let proxy = Proxy::start(|_| {});
     let (port, seen) = replica("127.0.0.1:0", Behaviour::Resets(h2::Reason::REFUSED_STREAM)).await;
     proxy.serve(table(&[LOCALHOST], port, |spec| {
@@ -205,7 +205,7 @@ async fn two_more_tries_are_enough() {
     }));
     for turn in 1..=2 {
         let asking = proxy.send_request("POST", "/", "");
-        let response = tokio::time::timeout(TIMEOUT, asking).await.expect("an answer");
+        let response = tokio::time::timeout(TIMEOUT, asking).await.expect("a response");
         assert!(response.starts_with("HTTP/1.1 502"), "{response}");
         assert_eq!(seen.load(Ordering::SeqCst), 3 * turn);
     }

@@ -148,7 +148,7 @@ async fn the_log_has_the_request_line() {
 /// Some clients send an empty line after a body (RFC 9112, 2.2). It does not start the header
 /// timeout.
 #[tokio::test]
-async fn an_empty_line_after_a_body_is_nothing() {
+async fn an_empty_line_after_a_body_is_ignored() {
     let logged = Logged::start().await;
     let mut stream = TcpStream::connect(logged.proxy.http).await.unwrap();
     for turn in 0..3 {

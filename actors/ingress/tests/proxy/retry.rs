@@ -32,7 +32,7 @@ async fn always(address: &str, status: &'static str) -> (u16, Arc<AtomicUsize>) 
 }
 
 #[tokio::test]
-async fn a_status_of_the_list_is_tried_elsewhere_if_the_request_is_harmless() {
+async fn a_listed_status_is_retried_for_safe_requests() {
     let proxy = Proxy::start(|_| {});
     let (port, bad) = always("127.0.0.1:0", "503 Down").await;
     let (_, good) = always(&format!("{OTHER}:{port}"), "200 Fine").await;
@@ -90,7 +90,7 @@ async fn the_budget_limits_retries_to_a_failing_service() {
 }
 
 #[tokio::test]
-async fn no_try_begins_after_its_time() {
+async fn no_retry_starts_after_the_deadline() {
     let proxy = Proxy::start(|_| {});
     let seen = Arc::new(AtomicUsize::new(0));
     let counter = seen.clone();
@@ -176,11 +176,11 @@ async fn until(what: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, waiting).await.expect("it comes to that");
+    tokio::time::timeout(TIMEOUT, waiting).await.expect("the expected state is reached");
 }
 
 #[tokio::test]
-async fn a_full_replica_lets_requests_wait_in_turn_for_a_second() {
+async fn requests_for_a_full_replica_queue_for_a_second() {
     let proxy = Proxy::start(|_| {});
     let (port, running, gate) = held().await;
     proxy.serve(table(&[LOCALHOST], port, |spec| spec.options.max_concurrent = Some(2)));
@@ -219,7 +219,7 @@ async fn a_full_replica_lets_requests_wait_in_turn_for_a_second() {
 }
 
 #[tokio::test]
-async fn no_more_than_a_hundred_wait() {
+async fn the_queue_holds_at_most_a_hundred_requests() {
     let proxy = Proxy::start(|_| {});
     let (port, running, gate) = held().await;
     proxy.serve(table(&[LOCALHOST], port, |spec| spec.options.max_concurrent = Some(1)));

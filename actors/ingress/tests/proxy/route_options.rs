@@ -32,7 +32,7 @@ async fn status_for(proxy: &Proxy, client: &str) -> String {
 }
 
 #[tokio::test]
-async fn lists_of_addresses_let_in_and_keep_out() {
+async fn ip_lists_allow_and_deny() {
     let proxy = proxy(|spec| {
         spec.options.ip_allow =
             vec!["1.0.0.0/8".parse().unwrap(), "2001:db8::/32".parse().unwrap()];
@@ -99,7 +99,7 @@ async fn rates_above_a_thousand_per_second_are_enforced() {
 }
 
 #[tokio::test]
-async fn maintenance_lets_some_through() {
+async fn maintenance_mode_admits_exempt_clients() {
     let maintenance = Maintenance {
         status: 503,
         retry_after: Millis::secs(90),
@@ -150,7 +150,7 @@ async fn headers_are_removed_then_set_then_added() {
 }
 
 #[tokio::test]
-async fn only_a_trusted_proxy_speaks_for_clients() {
+async fn only_a_trusted_proxy_can_set_the_client_address() {
     let trusting = proxy(|_| {}).await;
     let more = "X-Forwarded-For: 9.9.9.9\r\nX-Forwarded-For: 1.1.1.1, 127.0.0.9\r\n\
                 X-Request-Id: given\r\n";
@@ -172,7 +172,7 @@ async fn only_a_trusted_proxy_speaks_for_clients() {
 }
 
 #[tokio::test]
-async fn a_password_may_be_hashed_by_argon2_and_go_on() {
+async fn a_password_may_be_hashed_by_argon2_and_forwarded() {
     let salt = SaltString::encode_b64(b"some salt").unwrap();
     let cheap = Params::new(8, 1, 1, None).unwrap();
     let hasher = Argon2::new(Algorithm::Argon2id, Version::V0x13, cheap);
@@ -323,7 +323,7 @@ async fn pages(more: &'static str) -> u16 {
 }
 
 #[tokio::test]
-async fn text_is_compressed_for_those_who_take_it() {
+async fn text_is_compressed_if_the_client_accepts_it() {
     let proxy = Proxy::start(|_| {});
     let port = pages("").await;
     proxy.serve(table(&[LOCALHOST], port, |spec| spec.options.compress = true));
@@ -354,7 +354,7 @@ async fn text_is_compressed_for_those_who_take_it() {
     assert!(head.starts_with("HTTP/1.1 200") && !head.contains("gzip"), "{head}");
     proxy.serve(table(&[LOCALHOST], port, |_| {}));
     let (head, _) = unchunked(&proxy, "/text.html/none/5000", "Accept-Encoding: gzip\r\n").await;
-    assert!(!head.contains("gzip"), "not unless it is asked for: {head}");
+    assert!(!head.contains("gzip"), "only if requested: {head}");
     let port = pages("Cache-Control: no-transform\r\n").await;
     proxy.serve(table(&[LOCALHOST], port, |spec| spec.options.compress = true));
     let (head, _) = unchunked(&proxy, "/text.html/none/5000", "Accept-Encoding: gzip\r\n").await;
@@ -362,7 +362,7 @@ async fn text_is_compressed_for_those_who_take_it() {
 }
 
 #[tokio::test]
-async fn compression_holds_nothing_back() {
+async fn compression_does_not_delay_chunks() {
     let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
@@ -370,8 +370,8 @@ async fn compression_holds_nothing_back() {
                     Transfer-Encoding: chunked\r\n\r\n5\r\nfirst\r\n";
         stream.write_all(head.as_bytes()).await.unwrap();
         // Withhold the rest until the client has received the first part.
-        let mut told = [0; 1];
-        let _ = tokio::time::timeout(Duration::from_secs(20), stream.read(&mut told)).await;
+        let mut signal = [0; 1];
+        let _ = tokio::time::timeout(Duration::from_secs(20), stream.read(&mut signal)).await;
     })
     .await;
     proxy.serve(table(&[LOCALHOST], service.port(), |spec| spec.options.compress = true));
@@ -392,5 +392,5 @@ async fn compression_holds_nothing_back() {
         }
     };
     let text = tokio::time::timeout(Duration::from_secs(15), reading).await;
-    assert_eq!(&text.expect("it comes before the rest"), b"first");
+    assert_eq!(&text.expect("the first part arrives before the rest"), b"first");
 }

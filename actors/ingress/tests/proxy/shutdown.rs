@@ -123,7 +123,7 @@ async fn connections_wait_in_an_inherited_socket_during_a_restart() {
 }
 
 #[tokio::test]
-async fn streams_of_events_end_between_two_pieces() {
+async fn event_streams_end_at_a_chunk_boundary() {
     let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_head(&mut stream).await;
@@ -142,7 +142,7 @@ async fn streams_of_events_end_between_two_pieces() {
     stream.read_exact(&mut first).await.unwrap();
     assert_eq!(&first, b"9\r\ndata: 1\n\n\r\n");
     stop(&proxy).await;
-    assert_eq!(read_all(&mut stream).await, "0\r\n\r\n", "a whole answer");
+    assert_eq!(read_all(&mut stream).await, "0\r\n\r\n", "a complete response");
 }
 
 /// Stops the proxy after the service has sent these bytes. Returns the bytes that both ends of the

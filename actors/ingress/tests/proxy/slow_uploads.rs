@@ -141,12 +141,15 @@ impl Duplex {
 
     /// Returns the next chunk or error, or `None` at the end.
     async fn receive(&mut self) -> Option<Result<Bytes, hyper::Error>> {
-        let frame = timeout(TIMEOUT, self.response.frame()).await.expect("something comes")?;
+        let frame = timeout(TIMEOUT, self.response.frame()).await.expect("data or EOF arrives")?;
         Some(frame.map(|frame| frame.into_data().unwrap()))
     }
 
     async fn assert_receives(&mut self, text: &str) {
-        assert_eq!(self.receive().await.expect("it goes on").expect("it goes on"), text);
+        assert_eq!(
+            self.receive().await.expect("the stream stays open").expect("the stream stays open"),
+            text
+        );
     }
 }
 
@@ -193,8 +196,8 @@ async fn the_minimum_rate_ends_when_the_response_starts() {
         duplex.send_bytes("last").await;
         duplex.assert_receives("last").await;
         drop(duplex.sender);
-        let rest = timeout(TIMEOUT, duplex.response.collect()).await.expect("it ends");
-        assert!(rest.expect("a good end").to_bytes().is_empty());
+        let rest = timeout(TIMEOUT, duplex.response.collect()).await.expect("the stream ends");
+        assert!(rest.expect("a clean end of stream").to_bytes().is_empty());
     };
     with_all(None, |_| {}, run).await;
 }
@@ -202,7 +205,7 @@ async fn the_minimum_rate_ends_when_the_response_starts() {
 /// Covers a client that only receives after its first message, and one that receives nothing until
 /// it has finished.
 #[tokio::test]
-async fn a_stream_is_silent_only_when_neither_side_says_anything() {
+async fn a_stream_is_idle_only_if_neither_side_sends() {
     let idle = |spec: &mut RouteSpec| {
         spec.options.timeouts.stream_idle = pauses(4);
     };
@@ -240,7 +243,7 @@ async fn an_aborted_upload_aborts_the_response() {
             if !word.is_empty() {
                 duplex.send_bytes(word).await;
             }
-            let end = duplex.receive().await.expect("no good end");
+            let end = duplex.receive().await.expect("an error instead of EOF");
             assert!(end.is_err(), "{end:?}");
             timeout(TIMEOUT, over.acquire()).await.expect("the service sees it").unwrap().forget();
         };
@@ -275,7 +278,7 @@ async fn drips(min_rate: Option<u64>) -> String {
 }
 
 #[tokio::test]
-async fn the_lowest_rate_is_that_of_the_route() {
+async fn the_route_sets_the_minimum_rate() {
     let (usual, low, none) = tokio::join!(drips(None), drips(Some(5)), drips(Some(0)));
     assert!(usual.is_empty() || usual.starts_with("HTTP/1.1 408"), "{usual}");
     assert!(low.contains("body 20\n"), "{low}");

@@ -65,7 +65,7 @@ async fn earlier_pipelined_requests_are_served_first() {
 }
 
 #[tokio::test]
-async fn byte_by_byte_is_the_same() {
+async fn byte_by_byte_input_has_the_same_result() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));

@@ -63,11 +63,11 @@ async fn a_stalled_body_times_out_in_both_directions() {
     let mut stream = TcpStream::connect(proxy.http).await.unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
     let response = read_all(&mut stream).await;
-    assert!(response.ends_with("\r\n\r\nhello"), "the connection ends, not the answer: {response}");
+    assert!(response.ends_with("\r\n\r\nhello"), "the response is truncated: {response}");
 }
 
 #[tokio::test]
-async fn a_silent_stream_has_a_limit_of_its_own() {
+async fn an_idle_stream_has_its_own_timeout() {
     let head = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: x\n\n";
     let send_request = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
     let proxy =
@@ -82,12 +82,13 @@ async fn a_silent_stream_has_a_limit_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_tunnel_that_is_silent_ends() {
+async fn an_idle_tunnel_times_out() {
     let head = "HTTP/1.1 101 Go\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\nhello";
     let proxy =
         proxy_to(stalling_service(head).await, |timeouts| timeouts.stream_idle = Millis(200)).await;
     let send_request =
         "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n";
-    let response = tokio::time::timeout(TIMEOUT, proxy.raw(send_request)).await.expect("it ends");
+    let response =
+        tokio::time::timeout(TIMEOUT, proxy.raw(send_request)).await.expect("the stream ends");
     assert!(response.starts_with("HTTP/1.1 101") && response.ends_with("hello"), "{response}");
 }

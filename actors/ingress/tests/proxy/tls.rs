@@ -130,7 +130,7 @@ async fn unknown_names_get_an_alert_and_new_certificates_are_served_at_once() {
     assert!(connect(proxy.https, "a.test", &old).await.is_err(), "the old one is gone");
     connect(proxy.https, "a.test", &new).await.unwrap();
     let response = running.send_request(get("https://a.test/")).await.unwrap();
-    assert_eq!(response.status(), 200, "what runs goes on");
+    assert_eq!(response.status(), 200, "open connections still work");
 }
 
 #[tokio::test]
@@ -189,7 +189,7 @@ async fn trailers_of_grpc_pass() {
     proxy.serve(table);
     let response = client.send_request(grpc_call("https://a.test/x.Y/Z")).await.unwrap();
     assert_eq!(response.status(), 200);
-    assert_eq!(response.headers()["grpc-status"], "14", "our own error is one of gRPC");
+    assert_eq!(response.headers()["grpc-status"], "14", "a local reply is a gRPC error");
 }
 
 /// Starts a service that echoes the body with a status trailer. Returns its port.
@@ -234,7 +234,7 @@ async fn grpc(
 }
 
 #[tokio::test]
-async fn only_a_trusted_proxy_is_believed_to_have_ended_tls() {
+async fn only_a_trusted_proxy_can_report_tls_termination() {
     let stranger = Proxy::start(|_| {});
     let trusted =
         Proxy::start(|config| config.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()]);

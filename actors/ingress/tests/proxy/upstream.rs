@@ -154,7 +154,7 @@ async fn h2c() -> u16 {
 }
 
 #[tokio::test]
-async fn http2_in_clear_carries_trailers_both_ways() {
+async fn h2c_carries_trailers_both_ways() {
     let proxy = Proxy::start(|_| {});
     let port = h2c().await;
     for protocol in [UpstreamProtocol::H2c, UpstreamProtocol::Grpc] {
@@ -190,7 +190,7 @@ async fn http2_in_clear_carries_trailers_both_ways() {
 }
 
 #[tokio::test]
-async fn errors_of_a_grpc_route_are_those_of_grpc() {
+async fn a_grpc_route_returns_grpc_errors() {
     let proxy = Proxy::start(|_| {});
     let mut table = table(&[], 80, |spec| {
         spec.target.as_mut().unwrap().protocol = UpstreamProtocol::Grpc;
@@ -265,14 +265,14 @@ async fn an_extended_connect_becomes_an_upgrade() {
         assert_eq!(back, word);
     }
     let response = sender.send_request(send_request("other")).await.unwrap();
-    assert_eq!(response.status(), StatusCode::FORBIDDEN, "what the service says otherwise");
+    assert_eq!(response.status(), StatusCode::FORBIDDEN, "the service's rejection is forwarded");
     let response = sender.send_request(send_request("h2c")).await.unwrap();
     assert_eq!(response.status(), StatusCode::NOT_IMPLEMENTED);
     let mut plain = Request::new(Empty::<Bytes>::new());
     *plain.method_mut() = Method::CONNECT;
     *plain.uri_mut() = "a.test:443".parse().unwrap();
     let response = sender.send_request(plain).await.unwrap();
-    assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED, "it is no way out");
+    assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED, "plain CONNECT is rejected");
 }
 
 #[tokio::test]
@@ -296,7 +296,7 @@ async fn an_upgrade_outlives_the_time_limit_of_its_request() {
 }
 
 #[tokio::test]
-async fn a_service_of_http1_knows_nothing_of_http2_clients() {
+async fn http2_requests_are_translated_for_an_http1_service() {
     let proxy = Proxy::start(|_| {});
     let service = echo("127.0.0.1:0").await;
     let mut table = table(&[LOCALHOST], service.port(), |_| {});
@@ -332,6 +332,6 @@ async fn a_response_may_have_many_header_fields() {
             response.starts_with("HTTP/1.1 200") && response.ends_with("\r\n\r\nok"),
             "{response}"
         );
-        assert_eq!(response.matches("\r\nx-").count(), count + 1, "and the request's id");
+        assert_eq!(response.matches("\r\nx-").count(), count + 1, "including the request id");
     }
 }

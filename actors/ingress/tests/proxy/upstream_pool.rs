@@ -85,7 +85,7 @@ async fn a_post_takes_no_connection_that_may_be_closing() {
 
 /// Safe requests reuse any connection; others reuse only one that was just released.
 #[tokio::test]
-async fn connections_are_kept_for_those_who_may_use_them() {
+async fn connection_reuse_depends_on_the_method() {
     let proxy = Proxy::start(|_| {});
     let (port, opened) = closing(TIMEOUT, "").await;
     proxy.serve(table(&[LOCALHOST], port, |_| {}));
@@ -103,7 +103,7 @@ async fn connections_are_kept_for_those_who_may_use_them() {
 
 /// The pool honours the `Keep-Alive` timeout.
 #[tokio::test]
-async fn a_connection_is_used_no_longer_than_the_service_says() {
+async fn the_upstream_keep_alive_timeout_is_honoured() {
     for (says, wanted) in [("1", 3), ("2", 1)] {
         let proxy = Proxy::start(|_| {});
         let more = format!("Connection: keep-alive\r\nKeep-Alive: timeout={says}, max=9\r\n");

@@ -115,7 +115,7 @@ async fn check(name: &str, method: &str, first: &[u8], then: Then, wanted: Expec
             assert!(response.is_some_and(|response| response.text() == body), "{shown}");
         }
         Expected::Whole(body) => {
-            let response = response.expect("an answer");
+            let response = response.expect("a response");
             assert!(response.is_whole && response.status() < 400, "{shown}");
             assert_eq!(response.text(), body, "{shown}");
         }
@@ -187,7 +187,7 @@ async fn a_response_that_is_not_http_is_rejected() {
 }
 
 #[tokio::test]
-async fn a_body_cut_short_ends_short() {
+async fn a_truncated_body_is_detectable() {
     for (name, rest) in [
         ("length", "Content-Length: 10\r\n\r\nabc"),
         ("nothing of it", "Content-Length: 10\r\n\r\n"),
@@ -334,7 +334,7 @@ async fn an_early_response_is_forwarded_and_its_connection_closed() {
         tokio::select! { () = sending => {}, () = reading => {} }
     })
     .await
-    .expect("the answer comes, or the end");
+    .expect("a response or EOF");
     let text = String::from_utf8_lossy(&got).into_owned();
     drop(stream);
     assert!(text.starts_with("HTTP/1.1 413"), "{text}");

@@ -30,7 +30,7 @@ impl Process {
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("this binary runs");
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let line = loop {
-            let line = lines.next_line().await.unwrap().expect("the child says where it listens");
+            let line = lines.next_line().await.unwrap().expect("the child prints its address");
             if let Some((_, rest)) = line.split_once("listens ") {
                 break rest.to_owned();
             }
@@ -43,9 +43,9 @@ impl Process {
     }
 
     fn kilobytes(&self, name: &str) -> u64 {
-        let path = format!("/proc/{}/status", self.child.id().expect("it runs"));
+        let path = format!("/proc/{}/status", self.child.id().expect("the child is running"));
         let text = std::fs::read_to_string(path).unwrap();
-        let line = text.lines().find(|line| line.starts_with(name)).expect("Linux has it");
+        let line = text.lines().find(|line| line.starts_with(name)).expect("a /proc status field");
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 
@@ -56,7 +56,7 @@ impl Process {
 
     /// Resets [`Process::peak`].
     pub(crate) fn forget_peak(&self) {
-        let path = format!("/proc/{}/clear_refs", self.child.id().expect("it runs"));
+        let path = format!("/proc/{}/clear_refs", self.child.id().expect("the child is running"));
         std::fs::write(path, "5").unwrap();
     }
 

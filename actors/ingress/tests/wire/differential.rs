@@ -52,7 +52,7 @@ impl Fixture {
             };
             assert_eq!(asked.fault, None, "{}", shown());
             let count = answered.finals().count();
-            assert!(count <= asked.all.len(), "more answers than requests: {}", shown());
+            assert!(count <= asked.all.len(), "more responses than requests: {}", shown());
             for (asked, answered) in asked.all.iter().zip(answered.finals()) {
                 let is_refused = may_refuse && answered.status() == 400;
                 if asked.is_whole && !is_refused {
@@ -79,7 +79,7 @@ fn agree(server_kind: ServerKind, asked: &Message, answered: &Message) -> Result
 }
 
 /// Checks that a response reflects `target` and the body length. Servers normalise some targets,
-/// which does not affect framing.
+/// but that does not affect framing.
 pub(crate) fn reflects(
     server_kind: ServerKind,
     response: &Message,
@@ -111,7 +111,7 @@ async fn read(stream: &mut TcpStream, responses: usize) -> Messages {
     loop {
         let reading = tokio::time::timeout(TIMEOUT, stream.read(&mut buffer)).await;
         let Ok(count) = reading else {
-            let fault = Some("neither an answer nor an end");
+            let fault = Some("neither a response nor EOF");
             return Messages { fault, ..Messages::read(&got, Kind::Response) };
         };
         // Treat a reset after the response as EOF.
@@ -181,14 +181,14 @@ async fn try_one(row: &Fixture, vector: &Vector, around: Around, at: usize) -> R
     let responses = exchange(row.proxy.http, &bytes.into_bytes(), most).await;
     let fault = responses.fault;
     let responses: Vec<&Message> = responses.finals().collect();
-    let told: Vec<String> =
+    let summaries: Vec<String> =
         responses.iter().map(|it| format!("{} {:.60}", it.line, it.text())).collect();
-    let wrong = |why: &str| format!("{:?}, {around:?}: {why}: {told:?}\n", vector.name);
+    let wrong = |why: &str| format!("{:?}, {around:?}: {why}: {summaries:?}\n", vector.name);
     if let Some(fault) = fault {
         return Err(wrong(fault));
     }
     if responses.len() != count {
-        return Err(wrong("number of answers"));
+        return Err(wrong("number of responses"));
     }
     for (response, (mark, length)) in responses.iter().zip(&wanted) {
         let target = format!("/headers?m={mark}");

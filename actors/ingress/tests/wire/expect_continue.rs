@@ -33,7 +33,7 @@ async fn read(stream: &mut TcpStream) -> Messages {
         }
         let mut buffer = [0; 1024];
         let reading = tokio::time::timeout(TIMEOUT, stream.read(&mut buffer)).await;
-        match reading.expect("an answer, or the end") {
+        match reading.expect("a response or EOF") {
             Ok(count @ 1..) => got.extend_from_slice(&buffer[..count]),
             _ => return so_far,
         }
@@ -67,8 +67,8 @@ async fn the_body_comes_once() {
         }
         stream.write_all(INNER.as_bytes()).await.unwrap();
         let responses = read(&mut stream).await;
-        let told = responses.finals().next().map(Message::text);
-        assert_eq!(told.as_deref(), Some("good"), "{responses:?}");
+        let actual = responses.finals().next().map(Message::text);
+        assert_eq!(actual.as_deref(), Some("good"), "{responses:?}");
     }
 }
 
@@ -93,8 +93,8 @@ async fn after_a_final_response_nothing_is_read_twice() {
         let mut stream = TcpStream::connect(proxy.http).await.unwrap();
         stream.write_all(head(length).as_bytes()).await.unwrap();
         let responses = read(&mut stream).await;
-        let told = responses.finals().next().map(Message::status);
-        assert_eq!(told, Some(417), "{responses:?}");
+        let actual = responses.finals().next().map(Message::status);
+        assert_eq!(actual, Some(417), "{responses:?}");
         let _ = stream.write_all(INNER.as_bytes()).await;
         let mut rest = Vec::new();
         let reading = stream.read_to_end(&mut rest);

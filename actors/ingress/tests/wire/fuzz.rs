@@ -88,10 +88,10 @@ fn check(server_kind: ServerKind, bytes: &[u8], responses: &Messages) -> Result<
             continue;
         }
         if response.status() == 400 && response.field("x-request-id").is_none() {
-            return Err(shown("refused by the parser, without a word"));
+            return Err(shown("rejected by the parser without a response"));
         }
         let Some(request) = asked.all.get(at).filter(|_| at < whole) else {
-            return Err(shown("answered what is no request"));
+            return Err(shown("responded to an invalid request"));
         };
         if response.status() == 200 && request.target().starts_with('/') {
             reflects(server_kind, response, request.target(), request.body.len())
@@ -100,7 +100,7 @@ fn check(server_kind: ServerKind, bytes: &[u8], responses: &Messages) -> Result<
     }
     // Each request has one response, up to the request that ends the connection.
     if finals.len() > asked.all.len() + 1 {
-        return Err(shown("more answers than requests"));
+        return Err(shown("more responses than requests"));
     }
     Ok(())
 }
@@ -147,7 +147,7 @@ async fn run(server_kind: ServerKind) {
     wrong.truncate(5);
     assert!(wrong.is_empty(), "{server_kind:?}, JACO_TEST_SEED={seed}: {}", wrong.join("\n"));
     eprintln!("{server_kind:?}: {begun} damaged requests, JACO_TEST_SEED={seed}");
-    let Ok(row) = Arc::try_unwrap(row) else { panic!("nobody else holds it") };
+    let Ok(row) = Arc::try_unwrap(row) else { panic!("the fixture is still shared") };
     row.finish(true).await;
 }
 

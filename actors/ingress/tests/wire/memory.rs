@@ -88,7 +88,7 @@ impl Fixture {
         fixture.assert_serves().await;
         let mut wire = RawClient::begun(fixture.process.https, &fixture.process.root, &[]).await;
         wire.send(&get(1)).await;
-        wire.until(|frame| frame.kind == HEADERS).await.expect("an answer");
+        wire.until(|frame| frame.kind == HEADERS).await.expect("a response");
         fixture.before = fixture.process.resident();
         fixture.process.forget_peak();
         fixture
@@ -114,7 +114,7 @@ impl Fixture {
             self.assert_serves().await;
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        panic!("it goes on: {last}");
+        panic!("the byte count keeps changing: {last}");
     }
 
     fn costs(&self, what: &str) -> u64 {
@@ -161,7 +161,7 @@ async fn thousands_of_idle_connections() {
     }
     for stream in open.iter_mut().step_by(3) {
         let reading = stream.read_u8();
-        tokio::time::timeout(TIMEOUT, reading).await.expect("an answer").unwrap();
+        tokio::time::timeout(TIMEOUT, reading).await.expect("a response").unwrap();
     }
     fixture.assert_serves().await;
     let cost = fixture.costs(&format!("{} silent connections", open.len()));
@@ -177,7 +177,7 @@ async fn parked_connections() {
     for at in 0..many() {
         let mut stream = connect_from_many_ips(fixture.process.http, at).await;
         stream.write_all(request("x", "").as_bytes()).await.unwrap();
-        tokio::time::timeout(TIMEOUT, stream.read_u8()).await.expect("an answer").unwrap();
+        tokio::time::timeout(TIMEOUT, stream.read_u8()).await.expect("a response").unwrap();
         open.push(stream);
     }
     tokio::time::sleep(Duration::from_millis(500)).await;
@@ -203,7 +203,7 @@ async fn headers_that_never_end() {
 }
 
 #[tokio::test]
-async fn downloads_that_nobody_reads() {
+async fn unread_downloads() {
     let fixture = Fixture::start().await;
     let send_request = "GET /endless HTTP/1.1\r\nHost: a.test\r\n\r\n";
     let mut open = Vec::new();
@@ -215,15 +215,14 @@ async fn downloads_that_nobody_reads() {
     let given = fixture.wait_until_stable(|| fixture.moved.given.load(Ordering::Relaxed)).await;
     fixture.assert_serves().await;
     let each = given / GREEDY as u64;
-    let cost =
-        fixture.costs(&format!("{GREEDY} downloads that nobody reads, {each} bytes taken each"));
+    let cost = fixture.costs(&format!("{GREEDY} unread downloads, {each} bytes taken each"));
     // The total includes the kernel's socket buffers on both sides.
     assert!(each < 32 << 20, "{each} bytes of 100 MiB were taken from the service");
     assert!(cost < GREEDY as u64 * 512, "{cost} KiB for {GREEDY} streams");
 }
 
 #[tokio::test]
-async fn streams_that_nobody_reads() {
+async fn unread_streams() {
     let fixture = Fixture::start().await;
     // Maximum windows, so that only the connection's buffers apply backpressure.
     let window = [&[0, 4][..], &0x7fff_ffff_u32.to_be_bytes()].concat();
@@ -235,11 +234,11 @@ async fn streams_that_nobody_reads() {
     }
     fixture.wait_until_stable(|| fixture.moved.given.load(Ordering::Relaxed)).await;
     fixture.assert_serves().await;
-    fixture.costs("100 streams of a connection that nobody reads");
+    fixture.costs("100 unread streams on one connection");
 }
 
 #[tokio::test]
-async fn uploads_that_nobody_reads() {
+async fn unread_uploads() {
     let fixture = Fixture::start().await;
     let sent = Arc::new(AtomicU64::new(0));
     let mut sending = JoinSet::new();
@@ -258,8 +257,7 @@ async fn uploads_that_nobody_reads() {
     let sent = fixture.wait_until_stable(|| sent.load(Ordering::Relaxed)).await;
     fixture.assert_serves().await;
     let each = sent / GREEDY as u64;
-    let cost =
-        fixture.costs(&format!("{GREEDY} uploads that nobody reads, {each} bytes sent each"));
+    let cost = fixture.costs(&format!("{GREEDY} unread uploads, {each} bytes sent each"));
     assert!(each < 32 << 20, "{each} bytes of 100 MiB were taken from the client");
     assert!(cost < GREEDY as u64 * 512, "{cost} KiB for {GREEDY} streams");
     sending.abort_all();
@@ -316,6 +314,8 @@ async fn handshakes_that_never_end() {
         open.push(stream);
     }
     fixture.assert_serves().await;
-    connect(fixture.process.https, &fixture.process.root, "h2").await.expect("others shake hands");
+    connect(fixture.process.https, &fixture.process.root, "h2")
+        .await
+        .expect("other handshakes succeed");
     fixture.costs("500 handshakes without end");
 }

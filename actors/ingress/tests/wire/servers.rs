@@ -171,7 +171,7 @@ async fn probe() -> Server {
     let mut child = command.spawn().unwrap();
     let output = tokio::process::ChildStdout::from_std(child.stdout.take().unwrap()).unwrap();
     let mut lines = BufReader::new(output).lines();
-    let line = lines.next_line().await.unwrap().expect("the probe says where it listens");
+    let line = lines.next_line().await.unwrap().expect("the probe prints its address");
     let word = line.split("http=").nth(1).and_then(|rest| rest.split(' ').next());
     let port: u16 = word.and_then(|word| word.parse().ok()).expect("a port");
     // Keep draining stdout, so that the probe can go on printing.

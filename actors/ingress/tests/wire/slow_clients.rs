@@ -66,12 +66,12 @@ async fn all_end(proxy: &Proxy, mut clients: JoinSet<String>, wanted: &str) {
             assert!(got.is_empty() || got.contains(wanted), "{got}");
         }
     };
-    tokio::time::timeout(TIMEOUT, ended).await.expect("slow clients are sent away");
+    tokio::time::timeout(TIMEOUT, ended).await.expect("slow clients are disconnected");
     assert_serves(proxy).await;
 }
 
 #[tokio::test]
-async fn headers_that_drip_are_not_waited_for() {
+async fn slow_headers_time_out() {
     let proxy = start().await;
     for text in ["", "GET / HTTP/1.1\r\n", "GET / HTTP/1.1\r\nHost: a.test\r\nX: "] {
         let clients = drip(&proxy, text, b'x').await;
@@ -80,7 +80,7 @@ async fn headers_that_drip_are_not_waited_for() {
 }
 
 #[tokio::test]
-async fn bodies_that_drip_are_not_waited_for() {
+async fn slow_bodies_time_out() {
     let proxy = start().await;
     let head = "POST /x HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1000\r\n\r\n";
     let clients = drip(&proxy, head, b'x').await;

@@ -67,9 +67,9 @@ async fn only_versions_1_2_and_1_3() {
         assert_eq!(agreed(&text), wanted, "{version}: {text}");
         if !wanted {
             // Either of protocol_version and handshake_failure.
-            let is_told =
+            let has_alert =
                 text.contains("SSL alert number 70") || text.contains("SSL alert number 40");
-            assert!(is_told, "{version}: {text}");
+            assert!(has_alert, "{version}: {text}");
         }
         assert!(!text.contains("Compression: zlib"), "{text}");
     }
@@ -122,7 +122,7 @@ async fn renegotiation_is_rejected() {
 }
 
 #[tokio::test]
-async fn names_that_nobody_serves_are_unknown() {
+async fn unknown_server_names_are_rejected() {
     let proxy = start().await;
     for name in [Some("b.test"), Some("x.a.test"), Some("localhost")] {
         for version in ["-tls1_2", "-tls1_3"] {
@@ -144,7 +144,7 @@ async fn a_client_without_sni_gets_the_default_certificate() {
 }
 
 #[tokio::test]
-async fn protocols_are_chosen_and_no_data_comes_early() {
+async fn alpn_is_negotiated_and_early_data_is_disabled() {
     let proxy = start().await;
     for (offered, wanted) in [
         ("h2,http/1.1", "ALPN protocol: h2"),

@@ -4,7 +4,7 @@
 /// The expected outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expected {
-    /// 400, the connection ends, and nothing of what follows is read.
+    /// The proxy responds with 400 and closes without reading further.
     Refused,
     /// The service responds after receiving a body of this length.
     Served(usize),
@@ -243,11 +243,11 @@ const WITHOUT_BODY: Table = &[
     ("odd but legal name", "~!#$%&'*+.^`|~: b\r\n\r\n"),
     ("length with underscore", "~Content_Length: 70\r\n\r\n"),
     (
-        "wish for an upgrade",
+        "upgrade request",
         "GET /headers?m={m} HTTP/1.1\r\nHost: a.test\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n\r\n",
     ),
     (
-        "wish for h2c",
+        "h2c upgrade request",
         "GET /headers?m={m} HTTP/1.1\r\nHost: a.test\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\nConnection: Upgrade, HTTP2-Settings\r\n\r\n",
     ),
     (

@@ -33,7 +33,7 @@ async fn serve(proxy: &Proxy, port: u16) -> TcpStream {
 async fn exactly(stream: &mut TcpStream, wanted: &[u8]) {
     let mut got = vec![0; wanted.len()];
     let reading = stream.read_exact(&mut got);
-    tokio::time::timeout(TIMEOUT, reading).await.expect("all of it comes").unwrap();
+    tokio::time::timeout(TIMEOUT, reading).await.expect("all bytes arrive").unwrap();
     assert_eq!(got, wanted);
 }
 
@@ -65,7 +65,7 @@ async fn bytes_pass_only_after_the_service_agreed() {
         exactly(&mut stream, FRAMES).await;
         stream.write_all(FRAMES).await.unwrap();
         exactly(&mut stream, b"last").await;
-        assert_eq!(stream.read(&mut [0]).await.unwrap(), 0, "the client's end is the service's");
+        assert_eq!(stream.read(&mut [0]).await.unwrap(), 0, "the client's EOF reaches the service");
         stream.write_all(b"late").await.unwrap();
     })
     .await;
@@ -87,7 +87,7 @@ async fn bytes_pass_only_after_the_service_agreed() {
     client.shutdown().await.unwrap();
     exactly(&mut client, b"late").await;
     let end = tokio::time::timeout(TIMEOUT, client.read(&mut [0])).await;
-    assert_eq!(end.expect("it ends").unwrap(), 0);
+    assert_eq!(end.expect("the stream ends").unwrap(), 0);
 }
 
 #[tokio::test]
@@ -110,7 +110,7 @@ async fn the_client_receives_nothing_before_the_upgrade_is_accepted() {
 
 /// If the service declines the upgrade, further bytes are parsed as HTTP, so frames are rejected.
 #[tokio::test]
-async fn without_agreement_all_is_http() {
+async fn a_declined_upgrade_continues_as_http() {
     let proxy = Proxy::start(|_| {});
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         loop {
@@ -128,13 +128,13 @@ async fn without_agreement_all_is_http() {
     proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
     let next = "GET /next HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n";
     let responses = exchange(proxy.http, format!("{ASK}{next}").as_bytes(), usize::MAX).await;
-    let told: Vec<_> = responses.all.iter().map(|it| (it.status(), it.text())).collect();
+    let actual: Vec<_> = responses.all.iter().map(|it| (it.status(), it.text())).collect();
     let line = |path| format!("GET {path} HTTP/1.1");
-    assert_eq!(told, [(426, line("/ws?x=1")), (200, line("/next"))], "{responses:?}");
+    assert_eq!(actual, [(426, line("/ws?x=1")), (200, line("/next"))], "{responses:?}");
     let bytes = [ASK.as_bytes(), FRAMES, next.as_bytes()].concat();
     let responses = exchange(proxy.http, &bytes, usize::MAX).await;
-    let told: Vec<u16> = responses.all.iter().map(Message::status).collect();
-    assert_eq!(told, [426, 400], "{responses:?}");
+    let actual: Vec<u16> = responses.all.iter().map(Message::status).collect();
+    assert_eq!(actual, [426, 400], "{responses:?}");
 }
 
 /// An invalid upgrade request never switches protocols, whatever the service responds.
@@ -169,8 +169,8 @@ async fn an_unrequested_upgrade_is_rejected() {
         let secret = "GET /secret HTTP/1.1\r\nHost: b.test\r\nConnection: close\r\n\r\n";
         let responses =
             exchange(proxy.http, format!("{head}{secret}").as_bytes(), usize::MAX).await;
-        let told: Vec<u16> = responses.all.iter().map(Message::status).collect();
-        assert_eq!(told, [502, 404], "{name}: {responses:?}");
+        let actual: Vec<u16> = responses.all.iter().map(Message::status).collect();
+        assert_eq!(actual, [502, 404], "{name}: {responses:?}");
     }
     let old = ASK.replace("HTTP/1.1", "HTTP/1.0");
     let responses = exchange(proxy.http, old.as_bytes(), usize::MAX).await;

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_free_pool_is_one_that_nobody_uses() {
+    fn a_free_pool_overlaps_no_used_range() {
         let free = |nets: &[&str]| free_pool(&in_use(nets)).map(|pool| pool.to_string());
         assert_eq!(free(&[]).as_deref(), Some("10.80.0.0/12"));
         assert_eq!(free(&["10.80.0.0/16"]).as_deref(), Some("10.64.0.0/12"));

@@ -100,8 +100,8 @@ impl UdpRecv for Receiver {
                     packets.push((packet, from));
                 }
             }
-            // A short batch has emptied the queue. `WouldBlock` clears the socket's readiness,
-            // which saves the system call that would find nothing.
+            // A short batch has emptied the queue. `WouldBlock` clears the socket's readiness
+            // and so saves the system call that would find nothing.
             if count < MESSAGES_MAX { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         };
         let before = packets.len();

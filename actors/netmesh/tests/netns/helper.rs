@@ -26,7 +26,7 @@ fn a_helper_outlives_its_daemon_and_is_adopted() {
     let removed = second.handle.clone();
     world.hosts[0].run(move || async move { removed.remove().await.unwrap() });
     let ended = || !is_alive(pid);
-    wait("the helper ends when told", Duration::from_secs(20), ended, String::new);
+    wait("the helper exits on request", Duration::from_secs(20), ended, String::new);
     assert_eq!(crate::repair::count_routes(&world), 0);
 }
 

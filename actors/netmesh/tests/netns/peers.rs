@@ -72,7 +72,7 @@ fn a_block_moves_between_peers() {
         if has_it {
             wait("the block's owner answers", LIMIT, || comes() > 0, String::new);
         } else {
-            assert_eq!(comes(), 0, "the block is somebody else's");
+            assert_eq!(comes(), 0, "the block belongs to another peer");
         }
     }
 }

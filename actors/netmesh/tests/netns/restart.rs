@@ -45,7 +45,7 @@ fn another_key_takes_the_place_of_the_old_one() {
     second.set_desired(mesh(0, [peer(1, other.handle.public_key(), &[])]));
     // The peer still has the old key.
     second.settled();
-    other.wait("the old key is not heard any more", |view| {
+    other.wait("the old key is no longer accepted", |view| {
         view.paths.iter().all(|path| path.condition == PathCondition::Dead)
     });
     other.set_desired(mesh(1, [peer(0, key, &[])]));

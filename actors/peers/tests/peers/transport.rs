@@ -85,7 +85,7 @@ async fn every_snapshot_is_reported_whatever_becomes_of_it() {
     assert_eq!(reports(1).await, [(2, false)], "not installed");
     *nodes[1].handler.installs.lock().unwrap() = true;
     nodes[0].peers.send(vec![snapshot(1, 9, Vec::new())]);
-    assert_eq!(reports(2).await[1], (9, false), "nobody");
+    assert_eq!(reports(2).await[1], (9, false), "unknown peer");
     nodes[0].peers.send(vec![snapshot(7, 2, vec![1; 100])]);
     assert_eq!(reports(3).await[2], (2, false), "a false sender");
     nodes[0].peers.send(vec![snapshot(1, 2, vec![0; 3 << 20]), snapshot(1, 2, vec![1; 10])]);
@@ -93,7 +93,7 @@ async fn every_snapshot_is_reported_whatever_becomes_of_it() {
     assert!(both[3..].contains(&(2, true)) && both[3..].contains(&(2, false)), "one at a time");
     nodes.remove(1).peers.shutdown();
     nodes[0].peers.send(vec![snapshot(1, 2, vec![1; 100])]);
-    assert_eq!(reports(6).await[5], (2, false), "nobody listens");
+    assert_eq!(reports(6).await[5], (2, false), "no listener");
     let small = Limits { snapshot_bytes: 10, ..Limits::default() };
     nodes.push(Node::start_with(3, ca.issue(3), |config| config.limits = small));
     share_roster(&nodes);
@@ -148,8 +148,8 @@ async fn calls_fail_in_the_way_that_says_whether_they_were_sent() {
         (*handler.dropped.lock().unwrap() > 0).then_some(())
     })
     .await;
-    let nobody = nodes[0].peers.call(&node_id(9), Method::Ping, Vec::new(), TIMEOUT);
-    assert_eq!(nobody.await, Err(CallError::Unreachable));
+    let unknown_peer = nodes[0].peers.call(&node_id(9), Method::Ping, Vec::new(), TIMEOUT);
+    assert_eq!(unknown_peer.await, Err(CallError::Unreachable));
     let open = nodes[0].peers.call(&node_id(2), Method::Status, Vec::new(), TIMEOUT);
     let open = tokio::spawn(open);
     eventually("the call", || (handler.calls.lock().unwrap().len() >= 3).then_some(())).await;

@@ -217,7 +217,7 @@ fn a_learner_far_behind_is_caught_up_by_a_snapshot() {
 }
 
 #[test]
-fn members_change_one_at_a_time_and_never_to_nobody() {
+fn members_change_one_at_a_time_and_never_to_an_empty_set() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
     cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();

@@ -196,7 +196,7 @@ async fn commands_run_in_it(harness: &mut Harness, id: &str) {
 }
 
 #[tokio::test]
-async fn exits_and_impossible_starts_are_told_apart() {
+async fn exits_and_start_failures_are_distinguished() {
     let mut harness = Harness::up("runtime-exits").await;
     let id = harness.start(probe_plan("shop-job-0.g1", &["job", "0", "7"])).await;
     harness.event(&id, EngineEvent::Died { exit_code: 7 }).await;

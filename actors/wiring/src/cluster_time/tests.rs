@@ -170,7 +170,7 @@ fn a_date_set_by_hand_counts_after_a_day() {
     hosts.run(23 * HOUR);
     assert_eq!(hosts.offset(), [0]);
     hosts.run(2 * HOUR);
-    assert_eq!(hosts.offset(), [-10 * YEAR], "nobody is going to put it right");
+    assert_eq!(hosts.offset(), [-10 * YEAR], "no node will correct the clock");
 }
 
 #[test]

@@ -12,8 +12,8 @@ pub struct Query {
 }
 
 impl Query {
-    /// Copies the client's question with a new id and randomised letter case (DNS 0x20), both of
-    /// which a spoofed reply would have to guess. `case` supplies one bit per letter and repeats.
+    /// Copies the client's question with a new id and randomised letter case (DNS 0x20).
+    /// A spoofed reply would have to guess both. `case` supplies one bit per letter and repeats.
     pub fn new(request: &Request<'_>, id: u16, case: u128) -> Query {
         let mut bytes = Vec::with_capacity(HEADER_LEN + request.question.len() + 11);
         let checking = request.flags & flag::CHECKING_DISABLED;

@@ -170,7 +170,7 @@ mod tests {
 
     fn after_preface() -> FloodGuard {
         let mut guard = FloodGuard::new(Mono(0));
-        guard.read(Mono(0), PREFACE).expect("a preface is no flood");
+        guard.read(Mono(0), PREFACE).expect("a preface is not a flood");
         guard
     }
 

@@ -103,7 +103,7 @@ mod tests {
     use crate::http2::frames::FrameScanner;
 
     #[test]
-    fn resets_of_the_parser_are_told_apart_however_they_are_cut() {
+    fn resets_of_the_parser_are_recognised_at_any_split() {
         let reset = |stream: u8, code: u8| vec![0, 0, 4, 3, 0, 0, 0, 0, stream, 0, 0, 0, code];
         let short = |flags: u8, stream: u8| vec![0, 0, 1, 1, flags, 0, 0, 0, stream, 0x88];
         let long = |stream: u8| [vec![0, 0, 40, 1, 5, 0, 0, 0, stream], vec![0x88; 40]].concat();

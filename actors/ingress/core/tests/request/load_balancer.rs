@@ -58,7 +58,7 @@ fn of_two_the_less_busy_is_taken_and_the_busiest_of_all_never() {
 }
 
 #[test]
-fn a_busy_replica_is_passed_over_and_a_full_service_told_from_an_empty_one() {
+fn a_busy_replica_is_skipped_and_a_full_service_differs_from_an_empty_one() {
     let (all, loads, lb) = (endpoints(&[false; 2]), loads(2), LoadBalancing::default());
     let one = Selection { max_concurrent: Some(1), ..selection(&lb, 1) };
     assert!(loads[0].begin(Some(1)) && !loads[0].begin(Some(1)));
@@ -94,7 +94,7 @@ fn a_new_replica_gets_its_share_little_by_little() {
         assert_eq!(chosen, Ok(turn as usize % 2), "all are as new");
     }
     let alone = [EndpointState::new(address(0), NOW)];
-    assert_eq!(choose(&all[..1], &alone, &selection(&lb, 1)), Ok(0), "somebody has to");
+    assert_eq!(choose(&all[..1], &alone, &selection(&lb, 1)), Ok(0), "the only replica is chosen");
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn ejections_grow_from_ten_seconds_to_a_minute_and_end_on_connect() {
     load.record_connect_success();
     assert!(!load.is_ejected(NOW));
     load.record_connect_failure(NOW);
-    assert!(!load.is_ejected(NOW), "it begins anew");
+    assert!(!load.is_ejected(NOW), "the failure count is reset");
 }
 
 proptest! {

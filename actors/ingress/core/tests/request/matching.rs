@@ -122,7 +122,7 @@ fn a_stripped_target_is_an_absolute_path() {
 }
 
 #[test]
-fn a_redirect_keeps_what_it_is_told_to() {
+fn a_redirect_keeps_the_configured_parts() {
     let to = |to: &str, keep_path, keep_query| {
         let redirect = Redirect { to: to.to_owned(), status: 308, keep_path, keep_query };
         redirect_location(&redirect, ("http", "a.test"), ("/old", "/old/x"), Some("y=1"))

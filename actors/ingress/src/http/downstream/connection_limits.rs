@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_has_a_quarter_of_the_node_unless_told_otherwise() {
+    fn a_client_has_a_quarter_of_the_node_by_default() {
         for (node, client, max) in [(4_000, 0, 1_000), (4_000, 700, 700), (768, 0, 512)] {
             let limits = Limits { node, client, ..Limits::default() };
             assert_eq!(limits.per_client(), max);

@@ -73,7 +73,7 @@ impl Response {
 
     pub(super) fn problem(status: u16, kind: &str, headers: &[(&'static str, String)]) -> Response {
         let kind = format!("urn:ietf:params:acme:error:{kind}");
-        let body = json!({ "type": kind, "detail": "as the test wants it", "status": status });
+        let body = json!({ "type": kind, "detail": "injected fault", "status": status });
         let headers = headers.to_vec();
         Response { media: "application/problem+json", headers, ..Response::json(status, &body) }
     }

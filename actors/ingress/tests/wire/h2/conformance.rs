@@ -25,16 +25,16 @@ async fn check(proxy: &Proxy, root: &[u8], case: &Case) -> Result<(), String> {
     if !matches!(case.wanted, Expected::Stream(..) | Expected::Response(..)) {
         let _ = wire.send(&frame(PING, 0, 0, MARK)).await;
     }
-    let mut told = Vec::new();
+    let mut seen_frames = Vec::new();
     while let Some(got) = wire.next().await {
         if let Some(verdict) = evaluate(case, &got) {
-            return verdict.map_err(|why| format!("{why}; before it: {told:?}"));
+            return verdict.map_err(|why| format!("{why}; before it: {seen_frames:?}"));
         }
-        told.push((got.kind, got.stream));
+        seen_frames.push((got.kind, got.stream));
     }
     match case.wanted {
         Expected::Connection(_) | Expected::Stream(..) => Ok(()),
-        _ => Err(format!("it ended after {told:?}")),
+        _ => Err(format!("it ended after {seen_frames:?}")),
     }
 }
 

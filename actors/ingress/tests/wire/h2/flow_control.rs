@@ -15,7 +15,7 @@ fn window(size: u32) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn no_more_is_sent_than_the_window_lets() {
+async fn responses_respect_the_flow_control_window() {
     let proxy = Proxy::start(|_| {});
     let root = serve(&proxy, echo().await.port(), |_| {});
     let mut wire = RawClient::begun(proxy.https, &root, &window(1)).await;
@@ -43,7 +43,7 @@ async fn no_more_is_sent_than_the_window_lets() {
 /// Aborts uploads by RST_STREAM, GOAWAY and disconnect. The service must see a truncated body, and
 /// must not parse a request from it.
 #[tokio::test]
-async fn an_upload_that_breaks_off_is_no_whole_body() {
+async fn an_aborted_upload_arrives_truncated() {
     let server = ServerKind::Hyper.start().await;
     let tap = Tap::before(match &server.place {
         ServerAddress::Tcp(address) => ServerAddress::Tcp(*address),

@@ -34,11 +34,11 @@ async fn an_idle_connection_gets_a_goaway() {
     let root = serve(&proxy, echo().await.port(), |_| {});
     let mut wire = RawClient::begun(proxy.https, &root, &[]).await;
     wire.send(&get(1)).await;
-    wire.until(|frame| frame.kind == HEADERS).await.expect("an answer");
-    let leave = wire.until(|frame| frame.kind == GOAWAY).await.expect("a word before the end");
+    wire.until(|frame| frame.kind == HEADERS).await.expect("a response");
+    let leave = wire.until(|frame| frame.kind == GOAWAY).await.expect("a GOAWAY");
     assert_eq!(leave.code(), 0, "{leave:?}");
     // The PING acknowledgement confirms that the client has seen the GOAWAY.
-    let ping = wire.until(|frame| frame.kind == PING).await.expect("a question");
+    let ping = wire.until(|frame| frame.kind == PING).await.expect("a PING");
     wire.send(&frame(PING, ACK, 0, &ping.payload)).await;
     while wire.next().await.is_some() {}
 }
@@ -55,13 +55,13 @@ async fn a_connection_with_an_active_request_is_not_idle() {
 
 /// Request ids are never indexed (RFC 7541, 6.2.3), so each response has the name as a literal.
 #[tokio::test]
-async fn ids_of_requests_enter_no_table() {
+async fn request_ids_are_never_indexed() {
     let proxy = Proxy::start(|_| {});
     let root = serve(&proxy, echo().await.port(), |_| {});
     let mut wire = RawClient::begun(proxy.https, &root, &[]).await;
     for stream in [1, 3, 5] {
         wire.send(&get(stream)).await;
-        let response = wire.until(|frame| frame.kind == HEADERS).await.expect("an answer");
+        let response = wire.until(|frame| frame.kind == HEADERS).await.expect("a response");
         // Never indexed, with a name of nine compressed bytes: `x-request-id`.
         let mut pairs = response.payload.windows(2);
         assert!(pairs.any(|pair| pair == [0x10, 0x89]), "{response:?}");

@@ -12,7 +12,7 @@ use tokio_rustls::client::TlsStream;
 
 pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-// Kinds of frames (RFC 9113, 6).
+// Frame types (RFC 9113, 6).
 pub(crate) const DATA: u8 = 0;
 pub(crate) const HEADERS: u8 = 1;
 pub(crate) const PRIORITY: u8 = 2;
@@ -52,7 +52,7 @@ pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8>
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// A field that enters no table and is not compressed (RFC 7541, 6.2.2).
+/// A literal field without indexing or Huffman coding (RFC 7541, 6.2.2).
 pub(crate) fn field(name: &[u8], value: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0];
     for text in [name, value] {
@@ -78,7 +78,7 @@ pub(crate) fn get(stream: u32) -> Vec<u8> {
     frame(HEADERS, END_STREAM | END_HEADERS, stream, &fields("GET", "/", &[]))
 }
 
-/// A request whose body is to come.
+/// The headers of a request with a body.
 pub(crate) fn post(stream: u32) -> Vec<u8> {
     frame(HEADERS, END_HEADERS, stream, &fields("POST", "/", &[]))
 }
@@ -150,7 +150,7 @@ impl RawClient {
             let stream = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
             Some(Frame { kind: head[3], flags: head[4], stream, payload })
         };
-        tokio::time::timeout(TIMEOUT, reading).await.expect("a frame, or the end")
+        tokio::time::timeout(TIMEOUT, reading).await.expect("a frame or EOF")
     }
 
     /// Reads up to a frame for which `is_it` holds.
@@ -184,7 +184,7 @@ pub(crate) fn status(headers: &Frame) -> Option<u16> {
     }
 }
 
-/// Three digits in the code of RFC 7541, B: `0` to `2` have five bits, the others six.
+/// Decodes three Huffman digits (RFC 7541, B): `0` to `2` have five bits, the others six.
 fn huffman_digits(coded: &[u8]) -> Option<u16> {
     let mut bits = coded.iter().flat_map(|byte| (0..8).rev().map(move |at| byte >> at & 1));
     let mut number = 0;

@@ -114,7 +114,7 @@ proptest! {
     }
 
     #[test]
-    fn a_node_cut_off_from_everyone_declares_nobody(count in 3..=9_usize, seed in any::<u64>()) {
+    fn an_isolated_node_declares_no_peer_down(count in 3..=9_usize, seed in any::<u64>()) {
         let mut world = world(count, seed);
         world.raft.stale_leaders = true;
         let one_way = world.rng.below(3);

@@ -18,7 +18,7 @@ fn block(at: u32) -> Ipv4Net {
 }
 
 prop_compose! {
-    /// A mesh in which each block has at most one owner: 0 for nobody.
+    /// A mesh in which each block has at most one owner: 0 for none.
     fn meshes()(
         owners in prop::collection::vec(0_u8..6, BLOCKS as usize),
         present in prop::collection::vec(any::<bool>(), 5),

@@ -315,6 +315,6 @@ fn a_vote_given_last_counts_after_everybody_was_restarted_and_one_disk_was_lost(
         let left: Vec<u64> = cluster.nodes.keys().copied().collect();
         left.iter().for_each(|id| cluster.restart(*id, true));
         cluster.advance(Duration::from_secs(20));
-        assert!(cluster.leader().is_some(), "nobody leads without {lost}");
+        assert!(cluster.leader().is_some(), "no leader without {lost}");
     }
 }

@@ -75,7 +75,7 @@ fn a_leader_without_a_commit_of_its_term_answers_once_it_has_one() {
 }
 
 #[test]
-fn a_read_that_nobody_confirms_ends_after_three_tries() {
+fn an_unconfirmed_read_ends_after_three_tries() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
     cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
