@@ -223,19 +223,21 @@ struct List {
 impl List {
     /// Adds a document that is also deserialised. Fields that must be present are `required`.
     fn read<T: Serialize + DeserializeOwned>(&mut self, owner: &str, make: impl Fn(Fill) -> T) {
-        self.add(owner, make, |document| serde_json::from_value::<T>(document).is_ok());
+        self.add(owner, make, |document| {
+            serde_json::to_value(serde_json::from_value::<T>(document).ok()?).ok()
+        });
     }
 
     /// Adds a document that is only printed.
     fn printed<T: Serialize>(&mut self, owner: &str, make: impl Fn(Fill) -> T) {
-        self.add(owner, make, |_| true);
+        self.add(owner, make, Some);
     }
 
     fn add<T: Serialize>(
         &mut self,
         owner: &str,
         make: impl Fn(Fill) -> T,
-        is_read: impl Fn(Value) -> bool,
+        round_trip: impl Fn(Value) -> Option<Value>,
     ) {
         let make = |is_full, lists| serde_json::to_value(make(Fill { is_full, lists })).unwrap();
         let full = make(true, usize::MAX);
@@ -252,10 +254,14 @@ impl List {
             let pointer = pointer.replace("//", "/");
             let map = without.pointer_mut(pointer.trim_end_matches('/'));
             map.and_then(Value::as_object_mut).map(|map| map.remove(key));
-            let limit = match () {
-                () if least.iter().any(is_left_out) => " optional",
-                () if !is_read(without) => " required",
-                () => "",
+            let limit = match round_trip(without) {
+                _ if least.iter().any(is_left_out) => " optional",
+                None => " required",
+                // The smallest documents lack optional objects, and so say nothing about their fields.
+                Some(again) if owner.ends_with(" body") && is_left_out(&fields(&again)) => {
+                    " optional"
+                }
+                Some(_) => "",
             };
             self.lines.insert(format!("{owner}: {path} {kind}{limit}"));
         }

@@ -135,7 +135,7 @@ fn no_way_back(c: &mut Cluster, old: &Path, new: &Path) -> Result<()> {
     pause(Duration::from_secs(5));
     let daemon = c.node_mut(2).daemon();
     let log = std::fs::read_to_string(daemon.log())?;
-    ensure!(log.contains("format 4"), "the old version says nothing of the newer data");
+    ensure!(log.contains("format 5"), "the old version says nothing of the newer data");
     daemon.kill()?;
     daemon.set_binary(new);
     daemon.start_again()?;

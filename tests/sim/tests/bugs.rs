@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 const SEEDS_MAX: u64 = 600;
 
 /// One line per bug, with a seed that found it. Other seeds are tried only if that one no longer
-/// does, for example after a change to the simulator.
+/// does, for example after a change to the simulator. `UPDATE_GOLDEN=1` records the new seeds.
 const KNOWN: &str = include_str!("../injected_bugs.txt");
 
 #[test]
@@ -20,6 +20,11 @@ fn finds_every_seeded_bug() {
         Bug::all().map(Bug::name).filter(|name| !found.contains_key(name)).collect();
     for (name, (seed, what)) in &found {
         println!("{name} {seed} # {what}");
+    }
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        let lines: String =
+            found.iter().map(|(name, (seed, _))| format!("{name} {seed}\n")).collect();
+        std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/injected_bugs.txt"), lines).unwrap();
     }
     assert!(Bug::all().count() >= 10);
     assert!(missed.is_empty(), "not found within {SEEDS_MAX} seeds: {missed:?}");

@@ -69,7 +69,7 @@ impl Visit for RejectionLog {
 
 impl Subscriber for RejectionLog {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() == Level::WARN && metadata.target().ends_with("crowd")
+        *metadata.level() == Level::WARN && metadata.target().ends_with("connection_limits")
     }
 
     fn event(&self, event: &Event<'_>) {
