@@ -52,7 +52,9 @@ pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Resu
     let mut built = Built::default();
     let Some(spec) = &checked.outcome.spec else { return Ok(built) };
     let nodes = client.call_once::<NodesView>(&Call::get("/v1/nodes"));
-    let nodes: Vec<_> = nodes.into_iter().flat_map(|it| it.nodes).map(node_of).collect();
+    let nodes = nodes.into_iter().flat_map(|it| it.nodes);
+    // A drained node must not force a cross-build.
+    let nodes: Vec<_> = nodes.filter(|it| it.schedulable || it.replicas > 0).map(node_of).collect();
     let cluster = client.call_once::<ClusterView>(&Call::get("/v1/cluster"));
     let level = cluster.ok().and_then(|it| it.features).map_or(1, |it| it.level);
     for service in spec.services.values() {

@@ -3,7 +3,6 @@
 
 use crate::daemon::boot::Error;
 use crate::daemon::config::Config;
-use crate::daemon::membership::CERTIFICATE_TTL;
 use crate::daemon::{inventory, logging};
 use ipnet::Ipv4Net;
 use jaco_kit::{Clock, Entropy};
@@ -13,6 +12,7 @@ use jaco_model::view::InitView;
 use jaco_model::{ClusterId, Identity, NodeId, NodeName, RequestId, WallMs, level};
 use jaco_netmesh_core::InUse;
 use jaco_peers::NodeFiles;
+use jaco_peers::pki::NODE_LIFETIME;
 use jaco_peers::pki::{ClusterCa, NodeKey};
 use jaco_raft::{HostDisk, Loaded, Marker, Store};
 use jaco_raft_core::{Members, Position, SnapshotFile, SnapshotMeta};
@@ -155,7 +155,7 @@ fn create_identity(
 ) -> Result<FirstIdentity, jaco_peers::Error> {
     let cluster_ca = ClusterCa::create(cluster, now)?;
     let key = NodeKey::create()?;
-    let signed = cluster_ca.sign_node(&key.csr_der, cluster, node, now, CERTIFICATE_TTL)?;
+    let signed = cluster_ca.sign_node(&key.csr_der, cluster, node, now, NODE_LIFETIME)?;
     let files = NodeFiles {
         roots: cluster_ca.cert_pem.clone(),
         certificate: signed.cert_pem,

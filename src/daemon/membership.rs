@@ -11,14 +11,11 @@ use jaco_model::entity::{ClusterCaPem, Node, NodeFacts, NodeStatus};
 use jaco_model::view::JoinTokenView;
 use jaco_model::{ClusterId, ErrorCode, Fault, Identity, NodeId, NodeName, RequestId, WallMs};
 use jaco_peers::NodeFiles;
-use jaco_peers::pki::{self, ClusterCa, JoinToken};
+use jaco_peers::pki::{self, ClusterCa, JoinToken, NODE_LIFETIME};
 use jaco_state::State;
 use jaco_wire::peer::Method;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-
-/// Lifetime of a node certificate.
-pub(crate) const CERTIFICATE_TTL: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// Maximum clock skew between a joining node and the leader.
 const SKEW_MAX_MS: u64 = 5 * 60 * 1_000;
@@ -288,8 +285,7 @@ fn new_node(request: &AdmitRequest) -> Result<Node, Fault> {
 async fn sign(hub: &Hub, csr: &[u8], node: &NodeId) -> Result<String, Fault> {
     let (cluster, _, cluster_ca) = cluster_ca(&hub.state())?;
     let now = WallMs(hub.now().wall.0);
-    let signed =
-        cluster_ca.sign_node(csr, &cluster, node, now, CERTIFICATE_TTL).map_err(internal)?;
+    let signed = cluster_ca.sign_node(csr, &cluster, node, now, NODE_LIFETIME).map_err(internal)?;
     let (node, serial) = (node.clone(), signed.serial);
     propose_as_leader(hub, Command::RecordCertificate { node, serial }).await?;
     Ok(signed.cert_pem)

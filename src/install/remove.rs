@@ -106,7 +106,12 @@ fn remove_data(
 }
 
 fn remove_tree(dir: &Path) -> Result<bool, Error> {
-    match fs::remove_dir_all(dir) {
+    // Without systemd the daemon may still run, and add a file during the first pass.
+    let removed = fs::remove_dir_all(dir).or_else(|error| match error.kind() {
+        io::ErrorKind::DirectoryNotEmpty => fs::remove_dir_all(dir),
+        _ => Err(error),
+    });
+    match removed {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(Error::file(dir, error)),

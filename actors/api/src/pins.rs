@@ -175,7 +175,12 @@ fn known_variants(
         .values()
         .filter_map(|it| Some((it.applied_at, it.images.values().find(has_them)?)));
     let newest = kept.max_by_key(|(at, _)| *at).map(|(_, pin)| pin);
-    current.filter(has_them).or(newest).map(|pin| pin.variants.clone()).unwrap_or_default()
+    // The current pin wins even without variants: gaining some would replace its containers.
+    current
+        .filter(|pin| pin.digest == digest)
+        .or(newest)
+        .map(|pin| pin.variants.clone())
+        .unwrap_or_default()
 }
 
 /// Returns a warning if some node cannot use the cluster's copy of an image.

@@ -90,7 +90,7 @@ impl Images {
 
     async fn is_needed_elsewhere(&self, pin: &ImagePin, service: &ServiceSpec) -> bool {
         let (state, me) = (self.state(), self.cluster.me());
-        // A stored name must not go on standing for the build before.
+        // A stored name must not keep pointing to the previous build.
         if state.image_by_reference(&pin.reference).is_some() {
             return true;
         }
@@ -100,15 +100,27 @@ impl Images {
                 .instances_on(&node.id)
                 .any(|it| it.image.digest == pin.digest && it.status.container_id.is_some())
         };
-        let has_pin = |other: &ImagePin| other.digests().any(|it| *it == pin.digest);
-        let users = state.revisions.values().filter(|it| it.images.values().any(has_pin));
-        let first_use = users.map(|it| it.applied_at).min();
-        // The nodes that were members at the image's first apply were checked then.
+        // An earlier apply of the image has checked the nodes that its placement admitted.
+        let was_checked = |node: &Node| {
+            state.revisions.values().filter(|it| it.applied_at >= node.joined_at).any(|record| {
+                let uses_image = |name| {
+                    record
+                        .images
+                        .get(name)
+                        .is_some_and(|it| it.digests().any(|it| *it == pin.digest))
+                };
+                record
+                    .spec
+                    .services
+                    .iter()
+                    .any(|(name, it)| uses_image(name) && it.placement.admits(node))
+            })
+        };
         let unchecked: Vec<_> = state
             .nodes
             .values()
             .filter(|it| Some(&it.id) != me.as_ref() && service.placement.admits(it))
-            .filter(|it| first_use.is_none_or(|at| at < it.joined_at) && !has_run(it))
+            .filter(|it| !was_checked(it) && !has_run(it))
             .collect();
         if unchecked.is_empty() {
             return false;

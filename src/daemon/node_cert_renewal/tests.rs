@@ -109,7 +109,7 @@ fn a_daemon_renews_a_certificate_that_is_due_or_over() {
     let node = NodeId::new(loaded.marker.node_id.clone());
     let cluster_id: &ClusterId = &cluster.cluster_id;
     let key = NodeKey::create().unwrap();
-    let ttl = membership::CERTIFICATE_TTL;
+    let ttl = jaco_peers::pki::NODE_LIFETIME;
     let made = WallMs(now - 120 * DAY);
     let old = cluster_ca.sign_node(&key.csr_der, cluster_id, &node, made, ttl).unwrap();
     let roots = cluster_ca.cert_pem.clone();

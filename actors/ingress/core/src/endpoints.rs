@@ -84,6 +84,9 @@ fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<
         return None;
     }
     let nodes = state.nodes.get(&local.me).zip(state.nodes.get(&instance.node));
+    // During a rollout, an old replica may still route through a VPN that the new revision lacks.
+    let (spec, service) = state.specs_of(instance)?;
+    let nodes = nodes.filter(|_| !spec.manages_routes(service));
     Some(Endpoint {
         instance: instance.id.clone(),
         address: address_of(state, local, instance)?,

@@ -132,8 +132,8 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
         return Ok(Reply::Revised { revision: failed, previous, changed: false, restored });
     }
     // Another deployment may have taken a name or port since the target revision was current.
-    // Apply's checks of hosts and volumes are not repeated. They ask for an edit of the manifest,
-    // which a stored revision cannot get, and would block the way back from a failed rollout.
+    // Apply's checks of hosts and volumes are not repeated. They ask for an edit of the manifest.
+    // A stored revision cannot be edited, so they would block the recovery from a failed rollout.
     conflicts::check(tx.state, &target.spec)?;
     shared_networks::check(tx.state, &target.spec)?;
     // Only an automatic rollback has a cause.

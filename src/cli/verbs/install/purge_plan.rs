@@ -117,7 +117,7 @@ fn kind_of(view: &ClusterView, host: &str) -> Kind {
     let why = if others.is_empty() {
         return Kind::LastMember { deployments: Vec::new() };
     } else if !is_known {
-        format!("no member is called {host}; was this host renamed?")
+        format!("there is no node named {host}; was this host renamed?")
     } else if view.leader.is_none() {
         "the cluster has no leader".to_owned()
     } else if others.iter().all(|node| node.status == "down" || has(node, "suspect")) {

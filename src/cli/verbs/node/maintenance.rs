@@ -142,7 +142,7 @@ fn drain_timeout_error(client: &Client, host: &str) -> Result<Fault, Failure> {
 fn member(client: &Client, host: &str) -> Result<NodeView, Failure> {
     let found = members(client)?.into_iter().find(|node| node.hostname == host);
     found.ok_or_else(|| {
-        let fault = Fault::new(ErrorCode::NotFound, format!("no member is called \"{host}\""));
+        let fault = Fault::new(ErrorCode::NotFound, format!("there is no node named \"{host}\""));
         fault.with("kind", "node").with("name", host).into()
     })
 }
