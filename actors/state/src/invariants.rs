@@ -58,10 +58,13 @@ impl State {
             by_node.entry(instance.node.clone()).or_default().insert(instance.id.clone());
         }
         let by_age: OrdSet<_> = self.requests.values().map(|r| (r.at, r.id)).collect();
+        let applies: OrdSet<_> =
+            self.requests.values().filter(|r| r.is_apply()).map(|r| (r.at, r.id)).collect();
         let bytes: u64 = self.audit.values().map(|line| line.size()).sum();
         for (holds, index) in [
             (by_service == self.replicas_by_service, "slots by service"),
             (by_node == self.instances_by_node, "instances by node"),
+            (applies == self.applies_by_age, "applies by age"),
             (bytes == self.audit_bytes, "bytes of the audit log"),
         ] {
             ensure(holds, INTERNAL, || format!("index of {index} is wrong"))?;

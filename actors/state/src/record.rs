@@ -19,6 +19,13 @@ pub struct RequestRecord {
     pub at: WallMs,
 }
 
+impl RequestRecord {
+    /// Returns true for a successful apply or rollback.
+    pub(crate) fn is_apply(&self) -> bool {
+        matches!(self.result, Ok(Reply::Revised { .. }))
+    }
+}
+
 /// An entry of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditLine {

@@ -100,6 +100,8 @@ pub struct State {
     pub(crate) free_blocks: FreeBlocks,
     /// Index: stored results, oldest first.
     pub(crate) requests_by_age: OrdSet<(WallMs, RequestId)>,
+    /// Index: stored results of applies and rollbacks, oldest first.
+    pub(crate) applies_by_age: OrdSet<(WallMs, RequestId)>,
     /// Total size of the audit log.
     pub(crate) audit_bytes: u64,
     /// Sum of the digests of all entities.

@@ -383,9 +383,13 @@ impl Entity for RequestRecord {
     }
     fn index(&self, state: &mut State) {
         state.requests_by_age.insert((self.at, self.id));
+        if self.is_apply() {
+            state.applies_by_age.insert((self.at, self.id));
+        }
     }
     fn unindex(&self, state: &mut State) {
         state.requests_by_age.remove(&(self.at, self.id));
+        state.applies_by_age.remove(&(self.at, self.id));
     }
 }
 

@@ -2,10 +2,9 @@
 
 use super::{DeploymentRoute, domain_owner, routed_specs};
 use crate::State;
-use jaco_model::command::Reply;
 use jaco_model::entity::{CaKind, Certificate, CertificateFailure, ChallengeToken};
 use jaco_model::spec::{Challenge, DeploymentSpec, DnsProvider, RouteSpec, SecretText, TlsMode};
-use jaco_model::{DeploymentName, Millis, RequestId, WallMs};
+use jaco_model::{DeploymentName, Millis, WallMs};
 use std::collections::BTreeMap;
 
 /// Interval in milliseconds between checks of a domain that failed its preflight. The checks do not
@@ -146,12 +145,7 @@ pub fn next_preflight_at(mark: WallMs, now: WallMs) -> WallMs {
 /// Returns the time of the last apply or rollback in the deduplication table, even if it changed
 /// nothing.
 pub fn last_apply_at(state: &State) -> Option<WallMs> {
-    let mut latest_first = state.requests_by_age.iter().rev();
-    let is_apply = |id: &RequestId| {
-        let known = state.requests.get(id);
-        known.is_some_and(|known| matches!(known.result, Ok(Reply::Revised { .. })))
-    };
-    latest_first.find(|(_, id)| is_apply(id)).map(|(at, _)| *at)
+    state.applies_by_age.get_max().map(|(at, _)| *at)
 }
 
 /// Returns summaries of all requested or stored automatic certificates, sorted by domain.
