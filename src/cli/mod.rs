@@ -15,6 +15,7 @@ mod progress;
 mod prompt;
 mod stream;
 mod time;
+mod unified_diff;
 mod upload;
 mod verbs;
 

@@ -3,11 +3,11 @@
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::manifest::{InputFlags, load_valid};
 use crate::cli::output::show;
+use crate::cli::unified_diff::unified_diff;
 use crate::cli::verbs::plan::EXIT_CHECK_FAILED;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{DeploymentView, DiffFile, DiffView};
-use similar::TextDiff;
 
 /// compare the files with the current revision, or two revisions
 #[derive(Clone, Debug, FromArgs, ArgsInfo)]
@@ -152,11 +152,10 @@ fn compare(from: &Side, to: &Side) -> DiffView {
         .into_iter()
         .map(|(name, old, new)| DiffFile {
             name: name.to_owned(),
-            diff: TextDiff::from_lines(old.as_str(), new.as_str())
-                .unified_diff()
-                .context_radius(3)
-                .header(&format!("{name} {}", from.label), &format!("{name} {}", to.label))
-                .to_string(),
+            diff: unified_diff(
+                (&format!("{name} {}", from.label), old),
+                (&format!("{name} {}", to.label), new),
+            ),
         })
         .collect();
     DiffView {
