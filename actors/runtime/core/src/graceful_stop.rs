@@ -138,7 +138,10 @@ impl Task {
         cx: &mut Context<'_>,
     ) -> Option<Phase> {
         let Some(container) = self.container.clone() else {
-            return Some(self.after_stop(stop, cx));
+            // The `destroy` event can overtake the result of a removal. The driver then still has to
+            // delete the container's files, and would hit those of a successor with the same name.
+            let is_removing = matches!(stop.step, Step::Remove { .. });
+            return (!is_removing).then(|| self.after_stop(stop, cx));
         };
         let step = match stop.step {
             Step::Begin if cx.namespaces.has_leaving_guests(&container.id) => return None,

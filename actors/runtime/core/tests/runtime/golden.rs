@@ -28,6 +28,20 @@ fn a_guest_is_probed_at_the_address_of_its_host() {
     assert_eq!(addresses.collect::<BTreeSet<_>>(), ["10.80.32.2"].into(), "{output}");
 }
 
+/// The driver deletes a container's files last, and its successor has files of the same names.
+#[test]
+fn a_container_is_recreated_only_after_its_removal_has_finished() {
+    let output = Script::play(
+        "service web\napply\nengine up\nplace shop-web-0.g1\nrun 9\n\
+         squat 10.80.32.3\nfail late-remove 1\nplace shop-web-1.g1\nrun 9",
+    );
+    let last = |effect| {
+        let line = output.lines().rev().find_map(|line| line.split_once(effect));
+        line.unwrap().0.trim().parse::<f64>().unwrap()
+    };
+    assert!(last("  create ") > last("  remove ") + 1.0, "{output}");
+}
+
 struct Script {
     world: World,
     services: Vec<ServiceSpec>,

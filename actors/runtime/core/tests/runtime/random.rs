@@ -123,7 +123,17 @@ fn inject_fault(world: &mut World, rng: &Rng, web: &str, db: &str) {
 }
 
 fn fail(world: &mut World, rng: &Rng) {
-    let ops = ["pull", "create", "start", "observe", "propose", "answer", "network", "drain"];
+    let ops = [
+        "pull",
+        "create",
+        "start",
+        "observe",
+        "propose",
+        "answer",
+        "network",
+        "drain",
+        "late-remove",
+    ];
     let op = ops[rng.below(ops.len() as u64) as usize];
     let times = rng.below(4) as u32;
     world.failing.insert(op.to_owned(), times);

@@ -344,12 +344,12 @@ impl World {
                 let result = self.probes_pass.then_some(()).ok_or_else(|| "refused".to_owned());
                 Some(Input::Probed { op, result })
             }
-            other => self.finish(other),
+            other => self.finish(other, alive),
         }
     }
 
-    fn finish(&mut self, effect: Effect) -> Option<Input> {
-        let mut event = None;
+    fn finish(&mut self, effect: Effect, alive: bool) -> Option<Input> {
+        let (mut event, mut is_late) = (None, false);
         let (op, result) = match effect {
             Effect::Start { op, container, .. } => {
                 let error = self.fails("start").then(|| retryable_error("start", "no such file"));
@@ -365,6 +365,7 @@ impl World {
             }
             Effect::Remove { op, container } => {
                 let removed = self.engine.remove(&container);
+                is_late = self.fails("late-remove");
                 (op, removed.map(|e| event = e.map(|e| (container, e))))
             }
             Effect::EnsureNetwork { op, plan } => {
@@ -392,6 +393,10 @@ impl World {
         };
         if let Some((container, event)) = event {
             self.emit_event(&container, event);
+        }
+        if is_late && alive {
+            self.enqueue(1_000, Scheduled::Deliver(Input::Finished { op, result }));
+            return None;
         }
         Some(Input::Finished { op, result })
     }
