@@ -26,7 +26,8 @@ pub(crate) struct Body {
     source: Source,
     transferred: u64,
     limit: Option<u64>,
-    timeout: Option<BodyTimeout>,
+    /// Boxed, because a response is moved many times and most need no timeout.
+    timeout: Option<Box<BodyTimeout>>,
     stop: Option<Pin<Box<dyn Future<Output = ()>>>>,
     deadline: Option<Pin<Box<Sleep>>>,
     upload: Option<Rc<UploadProgress>>,
@@ -88,7 +89,9 @@ impl Body {
 
     /// Fails the body if the next frame takes too long.
     pub(crate) fn with_timeout(mut self, timeout: Option<BodyTimeout>) -> Body {
-        self.timeout = timeout;
+        // A body that is already in memory never waits.
+        let may_wait = !matches!(self.source, Source::Full(_));
+        self.timeout = timeout.filter(|_| may_wait).map(Box::new);
         self
     }
 
@@ -179,7 +182,7 @@ impl HttpBody for Body {
                     upload.pause();
                 }
                 let is_late = |timeout: &mut BodyTimeout| timeout.poll(cx).is_ready();
-                match self.timeout.as_mut().is_some_and(is_late) {
+                match self.timeout.as_deref_mut().is_some_and(is_late) {
                     true => self.abort(BodyError::IdleTimeout),
                     false => Poll::Pending,
                 }

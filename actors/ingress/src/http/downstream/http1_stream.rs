@@ -12,6 +12,7 @@ use jaco_kit::Clock;
 use jaco_kit_core::Mono;
 use std::future::poll_fn;
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -25,6 +26,9 @@ use tokio_rustls::server::TlsStream;
 const LINGER: Duration = Duration::from_secs(2);
 /// Bytes that are invalid in both chunks and trailers, injected to make hyper fail the body.
 const POISON: &[u8] = b"\0\r\n\r\n";
+
+/// Up to this many bytes, copying a head and a body for one send(2) is cheaper than writev(2).
+const COPIED_WRITE_MAX: usize = 2048;
 
 /// Read timeouts of a downstream connection.
 #[derive(Clone, Copy, Debug)]
@@ -349,6 +353,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Http1Stream<S> {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if parts.iter().map(|part| part.len()).sum::<usize>() <= COPIED_WRITE_MAX {
+            let mut buffer = [MaybeUninit::uninit(); COPIED_WRITE_MAX];
+            let mut joined = ReadBuf::uninit(&mut buffer);
+            parts.iter().for_each(|part| joined.put_slice(part));
+            return self.poll_write(cx, joined.filled());
+        }
         self.is_flushed = false;
         Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
     }

@@ -36,7 +36,8 @@ pub(crate) async fn respond(
     let active_request = downstream.state.start_request();
     increment(&worker.shared.counters.requests);
     increment(&worker.shared.counters.active);
-    let mut ctx = RequestContext::new(worker, downstream, &request);
+    // Boxed, because it is large and moves into the response body.
+    let mut ctx = Box::new(RequestContext::new(worker, downstream, &request));
     let mut response = match ctx.handle(request).await {
         Ok(response) => response,
         Err(reply) => {
