@@ -73,8 +73,9 @@ fn the_leader_of_two_asks_its_gateway(c: &mut Cluster) -> Result<()> {
     c.lab().isolate(c.node(0).name())?;
     pause(Duration::from_secs(8));
     ensure!(row(c, 1)?["status"] == "ready", "a leader without a network blamed its peer");
-    c.node(1).host().link_down()?;
+    // Healing also brings every link up, so it comes first.
     c.lab().heal()?;
+    c.node(1).host().link_down()?;
     wait("the peer to be down", || Ok(row(c, 1)?["status"] == "down"))
 }
 

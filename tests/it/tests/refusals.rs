@@ -77,6 +77,7 @@ fn refused_manifests_leave_nothing_behind() -> Result<()> {
         c.ok(&["cluster", "set", "admission.require_label=true"])?;
         c.daemon().stop()?;
         c.daemon().start_again()?;
+        c.wait_until_ready()?;
         let index = c.settled_index()?;
         let before = left(c)?;
         for (n, (name, case)) in cases()?.iter().enumerate() {

@@ -126,7 +126,7 @@ impl Changer {
                     break;
                 }
                 if round % 10 == 0 {
-                    write_certificate(stack.dir(), "tls.test")?;
+                    rotate_certificate(stack.dir())?;
                 }
                 let desired = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 stack.write(compose(&desired, round))?;
@@ -186,19 +186,26 @@ impl Handshakes {
     }
 }
 
-/// A new self-signed certificate in `shop.pem`; `trust.pem` collects all of them.
-fn write_certificate(dir: &Path, name: &str) -> Result<()> {
+/// Moves the last certificate to `shop.pem` and issues the next one. A client that has already read
+/// `trust.pem` therefore trusts the new certificate.
+fn rotate_certificate(dir: &Path) -> Result<()> {
+    std::fs::rename(dir.join("next.pem"), dir.join("shop.pem"))?;
+    issue_certificate(dir)
+}
+
+/// Writes a self-signed certificate to `next.pem` and adds it to `trust.pem`.
+fn issue_certificate(dir: &Path) -> Result<()> {
     let mut command = Command::new("openssl");
-    let (subject, names) = (format!("/CN={name}"), format!("subjectAltName=DNS:{name}"));
+    let (subject, names) = ("/CN=tls.test", "subjectAltName=DNS:tls.test");
     command.current_dir(dir).args(["req", "-x509", "-newkey", "ec"]);
     command.args(["-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "30"]);
-    command.args(["-subj", &subject, "-addext", &names, "-keyout", "new.key", "-out", "new.crt"]);
+    command.args(["-subj", subject, "-addext", names, "-keyout", "new.key", "-out", "new.crt"]);
     Run::of(&mut command)?.exits(0)?;
     let read = |name: &str| std::fs::read_to_string(dir.join(name)).context("openssl's output");
     let trusted = std::fs::read_to_string(dir.join("trust.pem")).unwrap_or_default();
     std::fs::write(dir.join("trust.new"), trusted + &read("new.crt")?)?;
     std::fs::rename(dir.join("trust.new"), dir.join("trust.pem"))?;
-    std::fs::write(dir.join("shop.pem"), read("new.crt")? + &read("new.key")?)?;
+    std::fs::write(dir.join("next.pem"), read("new.crt")? + &read("new.key")?)?;
     Ok(())
 }
 
@@ -230,7 +237,8 @@ fn a_hundred_thousand_requests_outlive_every_change() -> Result<()> {
     with_cluster("serving", 3, 3, |c| {
         let first = Desired { color: "blue", replicas: 3 };
         let stack = Stack::new("shop", compose(&first, 0))?;
-        write_certificate(stack.dir(), "tls.test")?;
+        issue_certificate(stack.dir())?;
+        rotate_certificate(stack.dir())?;
         let trust = stack.dir().join("trust.pem").display().to_string();
         c.node(0).ok(&["apply", &stack.path()])?;
         let leader = c.leader(&ALL)?;

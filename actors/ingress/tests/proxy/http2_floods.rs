@@ -117,7 +117,8 @@ async fn requests_that_are_reset_at_once() {
 #[tokio::test]
 async fn headers_that_never_end() {
     let begin = frame(1, 0, 1, GET);
-    floods(DetectedBy::Counters, begin, |_| frame(9, 0, 1, b"\x00\x01a\x01b")).await;
+    // The parser's own limit is lower, so it would be first if the frames arrived one by one.
+    floods(DetectedBy::Counters, begin, |_| frame(9, 0, 1, b"\x00\x01a\x01b").repeat(32)).await;
 }
 
 #[tokio::test]
