@@ -8,7 +8,7 @@ use argh::FromArgs;
 use crate::phases::Phases;
 use crate::test::Test;
 use crate::tidy;
-use crate::workspace::cargo;
+use crate::workspace::{cargo, root};
 
 /// Check the format, lints, layering and documentation, and run all tests.
 #[derive(Debug, FromArgs)]
@@ -19,17 +19,10 @@ impl Ci {
     /// The tests come last, so that the end of the output is the runner's summary.
     pub(crate) fn run(self) -> Result<ExitCode> {
         let mut phases = Phases::begin();
-        jaco_lab::ensure_tools()?;
-        phases.end("tools");
         phases.run("format", &mut cargo(["fmt", "--all", "--check"])?)?;
         println!("==> tidy");
         tidy::check()?;
         phases.end("tidy");
-        let lints = ["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"];
-        phases.background.add("clippy", cargo(lints)?);
-        let mut documentation = cargo(["doc", "--workspace", "--no-deps", "--quiet"])?;
-        documentation.env("RUSTDOCFLAGS", "-D warnings");
-        phases.background.add("documentation", documentation);
-        Test::all().run_after(phases)
+        Test::all().run_after(phases, Some(&root()?.join("xtask/lint-and-compile.sh")))
     }
 }

@@ -10,7 +10,6 @@
     reason = "a command line tool's output is its product"
 )]
 
-mod background;
 mod bench;
 mod ci;
 mod demo;

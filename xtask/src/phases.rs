@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use crate::background::{Background, Times};
 use crate::workspace::step;
 
 /// Number of slowest tests to list.
@@ -16,16 +15,14 @@ const SLOWEST: usize = 15;
 /// The durations of the finished phases and the start of the current one.
 #[derive(Debug)]
 pub(crate) struct Phases {
-    ended: Times,
-    /// Checks that run during the tests.
-    pub(crate) background: Background,
+    ended: Vec<(&'static str, Duration)>,
     started: Instant,
 }
 
 impl Phases {
     /// Starts the first phase.
     pub(crate) fn begin() -> Self {
-        Self { ended: Vec::new(), background: Background::default(), started: now() }
+        Self { ended: Vec::new(), started: now() }
     }
 
     /// Records the current phase under `name` and starts the next.
@@ -49,13 +46,12 @@ impl Phases {
         }
         let mut child = nextest.stderr(Stdio::piped()).spawn().context("cannot start nextest")?;
         let output = BufReader::new(child.stderr.take().context("no output of nextest")?);
-        let checked = self.forward_output(output, &mut io::stderr().lock());
-        checked.and(child.wait().context("cannot wait for nextest"))
+        let forwarded = self.forward_output(output, &mut io::stderr().lock());
+        forwarded.and(child.wait().context("cannot wait for nextest"))
     }
 
     /// Forwards nextest's output and inserts the timings before its summary, which must stay last.
     fn forward_output(mut self, output: impl BufRead, out: &mut impl Write) -> Result<()> {
-        let mut checked = Ok(Times::new());
         let mut tests = BTreeSet::new();
         // A divider is held back for one line, so that the timings go above the summary's divider.
         let mut divider = Vec::new();
@@ -64,14 +60,9 @@ impl Phases {
             line.push(b'\n');
             let text = without_colours(&String::from_utf8_lossy(&line));
             tests.extend(parse_test_result(&text));
-            if text.trim_start().starts_with("Starting ") {
-                self.background.start();
-            }
             if text.trim_start().starts_with("Summary [") {
                 self.end("tests");
-                checked = self.background.finish();
-                self.end("waiting for background checks");
-                write!(out, "{}", self.table(checked.as_deref().unwrap_or_default(), &tests))?;
+                write!(out, "{}", self.table(&tests))?;
             }
             out.write_all(&std::mem::take(&mut divider))?;
             if text.starts_with('─') {
@@ -80,20 +71,15 @@ impl Phases {
                 out.write_all(&line)?;
             }
         }
-        out.write_all(&divider)?;
-        // Run the checks even if nextest printed no summary.
-        checked.and(self.background.finish()).map(drop)
+        Ok(out.write_all(&divider)?)
     }
 
-    fn table(&self, checks: &[(&str, Duration)], tests: &BTreeSet<(Duration, String)>) -> String {
+    fn table(&self, tests: &BTreeSet<(Duration, String)>) -> String {
         let all: f64 = self.ended.iter().map(|(_, time)| time.as_secs_f64()).sum();
         let mut table = format!("\n{all:>7.0} s  in total, of which\n");
         for (name, time) in &self.ended {
             let time = time.as_secs_f64();
             table += &format!("{time:>7.0} s  {:>3.0} %  {name}\n", 100.0 * time / all);
-        }
-        for (name, time) in checks {
-            table += &format!("{:>7.0} s  in the background: {name}\n", time.as_secs_f64());
         }
         table += "\nThe slowest tests:\n";
         for (time, test) in tests.iter().rev().take(SLOWEST) {
@@ -140,16 +126,6 @@ mod tests {
             ("     Summary [1461.095s] 1424 tests run: 1423 passed", None),
         ] {
             assert_eq!(parse_test_result(&without_colours(line)), is, "{line}");
-        }
-    }
-
-    #[test]
-    fn a_failed_background_check_fails_the_run() {
-        for output in [" Starting 1 test\n Summary [ 1.000s] 1 test run: 1 passed\n", ""] {
-            let mut phases = Phases::begin();
-            phases.background.add("lints", Command::new("false"));
-            let error = phases.forward_output(output.as_bytes(), &mut Vec::new()).unwrap_err();
-            assert!(error.to_string().starts_with("lints failed"), "{error}");
         }
     }
 

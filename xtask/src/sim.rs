@@ -1,7 +1,6 @@
 //! `cargo xtask sim`: runs the deterministic cluster simulator.
 //!
-//! The simulator is a separate program, built with optimisations and debug assertions. Injected
-//! bugs are compiled in only for `--bug`.
+//! The simulator is a separate program, built with optimisations and debug assertions.
 
 use std::process::ExitCode;
 
@@ -46,12 +45,8 @@ impl Sim {
     }
 
     fn args(&self) -> Vec<String> {
-        let build = ["run", "--quiet", "--profile", "sim", "--package", "jaco-sim"];
+        let build = ["run", "--quiet", "--profile", "sim", "--package", "jaco-sim", "--"];
         let mut args: Vec<String> = build.map(str::to_owned).into();
-        if self.bug.is_some() {
-            args.push("--features=seeded-bugs".to_owned());
-        }
-        args.push("--".to_owned());
         let numbers = [("--seeds", Some(self.seeds)), ("--first", Some(self.first))];
         for (name, value) in numbers.into_iter().chain([("--seed", self.seed)]) {
             args.extend(value.into_iter().flat_map(|value| [name.to_owned(), value.to_string()]));
@@ -69,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn injected_bugs_are_compiled_in_only_on_request() {
+    fn options_reach_the_simulator() {
         let sim = |bug: Option<&str>| Sim {
             seeds: 5,
             first: 1,
@@ -81,7 +76,8 @@ mod tests {
         };
         let plain = sim(None).args();
         assert!(plain.ends_with(&["--seed".into(), "7".into(), "--trace".into()]), "{plain:?}");
-        assert!(plain.iter().all(|word| !word.contains("seeded")));
-        assert!(sim(Some("lease-reads")).args().iter().any(|word| word.contains("seeded-bugs")));
+        assert!(
+            sim(Some("lease-reads")).args().windows(2).any(|it| it == ["--bug", "lease-reads"])
+        );
     }
 }

@@ -1,8 +1,10 @@
 //! `cargo xtask test`: builds and runs all tests.
 
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
+use std::thread;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use argh::FromArgs;
 use jaco_lab::{
     Artifact, build_binary, build_jaco_and_tests, ensure_test_tools, ensure_tools, first_release,
@@ -43,34 +45,31 @@ impl Test {
     }
 
     pub(crate) fn run(self) -> Result<ExitCode> {
-        self.run_after(Phases::begin())
+        self.run_after(Phases::begin(), None)
     }
 
-    /// Runs the tests as the last phases of a longer run.
-    pub(crate) fn run_after(mut self, mut phases: Phases) -> Result<ExitCode> {
+    /// Runs the tests as the last phases of a longer run. `compiler` replaces rustc for the crates
+    /// of the workspace.
+    pub(crate) fn run_after(
+        mut self,
+        mut phases: Phases,
+        compiler: Option<&Path>,
+    ) -> Result<ExitCode> {
         if self.kernel {
             return crate::kernel::test(&self.filters);
         }
         if self.releases {
             self.filters.push(RELEASES.to_owned());
         }
-        ensure_tools()?;
-        ensure_test_tools()?;
-        phases.end("test tools");
-        println!("==> build the static probe");
-        let probe = Artifact { package: "jaco-probe", is_static: true, is_release: false };
-        let probe = build_binary(probe)?;
+        let env = compiler.map(|compiler| ("RUSTC_WORKSPACE_WRAPPER", compiler));
+        let (probe, jaco) = install_and_build(env.as_slice())?;
+        phases.end("install tools and build");
         let has_nextest = has_nextest()?;
         let tests: &[&str] = if self.engines { &ENGINES } else { &["--workspace"] };
-        println!("==> build the tests");
-        let jaco = build_jaco_and_tests()?;
-        phases.end("build");
-        if self.filters.is_empty() && !self.engines {
-            // A separate build, because feature unification would put the bugs into the product.
-            phases.background.add("detect injected bugs", injected_bugs_test(has_nextest)?);
-        }
         let mut runner = runner(has_nextest, tests, &self.filters)?;
-        runner.env("JACO_TEST_PROBE", probe).env("JACO_TEST_BIN", jaco);
+        runner.envs(env).env("JACO_TEST_PROBE", probe).env("JACO_TEST_BIN", jaco);
+        // Docker starts thousands of short Go processes, which need not collect their garbage.
+        runner.env("GOGC", "800");
         if self.filters.is_empty() || self.releases {
             println!("==> prepare the first release");
             if let Some(first) = first_release()? {
@@ -81,24 +80,30 @@ impl Test {
         if has_nextest {
             return Ok(exit_code(phases.test(&mut runner)?));
         }
-        phases.background.finish()?;
         println!("==> test");
         Ok(exit_code(runner.status().context("cannot start the test runner")?))
     }
+}
+
+/// Returns the paths of the probe and of `jaco`. The build needs none of the tools, so it runs
+/// while they are downloaded.
+fn install_and_build(env: &[(&str, &Path)]) -> Result<(PathBuf, PathBuf)> {
+    thread::scope(|scope| {
+        let tools = scope.spawn(|| ensure_tools().and_then(|()| ensure_test_tools()));
+        println!("==> build the tests");
+        let jaco = build_jaco_and_tests(env)?;
+        println!("==> build the static probe");
+        let probe = Artifact { package: "jaco-probe", is_static: true, is_release: false };
+        let probe = build_binary(probe)?;
+        tools.join().map_err(|_| anyhow!("installing the tools panicked"))??;
+        Ok((probe, jaco))
+    })
 }
 
 fn has_nextest() -> Result<bool> {
     let mut probe = cargo(["nextest", "--version"])?;
     let status = probe.stdout(Stdio::null()).stderr(Stdio::null()).status();
     Ok(status.context("cannot start cargo")?.success())
-}
-
-/// Returns the command that checks that the simulator detects every injected bug.
-fn injected_bugs_test(has_nextest: bool) -> Result<Command> {
-    let runner: &[&str] = if has_nextest { &["nextest", "run"] } else { &["test"] };
-    // `--workspace` selects the same features as the main build, so its artifacts are reused.
-    let build = ["--workspace", "--features", "jaco-sim/seeded-bugs", "--test", "bugs"];
-    cargo(runner.iter().copied().chain(build))
 }
 
 /// Prefers nextest, which runs each test in its own process.
@@ -118,17 +123,6 @@ fn runner(has_nextest: bool, tests: &[&str], filters: &[String]) -> Result<Comma
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn injected_bugs_have_a_separate_build() {
-        for has_nextest in [true, false] {
-            let command = injected_bugs_test(has_nextest).unwrap();
-            let args: Vec<_> = command.get_args().collect();
-            assert!(args.windows(2).any(|pair| pair == ["--test", "bugs"]), "{args:?}");
-            let tests = runner(has_nextest, &["--workspace"], &[]).unwrap();
-            assert!(tests.get_args().all(|arg| !arg.to_string_lossy().contains("seeded")));
-        }
-    }
 
     #[test]
     fn filters_reach_both_runners() {

@@ -1,5 +1,5 @@
-//! Deliberate bugs that the simulator must detect (mutation testing). Compiled only with the
-//! `seeded-bugs` feature, never in the product.
+//! Deliberate bugs that the simulator must detect (mutation testing). They take effect only with
+//! the `injected-bugs` feature, which no build of the product enables.
 
 use std::cell::Cell;
 
@@ -23,5 +23,5 @@ pub fn inject_bug(bug: Option<InjectedBug>) {
 }
 
 pub(crate) fn is_injected(bug: InjectedBug) -> bool {
-    BUG.with(Cell::get) == Some(bug)
+    cfg!(feature = "injected-bugs") && BUG.with(Cell::get) == Some(bug)
 }

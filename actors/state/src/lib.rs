@@ -16,7 +16,6 @@ mod state_hash;
 mod store;
 
 mod apply;
-#[cfg(feature = "seeded-bugs")]
 mod injected_bugs;
 mod invariants;
 mod query;
@@ -24,7 +23,6 @@ mod snapshot;
 
 pub use apply::{Applied, apply, apply_members};
 pub use free_blocks::FreeBlocks;
-#[cfg(feature = "seeded-bugs")]
 pub use injected_bugs::{InjectedBug, inject_bug};
 pub use invariants::Violation;
 pub use query::{

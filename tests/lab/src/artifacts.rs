@@ -51,10 +51,11 @@ pub fn build_binary(artifact: Artifact<'_>) -> Result<PathBuf> {
     build_in(Path::new(WORKSPACE), None, artifact)
 }
 
-/// Builds `jaco` together with the workspace's tests and returns its path. A separate build would
-/// enable different dependency features and compile many crates twice.
-pub fn build_jaco_and_tests() -> Result<PathBuf> {
-    run_build(build_command(Path::new(WORKSPACE)).args(["--workspace", "--tests"]), "jaco")
+/// Builds all programs and tests of the workspace and returns the path of `jaco`. A separate build
+/// of `jaco` would enable different dependency features and compile many crates twice.
+pub fn build_jaco_and_tests(env: &[(&str, &Path)]) -> Result<PathBuf> {
+    let mut command = build_command(Path::new(WORKSPACE));
+    run_build(command.args(["--workspace", "--tests", "--bins"]).envs(env.iter().copied()), "jaco")
 }
 
 fn build_command(workspace: &Path) -> Command {
@@ -65,7 +66,7 @@ fn build_command(workspace: &Path) -> Command {
 }
 
 fn run_build(command: &mut Command, binary: &str) -> Result<PathBuf> {
-    let output = command.args(["--bin", binary]).output().context("cannot start cargo")?;
+    let output = command.output().context("cannot start cargo")?;
     ensure!(output.status.success(), "cargo build of {binary}: {}", output.status);
     executable(&String::from_utf8_lossy(&output.stdout), binary)
         .with_context(|| format!("cargo named no binary of {binary}"))
@@ -78,7 +79,7 @@ pub(crate) fn build_in(
     artifact: Artifact<'_>,
 ) -> Result<PathBuf> {
     let mut command = build_command(workspace);
-    command.args(["--package", artifact.package]);
+    command.args(["--package", artifact.package, "--bin", artifact.package]);
     if let Some(target) = target {
         command.env("CARGO_TARGET_DIR", target);
         // Match this workspace's profile so that compiled dependencies are shared.
@@ -89,9 +90,8 @@ pub(crate) fn build_in(
     }
     if artifact.is_static {
         command.args(["--target", STATIC_TARGET]);
-        // A release aborts on panic and has no symbols, so nothing reads its unwind tables.
-        let extra = if artifact.is_release { " -C force-unwind-tables=no" } else { "" };
-        command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags() + extra);
+        let extra = if artifact.is_release { size_flags(glibc_version()) } else { String::new() };
+        command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags() + &extra);
     }
     run_build(&mut command, artifact.package)
 }
@@ -101,6 +101,25 @@ pub(crate) fn build_in(
 pub fn static_flags() -> String {
     let given = env::var("RUSTFLAGS").unwrap_or_default();
     format!("{given} -C target-feature=+crt-static").trim_start().to_owned()
+}
+
+/// Returns the compiler flags that make a static release smaller.
+fn size_flags(glibc: Option<(u32, u32)>) -> String {
+    // A release aborts on panic and has no symbols, so nothing reads its unwind tables. The linker
+    // merges generic functions that several crates have compiled to the same code.
+    let mut flags = " -C force-unwind-tables=no -C link-arg=-Wl,--icf=all".to_owned();
+    // A static binary relocates itself, and older versions of glibc ignore packed relocations.
+    if glibc >= Some((2, 36)) {
+        flags += " -C link-arg=-Wl,-z,pack-relative-relocs";
+    }
+    flags
+}
+
+fn glibc_version() -> Option<(u32, u32)> {
+    let output = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    let mut numbers = text.trim().strip_prefix("glibc ")?.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 /// Finds the executable called `name` in cargo's JSON messages.
@@ -114,6 +133,13 @@ fn executable(messages: &str, name: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn relocations_are_packed_only_if_glibc_reads_them() {
+        let packs = |glibc| size_flags(glibc).contains("pack-relative-relocs");
+        assert_eq!([None, Some((2, 35)), Some((2, 36))].map(packs), [false, false, true]);
+        assert!(glibc_version() >= Some((2, 17)));
+    }
 
     #[test]
     fn the_executable_is_found_in_cargos_messages() {

@@ -67,4 +67,4 @@ pub use mock_dns::{MockDns, loopback};
 pub use pebble::{Pebble, PebbleOptions};
 pub use server::Server;
 pub use tools::{ensure_test_tools, ensure_tools};
-pub use wait::until;
+pub use wait::{until, until_every};

@@ -67,6 +67,10 @@ pub(crate) fn create_host(lab: &LabLayout, host: &HostLayout) -> Result<()> {
     let inside =
         format!("link set lo up\naddress add {}/24 dev eth0\nlink set eth0 up\n", host.address);
     run_with_input(enter(host, "ip").args(["-batch", "-"]), &inside)?;
+    // By default all namespaces share one table of TCP sockets, and each read of a container's
+    // /proc/net/tcp scans all of it. The setting is missing before Linux 6.1.
+    let own_tables = "echo 4096 > /proc/sys/net/ipv4/tcp_child_ehash_entries || true";
+    run(enter(host, "sh").args(["-c", own_tables]))?;
     refuse_name_servers(host)
 }
 

@@ -4,14 +4,32 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-const POLL: Duration = Duration::from_millis(10);
+/// Bounds of the pause between two polls.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Calls `poll` until it returns a value or an error. After `limit`, fails with an error that names
 /// `what`.
-#[expect(clippy::disallowed_methods, reason = "a test waits for real processes in real time")]
-pub fn until<T>(
+pub fn until<T>(what: &str, limit: Duration, poll: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    // A poll costs the engine or the daemon a request, so long waits poll less often.
+    poll_until(what, limit, |waited| (waited / 20).clamp(PAUSE_MIN, PAUSE_MAX), poll)
+}
+
+/// Like [`until`] with a fixed pause between polls, for waits whose duration is measured.
+pub fn until_every<T>(
     what: &str,
     limit: Duration,
+    pause: Duration,
+    poll: impl FnMut() -> Result<Option<T>>,
+) -> Result<T> {
+    poll_until(what, limit, |_| pause, poll)
+}
+
+#[expect(clippy::disallowed_methods, reason = "a test waits for real processes in real time")]
+fn poll_until<T>(
+    what: &str,
+    limit: Duration,
+    pause_after: impl Fn(Duration) -> Duration,
     mut poll: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
     let start = Instant::now();
@@ -22,7 +40,7 @@ pub fn until<T>(
         if start.elapsed() > limit {
             bail!("{what}: timed out after {} ms", limit.as_millis());
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(pause_after(start.elapsed()));
     }
 }
 

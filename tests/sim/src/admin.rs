@@ -1,6 +1,5 @@
 //! Operator actions: joining, rejoining after a wiped disk, draining and removing nodes.
 
-#[cfg(feature = "seeded-bugs")]
 use crate::bug::Bug;
 use crate::disk::Disk;
 use crate::event::HostId;
@@ -144,15 +143,8 @@ impl World {
         self.host_mut(host).disk.take()
     }
 
-    #[cfg(feature = "seeded-bugs")]
     fn reuses_raft_ids(&self) -> bool {
         self.plan.bug == Some(Bug::RaftIdReused)
-    }
-
-    #[cfg(not(feature = "seeded-bugs"))]
-    fn reuses_raft_ids(&self) -> bool {
-        // Always false, because `Bug` has no variants without the feature.
-        self.plan.bug.is_some()
     }
 
     /// An operator removes a node.

@@ -1,50 +1,35 @@
 //! Injected bugs, which prove that the simulator can find real ones.
 //!
-//! A core's bugs are implemented in that core behind the `seeded-bugs` feature, the others in this
-//! crate. A build without the feature contains none of them.
+//! A core's bugs are implemented in that core behind the `injected-bugs` feature, the others in
+//! this crate.
 
 /// An injectable bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// Applies and replies before the batch is durable.
-    #[cfg(feature = "seeded-bugs")]
     AckBeforeFsync,
     /// The batch that installs a snapshot carries the commit index from before it.
-    #[cfg(feature = "seeded-bugs")]
     CommitNotRaised,
     /// Votes and acknowledgements are sent before the state behind them is durable.
-    #[cfg(feature = "seeded-bugs")]
     MessagesEarly,
     /// An empty entry is dropped without checking its type.
-    #[cfg(feature = "seeded-bugs")]
     SkipEmptyConf,
     /// The leader serves reads without confirming its leadership.
-    #[cfg(feature = "seeded-bugs")]
     LeaseReads,
     /// A wiped node keeps its old raft ID.
-    #[cfg(feature = "seeded-bugs")]
     RaftIdReused,
     /// A join token can be used twice.
-    #[cfg(feature = "seeded-bugs")]
     TokenTwice,
     /// Request IDs are not deduplicated.
-    #[cfg(feature = "seeded-bugs")]
     ForgetfulApply,
     /// Containers start without waiting for the firewall.
-    #[cfg(feature = "seeded-bugs")]
     UnfilteredStarts,
     /// The DNS responder sometimes misses a table update.
-    #[cfg(feature = "seeded-bugs")]
     LostTables,
     /// Only the daemon stops a singleton whose lease has expired.
-    #[cfg(feature = "seeded-bugs")]
     NoWatchdog,
 }
 
-#[cfg(not(feature = "seeded-bugs"))]
-const ALL: [(Bug, &str); 0] = [];
-
-#[cfg(feature = "seeded-bugs")]
 const ALL: [(Bug, &str); 11] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
@@ -60,7 +45,6 @@ const ALL: [(Bug, &str); 11] = [
 ];
 
 impl Bug {
-    /// Returns all bugs compiled into this build.
     pub fn all() -> impl Iterator<Item = Bug> {
         ALL.iter().map(|(bug, _)| *bug)
     }

@@ -25,7 +25,7 @@ struct Args {
     /// run only this seed
     #[argh(option)]
     seed: Option<u64>,
-    /// name of a bug to inject; requires the feature seeded-bugs
+    /// name of a bug to inject
     #[argh(option)]
     bug: Option<String>,
     /// print every event
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
     let bug = match args.bug.as_deref().map(|name| (name, Bug::from_name(name))) {
         Some((name, None)) => {
             let known: Vec<&str> = Bug::all().map(Bug::name).collect();
-            eprintln!("error: unknown bug {name}; this build has: {}", known.join(", "));
+            eprintln!("error: unknown bug {name}; choose from: {}", known.join(", "));
             return ExitCode::FAILURE;
         }
         Some((_, bug)) => bug,

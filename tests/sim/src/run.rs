@@ -56,7 +56,7 @@ thread_local! {
 /// Runs one seed.
 pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
     keep_panics_quiet();
-    seed_state_bug(bug);
+    inject_state_bug(bug);
     let mut world = match world(seed, bug, detail) {
         Ok(world) => world,
         Err(what) => return failed(seed, what),
@@ -139,17 +139,13 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     Ok(world)
 }
 
-#[cfg(feature = "seeded-bugs")]
-fn seed_state_bug(bug: Option<Bug>) {
+fn inject_state_bug(bug: Option<Bug>) {
     jaco_state::inject_bug(match bug {
         Some(Bug::TokenTwice) => Some(jaco_state::InjectedBug::ReusableJoinToken),
         Some(Bug::ForgetfulApply) => Some(jaco_state::InjectedBug::NoDeduplication),
         _ => None,
     });
 }
-
-#[cfg(not(feature = "seeded-bugs"))]
-fn seed_state_bug(_: Option<Bug>) {}
 
 /// Installs a hook that saves panic messages, so that they are reported like violations.
 fn keep_panics_quiet() {

@@ -1,7 +1,4 @@
-//! Checks that the simulator finds each injected bug within a few hundred seeds. Requires the
-//! `seeded-bugs` feature, which product builds never enable.
-
-#![cfg(feature = "seeded-bugs")]
+//! Checks that the simulator finds each injected bug within a few hundred seeds.
 
 use jaco_sim::{Bug, Sweep, sweep};
 use std::collections::BTreeMap;
@@ -14,7 +11,7 @@ const SEEDS_MAX: u64 = 600;
 const KNOWN: &str = include_str!("../injected_bugs.txt");
 
 #[test]
-fn finds_every_seeded_bug() {
+fn finds_every_injected_bug() {
     let found: BTreeMap<&str, (u64, String)> = Bug::all().filter_map(find).collect();
     let missed: Vec<&str> =
         Bug::all().map(Bug::name).filter(|name| !found.contains_key(name)).collect();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use jaco_lab::site::{Binaries, PROBE_IMAGE, Site};
-use jaco_lab::{Artifact, Engine, build_binary, until};
+use jaco_lab::{Artifact, Engine, build_binary, until_every};
 use serde_json::json;
 
 use super::measure::{self, cpu_seconds, ms, percentile, rss_mb, timed};
@@ -153,13 +153,15 @@ fn docker_runs(site: &Site) -> Result<Duration> {
 fn wait_for_containers(site: &Site, label: &str) -> Result<()> {
     let engine = site.host().engine();
     let path = format!("/containers/json?filters=%7B%22label%22%3A%5B%22{label}%22%5D%7D");
-    until("30 running containers", Duration::from_secs(180), || {
-        let running = engine.get(&path)?.as_array().map_or(0, Vec::len);
-        if running < REPLICAS {
-            measure::sleep(Duration::from_millis(50));
-        }
-        Ok((running >= REPLICAS).then_some(()))
-    })
+    until_every(
+        "30 running containers",
+        Duration::from_secs(180),
+        Duration::from_millis(50),
+        || {
+            let running = engine.get(&path)?.as_array().map_or(0, Vec::len);
+            Ok((running >= REPLICAS).then_some(()))
+        },
+    )
 }
 
 /// Measures the memory, CPU time and new log entries of an idle daemon.

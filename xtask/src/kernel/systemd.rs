@@ -72,7 +72,7 @@ fn populate_root(root: &Path, system: &System) -> Result<()> {
     let old = jaco_lab::first_release()?.context("the history lacks the first release")?;
     let new = match std::env::var_os("JACO_TEST_BIN") {
         Some(built) => built.into(),
-        None => jaco_lab::build_jaco_and_tests()?,
+        None => jaco_lab::build_jaco_and_tests(&[])?,
     };
     for (binary, place) in [(old, "opt/jaco-old"), (new, "opt/jaco-new")] {
         output(Command::new("strip").arg("-o").args([root.join(place), binary]))?;

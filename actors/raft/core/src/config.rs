@@ -13,7 +13,6 @@ pub struct Config {
     pub seed: u64,
     pub limits: Limits,
     pub snapshots: SnapshotPolicy,
-    #[cfg(feature = "seeded-bugs")]
     pub injected_bug: Option<crate::InjectedBug>,
 }
 
@@ -26,7 +25,6 @@ impl Config {
             seed,
             limits: Limits::default(),
             snapshots: SnapshotPolicy::default(),
-            #[cfg(feature = "seeded-bugs")]
             injected_bug: None,
         }
     }

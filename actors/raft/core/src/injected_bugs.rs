@@ -1,4 +1,5 @@
-//! Deliberate bugs that the simulator must detect. Compiled only with the `seeded-bugs` feature.
+//! Deliberate bugs that the simulator must detect. They take effect only with the `injected-bugs`
+//! feature, which no build of the product enables.
 
 use raft::eraftpb::{Entry, EntryType};
 

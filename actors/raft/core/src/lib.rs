@@ -29,7 +29,6 @@ mod batch;
 mod durable;
 mod storage;
 
-#[cfg(feature = "seeded-bugs")]
 mod injected_bugs;
 mod input_queue;
 mod membership;
@@ -45,7 +44,6 @@ pub use convert::{decode_message, encode_message};
 pub use durable::{DurableLog, Members, Position, SnapshotMeta};
 pub use effect::{Committed, Effect, MemberProgress, Payload, Rejection, Role, Status};
 pub use error::Error;
-#[cfg(feature = "seeded-bugs")]
 pub use injected_bugs::InjectedBug;
 pub use input::{Input, MemberChange, MemberStatus, Roster, RosterMember};
 pub use node::RaftCore;

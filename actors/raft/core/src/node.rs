@@ -210,7 +210,6 @@ impl RaftCore {
             self.reconcile_members();
             self.submit_reads();
             // Without this an idle member would never reply, which is not the bug to inject.
-            #[cfg(feature = "seeded-bugs")]
             if self.has_bug(crate::injected_bugs::InjectedBug::LeaseReads) {
                 self.complete_reads(out);
             }

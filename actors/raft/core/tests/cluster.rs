@@ -2,7 +2,7 @@
 
 #[path = "cluster/hostile.rs"]
 mod hostile;
-#[cfg(feature = "seeded-bugs")]
+#[cfg(feature = "injected-bugs")]
 #[path = "cluster/injected_bugs.rs"]
 mod injected_bugs;
 #[path = "cluster/membership.rs"]

@@ -30,7 +30,6 @@ pub(super) fn lookup(tx: &mut Tx<'_>, envelope: &Envelope) -> DedupLookup {
     expire(tx);
     let digest =
         blake3::hash(&crate::state_hash::canonical(&envelope.command)).to_hex().to_string();
-    #[cfg(feature = "seeded-bugs")]
     if crate::injected_bugs::is_injected(crate::InjectedBug::NoDeduplication) {
         return DedupLookup::New { digest };
     }

@@ -11,6 +11,7 @@
 use super::node::{invalid, unknown_node};
 use super::report::end_instance;
 use super::{Tx, address, restart, volume};
+use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::command::{JoinNode, Reply};
 use jaco_model::entity::{
     AuditType, ClusterCaPem, Instance, InstanceState, JoinToken, JoinTokenUse, Leaving, Node,
@@ -84,7 +85,8 @@ pub(super) fn join(tx: &mut Tx<'_>, join: &JoinNode) -> Result<Reply, Fault> {
     let Some(token) = tx.state.join_tokens.get(&join.secret_hash).cloned() else {
         return Err(token_invalid("unknown", "this join token is not known; issue a new one"));
     };
-    if let Some(used) = token.used.as_ref().filter(|_| !tokens_are_reusable()) {
+    if let Some(used) = token.used.as_ref().filter(|_| !is_injected(InjectedBug::ReusableJoinToken))
+    {
         return retry_join(tx, used, join);
     }
     if token.expires_at < tx.now {
@@ -109,17 +111,6 @@ pub(super) fn join(tx: &mut Tx<'_>, join: &JoinNode) -> Result<Reply, Fault> {
     let facts = [("host", node.name.to_string()), ("address", node.facts.address.clone())];
     tx.audit(AuditType::NodeJoin, &facts);
     Ok(Reply::Joined { node: id, raft_id: node.raft_id })
-}
-
-/// Returns true if the simulator has injected the bug that makes tokens reusable.
-#[cfg(feature = "seeded-bugs")]
-fn tokens_are_reusable() -> bool {
-    crate::injected_bugs::is_injected(crate::InjectedBug::ReusableJoinToken)
-}
-
-#[cfg(not(feature = "seeded-bugs"))]
-const fn tokens_are_reusable() -> bool {
-    false
 }
 
 /// Handles a token that was already used: a retry with the same key gets the same reply, and any

@@ -23,7 +23,7 @@ macro_rules! rewriters {
 
 /// Parses `text` and serialises it again.
 fn rewritten<T: Serialize + DeserializeOwned>(text: &str) -> serde_json::Result<String> {
-    serde_json::to_string(&serde_json::from_str::<T>(text)?)
+    serde_json::to_string(&serde_json::from_slice::<T>(text.as_bytes())?)
 }
 
 /// Types precede the types that contain them, so the first failure names the one that changed.
@@ -73,7 +73,7 @@ fn full<T: DeserializeOwned>(name: &str) -> T {
     let golden = level_1();
     let mut last_first = golden.lines().rev().filter_map(|line| line.split_once(' '));
     let (_, text) = last_first.find(|(kind, _)| *kind == name).expect("a line of the type");
-    serde_json::from_str(text).expect("a value of the type")
+    serde_json::from_slice(text.as_bytes()).expect("a value of the type")
 }
 
 /// If this fails, an upgrade would replace containers, and nodes of different versions would

@@ -36,8 +36,8 @@ const LATE_MS: u64 = 300;
 /// Interval between checks that the container's process is still alive.
 const POLL_MS: u64 = 5;
 
-/// The highest nice value.
-const LOWEST_PRIORITY: i32 = 19;
+/// The nice value of senders: below the system under test, and above CPU-bound tests.
+const LOW_PRIORITY: i32 = 8;
 
 /// Longer packets are truncated.
 const PACKET_BYTES_MAX: usize = 2_048;
@@ -122,7 +122,7 @@ fn receive(protocol: Protocol, tally: &Arc<Tally>) -> io::Result<()> {
 
 /// Starts a thread that sends the due packets every period, catching up on missed periods.
 ///
-/// It runs at the lowest priority so that it does not starve the system under test.
+/// It runs at a low priority so that it does not starve the system under test.
 fn send(paths: Vec<Path>, every_ms: u64, tally: &Arc<Tally>) -> io::Result<Sender> {
     let socket = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::RAW))?;
     sockopt::set_socket_broadcast(&socket, true)?;
@@ -132,7 +132,7 @@ fn send(paths: Vec<Path>, every_ms: u64, tally: &Arc<Tally>) -> io::Result<Sende
     let paths: Vec<(Path, Vec<u8>)> = paths.into_iter().map(|path| (path, path.packet())).collect();
     let thread = thread::Builder::new().spawn(move || {
         // On Linux this affects only the calling thread. Failure is harmless.
-        let _refused = nice(LOWEST_PRIORITY);
+        let _refused = nice(LOW_PRIORITY);
         for number in 0_u64.. {
             let due = Duration::from_millis(number * every_ms);
             if let Some(wait) = due.checked_sub(started.elapsed()) {

@@ -43,15 +43,9 @@ impl World {
 
     /// Returns false for injected durability bugs. These must be detected by their visible result,
     /// a lost acknowledged write, instead of by the internal checks.
-    #[cfg(feature = "seeded-bugs")]
     fn checks_internals(&self) -> bool {
         use crate::bug::Bug;
         !matches!(self.plan.bug, Some(Bug::AckBeforeFsync | Bug::MessagesEarly))
-    }
-
-    #[cfg(not(feature = "seeded-bugs"))]
-    fn checks_internals(&self) -> bool {
-        self.plan.bug.is_none()
     }
 
     /// Checks that applied entries are committed and durable on a majority.

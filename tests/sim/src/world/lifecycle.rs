@@ -141,12 +141,11 @@ impl World {
         let mut config = Config::new(disk.raft_id, self.random.next());
         config.tick = self.plan.tick;
         config.snapshots = self.plan.snapshots.clone();
-        self.seed_bug(&mut config);
+        self.inject_bug(&mut config);
         RaftCore::new(config, disk.durable.clone()).map_err(|error| format!("{error}: {error:?}"))
     }
 
-    #[cfg(feature = "seeded-bugs")]
-    fn seed_bug(&self, config: &mut Config) {
+    fn inject_bug(&self, config: &mut Config) {
         use crate::bug::Bug;
         use jaco_raft_core::InjectedBug;
         config.injected_bug = match self.plan.bug {
@@ -177,18 +176,9 @@ impl World {
         }
     }
 
-    #[cfg(feature = "seeded-bugs")]
     fn starts_unfiltered(&self) -> bool {
         self.plan.bug == Some(crate::bug::Bug::UnfilteredStarts)
     }
-
-    #[cfg(not(feature = "seeded-bugs"))]
-    fn starts_unfiltered(&self) -> bool {
-        false
-    }
-
-    #[cfg(not(feature = "seeded-bugs"))]
-    fn seed_bug(&self, _: &mut Config) {}
 
     fn runtime_host(&self, node: &NodeId) -> RuntimeHost {
         let name = self.host_of(node).map(|id| id.address().to_string()).unwrap_or_default();

@@ -74,14 +74,8 @@ impl World {
         }
     }
 
-    #[cfg(feature = "seeded-bugs")]
     fn loses_tables(&mut self) -> bool {
         self.plan.bug == Some(crate::bug::Bug::LostTables) && self.random.chance(200)
-    }
-
-    #[cfg(not(feature = "seeded-bugs"))]
-    fn loses_tables(&mut self) -> bool {
-        false
     }
 
     /// Handles an effect of the ingress core.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::{Daemon, Engine, Host, until};
+use jaco_lab::{Daemon, Engine, Host, until_every};
 use serde_json::{Value, json};
 
 use super::Bench;
@@ -248,13 +248,7 @@ impl Loss {
 }
 
 pub(crate) fn wait(what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
-    until(what, LIMIT, || {
-        let holds = holds()?;
-        if !holds {
-            sleep(POLL_INTERVAL);
-        }
-        Ok(holds.then_some(()))
-    })
+    until_every(what, LIMIT, POLL_INTERVAL, || Ok(holds()?.then_some(())))
 }
 
 /// The number of running containers of `web`.

@@ -6,7 +6,6 @@ use raft::{ReadState, StateRole};
 
 use super::RaftCore;
 use crate::effect::{Effect, Rejection};
-#[cfg(feature = "seeded-bugs")]
 use crate::injected_bugs::InjectedBug;
 
 impl RaftCore {
@@ -24,7 +23,6 @@ impl RaftCore {
     /// Submits queued reads to raft-rs. It drops ReadIndex requests until the leader has committed
     /// an entry of its own term, so reads stay queued until then.
     pub(super) fn submit_reads(&mut self) {
-        #[cfg(feature = "seeded-bugs")]
         if self.has_bug(InjectedBug::LeaseReads) && self.node.raft.in_lease() {
             let committed = self.node.raft.raft_log.committed;
             for context in self.reads.start_requests(self.node.raft.term) {

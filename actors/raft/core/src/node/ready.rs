@@ -13,7 +13,6 @@ use crate::convert::{decode_change_v1, decode_change_v2, members_from_pb};
 use crate::durable::{Members, Position, SnapshotMeta};
 use crate::effect::{Committed, Effect, Payload, Rejection, Role};
 use crate::error::Error;
-#[cfg(feature = "seeded-bugs")]
 use crate::injected_bugs::{self, InjectedBug};
 use crate::storage::size_of_entry;
 
@@ -29,12 +28,10 @@ impl RaftCore {
         let is_due = self.snapshots.taken.is_some() || self.members_unsaved.is_some();
         if ready.must_sync() || is_due {
             let batch = Arc::new(self.batch(Some(&ready)));
-            #[cfg(feature = "seeded-bugs")]
             if self.has_bug(InjectedBug::PersistedMessagesEarly) {
                 self.send(ready.take_persisted_messages(), out);
             }
             out.push(Effect::Persist(batch.clone()));
-            #[cfg(feature = "seeded-bugs")]
             if self.has_bug(InjectedBug::AckBeforeFsync) {
                 self.finish(InFlight { batch: batch.clone(), ready: Some(ready) }, out);
                 // `Persisted` writes the same batch into the mirror again, which changes nothing.
@@ -71,7 +68,6 @@ impl RaftCore {
         batch.entries = ready.entries().clone();
         if !ready.snapshot().is_empty() {
             install(ready.snapshot(), &mut batch);
-            #[cfg(feature = "seeded-bugs")]
             if self.has_bug(InjectedBug::CommitNotRaisedWithSnapshot) {
                 batch.hard_state.commit = self.durable().hard_state.commit;
             }
@@ -140,7 +136,6 @@ impl RaftCore {
             self.applied = Position { index: entry.index, term: entry.term };
             let op = self.proposals.take(self.applied);
             let (index, term) = (entry.index, entry.term);
-            #[cfg(feature = "seeded-bugs")]
             if self.has_bug(InjectedBug::SkipEmptyConfEntry) && injected_bugs::looks_empty(&entry) {
                 continue;
             }

@@ -7,7 +7,6 @@ use raft::{RawNode, StateRole};
 use super::RaftCore;
 use crate::durable::{DurableLog, Members, Position};
 use crate::effect::{MemberProgress, Role, Status};
-#[cfg(feature = "seeded-bugs")]
 use crate::injected_bugs::InjectedBug;
 use crate::storage::Log;
 
@@ -55,9 +54,8 @@ impl RaftCore {
         voters.chain(self.members.learners.iter().map(|id| of(*id, false))).collect()
     }
 
-    #[cfg(feature = "seeded-bugs")]
     pub(super) fn has_bug(&self, bug: InjectedBug) -> bool {
-        self.config.injected_bug == Some(bug)
+        cfg!(feature = "injected-bugs") && self.config.injected_bug == Some(bug)
     }
 }
 
