@@ -7,13 +7,13 @@ use crate::daemon::hub::{StatusChannels, overloaded};
 use crate::daemon::join::Joined;
 use crate::daemon::network_setup::forwarders;
 use crate::daemon::{inventory, why};
+use jaco_acme::Resolvers;
 use jaco_api::{
     Admission, Backend, BoxFuture, Inventory, InventoryRequest, LogQuery, LogStream, Membership,
     PeerReachability, Requester,
 };
 use jaco_content::Store;
 use jaco_images::Images;
-use jaco_ingress::acme::Resolvers;
 use jaco_kit::Clock;
 use jaco_model::command::{ApplyDeployment, Envelope, Reply};
 use jaco_model::entity::Instance;

@@ -60,7 +60,7 @@ pub(crate) struct ShellAddresses {
     pub(crate) firewall: Option<Recipient<Deliver<jaco_firewall_core::Input>>>,
     pub(crate) dns: Option<Recipient<Deliver<jaco_dns_core::Input>>>,
     pub(crate) ingress: Option<Recipient<Deliver<jaco_ingress_core::Input>>>,
-    pub(crate) acme: Option<Recipient<Deliver<jaco_ingress_core::acme::Input>>>,
+    pub(crate) acme: Option<Recipient<Deliver<jaco_acme_core::Input>>>,
 }
 
 /// A handle shared by the drivers of all shells. It is confined to the main thread.

@@ -11,9 +11,9 @@ use crate::daemon::hub::{
 use crate::daemon::logging;
 use crate::daemon::socket_activation::InheritedSockets;
 use ipnet::IpNet;
+use jaco_acme_core::AcmeCore;
 use jaco_dns_core::DnsCore;
 use jaco_firewall_core::FirewallCore;
-use jaco_ingress_core::acme::AcmeCore;
 use jaco_ingress_core::{IngressCore, ListenKind};
 use jaco_kit::{Entropy, Supervisor};
 use jaco_model::entity::MeshKind;
@@ -183,7 +183,7 @@ impl NetworkSetup<'_> {
     }
 
     fn certificates(&self, seed: u64) {
-        use jaco_ingress_core::acme::{Input, Settings};
+        use jaco_acme_core::{Input, Settings};
         let mailbox: Mailbox<Input> = Mailbox::default();
         let results = mailbox.clone();
         let config = self.config;
@@ -195,14 +195,14 @@ impl NetworkSetup<'_> {
             post(&results, Input::CallFinished { op, result });
         };
         let forwarders = forwarders(&config.dns.forwarders);
-        let driver = jaco_ingress::acme::Config {
+        let driver = jaco_acme::Config {
             roots,
-            resolvers: jaco_ingress::acme::Resolvers::configured_or_system(forwarders),
+            resolvers: jaco_acme::Resolvers::configured_or_system(forwarders),
             providers: config.acme_dns.iter().map(with_secret).collect(),
             binding: binding(&config.acme_eab),
             clock: self.supervisor.clock(),
         };
-        match jaco_ingress::acme::AcmeDriver::spawn(driver, deliver) {
+        match jaco_acme::AcmeDriver::spawn(driver, deliver) {
             Ok(driver) => self.hub.update_drivers(|drivers| drivers.acme = Some(driver)),
             Err(error) => {
                 tracing::error!(error = logging::chain(&error), "cannot start the ACME client")
@@ -304,7 +304,7 @@ fn networks(texts: &[String]) -> Vec<IpNet> {
 }
 
 /// Loads the external account binding. An unreadable key fails only when it is used.
-fn binding(configured: &AccountBinding) -> Option<jaco_ingress::acme::AccountBinding> {
+fn binding(configured: &AccountBinding) -> Option<jaco_acme::AccountBinding> {
     let AccountBinding { key_id, hmac_key_file } = configured;
     let read = || match std::fs::read_to_string(hmac_key_file) {
         Ok(text) => Some(SecretText::new(text.trim())),
@@ -314,7 +314,7 @@ fn binding(configured: &AccountBinding) -> Option<jaco_ingress::acme::AccountBin
             None
         }
     };
-    let bound = || jaco_ingress::acme::AccountBinding { key_id: key_id.clone(), key: read() };
+    let bound = || jaco_acme::AccountBinding { key_id: key_id.clone(), key: read() };
     (!key_id.is_empty()).then(bound)
 }
 

@@ -1,8 +1,8 @@
 //! Gathers the inputs of `jaco why`: facts from this node and its peers, and DNS lookups.
 
 use crate::daemon::peer_server::decode_fault;
+use jaco_acme::Resolvers;
 use jaco_api::BoxFuture;
-use jaco_ingress::acme::Resolvers;
 use jaco_model::{Fault, NodeId};
 use jaco_peers::transport::{CallError, Peers};
 use jaco_why::{Facts, FactsRequest, Resolved};

@@ -1,9 +1,8 @@
-//! The I/O side of the ingress: HTTP proxy, port balancer and ACME client. The decisions are in
+//! The I/O side of the ingress: HTTP proxy and port balancer. The decisions are in
 //! `jaco-ingress-core`.
 
 #![deny(unsafe_code)]
 
-pub mod acme;
 mod hold;
 mod http;
 mod l4;

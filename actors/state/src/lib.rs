@@ -28,12 +28,13 @@ pub use invariants::Violation;
 pub use query::{
     AcmeBudget, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentRoute,
     DeploymentStatus, DeploymentStatusSummary, DesiredCertificate, LimitScope, LocalAddresses,
-    ServiceCount, Wildcard, Wildcards, acme_budget, acme_domains, budget_warnings, certificate,
-    certificates, custom_certificate_alarm, dependency_met, deployment_dns_provider,
-    deployment_status, domain_owner, eligible_nodes, host_of, is_converged, is_up_to_date,
-    last_apply_at, last_failure, misplaced_replicas, needs_acme_sweep, next_preflight_at,
-    order_allowed_at, route_of_path, routed_specs, routes_of_host, shown_fault, shown_instance,
-    shown_state, target_hash, token_expires_at, wanted_count,
+    ReachProbe, ServiceCount, TicketSecret, Wildcard, Wildcards, acme_budget, acme_domains,
+    budget_warnings, certificate, certificates, custom_certificate_alarm, dependency_met,
+    deployment_dns_provider, deployment_status, domain_owner, eligible_nodes, host_of,
+    is_converged, is_up_to_date, last_apply_at, last_failure, misplaced_replicas, needs_acme_sweep,
+    next_preflight_at, order_allowed_at, reach_proof, route_of_path, routed_specs, routes_of_host,
+    shown_fault, shown_instance, shown_state, target_hash, ticket_secret, token_expires_at,
+    wanted_count,
 };
 pub use record::{AuditLine, RequestRecord};
 pub use snapshot::{Section, SnapshotError};

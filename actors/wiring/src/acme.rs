@@ -3,7 +3,7 @@
 use crate::propose::Origin;
 use crate::router::{EffectRouter, deliver};
 use crate::step::{Delivery, Io, Step};
-use jaco_ingress_core::acme::{Effect, Input, PeerProgress};
+use jaco_acme_core::{Effect, Input, PeerProgress};
 use jaco_kit_core::Now;
 use jaco_liveness_core::Heartbeat;
 use jaco_model::NodeId;

@@ -220,7 +220,7 @@ impl EffectRouter {
             }
             Origin::Acme(op) => {
                 let result = result(outcome);
-                deliver(Delivery::Acme(jaco_ingress_core::acme::Input::Proposed { op, result }))
+                deliver(Delivery::Acme(jaco_acme_core::Input::Proposed { op, result }))
             }
             Origin::Forget(node) => {
                 self.removing.remove(&node);

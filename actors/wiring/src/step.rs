@@ -28,7 +28,7 @@ pub enum Delivery {
     Firewall(jaco_firewall_core::Input),
     Dns(jaco_dns_core::Input),
     Ingress(jaco_ingress_core::Input),
-    Acme(jaco_ingress_core::acme::Input),
+    Acme(jaco_acme_core::Input),
 }
 
 /// Identifies a pending API request or peer call.
@@ -84,7 +84,7 @@ pub enum Io {
         op: OpId,
         /// Cluster time.
         at: WallMs,
-        call: jaco_ingress_core::acme::Call,
+        call: jaco_acme_core::Call,
     },
     /// Reply to the call that submitted a command.
     Reply {

@@ -28,7 +28,7 @@ pub(crate) struct NetworkDrivers {
     /// The balancer of published ports, and the mailbox for its listen results.
     pub(crate) ports: Option<(jaco_ingress::L4, Mailbox<jaco_ingress_core::Input>)>,
     /// The ACME client.
-    pub(crate) acme: Option<jaco_ingress::acme::AcmeDriver>,
+    pub(crate) acme: Option<jaco_acme::AcmeDriver>,
     /// True if this node orders certificates while it is the leader.
     pub(crate) orders: Option<bool>,
 }
@@ -81,8 +81,8 @@ impl EffectDriver<jaco_ingress_core::Effect> for IngressDriver {
 /// Performs the effects of the ACME core.
 pub(crate) struct AcmeShellDriver(pub(crate) Hub);
 
-impl EffectDriver<jaco_ingress_core::acme::Effect> for AcmeShellDriver {
-    fn perform(&mut self, effect: jaco_ingress_core::acme::Effect) -> Result<(), DriverFailed> {
+impl EffectDriver<jaco_acme_core::Effect> for AcmeShellDriver {
+    fn perform(&mut self, effect: jaco_acme_core::Effect) -> Result<(), DriverFailed> {
         let now = self.0.now();
         let steps = self.0.inner.borrow_mut().member.from_acme(now, effect);
         self.0.run(steps);
@@ -220,7 +220,7 @@ impl Inner {
         &self,
         op: jaco_kit_core::OpId,
         at: jaco_model::WallMs,
-        call: jaco_ingress_core::acme::Call,
+        call: jaco_acme_core::Call,
     ) {
         if let Some(driver) = &self.drivers.acme {
             driver.start_call(op, at, call);

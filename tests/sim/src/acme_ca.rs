@@ -2,7 +2,7 @@
 //!
 //! The network path to it is in `world/certificates.rs`.
 
-use jaco_ingress_core::acme::{Call, CallFailure, CallResponse, NameCheck};
+use jaco_acme_core::{Call, CallFailure, CallResponse, NameCheck};
 use jaco_model::WallMs;
 use jaco_model::spec::SecretText;
 

@@ -80,7 +80,7 @@ pub(crate) fn describe(delivery: &Delivery) -> String {
             format!("ingress ← state {}", state.applied_index)
         }
         Delivery::Ingress(input) => clip(format!("ingress ← {input:?}")),
-        Delivery::Acme(jaco_ingress_core::acme::Input::StateChanged(state)) => {
+        Delivery::Acme(jaco_acme_core::Input::StateChanged(state)) => {
             format!("acme ← state {}", state.applied_index)
         }
         Delivery::Acme(input) => clip(format!("acme ← {input:?}")),

@@ -7,18 +7,16 @@ use crate::custom_certificates::{CustomCertificates, custom_certificate};
 use crate::endpoints::{LocalView, service_of};
 use crate::listeners::{ListenKey, ListenKind};
 use crate::request::canonical_route_path;
-use crate::table::{
-    PortTarget, Route, ServedCertificate, Service, Table, TicketSecret, VirtualHost,
-};
+use crate::table::{PortTarget, Route, ServedCertificate, Service, Table, VirtualHost};
 use jaco_model::spec::{DeploymentSpec, PortMode, RouteOptions, TlsMode};
 use jaco_model::{DeploymentName, ServiceName};
-use jaco_state::{DeploymentRoute, State, Wildcard, Wildcards, domain_owner, routed_specs};
+use jaco_state::{
+    DeploymentRoute, State, Wildcard, Wildcards, domain_owner, routed_specs, ticket_secret,
+};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-
-const TICKET_KEY_CONTEXT: &str = "jaco 2026 secret of TLS session tickets";
 
 impl Table {
     /// Builds the table for `state`, sharing unchanged values with `before`.
@@ -92,12 +90,6 @@ impl Table {
             && self.tokens == other.tokens
             && self.ticket_secret == other.ticket_secret
     }
-}
-
-/// Derives the session ticket secret from the key of the cluster CA, which only nodes have.
-pub(crate) fn ticket_secret(state: &State) -> Option<TicketSecret> {
-    let trust = state.cluster.as_ref()?.trust.as_ref()?;
-    Some(TicketSecret(blake3::derive_key(TICKET_KEY_CONTEXT, trust.key.as_bytes())))
 }
 
 fn maps_ptr_eq<K: Eq, V>(one: &BTreeMap<K, Arc<V>>, other: &BTreeMap<K, Arc<V>>) -> bool {

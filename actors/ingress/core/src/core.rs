@@ -1,6 +1,6 @@
 //! The ingress core: derives the routing table and the listeners from the replicated state.
 //!
-//! Covered by the tests below and in `listeners.rs`, and by `tests/acme/wildcard.rs`.
+//! Covered by the tests below and in `listeners.rs`.
 
 use crate::effect::Effect;
 use crate::endpoints::LocalView;
@@ -190,9 +190,9 @@ impl Core for IngressCore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::TicketSecret;
     use jaco_model::entity::{ClusterMeta, Node};
     use jaco_model::{ClusterId, NodeId, WallMs};
+    use jaco_state::TicketSecret;
 
     fn state(time: u64, key: Option<&str>) -> Input {
         let trust = key.map(|key| ClusterCaPem { certificate: String::new(), key: key.to_owned() });

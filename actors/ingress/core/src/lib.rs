@@ -6,7 +6,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod acme;
 pub mod request;
 
 mod build_table;
@@ -38,7 +37,6 @@ pub use port_balancer::{choose as choose_for_port, idle_timeout};
 pub use proxy_protocol::{ConnectionAddrs, InvalidProxyHeader, ProxyHeader, read_proxy_header};
 pub use routes::HostRoutes;
 pub use table::{
-    Endpoint, PortTarget, Route, RouteConfig, ServedCertificate, Service, Table, TicketSecret,
-    VirtualHost,
+    Endpoint, PortTarget, Route, RouteConfig, ServedCertificate, Service, Table, VirtualHost,
 };
 pub use websocket::{WebSocketScanner, going_away};

@@ -8,6 +8,7 @@ use crate::routes::HostRoutes;
 use jaco_model::client_address::ClientOption;
 use jaco_model::spec::{PortOptions, RouteOptions, RouteSpec, RouteTarget, TlsMode};
 use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName, WallMs};
+use jaco_state::TicketSecret;
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -81,16 +82,6 @@ impl PartialOrd for dyn ServiceKey + '_ {
 impl Ord for dyn ServiceKey + '_ {
     fn cmp(&self, other: &Self) -> Ordering {
         self.parts().cmp(&other.parts())
-    }
-}
-
-/// The cluster-wide secret from which TLS session ticket keys are derived.
-#[derive(Clone, PartialEq, Eq)]
-pub struct TicketSecret(pub [u8; 32]);
-
-impl std::fmt::Debug for TicketSecret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("(ticket secret)")
     }
 }
 

@@ -1,9 +1,9 @@
 //! The probe that checks that a domain resolves to this cluster.
 
 use crate::support::{Proxy, table};
-use jaco_ingress::acme::points_to_cluster;
-use jaco_ingress_core::acme::{ReachProbe, reach_proof};
-use jaco_ingress_core::{Table, TicketSecret};
+use jaco_acme::points_to_cluster;
+use jaco_ingress_core::Table;
+use jaco_state::{ReachProbe, TicketSecret, reach_proof};
 use std::net::{IpAddr, Ipv4Addr};
 
 #[tokio::test]

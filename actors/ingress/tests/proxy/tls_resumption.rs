@@ -2,7 +2,8 @@
 
 use crate::support::{Proxy, certify, echo, table};
 use crate::tls::{client, get, text};
-use jaco_ingress_core::{Table, TicketSecret};
+use jaco_ingress_core::Table;
+use jaco_state::TicketSecret;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, HandshakeKind, SupportedProtocolVersion};
 use std::net::Ipv4Addr;

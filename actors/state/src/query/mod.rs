@@ -12,9 +12,11 @@ mod eligible;
 mod feature_level;
 mod instances;
 mod lease;
+mod reachability;
 mod resource;
 mod route;
 mod slot_address;
+mod ticket_secret;
 mod wildcard;
 
 pub use acme::{
@@ -36,6 +38,8 @@ pub use eligible::{eligible_nodes, misplaced_replicas, wanted_count};
 pub use instances::{
     host_of, is_up_to_date, shown_fault, shown_instance, shown_state, target_hash,
 };
+pub use reachability::{ReachProbe, reach_proof};
 pub use route::{DeploymentRoute, domain_owner, route_of_path, routed_specs, routes_of_host};
 pub use slot_address::LocalAddresses;
+pub use ticket_secret::{TicketSecret, ticket_secret};
 pub use wildcard::{Wildcard, Wildcards};

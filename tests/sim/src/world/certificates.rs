@@ -8,7 +8,7 @@ use crate::event::{Event, Incarnation};
 use crate::host::Host;
 use crate::phase::Phase;
 use crate::queue::{MILLI, Micros, SECOND};
-use jaco_ingress_core::acme::{Call, CallFailure, Input, is_skewed};
+use jaco_acme_core::{Call, CallFailure, Input, is_skewed};
 use jaco_kit_core::OpId;
 use jaco_model::WallMs;
 use jaco_state::State;

@@ -317,7 +317,7 @@ impl World {
         &mut self,
         host: HostId,
         now: Now,
-        effects: Vec<jaco_ingress_core::acme::Effect>,
+        effects: Vec<jaco_acme_core::Effect>,
     ) {
         for effect in effects {
             let Some(process) = self.process_mut(host) else { return };

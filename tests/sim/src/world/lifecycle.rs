@@ -8,10 +8,10 @@ use crate::event::{Event, HostId, Incarnation};
 use crate::host::{Host, Mailboxes, Membership, Process, ReportedMembers};
 use crate::kernel::Kernel;
 use crate::queue::{Micros, SECOND};
+use jaco_acme_core::AcmeCore;
 use jaco_dns_core::DnsCore;
 use jaco_firewall_core::FirewallCore;
 use jaco_ingress_core::IngressCore;
-use jaco_ingress_core::acme::AcmeCore;
 use jaco_kit_core::Now;
 use jaco_liveness_core::LivenessCore;
 use jaco_model::NodeId;
@@ -288,8 +288,8 @@ impl World {
     }
 }
 
-fn acme(node: &NodeId) -> jaco_ingress_core::acme::Settings {
-    jaco_ingress_core::acme::Settings {
+fn acme(node: &NodeId) -> jaco_acme_core::Settings {
+    jaco_acme_core::Settings {
         me: node.clone(),
         enabled: true,
         directory: DIRECTORY.to_owned(),

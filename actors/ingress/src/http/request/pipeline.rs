@@ -16,11 +16,11 @@ use hyper::ext::Protocol;
 use hyper::header::{self, ALLOW, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri, Version};
 use jaco_ingress_core::Route;
-use jaco_ingress_core::acme::reach_proof;
 use jaco_ingress_core::request::framing::FramingError;
 use jaco_ingress_core::request::header_values;
 use jaco_ingress_core::request::{MatchError, RouteMatch};
 use jaco_model::spec::TlsMode;
+use jaco_state::reach_proof;
 use std::rc::Rc;
 use std::sync::Arc;
 

@@ -7,9 +7,9 @@
 //! cluster secret would defeat forward secrecy. They resume from the session cache of their node.
 
 use arc_swap::ArcSwapOption;
-use jaco_ingress_core::TicketSecret;
 use jaco_kit::{Clock, Entropy};
 use jaco_kit_core::Wall;
+use jaco_state::TicketSecret;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rustls::ProtocolVersion;
 use rustls::server::ProducesTickets;

@@ -1,0 +1,104 @@
+//! HTTPS client for the APIs of DNS providers. It redacts credentials from errors.
+
+use super::{DnsError, PublisherContext};
+use crate::http::{CLIENT_NAME, connector, error_chain};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::USER_AGENT;
+use hyper::http::request::Builder;
+use hyper::{Method, Request, StatusCode};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use jaco_model::spec::SecretText;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum size of a response body in bytes.
+const BODY_MAX: usize = 1024 * 1024;
+/// Maximum length of an error message in characters.
+const REASON_MAX: usize = 500;
+
+#[derive(Debug)]
+pub(super) struct ApiClient {
+    origin: String,
+    secrets: Vec<SecretText>,
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+}
+
+impl ApiClient {
+    pub(super) fn new(
+        origin: &str,
+        secrets: Vec<SecretText>,
+        context: &PublisherContext,
+    ) -> Result<ApiClient, DnsError> {
+        let connector = connector(context.roots.as_deref()).map_err(DnsError::Settings)?;
+        let client = Client::builder(TokioExecutor::new()).build(connector);
+        let origin = context.api_origin.as_deref().unwrap_or(origin).to_owned();
+        Ok(ApiClient { origin, secrets, client })
+    }
+
+    pub(super) fn host(&self) -> &str {
+        self.origin.trim_start_matches("https://")
+    }
+
+    /// Starts building a request. `target` is the path and query.
+    pub(super) fn request(&self, method: Method, target: &str) -> Builder {
+        let url = format!("{}{target}", self.origin);
+        Request::builder().method(method).uri(url).header(USER_AGENT, CLIENT_NAME)
+    }
+
+    /// Returns the status and the body of the response. Redirects are not followed.
+    pub(super) async fn send(
+        &self,
+        request: Builder,
+        body: String,
+    ) -> Result<(StatusCode, String), DnsError> {
+        let host = self.host();
+        let unusable = |error| DnsError::Settings(format!("invalid request to {host}: {error}"));
+        let request = request.body(Full::from(body)).map_err(unusable)?;
+        let exchange = async {
+            let response =
+                self.client.request(request).await.map_err(|error| error_chain(&error))?;
+            let status = response.status();
+            let body = Limited::new(response.into_body(), BODY_MAX).collect().await;
+            let body = body.map_err(|error| error.to_string())?.to_bytes();
+            Ok((status, String::from_utf8_lossy(&body).into_owned()))
+        };
+        let response =
+            timeout(TIMEOUT, exchange).await.unwrap_or_else(|_| Err("timed out".to_owned()));
+        response
+            .map_err(|detail| DnsError::Unreachable(format!("{host} does not respond: {detail}")))
+    }
+
+    /// Builds the error for a rejected request. Redacts secrets, which `reasons` may quote.
+    pub(super) fn rejection<'a>(
+        &self,
+        status: StatusCode,
+        reasons: impl Iterator<Item = &'a str>,
+    ) -> DnsError {
+        let mut text = format!("{} returned {status}", self.host());
+        text.extend(reasons.flat_map(|reason| [": ", reason]));
+        for secret in &self.secrets {
+            text = text.replace(secret.reveal(), "***");
+        }
+        DnsError::Rejected(text.replace(char::is_control, " ").chars().take(REASON_MAX).collect())
+    }
+}
+
+/// Returns the candidate zone names of a record, longest first.
+pub(super) fn zone_names(record: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(record), |name| Some(name.split_once('.')?.1))
+        .filter(|name| name.contains('.'))
+}
+
+/// Percent-encodes all but the unreserved characters of RFC 3986.
+pub(super) fn encode(text: &str) -> String {
+    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encode).collect()
+}

@@ -1,0 +1,138 @@
+//! DNS provider that sends one POST per change to a user's webhook. Any 2xx status is a success.
+
+use super::{Action, DnsError, TTL};
+use crate::http::{CLIENT_NAME, connector, error_chain};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full};
+use hyper::body::Body;
+use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
+use hyper::{HeaderMap, Method, Request, Uri};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use jaco_model::spec::SecretText;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Number of bytes of a response body that are quoted in an error.
+const ERROR_BODY_MAX: usize = 1_024;
+
+pub(super) struct Webhook {
+    url: Uri,
+    headers: HeaderMap,
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+}
+
+impl std::fmt::Debug for Webhook {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Webhook").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
+impl Webhook {
+    pub(super) fn new(
+        url: &str,
+        headers: Option<&SecretText>,
+        roots: Option<&Path>,
+    ) -> Result<Webhook, DnsError> {
+        let invalid = || DnsError::Settings(format!("{url:?} is not an https URL"));
+        let url: Uri = url.parse().map_err(|_| invalid())?;
+        if url.scheme_str() != Some("https") || url.host().is_none() {
+            return Err(invalid());
+        }
+        let headers = headers.map_or(Ok(HeaderMap::new()), |text| read_headers(text.reveal()))?;
+        let connector = connector(roots).map_err(DnsError::Settings)?;
+        let client = Client::builder(TokioExecutor::new()).build(connector);
+        Ok(Webhook { url, headers, client })
+    }
+
+    pub(super) async fn call(
+        &self,
+        action: Action,
+        name: &str,
+        value: &str,
+    ) -> Result<(), DnsError> {
+        let body = serde_json::json!({
+            "action": action.name(), "fqdn": name, "value": value, "ttl": TTL,
+        });
+        let url = &self.url;
+        let mut request = Request::new(Full::from(body.to_string()));
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = url.clone();
+        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(CLIENT_NAME));
+        request.headers_mut().extend(self.headers.clone());
+        let unreachable =
+            |detail: String| DnsError::Unreachable(format!("{url} does not respond: {detail}"));
+        let response = timeout(TIMEOUT, self.client.request(request)).await;
+        let response = response.map_err(|_| unreachable("timed out".to_owned()))?;
+        let response = response.map_err(|error| unreachable(error_chain(&error)))?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(());
+        }
+        let body = timeout(TIMEOUT, error_body(response.into_body())).await.unwrap_or_default();
+        Err(DnsError::Rejected(format!("{url} rejected {} with {status}{body}", action.name())))
+    }
+}
+
+/// Formats the start of a response body as a suffix for an error message.
+async fn error_body(mut body: impl Body<Data = Bytes> + Unpin) -> String {
+    let mut start = Vec::new();
+    while start.len() < ERROR_BODY_MAX
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        start.extend_from_slice(&frame.into_data().unwrap_or_default());
+    }
+    start.truncate(ERROR_BODY_MAX);
+    let text = String::from_utf8_lossy(&start);
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    if text.is_empty() { text } else { format!(": {text}") }
+}
+
+/// Parses one `Name: value` header per line. Errors do not quote the text, which is secret.
+fn read_headers(text: &str) -> Result<HeaderMap, DnsError> {
+    let mut headers = HeaderMap::new();
+    let lines = text.lines().map(str::trim).enumerate();
+    for (index, line) in lines.filter(|(_, line)| !line.is_empty()) {
+        let invalid =
+            || DnsError::Settings(format!("header line {} is not `Name: value`", index + 1));
+        let (name, value) = line.split_once(':').ok_or_else(invalid)?;
+        let name: HeaderName = name.trim().parse().map_err(|_| invalid())?;
+        let mut value: HeaderValue = value.trim().parse().map_err(|_| invalid())?;
+        value.set_sensitive(true);
+        headers.append(name, value);
+    }
+    Ok(headers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn headers_are_lines_and_never_shown() {
+        let headers = read_headers("Authorization: Bearer x:y\n\n X-Key:  1 \n").unwrap();
+        assert_eq!(headers["authorization"], "Bearer x:y");
+        assert_eq!(headers["x-key"], "1");
+        assert!(!format!("{headers:?}").contains("x:y"));
+        let error = read_headers("A: b\nsecret-without-colon").unwrap_err().to_string();
+        assert_eq!(error, "header line 2 is not `Name: value`");
+    }
+
+    #[test]
+    fn only_https_is_accepted() {
+        for url in ["http://a.example/", "/x", "https://", "no url"] {
+            assert!(Webhook::new(url, None, None).is_err(), "{url}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_long_error_body_is_truncated() {
+        let quoted = error_body(Full::<Bytes>::from("x".repeat(5_000))).await;
+        assert_eq!(quoted, format!(": {}", "x".repeat(ERROR_BODY_MAX)));
+    }
+}

@@ -1,0 +1,314 @@
+//! The thread that performs the ACME core's calls to CAs, name servers and DNS providers.
+
+use super::account_binding::AccountBinding;
+use super::ca_requests;
+use super::dns::{DnsError, Propagation, Publisher, PublisherContext};
+use super::dns_client::Resolvers;
+use super::http::{Connections, RecordedResponse, Session, connections, error_chain};
+use super::preflight::{addresses, caa_identities, check_caa};
+use super::reachability::{self, points_to_cluster};
+use instant_acme::{Error, ExternalAccountKey};
+use jaco_acme_core::{
+    CaaRequest, Call, CallFailure, CallResponse, NameCheck, PreflightFailure, Record,
+};
+use jaco_kit::Clock;
+use jaco_kit_core::OpId;
+use jaco_model::WallMs;
+use jaco_model::spec::{Challenge, DnsProvider, SecretText};
+use jaco_state::ReachProbe;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+/// Timeout of one call, including all of its requests.
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout of one name check.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Cache lifetime of a CA's CAA identities, in milliseconds.
+const IDENTITIES_TTL_MS: u64 = 86_400_000;
+
+/// Configuration of the ACME driver.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// PEM root certificates of a private CA; `None` uses the host's trust store.
+    pub roots: Option<PathBuf>,
+    pub resolvers: Resolvers,
+    /// DNS providers by name, each with the value of its secret.
+    pub providers: BTreeMap<String, (DnsProvider, Option<SecretText>)>,
+    /// The external account binding for new accounts, if the CA requires one.
+    pub binding: Option<AccountBinding>,
+    /// Supplies the timestamps of signatures.
+    pub clock: Clock,
+}
+
+impl Config {
+    /// Returns the defaults: the host's trust store and resolvers, and no DNS providers.
+    pub fn new(clock: Clock) -> Config {
+        let resolvers = Resolvers::configured_or_system(Vec::new());
+        Config { roots: None, resolvers, providers: BTreeMap::new(), binding: None, clock }
+    }
+}
+
+/// The state that all calls share.
+#[derive(Debug)]
+struct Client {
+    config: Config,
+    publishers: BTreeMap<String, Result<Arc<Publisher>, DnsError>>,
+    /// Cached CAA identities by directory URL, with the time at which they were fetched.
+    identities: Mutex<BTreeMap<String, (WallMs, Vec<String>)>>,
+}
+
+/// A handle to the ACME thread. Dropping it stops the thread.
+#[derive(Debug)]
+pub struct AcmeDriver {
+    calls: UnboundedSender<(OpId, WallMs, Call)>,
+}
+
+impl AcmeDriver {
+    /// Starts the thread. `deliver` receives the result of each call once, in any order.
+    ///
+    /// # Errors
+    /// Fails if the thread or its runtime cannot be created.
+    pub fn spawn(
+        config: Config,
+        deliver: impl Fn(OpId, Result<CallResponse, CallFailure>) + Send + Sync + 'static,
+    ) -> std::io::Result<AcmeDriver> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let (calls, mut queue) = unbounded_channel::<(OpId, WallMs, Call)>();
+        let deliver = Arc::new(deliver);
+        let client = Arc::new(Client::new(config));
+        let serve = async move {
+            while let Some((op, at, call)) = queue.recv().await {
+                let (deliver, client) = (deliver.clone(), client.clone());
+                tokio::task::spawn_local(async move {
+                    let limited = tokio::time::timeout(CALL_TIMEOUT, client.perform(at, call));
+                    let result = limited.await.unwrap_or_else(|_| {
+                        Err(transport_error("the request timed out after one minute".to_owned()))
+                    });
+                    deliver(op, result);
+                });
+            }
+        };
+        std::thread::Builder::new().name("acme".to_owned()).spawn(move || {
+            tokio::task::LocalSet::new().block_on(&runtime, serve);
+        })?;
+        Ok(AcmeDriver { calls })
+    }
+
+    /// Starts a call at cluster time `at`. The result is passed to `deliver`.
+    pub fn start_call(&self, op: OpId, at: WallMs, call: Call) {
+        if self.calls.send((op, at, call)).is_err() {
+            tracing::error!(op = op.0, "acme thread has stopped");
+        }
+    }
+}
+
+fn transport_error(detail: String) -> CallFailure {
+    CallFailure::Transport { detail, retry_after: None }
+}
+
+fn publisher_context(config: &Config) -> PublisherContext {
+    PublisherContext {
+        resolvers: config.resolvers.clone(),
+        roots: None,
+        api_origin: None,
+        clock: config.clock,
+    }
+}
+
+fn provider_error(error: &DnsError) -> CallFailure {
+    CallFailure::Provider { detail: error.to_string() }
+}
+
+impl Client {
+    fn new(config: Config) -> Client {
+        let context = publisher_context(&config);
+        let publisher =
+            |(name, (provider, secret)): (&String, &(DnsProvider, Option<SecretText>))| {
+                let made = Publisher::new(provider, secret.as_ref(), &context);
+                if let Err(error) = &made {
+                    tracing::error!(provider = name, %error, "a DNS provider cannot be used");
+                }
+                (name.clone(), made.map(Arc::new))
+            };
+        let publishers = config.providers.iter().map(publisher).collect();
+        Client { config, publishers, identities: Mutex::default() }
+    }
+
+    async fn perform(&self, at: WallMs, call: Call) -> Result<CallResponse, CallFailure> {
+        match call {
+            Call::Preflight { directory, account, domain, challenge } => {
+                let found = self.preflight(at, &directory, Some(&account), &domain, &challenge);
+                match found.await? {
+                    Ok(()) => Ok(CallResponse::Verified),
+                    Err(PreflightFailure { cause, detail }) if cause.is_transient() => {
+                        Err(CallFailure::Provider { detail })
+                    }
+                    Err(PreflightFailure { cause, detail }) => {
+                        Ok(CallResponse::Invalid { kind: cause.reason().to_owned(), detail })
+                    }
+                }
+            }
+            Call::CheckName { directory, account, domain, challenge, probe } => {
+                let found = async {
+                    if let Some(probe) = &probe {
+                        return self.check_reachability(&domain, probe).await;
+                    }
+                    let account = account.as_deref();
+                    let found = self.preflight(at, &directory, account, &domain, &challenge).await;
+                    found.map_or(NameCheck::Unknown, to_name_check)
+                };
+                // Report `Unknown`: a failure would be logged every minute for each domain.
+                let found = tokio::time::timeout(CHECK_TIMEOUT, found).await;
+                Ok(CallResponse::NameChecked(found.unwrap_or(NameCheck::Unknown)))
+            }
+            Call::Publish(record) => {
+                let publisher = self.publisher(&record)?;
+                let done = publisher.publish(&record.name, &record.value).await;
+                done.map(|()| CallResponse::Done).map_err(|error| provider_error(&error))
+            }
+            Call::Unpublish(record) => {
+                let publisher = self.publisher(&record)?;
+                let done = publisher.remove(&record.name, &record.value).await;
+                done.map(|()| CallResponse::Done).map_err(|error| provider_error(&error))
+            }
+            Call::Propagated(record) => self.propagated(&record).await,
+            call => {
+                let connections: Connections =
+                    connections(self.config.roots.as_deref()).map_err(transport_error)?;
+                let session = Session::new(connections, at);
+                let binding = match &call {
+                    Call::NewAccount { .. } => self.binding()?,
+                    _ => None,
+                };
+                let run = ca_requests::run(session.clone(), call, binding.as_ref()).await;
+                run.map_err(|error| classify_error(&error, session.last_response()))
+            }
+        }
+    }
+
+    fn binding(&self) -> Result<Option<ExternalAccountKey>, CallFailure> {
+        let signer = self.config.binding.as_ref().map(AccountBinding::signer);
+        signer.transpose().map_err(|detail| CallFailure::Provider { detail })
+    }
+
+    fn publisher(&self, record: &Record) -> Result<Arc<Publisher>, CallFailure> {
+        let name = &record.provider;
+        if let Some(own) = &record.own {
+            let made = Publisher::new(&own.0, own.1.as_ref(), &publisher_context(&self.config));
+            return made.map(Arc::new).map_err(|error| provider_error(&error));
+        }
+        let unknown = || CallFailure::Provider { detail: format!("unknown DNS provider {name}") };
+        let made = self.publishers.get(name).ok_or_else(unknown)?;
+        made.as_ref().map(Arc::clone).map_err(provider_error)
+    }
+
+    async fn propagated(&self, record: &Record) -> Result<CallResponse, CallFailure> {
+        let publisher = self.publisher(record)?;
+        Ok(match publisher.check_propagation(&record.name, &record.value).await {
+            Ok(Propagation::Complete) => CallResponse::Verified,
+            Ok(Propagation::Pending { detail }) => {
+                CallResponse::Waiting { retry_after: None, detail }
+            }
+            Err(error) => CallResponse::Waiting { retry_after: None, detail: error.to_string() },
+        })
+    }
+
+    /// The outer error means that the CA was unreachable; the inner one is the check's finding.
+    async fn preflight(
+        &self,
+        at: WallMs,
+        directory: &str,
+        account: Option<&str>,
+        domain: &str,
+        challenge: &Challenge,
+    ) -> Result<Result<(), PreflightFailure>, CallFailure> {
+        // Check the address first, so that a domain without one causes no request to the CA.
+        if *challenge == Challenge::Http
+            && let Err(failure) = addresses(&self.config.resolvers, domain).await
+        {
+            return Ok(Err(failure));
+        }
+        let identities = self.identities(at, directory).await?;
+        let request = CaaRequest {
+            is_wildcard: domain.starts_with("*."),
+            identities: &identities,
+            account,
+            method: match challenge {
+                Challenge::Http => "http-01",
+                Challenge::Dns(_) => "dns-01",
+            },
+        };
+        Ok(check_caa(&self.config.resolvers, domain, &request).await)
+    }
+
+    /// Returns the CA's CAA identities, which are cached for a day.
+    async fn identities(&self, at: WallMs, directory: &str) -> Result<Vec<String>, CallFailure> {
+        let cache = self.identities.lock().ok().and_then(|cache| cache.get(directory).cloned());
+        let is_fresh = |fetched_at: WallMs| at.0.saturating_sub(fetched_at.0) < IDENTITIES_TTL_MS;
+        if let Some((_, names)) = cache.filter(|(fetched_at, _)| is_fresh(*fetched_at)) {
+            return Ok(names);
+        }
+        let names = caa_identities(directory, self.config.roots.as_deref()).await;
+        let names = names.map_err(transport_error)?;
+        if let Ok(mut cache) = self.identities.lock() {
+            cache.insert(directory.to_owned(), (at, names.clone()));
+        }
+        Ok(names)
+    }
+
+    /// Resolves a domain and probes whether it points to this cluster.
+    async fn check_reachability(&self, domain: &str, probe: &ReachProbe) -> NameCheck {
+        match addresses(&self.config.resolvers, domain).await {
+            Ok(addresses) => {
+                let points_here =
+                    points_to_cluster(domain, &addresses, reachability::PORT, probe).await;
+                NameCheck::Clear { addresses, points_here }
+            }
+            Err(failure) => to_name_check(Err(failure)),
+        }
+    }
+}
+
+fn to_name_check(found: Result<(), PreflightFailure>) -> NameCheck {
+    match found {
+        Ok(()) => NameCheck::Clear { addresses: BTreeSet::new(), points_here: false },
+        Err(failure) if failure.cause.is_transient() => NameCheck::Unknown,
+        Err(failure) => NameCheck::Blocked { detail: failure.detail },
+    }
+}
+
+fn classify_error(error: &Error, recorded: RecordedResponse) -> CallFailure {
+    if let Some(ca_time) = recorded.clock {
+        return CallFailure::Clock { ca_time };
+    }
+    match error {
+        Error::Api(problem) => CallFailure::Problem {
+            kind: ca_requests::kind(problem),
+            detail: problem.to_string(),
+            status: problem.status.unwrap_or(recorded.status),
+            retry_after: recorded.retry_after,
+        },
+        Error::Unsupported(what) => CallFailure::Problem {
+            kind: "unsupported".to_owned(),
+            detail: format!("the CA does not support {what}"),
+            status: 400,
+            retry_after: None,
+        },
+        // A 429 without a problem document, for example from a proxy.
+        other if recorded.status == 429 => CallFailure::Problem {
+            kind: "rateLimited".to_owned(),
+            detail: error_chain(other),
+            status: 429,
+            retry_after: recorded.retry_after,
+        },
+        other => {
+            let detail = error_chain(other);
+            let is_fault = recorded.status >= 400;
+            let retry_after = recorded.retry_after.filter(|_| is_fault);
+            CallFailure::Transport { detail, retry_after }
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! The ACME client, which performs the calls of `jaco-acme-core`.
+
+#![forbid(unsafe_code)]
+
+mod account_binding;
+mod ari;
+mod base64;
+mod ca_requests;
+mod csr;
+pub mod dns;
+mod dns_client;
+mod driver;
+mod http;
+mod preflight;
+mod reachability;
+mod recover_order;
+
+pub use account_binding::AccountBinding;
+pub use dns_client::{LookupError, Resolvers};
+pub use driver::{AcmeDriver, Config};
+pub use preflight::{caa_identities, preflight};
+pub use reachability::points_to_cluster;

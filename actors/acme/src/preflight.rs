@@ -1,0 +1,127 @@
+//! Checks a domain's address and CAA records before an order, so that users get a clear error
+//! immediately.
+
+use super::dns_client::{self, LookupError, Resolvers};
+use super::http::{CLIENT_NAME, connector, error_chain};
+use bytes::Bytes;
+use hickory_proto::rr::{Name, RData, RecordType};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::Request;
+use hyper::header::USER_AGENT;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use jaco_acme_core::{
+    CaaRecord, CaaRequest, PreflightCause, PreflightFailure, caa_names, caa_permits,
+};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum size of the directory document in bytes.
+const DIRECTORY_MAX: usize = 64 * 1024;
+
+/// Checks that a domain resolves and that its CAA records (RFC 8659) permit the request. Wildcards
+/// and other DNS-01 domains need no address.
+///
+/// # Errors
+/// Returns the problem that would make an order fail.
+pub async fn preflight(
+    resolvers: &Resolvers,
+    domain: &str,
+    request: &CaaRequest<'_>,
+) -> Result<(), PreflightFailure> {
+    if !request.is_wildcard && request.method != "dns-01" {
+        addresses(resolvers, domain).await?;
+    }
+    check_caa(resolvers, domain, request).await
+}
+
+/// Resolves a domain to at least one address.
+///
+/// # Errors
+/// `NoAddress` or `AddressUnknown`.
+pub(super) async fn addresses(
+    resolvers: &Resolvers,
+    domain: &str,
+) -> Result<BTreeSet<IpAddr>, PreflightFailure> {
+    let unknown = |error: LookupError| PreflightFailure {
+        cause: PreflightCause::AddressUnknown,
+        detail: error.to_string(),
+    };
+    let found = resolvers.resolve(domain).await.map_err(unknown)?;
+    if found.is_empty() {
+        let detail = format!("{domain} does not resolve: there is no A and no AAAA record");
+        return Err(PreflightFailure { cause: PreflightCause::NoAddress, detail });
+    }
+    Ok(found)
+}
+
+/// Checks the request against the closest CAA record set.
+pub(super) async fn check_caa(
+    resolvers: &Resolvers,
+    domain: &str,
+    request: &CaaRequest<'_>,
+) -> Result<(), PreflightFailure> {
+    let fail = |cause, detail: String| PreflightFailure { cause, detail };
+    let base = domain.strip_prefix("*.").unwrap_or(domain);
+    for parent in caa_names(base) {
+        let records = match dns_client::name(parent) {
+            Ok(name) => caa(resolvers, &name).await,
+            Err(error) => Err(error),
+        };
+        let records = records.map_err(|error| {
+            let detail = format!("CAA records cannot be looked up, so no CA will issue: {error}");
+            fail(PreflightCause::CaaUnknown, detail)
+        })?;
+        if !records.is_empty() {
+            return caa_permits(&records, request).map_err(|why| {
+                let detail = format!("CAA records of {parent} forbid a certificate: {why}");
+                fail(PreflightCause::CaaForbids, detail)
+            });
+        }
+    }
+    Ok(())
+}
+
+async fn caa(resolvers: &Resolvers, name: &Name) -> Result<Vec<CaaRecord>, LookupError> {
+    let answer = resolvers.query(name, RecordType::CAA).await?;
+    let record = |data: RData| match data {
+        RData::CAA(caa) => {
+            Some(CaaRecord { critical: caa.issuer_critical, tag: caa.tag, value: caa.value })
+        }
+        _ => None,
+    };
+    Ok(answer.answers.into_iter().filter_map(|one| record(one.data)).collect())
+}
+
+/// Fetches the CA's `caaIdentities` (RFC 8555 §7.1.1); empty if its directory lists none. `roots`
+/// is as in [`super::Config::roots`].
+///
+/// # Errors
+/// Returns a message if the directory cannot be fetched or parsed.
+pub async fn caa_identities(directory: &str, roots: Option<&Path>) -> Result<Vec<String>, String> {
+    let connector = connector(roots)?;
+    let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
+    let request = Request::get(directory).header(USER_AGENT, CLIENT_NAME).body(Empty::new());
+    let request = request.map_err(|error| format!("{directory:?}: {error}"))?;
+    let fetch = async {
+        let answer = client.request(request).await.map_err(|error| error_chain(&error))?;
+        if !answer.status().is_success() {
+            return Err(answer.status().to_string());
+        }
+        let body = Limited::new(answer.into_body(), DIRECTORY_MAX).collect().await;
+        body.map(http_body_util::Collected::to_bytes).map_err(|error| error.to_string())
+    };
+    let body: Bytes = timeout(DIRECTORY_TIMEOUT, fetch)
+        .await
+        .unwrap_or_else(|_| Err("timed out".to_owned()))
+        .map_err(|error| format!("the directory {directory} cannot be read: {error}"))?;
+    let read = serde_json::from_slice::<serde_json::Value>(&body)
+        .map_err(|error| format!("the directory {directory} is not valid JSON: {error}"))?;
+    let names = read.pointer("/meta/caaIdentities").and_then(serde_json::Value::as_array);
+    let names = names.map_or(&[][..], Vec::as_slice).iter();
+    Ok(names.filter_map(|name| name.as_str().map(str::to_owned)).collect())
+}
