@@ -6,8 +6,9 @@ use std::any::Any;
 /// A local user behind the unix socket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// User id from the socket's peer credentials.
-    pub uid: Option<u32>,
+    /// The user id from the socket's peer credentials, with the name if `/etc/passwd` has one:
+    /// `1000 (anna)`.
+    pub os_user: Option<String>,
 }
 
 impl Caller {
@@ -15,20 +16,18 @@ impl Caller {
     pub(crate) fn of_connection(connection: &dyn Any) -> Caller {
         let stream = connection.downcast_ref::<actix_web::rt::net::UnixStream>();
         let uid = stream.and_then(|s| s.peer_cred().ok()).map(|cred| cred.uid());
-        Caller { uid }
+        Caller { os_user: uid.map(describe_user) }
     }
 
     /// The identity in the audit log.
     pub(crate) fn identity() -> Identity {
         Identity::from("local")
     }
+}
 
-    /// The user id, with the name if `/etc/passwd` has one: `1000 (anna)`.
-    pub(crate) fn os_user(&self) -> Option<String> {
-        let uid = self.uid?;
-        let name = std::fs::read_to_string("/etc/passwd").ok().and_then(|file| name_of(&file, uid));
-        Some(name.map_or_else(|| uid.to_string(), |name| format!("{uid} ({name})")))
-    }
+fn describe_user(uid: u32) -> String {
+    let name = std::fs::read_to_string("/etc/passwd").ok().and_then(|file| name_of(&file, uid));
+    name.map_or_else(|| uid.to_string(), |name| format!("{uid} ({name})"))
 }
 
 /// The name of a user id in the text of a passwd file.

@@ -57,7 +57,7 @@ impl Api {
             request_id: request.id,
             at: self.backend.now(),
             identity: Caller::identity(),
-            os_user: request.caller.os_user(),
+            os_user: request.caller.os_user.clone(),
             command,
         };
         Ok(self.backend.propose(envelope).await?)

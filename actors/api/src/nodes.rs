@@ -44,7 +44,8 @@ pub(crate) async fn issue_join_token(
         let fault = Fault::new(ErrorCode::ValidationFailed, message);
         return Err(fault.with("field", "ttl").with("reason", "range").into());
     }
-    let requester = Requester { identity: Caller::identity(), os_user: request.caller.os_user() };
+    let requester =
+        Requester { identity: Caller::identity(), os_user: request.caller.os_user.clone() };
     Ok(HttpResponse::Ok().json(api.backend.issue_join_token(requester, ttl).await?))
 }
 

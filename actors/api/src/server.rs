@@ -74,7 +74,18 @@ pub fn serve_metrics(backend: Arc<dyn Backend>, listener: TcpListener) -> Result
 /// The routing table. Keep `openapi::ENDPOINTS` in sync with it.
 fn routes(config: &mut web::ServiceConfig) {
     use web::{delete, get, post};
+    // actix tries the routes in order and runs a regular expression for each pattern, so the most
+    // frequent requests come first.
     config
+        .route("/v1/deployments", get().to(deployments::list))
+        .route("/v1/deployments", post().to(apply::apply))
+        .route("/v1/plan", post().to(apply::plan))
+        .route("/v1/deployments/{name}", get().to(deployments::inspect))
+        .route("/v1/deployments/{name}", delete().to(deployments::delete))
+        .route("/v1/deployments/{name}/history", get().to(deployments::history))
+        .route("/v1/deployments/{name}/rollback", post().to(deployments::rollback))
+        .route("/v1/deployments/{name}/scale", post().to(deployments::scale))
+        .route("/v1/deployments/{name}/wait", get().to(wait::wait))
         .route("/healthz", get().to(health::health))
         .route("/metrics", get().to(metrics::metrics))
         .route("/v1/openapi.json", get().to(openapi::openapi))
@@ -117,15 +128,6 @@ fn routes(config: &mut web::ServiceConfig) {
         .route("/v1/audit", get().to(audit::list))
         .route("/v1/replicas", get().to(replicas::list))
         .route("/v1/replicas/{id}", get().to(replicas::inspect))
-        .route("/v1/deployments", get().to(deployments::list))
-        .route("/v1/deployments", post().to(apply::apply))
-        .route("/v1/plan", post().to(apply::plan))
-        .route("/v1/deployments/{name}", get().to(deployments::inspect))
-        .route("/v1/deployments/{name}", delete().to(deployments::delete))
-        .route("/v1/deployments/{name}/history", get().to(deployments::history))
-        .route("/v1/deployments/{name}/rollback", post().to(deployments::rollback))
-        .route("/v1/deployments/{name}/scale", post().to(deployments::scale))
-        .route("/v1/deployments/{name}/wait", get().to(wait::wait))
         .route("/v1/restart", post().to(replicas::restart))
         .route("/v1/why", get().to(why::why))
         .route("/v1/logs", get().to(logs::logs));
