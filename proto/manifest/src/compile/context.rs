@@ -126,7 +126,7 @@ impl Context {
 
     /// Records the use of a feature that is validated but not implemented.
     pub(super) fn not_implemented(&mut self, location: &Location, what: &str) {
-        let message = format!("{what} is not in this version yet");
+        let message = format!("{what} is not supported");
         self.unimplemented.push(Problem::invalid(
             location.at,
             &location.path,
