@@ -108,6 +108,9 @@ fn size_flags(glibc: Option<(u32, u32)>) -> String {
     // A release aborts on panic and has no symbols, so nothing reads its unwind tables. The linker
     // merges generic functions that several crates have compiled to the same code.
     let mut flags = " -C force-unwind-tables=no -C link-arg=-Wl,--icf=all".to_owned();
+    // With full RELRO, rustc calls other crates through a table, which a static binary does not
+    // need. The linker still makes all relocated data read-only.
+    flags += " -C relro-level=partial -C link-arg=-Wl,-z,now";
     // A static binary relocates itself, and older versions of glibc ignore packed relocations.
     if glibc >= Some((2, 36)) {
         flags += " -C link-arg=-Wl,-z,pack-relative-relocs";
