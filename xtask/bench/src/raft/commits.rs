@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::Bench;
 use super::etcd::Etcd;
 use super::jaco::Jaco;
 use super::load::{Samples, Writer, load};
+use super::{Bench, disk};
 use crate::measure::ms;
 use crate::{Figure, Goal, Reporter};
 
@@ -44,6 +44,7 @@ struct Load {
 
 pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let etcd = Etcd::fetch()?;
+    reporter.record(&disk::sync_cost(bench.hosts(1)?[0].data_dir())?)?;
     for &voters in &bench.voters {
         let (mut theirs, mut ours) = (loads(voters), loads(voters));
         for _ in 0..ROUNDS {

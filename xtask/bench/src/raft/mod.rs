@@ -4,6 +4,7 @@
 //! loss of a leader or host.
 
 mod commits;
+mod disk;
 mod etcd;
 mod failover;
 mod grpc;
