@@ -5,6 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+/// The pause between polls of a timed wait, and so the resolution of its figure.
+pub(crate) const TIMED_POLL: Duration = Duration::from_millis(10);
+
 /// Runs `work` and returns its duration and result.
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 pub(crate) fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(Duration, T)> {

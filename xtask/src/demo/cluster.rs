@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use jaco_lab::site::{Member, Site};
-use jaco_lab::until;
+use jaco_lab::{until, until_every};
 use serde_json::{Value, json};
 
 use super::{example, ingress};
@@ -194,14 +194,11 @@ fn kill_leader(site: &mut Site) -> Result<usize> {
 fn first_write(site: &Site, lost: usize) -> Result<usize> {
     let survivors: Vec<usize> = (0..site.members().len()).filter(|one| *one != lost).collect();
     let mut turns = survivors.iter().cycle();
-    until("an accepted write", LIMIT, || {
+    until_every("an accepted write", LIMIT, PAUSE, || {
         let Some(&turn) = turns.next() else { bail!("no node is left") };
         let change = json!({ "services": { "web": 3 } });
         let path = format!("/v1/deployments/{DEPLOYMENT}/scale");
         let written = site.member(turn).api().post(&path, &change);
-        if written.is_err() {
-            std::thread::park_timeout(PAUSE);
-        }
         Ok(written.is_ok().then_some(turn))
     })
 }
@@ -260,13 +257,7 @@ fn wait_until_healthy(site: &Site) -> Result<usize> {
         let leader = views[0]["leader"].as_str().filter(|_| agree("leader") && agree("raft_index"));
         site.members().iter().position(|member| is_healthy && leader == Some(member.name()))
     };
-    until("a healthy cluster", LIMIT, || {
-        let leader = seen();
-        if leader.is_none() {
-            std::thread::park_timeout(PAUSE);
-        }
-        Ok(leader)
-    })
+    until_every("a healthy cluster", LIMIT, PAUSE, || Ok(seen()))
 }
 
 /// Returns the start time of each of the deployment's containers, by id.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jaco_lab::site::{Member, Site, output};
-use jaco_lab::until;
+use jaco_lab::until_every;
 
 use super::example;
 
@@ -40,13 +40,7 @@ pub(super) fn run_demo(site: &Site) -> Result<()> {
         let mut curl = Command::new("curl");
         curl.args(["--silent", "--show-error", "--fail", "--max-time", "10", "--resolve", &to]);
         curl.arg("--cacert").arg(&root).arg(&url);
-        let page = until("an HTTPS response", LIMIT, || {
-            let page = output(&mut curl).ok();
-            if page.is_none() {
-                std::thread::park_timeout(PAUSE);
-            }
-            Ok(page)
-        })?;
+        let page = until_every("an HTTPS response", LIMIT, PAUSE, || Ok(output(&mut curl).ok()))?;
         println!("{url} through {} ({}): {}", member.name(), member.address(), page.trim());
     }
     site.member(1).show(&["get", "route", DOMAIN])?;

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use jaco_lab::until;
+use jaco_lab::until_every;
 
 use crate::measure::{sleep, stopwatch};
 
@@ -48,12 +48,8 @@ pub(super) fn failovers(cluster: &mut impl Cluster, times: u32) -> Result<Vec<Du
 }
 
 fn failover(cluster: &mut impl Cluster) -> Result<Duration> {
-    let leader = until("a healthy cluster", RETURN_LIMIT, || {
-        let leader = cluster.healthy_leader();
-        if leader.is_none() {
-            sleep(POLL_INTERVAL);
-        }
-        Ok(leader)
+    let leader = until_every("a healthy cluster", RETURN_LIMIT, POLL_INTERVAL, || {
+        Ok(cluster.healthy_leader())
     })?;
     let survivors: Vec<usize> = (0..cluster.size()).filter(|member| *member != leader).collect();
     ensure!(!survivors.is_empty(), "failover needs more than one member");

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::{Daemon, Engine, Host, until};
+use jaco_lab::{Daemon, Engine, Host, until, until_every};
 use serde_json::{Value, json};
 
 use super::failover::Cluster;
 use super::http::Http;
 use super::load::Writer;
-use crate::measure::{sleep, timed};
+use crate::measure::{TIMED_POLL, sleep, timed};
 
 /// Timeout for the cluster to become healthy.
 const READY_LIMIT: Duration = Duration::from_secs(60);
@@ -106,14 +106,8 @@ impl Jaco {
     /// Waits until all members are ready, caught up and agree on the leader, with the expected
     /// number of voters. Returns the leader.
     pub(super) fn wait_until_healthy(&self) -> Result<usize> {
-        until("a healthy cluster", READY_LIMIT, || {
-            let leader = self.healthy_leader();
-            if leader.is_none() {
-                sleep(POLL_INTERVAL);
-            }
-            Ok(leader)
-        })
-        .with_context(|| format!("{:?}", self.api(0).and_then(|api| api.get("/v1/cluster"))))
+        until_every("a healthy cluster", READY_LIMIT, POLL_INTERVAL, || Ok(self.healthy_leader()))
+            .with_context(|| format!("{:?}", self.api(0).and_then(|api| api.get("/v1/cluster"))))
     }
 
     /// The index of the last applied entry at the first member.
@@ -274,7 +268,8 @@ impl Writer for Scale {
 fn output(command: &mut Command) -> Result<String> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot start")?;
-    let ended = until("the command to exit", CALL_LIMIT, || Ok(child.try_wait()?));
+    let ended =
+        until_every("the command to exit", CALL_LIMIT, TIMED_POLL, || Ok(child.try_wait()?));
     if ended.is_err() {
         child.kill()?;
     }

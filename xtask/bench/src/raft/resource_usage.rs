@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::until;
+use jaco_lab::until_every;
 use serde_json::json;
 
 use super::Bench;
@@ -146,8 +146,7 @@ fn write_until_snapshot(
     thread::scope(|scope| {
         let workers: Vec<_> =
             writers.into_iter().map(|writer| scope.spawn(|| work(writer))).collect();
-        let file = until("a snapshot", SNAPSHOT_LIMIT, || {
-            sleep(Duration::from_millis(20));
+        let file = until_every("a snapshot", SNAPSHOT_LIMIT, Duration::from_millis(20), || {
             Ok(snapshots(directory)?.difference(before).next().cloned())
         });
         done.store(true, Ordering::Relaxed);

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::{Host, until};
+use jaco_lab::{Host, until_every};
 use serde_json::{Value, json};
 
 use super::failover::Cluster;
-use crate::measure::timed;
+use crate::measure::{TIMED_POLL, timed};
 
 /// Timeout for a joined node to become a manager.
 const JOIN_LIMIT: Duration = Duration::from_secs(60);
@@ -45,7 +45,7 @@ impl Swarm {
             join["JoinToken"] = token.clone();
             let (took, ()) = timed(|| {
                 host.engine().post("/swarm/join", &join)?;
-                until("a manager", JOIN_LIMIT, || {
+                until_every("a manager", JOIN_LIMIT, TIMED_POLL, || {
                     let nodes = host.engine().get("/nodes").ok();
                     Ok(nodes.filter(|nodes| is_ready(nodes, host.name())).map(drop))
                 })
