@@ -11,11 +11,15 @@ use jaco_model::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io;
 use std::path::PathBuf;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
 /// A client for one daemon. Retryable errors are retried with the same idempotency key, so that no
@@ -24,6 +28,8 @@ pub(crate) struct Client {
     runtime: Runtime,
     socket: PathBuf,
     limit: Duration,
+    /// Kept between waits: once it exists, Ctrl-C no longer ends the process and would be lost.
+    interrupts: RefCell<Option<Signal>>,
 }
 
 /// An API request.
@@ -113,12 +119,23 @@ impl Client {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Failure::internal(error.to_string()))?;
         let (socket, limit) = (globals.socket.clone(), globals.request_timeout);
-        Ok(Client { runtime, socket, limit })
+        Ok(Client { runtime, socket, limit, interrupts: RefCell::default() })
     }
 
     /// Runs a future on the client's runtime.
     pub(crate) fn block_on<F: Future>(&self, future: F) -> F::Output {
         self.runtime.block_on(future)
+    }
+
+    /// Completes on Ctrl-C, including one that was pressed since the previous call.
+    pub(crate) async fn interrupted(&self) {
+        poll_fn(|cx| {
+            let mut interrupts = self.interrupts.borrow_mut();
+            // Without a listener, Ctrl-C keeps its default action.
+            *interrupts = interrupts.take().or_else(|| signal(SignalKind::interrupt()).ok());
+            interrupts.as_mut().map_or(Poll::Pending, |signal| signal.poll_recv(cx).map(drop))
+        })
+        .await;
     }
 
     /// Sleeps between two polls.
@@ -333,5 +350,21 @@ mod tests {
     fn queries_are_escaped() {
         let call = Call::get("/v1/logs").with("target", "a/b c").with_some("tail", None::<u64>);
         assert_eq!(call.uri(), "/v1/logs?target=a%2Fb%20c");
+    }
+
+    #[test]
+    fn ctrl_c_between_two_waits_ends_the_second() {
+        let client = Client {
+            runtime: tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap(),
+            socket: PathBuf::new(),
+            limit: Duration::ZERO,
+            interrupts: RefCell::default(),
+        };
+        let wait = |limit| client.block_on(async { timeout(limit, client.interrupted()).await });
+        assert!(wait(Duration::ZERO).is_err());
+        rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::INT)
+            .unwrap();
+        client.pause(Duration::from_millis(1));
+        assert!(wait(Duration::from_secs(10)).is_ok());
     }
 }

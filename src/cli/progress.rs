@@ -64,7 +64,7 @@ pub(crate) fn follow(
     client.block_on(async {
         tokio::select! {
             ended = read_across_restarts(globals, client, wanted) => ended,
-            _ = tokio::signal::ctrl_c() => {
+            () = client.interrupted() => {
                 eprint_line(&format!(
                     "The operation continues; follow it with: jaco wait {}", wanted.deployment
                 ));

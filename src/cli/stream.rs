@@ -21,7 +21,7 @@ pub(crate) fn for_each_item<T: DeserializeOwned>(
     client.block_on(async {
         tokio::select! {
             end = read => end,
-            _ = tokio::signal::ctrl_c() => Err(Failure::Silent(ErrorCode::Canceled.exit_code())),
+            () = client.interrupted() => Err(Failure::Silent(ErrorCode::Canceled.exit_code())),
         }
     })
 }

@@ -175,7 +175,7 @@ impl Session {
         client.block_on(async {
             tokio::select! {
                 end = follow_logs(client, name) => end,
-                _ = tokio::signal::ctrl_c() => Ok(0),
+                () = client.interrupted() => Ok(0),
             }
         })
     }
