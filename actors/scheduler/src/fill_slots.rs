@@ -32,6 +32,9 @@ impl<'a> Pass<'a> {
         });
         let mut unmet_cache = None;
         for index in 0..service.slots.len() {
+            if self.steps_left() == 0 {
+                return;
+            }
             let slot = &service.slots[index];
             if !slot.leaving.is_empty() || slot.retired {
                 self.unsettled = true;

@@ -42,7 +42,7 @@ pub(crate) fn plan(
     names: &[DeploymentName],
     steps_max: usize,
 ) -> Plan {
-    let mut pass = Pass::new(state, settings, allocations, local, now);
+    let mut pass = Pass::new(state, settings, allocations, local, now, steps_max);
     let mut unsettled = BTreeMap::new();
     let mut n_visited = 0;
     let mut contending = Vec::new();
@@ -94,6 +94,7 @@ pub(crate) struct Pass<'a> {
     pub(crate) contends: bool,
     wake: Option<Mono>,
     steps: Vec<Step>,
+    steps_max: usize,
     rollouts: BTreeMap<ServiceKey, Rollout>,
     cluster: Option<ClusterCapacity<'a>>,
     pub(crate) allocations: &'a Allocations,
@@ -106,6 +107,7 @@ impl<'a> Pass<'a> {
         allocations: &'a Allocations,
         local: &'a mut LocalState,
         now: Now,
+        steps_max: usize,
     ) -> Pass<'a> {
         Pass {
             state,
@@ -121,6 +123,7 @@ impl<'a> Pass<'a> {
             contends: false,
             wake: None,
             steps: Vec::new(),
+            steps_max,
             rollouts: BTreeMap::new(),
             cluster: None,
             allocations,
@@ -202,6 +205,12 @@ impl<'a> Pass<'a> {
 
     pub(crate) fn n_steps(&self) -> usize {
         self.steps.len()
+    }
+
+    /// Returns the number of steps that still fit. Later ones are discarded and computed again by
+    /// the next pass.
+    pub(crate) fn steps_left(&self) -> usize {
+        self.steps_max.saturating_sub(self.steps.len())
     }
 
     /// Inserts a step at `position` if the rollout changed. It must precede the steps that it

@@ -10,7 +10,7 @@ use jaco_model::entity::{Node, Slot};
 use jaco_model::spec::ServiceMode;
 use jaco_model::{NodeId, ReplicaId, name};
 use jaco_state::ServiceKey;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 impl<'a> Pass<'a> {
@@ -67,8 +67,12 @@ impl<'a> Pass<'a> {
     fn scale_up(&mut self, service: &mut Service<'a>) {
         let (deployment, name) = service.key.clone();
         let missing = service.n_wanted.saturating_sub(count(&service.slots));
-        let next: Vec<u32> = self.state.next_indexes(&service.key).take(missing as usize).collect();
-        for index in next {
+        if missing == 0 {
+            return;
+        }
+        // One slot beyond the limit keeps the rollout from looking complete.
+        let limit = self.steps_left().saturating_add(1).min(missing as usize);
+        for index in self.state.next_indexes(&service.key).take(limit) {
             let id = name::replica_id(&deployment, &name, index);
             service.slots.push(self.add_slot(&service.key, id, Slot::Index(index)));
         }
@@ -82,8 +86,7 @@ impl<'a> Pass<'a> {
         view
     }
 
-    /// Removes surplus slots: empty slots first, then failing ones, then those on the nodes with
-    /// the most replicas of the service, then the highest slot number.
+    /// Removes surplus slots, as far as `max_unavailable` allows.
     fn scale_down(&mut self, service: &mut Service<'a>) {
         // Per-node slots are left over from a revision in which the service was global.
         let (numbered, others) = std::mem::take(&mut service.slots)
@@ -94,18 +97,7 @@ impl<'a> Pass<'a> {
             self.remove_slot(&slot);
         }
         let unavailable = service.spec.update.max_unavailable;
-        let mut loads = loads(&service.slots);
-        while count(&service.slots) > service.n_wanted {
-            let rank = |slot: &SlotView<'a>| {
-                let load = slot.active().filter_map(|i| loads.get(&i.node)).max().copied();
-                (slot.is_empty(), slot.is_failing(), load, index_of_slot(&slot.slot))
-            };
-            let last = (0..service.slots.len()).max_by_key(|index| rank(&service.slots[*index]));
-            let Some(last) = last else { return };
-            let slot = service.slots.remove(last);
-            for instance in slot.active() {
-                loads.entry(&instance.node).and_modify(|load| *load -= 1);
-            }
+        for slot in take_surplus(&mut service.slots, service.n_wanted as usize) {
             if !slot.is_ready() || service.try_disrupt(unavailable) {
                 self.remove_slot(&slot);
             } else {
@@ -127,6 +119,40 @@ impl<'a> Pass<'a> {
             self.push(Step::RemoveReplica { replica: slot.id.clone() });
         }
     }
+}
+
+/// Takes all but `n_wanted` slots, in the order of removal: empty slots first, then failing ones,
+/// then those on the nodes with the most replicas of the service, then the highest slot number.
+fn take_surplus<'a>(slots: &mut Vec<SlotView<'a>>, n_wanted: usize) -> Vec<SlotView<'a>> {
+    if slots.len() <= n_wanted {
+        return Vec::new();
+    }
+    let rank = |slot: &SlotView<'a>, loads: &BTreeMap<&NodeId, u32>| {
+        let load = slot.active().filter_map(|i| loads.get(&i.node)).max().copied();
+        (slot.is_empty(), slot.is_failing(), load, index_of_slot(&slot.slot))
+    };
+    let mut loads = loads(slots);
+    let mut heap: BinaryHeap<_> = slots.iter().map(|slot| rank(slot, &loads)).zip(0..).collect();
+    let mut order: Vec<usize> = Vec::new();
+    while heap.len() > n_wanted
+        && let Some((known, position)) = heap.pop()
+    {
+        let slot: &SlotView<'a> = &slots[position];
+        // Each removal lowers a node's load, and with it the rank of the node's other slots.
+        let current = rank(slot, &loads);
+        if current < known {
+            heap.push((current, position));
+            continue;
+        }
+        for instance in slot.active() {
+            loads.entry(&instance.node).and_modify(|load| *load -= 1);
+        }
+        order.push(position);
+    }
+    let mut all: Vec<_> = slots.drain(..).map(Some).collect();
+    let surplus = order.into_iter().filter_map(|position| all[position].take()).collect();
+    slots.extend(all.into_iter().flatten());
+    surplus
 }
 
 fn count(slots: &[SlotView<'_>]) -> u32 {

@@ -383,6 +383,29 @@ fn a_small_deployment_does_not_wait_for_a_large_one() {
     assert_eq!(world.state.instances.values().filter(is_small).count(), 1);
 }
 
+/// With work in proportion to the desired count, or to the square of the slots, this does not end.
+#[test]
+fn a_mistyped_replica_count_can_be_corrected() {
+    let mut world = World::new(2);
+    let mut spec = specs::deployment("shop");
+    specs::add(&mut spec, "web replicas=2");
+    world.apply(spec).unwrap();
+    world.converge();
+    let placed = world.placed();
+    let scale = |replicas| {
+        let services = BTreeMap::from([("web".into(), replicas)]);
+        Command::Scale { deployment: shop(), services }
+    };
+    world.send(scale(u32::MAX)).unwrap();
+    for _ in 0..20 {
+        world.pass();
+    }
+    assert_eq!(world.state.replicas.len(), 10_002);
+    world.send(scale(2)).unwrap();
+    world.converge();
+    assert_eq!((world.state.replicas.len(), world.placed()), (2, placed));
+}
+
 #[test]
 fn an_idle_cluster_neither_wakes_nor_writes() {
     let mut world = World::new(3);

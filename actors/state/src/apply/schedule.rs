@@ -5,6 +5,7 @@
 
 use super::revisions::kept_revisions;
 use super::{Tx, address, next_generation, slot_address, volume};
+use crate::ServiceKey;
 use jaco_model::command::{Reply, Step};
 use jaco_model::entity::{
     AuditType, Deployment, Desired, Instance, InstanceState, InstanceStatus, NodeStatus, Replica,
@@ -15,23 +16,32 @@ use jaco_model::{
     DeploymentName, ErrorCode, Fault, Generation, InstanceId, NodeId, ReplicaId, Revision,
     ServiceName, WallMs, level, name,
 };
+use std::iter::Peekable;
 
 /// Maximum number of active instances per slot: the old one and its replacement.
 const RUN_INSTANCES_MAX: usize = 2;
 
+/// The unused slot numbers of the service that is being scaled up. Finding them reads all slots of
+/// the service, so consecutive steps share the result.
+type FreeIndexes = Option<(ServiceKey, Peekable<Box<dyn Iterator<Item = u32>>>)>;
+
 pub(super) fn schedule(tx: &mut Tx<'_>, steps: &[Step]) -> Reply {
+    let mut free = None;
     for step in steps {
-        if let Err(fault) = apply_step(tx, step) {
+        if !matches!(step, Step::AddReplica { .. }) {
+            free = None;
+        }
+        if let Err(fault) = apply_step(tx, step, &mut free) {
             tx.emit_dropped(fault);
         }
     }
     Reply::Done
 }
 
-fn apply_step(tx: &mut Tx<'_>, step: &Step) -> Result<(), Fault> {
+fn apply_step(tx: &mut Tx<'_>, step: &Step, free: &mut FreeIndexes) -> Result<(), Fault> {
     match step {
         Step::AddReplica { replica, deployment, service, slot } => {
-            add_replica(tx, replica, deployment, service, slot)
+            add_replica(tx, replica, deployment, service, slot, free)
         }
         Step::Place { replica, generation, node, revision } => {
             place(tx, replica, *generation, node, *revision)
@@ -65,6 +75,7 @@ fn add_replica(
     deployment: &DeploymentName,
     service: &ServiceName,
     slot: &Slot,
+    free: &mut FreeIndexes,
 ) -> Result<(), Fault> {
     tx.live_deployment(deployment)?;
     let key = (deployment.clone(), service.clone());
@@ -73,8 +84,12 @@ fn add_replica(
     let generation = tx.state.generation_before(&key, slot);
     let expected_id = match (mode, slot) {
         (ServiceMode::Replicated { .. }, Slot::Index(index)) => {
-            let next = tx.state.next_indexes(&key).next();
-            if next != Some(*index) {
+            free.take_if(|(of, _)| *of != key);
+            let (_, indexes) = free.get_or_insert_with(|| {
+                let indexes: Box<dyn Iterator<Item = u32>> = Box::new(tx.state.next_indexes(&key));
+                (key.clone(), indexes.peekable())
+            });
+            if indexes.peek() != Some(index) {
                 return Err(stale(format!("{index} is not the next index of {service}")));
             }
             name::replica_id(deployment, service, *index)
@@ -96,6 +111,9 @@ fn add_replica(
         let next = index.checked_add(1).ok_or_else(|| stale("indexes have run out".to_owned()))?;
         let next = next.max(tx.state.counters.get(&key).copied().unwrap_or(0));
         tx.state.put_counter(key, next);
+        if let Some((_, indexes)) = free {
+            indexes.next();
+        }
     }
     tx.state.put(Replica {
         id: id.clone(),
