@@ -10,7 +10,7 @@ use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data, Path, Query};
 use jaco_model::command::{Command, Reply, Rollback};
 use jaco_model::entity::{Deployment, RevisionRecord};
-use jaco_model::spec::{PlacementPolicy, ServiceMode};
+use jaco_model::spec::{PlacementPolicy, REPLICAS_MAX, ServiceMode};
 use jaco_model::view::{
     AppliedView, DeletedView, DeploymentSummary, DeploymentView, RevisionView, RollbackRequest,
     ScaleRequest, ScaledService, ScaledView, ServiceSummary, Warning,
@@ -121,6 +121,12 @@ pub(crate) async fn scale(
     let params: ScaleRequest = parse_body(&bytes)?;
     let state = api.state()?;
     let deployment = find_deployment(&state, &name)?;
+    // Checked here, because all versions must apply a log entry in the same way.
+    if let Some((service, replicas)) = params.services.iter().find(|(_, n)| **n > REPLICAS_MAX) {
+        let message = format!("replicas must be between 0 and {REPLICAS_MAX}, got {replicas}");
+        let fault = Fault::new(ErrorCode::ValidationFailed, message).with("service", service);
+        return Err(fault.with("field", "replicas").with("reason", "range").into());
+    }
     let services = params.services.into_iter();
     let command = Command::Scale {
         deployment: deployment.clone(),

@@ -182,6 +182,7 @@ fn scaling(c: &Node) -> Result<()> {
     ensure!(ids(c, "web", 2)? == before, "scaling down took the wrong replicas");
     ensure!(c.fails(1, &["scale", "shop/wev=2"])?["code"] == "unknown_service");
     c.fails(2, &["scale", "shop/web=many"])?;
+    ensure!(c.fails(1, &["scale", "shop/web=4000000000"])?["code"] == "validation_failed");
     Ok(())
 }
 

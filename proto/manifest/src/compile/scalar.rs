@@ -8,6 +8,7 @@ use super::units;
 use crate::node::Value;
 use crate::{Problem, Reason};
 use jaco_model::Millis;
+use jaco_model::spec::REPLICAS_MAX;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -66,9 +67,9 @@ impl<'n> Item<'n> {
         Some(number)
     }
 
-    /// Parses an integer between `min` and one million.
+    /// Parses an integer between `min` and [`REPLICAS_MAX`].
     pub(super) fn count(&self, cx: &mut Context, min: i64) -> Option<u32> {
-        u32::try_from(self.int(cx, min..=1_000_000)?).ok()
+        u32::try_from(self.int(cx, min..=REPLICAS_MAX.into())?).ok()
     }
 
     pub(super) fn port(&self, cx: &mut Context) -> Option<u16> {

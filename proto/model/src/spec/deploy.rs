@@ -8,6 +8,9 @@ use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// Maximum number of replicas per service.
+pub const REPLICAS_MAX: u32 = 1_000_000;
+
 /// The desired state of a deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentSpec {

@@ -19,8 +19,8 @@ pub use container::{
 };
 pub use deploy::{
     Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, FailureAction,
-    NodeLossAction, NodeLossPolicy, Placement, PlacementPolicy, Preference, RestartCondition,
-    RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy,
+    NodeLossAction, NodeLossPolicy, Placement, PlacementPolicy, Preference, REPLICAS_MAX,
+    RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy,
 };
 pub use dns_provider::{DnsMethod, DnsProvider, TsigAlgorithm};
 pub use file::{FileMount, FileSource, OBJECT_MAX, ObjectKind, ObjectRef};
