@@ -96,6 +96,8 @@ pub(crate) fn start(file: Option<&Path>) -> u8 {
             return EXIT_CONFIG;
         }
     };
+    #[cfg(target_env = "gnu")]
+    sys::release_large_blocks();
     logging::start(&config);
     for warning in warnings {
         tracing::warn!(warning, "configuration");

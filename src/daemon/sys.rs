@@ -1,4 +1,4 @@
-//! The daemon's unsafe code: adopting inherited file descriptors, and `adjtimex`.
+//! The daemon's unsafe code: adopting inherited file descriptors, `mallopt` and `adjtimex`.
 
 use std::os::fd::{FromRawFd, OwnedFd};
 
@@ -19,6 +19,23 @@ pub(crate) fn listen_fds(count: usize) -> Vec<Option<OwnedFd>> {
         Some(unsafe { OwnedFd::from_raw_fd(number) })
     };
     numbers.map(take).collect()
+}
+
+/// Makes the allocator return large blocks to the kernel when they are freed.
+///
+/// By default glibc raises its threshold for this up to 32 MiB as large blocks are freed, and then
+/// keeps the buffers of earlier snapshots in its heaps.
+#[cfg(target_env = "gnu")]
+#[expect(unsafe_code, reason = "no crate here has a safe call; see the module doc")]
+pub(crate) fn release_large_blocks() {
+    use nix::libc::{M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
+    // Above the ingress's largest buffer, so that requests cause no system calls for memory.
+    const LARGE_BYTES: i32 = 512 << 10;
+    // SAFETY: the calls take only numbers, and change tuning parameters under malloc's own lock.
+    unsafe {
+        mallopt(M_MMAP_THRESHOLD, LARGE_BYTES);
+        mallopt(M_TRIM_THRESHOLD, 2 * LARGE_BYTES);
+    }
 }
 
 /// A variable set by units whose seccomp filter allows `adjtimex`. Under any other filter, the call

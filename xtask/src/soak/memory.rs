@@ -3,7 +3,7 @@
 //! The raft log, its cache and the revision history reach their limits in the first half of 2,000
 //! applies. Two records per apply stay for longer: the audit event, and the reply kept for retries.
 //! They get the only allowance, so a short run can miss a small leak. With 30,000 applies both
-//! tables are full early, and memory must be flat.
+//! tables stop growing at about half time.
 
 use std::fs;
 use std::path::Path;
@@ -20,8 +20,8 @@ use crate::phases::now;
 const METHOD: &str = "Three nodes run three deployments of two replicas, which are applied at the \
     same time. Every apply creates a revision, and one in 50 replaces the containers. Memory is \
     each daemon's median anonymous RSS per quarter. Each audit event (up to 10,000) and each reply \
-    kept for retries (10 minutes) is allowed 1.5 KB. Other growth from the second to the last \
-    quarter counts as a leak.";
+    kept for retries (10 minutes) is allowed 1.5 KB, counted at their peak. Other growth from the \
+    second to the last quarter counts as a leak.";
 
 const NODES: u8 = 3;
 /// One in this many revisions of a deployment replaces its containers.
@@ -41,12 +41,13 @@ const TOLERANCE_MB: f64 = 1.0;
 #[derive(Debug, Default)]
 struct Sample {
     memory_mb: [f64; NODES as usize],
-    /// Number of audit events and replies in the state.
+    /// The highest number of audit events and replies so far. The allocator keeps their memory when
+    /// applies slow down and fewer replies remain.
     records: f64,
 }
 
 impl Sample {
-    fn take(cluster: &Cluster, applied_at: &[Instant]) -> Result<Sample> {
+    fn take(cluster: &Cluster, applied_at: &[Instant], peak: &mut usize) -> Result<Sample> {
         let mut memory_mb = [0.0; NODES as usize];
         for (memory, node) in memory_mb.iter_mut().zip(cluster.nodes()) {
             let pid = node.process().pid().context("a daemon is not running")?;
@@ -56,7 +57,8 @@ impl Sample {
         // Counted here, because listing the audit log would itself grow a daemon's heap.
         let audit_events = applied_at.len().min(AUDIT_EVENTS_MAX);
         let expired = applied_at.partition_point(|at| at.elapsed() > REPLY_WINDOW);
-        Ok(Sample { memory_mb, records: (audit_events + applied_at.len() - expired) as f64 })
+        *peak = (*peak).max(audit_events + applied_at.len() - expired);
+        Ok(Sample { memory_mb, records: *peak as f64 })
     }
 
     /// The median ignores the short peaks of snapshots and rollouts.
@@ -74,8 +76,7 @@ impl Sample {
 
     /// Returns the MB that the records added since `earlier` may take.
     fn allowance_since(&self, earlier: &Sample) -> f64 {
-        // Fewer records count as zero, because the allocator may keep their memory.
-        (self.records - earlier.records).max(0.0) * RECORD_BYTES / 1e6
+        (self.records - earlier.records) * RECORD_BYTES / 1e6
     }
 
     /// Returns the largest growth of any daemon in MB.
@@ -110,14 +111,14 @@ fn measure(cluster: &Cluster, applies: u64) -> Result<[Sample; 4]> {
     let names = (0..NODES).map(|number| format!("soak-{number}"));
     let stacks = names.map(|name| Stack::new(&name, compose(0))).collect::<Result<Vec<_>>>()?;
     let rounds = applies.div_ceil(4 * u64::from(NODES));
-    let mut applied_at = Vec::new();
+    let (mut applied_at, mut peak) = (Vec::new(), 0);
     let mut medians: [Sample; 4] = Default::default();
     for (quarter, median) in (0..).zip(&mut medians) {
         let mut samples = Vec::new();
         for round in quarter * rounds..(quarter + 1) * rounds {
             apply_all(cluster, &stacks, round)?;
             applied_at.extend([now(); NODES as usize]);
-            samples.push(Sample::take(cluster, &applied_at)?);
+            samples.push(Sample::take(cluster, &applied_at, &mut peak)?);
         }
         *median = Sample::median(&samples);
         eprintln!("{} applies in {:.0?}: {median:.1?}", applied_at.len(), applied_at[0].elapsed());
