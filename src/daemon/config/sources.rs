@@ -69,7 +69,7 @@ pub(crate) fn load_with(
             .remove(key.path)
             .unwrap_or_else(|| (key.default.to_owned(), "default".to_owned(), default()));
         if !key.used && origin != "default" {
-            overrides.warnings.push(format!("{}: has no effect in this version", key.path));
+            overrides.warnings.push(format!("{}: is reserved and has no effect", key.path));
         }
         effective.push(Effective { key: key.path, value, origin });
         figment = figment.merge(Serialized::default(key.path, parsed));
@@ -371,7 +371,7 @@ mod tests {
         let loaded = load_text("dashboard: false\n", &[("JACO_NOPE", "1")]).unwrap();
         assert_eq!(
             loaded.warnings,
-            ["JACO_NOPE: unknown variable", "dashboard: has no effect in this version"]
+            ["JACO_NOPE: unknown variable", "dashboard: is reserved and has no effect"]
         );
         assert!(load_text("dashboard: 7\n", &[]).is_err());
     }
