@@ -45,6 +45,7 @@ impl Dist {
 
         let content = fs::read(&binary)?;
         ensure!(!elf::has_interpreter(&content)?, "{} is not static", binary.display());
+        ensure!(!elf::has_symbols(&content)?, "{} is not stripped", binary.display());
         println!("==> run it in an empty chroot");
         check_in_chroot(&binary, &directory.join("chroot"))?;
         let megabytes = content.len() as f64 / 1e6;

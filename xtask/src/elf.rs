@@ -1,26 +1,38 @@
-//! A minimal ELF parser that distinguishes static from dynamically linked binaries.
+//! A minimal ELF parser that tells if a binary is static and stripped.
 
 use anyhow::{Context, Result, ensure};
 
 /// Program header type of the path to a dynamic loader.
 const PT_INTERP: u32 = 3;
 
-/// Returns true if a 64-bit little-endian ELF file needs a dynamic loader.
+/// Section header type of a symbol table.
+const SHT_SYMTAB: u32 = 2;
+
+/// Returns true if the file needs a dynamic loader.
 pub(crate) fn has_interpreter(file: &[u8]) -> Result<bool> {
+    // The offsets of e_phoff, e_phentsize and p_type.
+    Ok(entry_types(file, 32, 54, 0)?.contains(&PT_INTERP))
+}
+
+/// Returns true if the file was not stripped.
+pub(crate) fn has_symbols(file: &[u8]) -> Result<bool> {
+    // The offsets of e_shoff, e_shentsize and sh_type.
+    Ok(entry_types(file, 40, 58, 4)?.contains(&SHT_SYMTAB))
+}
+
+/// Returns the type of each entry in a header table of a 64-bit little-endian ELF file.
+fn entry_types(file: &[u8], table_at: usize, size_at: usize, type_at: usize) -> Result<Vec<u32>> {
     // Magic number, then class 2 (64 bits) and byte order 1 (little).
     ensure!(file.starts_with(b"\x7fELF\x02\x01"), "not a 64-bit little-endian ELF file");
-    // The header fields e_phoff, e_phentsize and e_phnum.
-    let table = usize::try_from(u64::from_le_bytes(field(file, 32)?))?;
-    let size = usize::from(u16::from_le_bytes(field(file, 54)?));
-    let count = usize::from(u16::from_le_bytes(field(file, 56)?));
-    for index in 0..count {
-        let at = index.checked_mul(size).and_then(|offset| offset.checked_add(table));
-        let kind = u32::from_le_bytes(field(file, at.context("wrong program header table")?)?);
-        if kind == PT_INTERP {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    let table = usize::try_from(u64::from_le_bytes(field(file, table_at)?))?;
+    let size = usize::from(u16::from_le_bytes(field(file, size_at)?));
+    // The number of entries follows their size.
+    let count = usize::from(u16::from_le_bytes(field(file, size_at + 2)?));
+    let entry_type = |index: usize| {
+        let at = table.checked_add(index * size + type_at).context("wrong header table")?;
+        Ok(u32::from_le_bytes(field(file, at)?))
+    };
+    (0..count).map(entry_type).collect()
 }
 
 fn field<const N: usize>(file: &[u8], at: usize) -> Result<[u8; N]> {
@@ -49,6 +61,13 @@ mod tests {
     fn an_interpreter_is_seen() {
         assert!(!has_interpreter(&elf(&[1, 2])).unwrap());
         assert!(has_interpreter(&elf(&[6, PT_INTERP, 1])).unwrap());
+    }
+
+    #[test]
+    fn symbols_are_seen() {
+        let this_test = std::fs::read(std::env::current_exe().unwrap()).unwrap();
+        assert!(has_symbols(&this_test).unwrap());
+        assert!(!has_symbols(&std::fs::read("/bin/sh").unwrap()).unwrap());
     }
 
     #[test]
