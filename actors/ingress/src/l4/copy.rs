@@ -91,6 +91,7 @@ async fn one_way(
 /// Reads once and writes without blocking. Unwritten bytes are copied to `rest`.
 fn step(from: &TcpStream, to: &TcpStream, rest: &mut Vec<u8>) -> io::Result<usize> {
     BYTES.with_borrow_mut(|bytes| {
+        // A short read must not clear the readiness: reads also stop at urgent data, as in FTP.
         let read = from.try_read(bytes)?;
         let written = match to.try_write(&bytes[..read]) {
             Ok(written) => written,
