@@ -11,13 +11,14 @@
 //! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses|
 //! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53; stored images and credentials; endpoints and other addresses of nodes |
 //! | 5 | 0.5.0 | images built for several architectures; client addresses through userspace tunnels; growing the pool; all stored times follow a clock that is set back; facts cannot replace an audit event's host |
+//! | 6 | 0.6.0 | the features whose constant below is 6 |
 
 use crate::command::{Command, NodeEvent};
 use crate::entity::Ipam;
 use crate::spec::{DnsMethod, RouteTimeouts};
 
 /// The highest level that this version supports.
-pub const NEWEST: u32 = 5;
+pub const NEWEST: u32 = 6;
 
 /// Enables [`Command::SetClockBack`].
 pub const CLOCK_STEPS_BACK: u32 = 2;
@@ -65,8 +66,14 @@ pub const POOL_GROWTH: u32 = 5;
 pub const MASKED_CLIENT_OPTION: u32 = 5;
 
 /// The first version that supports each level.
-const SINCE: [((u32, u32, u32), u32); 5] =
-    [((0, 1, 0), 1), ((0, 2, 0), 2), ((0, 3, 0), 3), ((0, 4, 0), 4), ((0, 5, 0), 5)];
+const SINCE: [((u32, u32, u32), u32); 6] = [
+    ((0, 1, 0), 1),
+    ((0, 2, 0), 2),
+    ((0, 3, 0), 3),
+    ((0, 4, 0), 4),
+    ((0, 5, 0), 5),
+    ((0, 6, 0), 6),
+];
 
 /// Returns the highest level that a version such as `v0.2.0` supports. Future versions map to
 /// [`NEWEST`].
