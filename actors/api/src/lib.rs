@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod admission;
+mod adoption;
 mod apply;
 mod audit;
 mod backend;
