@@ -144,7 +144,6 @@ fn run(
         report.seconds = start.elapsed().as_secs_f64();
         on_round(&report);
     }
-    ensure!(report.acknowledged > 0, "no write was acknowledged");
     Ok(report)
 }
 

@@ -18,8 +18,11 @@ use crate::pause::unix_ms;
 use crate::run::Run;
 use crate::topology::{Endpoint, Topology};
 
-/// Send interval of each flow: 50 packets per second.
+/// Send interval of each flow: 50 packets per second, if the machine keeps up.
 const EVERY_MS: u64 = 20;
+
+/// Packets that every flow carries in each of the two last phases of a watch.
+const ROUNDS: u64 = 20;
 
 /// Flow IDs are never reused, so late packets of an earlier watch are not counted.
 static NEXT_FLOW_ID: AtomicU32 = AtomicU32::new(1);
@@ -38,7 +41,7 @@ pub struct Flow {
     pub port: u16,
     /// The only watchers that may receive the packets. Empty for a forbidden flow.
     pub may_reach: BTreeSet<String>,
-    /// True if replies are expected; gaps between them measure outages. These flows run at half the
+    /// True if replies are expected; missing ones measure outages. These flows run at half the
     /// rate to limit the load on the mesh.
     pub expects_reply: bool,
 }
@@ -56,15 +59,13 @@ struct Arrivals {
     count: u64,
     first: u64,
     last: u64,
-    longest_gap: u64,
 }
 
 impl Arrivals {
     /// Estimates the times for a container's counter, which has none. Each packet stands for one
     /// send interval, and nothing shows that the packets stopped before the `end` of the watch.
     fn from_count(count: u64, end: u64) -> Arrivals {
-        let first = end.saturating_sub(count * EVERY_MS);
-        Arrivals { count, first, last: end, longest_gap: u64::MAX }
+        Arrivals { count, first: end.saturating_sub(count * EVERY_MS), last: end }
     }
 }
 
@@ -74,6 +75,8 @@ struct Watcher {
     child: Child,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
+    /// The first line of the report of a watcher that ended with its container.
+    unread: Option<String>,
 }
 
 /// A running set of watchers.
@@ -92,15 +95,11 @@ pub struct LeakReport {
     pub flows: usize,
     /// Approximate number of packets sent along forbidden flows.
     pub forbidden_packets: u64,
-    /// Packets per second and flow, averaged over all watchers.
-    pub rate: u64,
     /// One line for each flow and watcher with forbidden arrivals.
     pub leaks: Vec<String>,
-    /// Duration of the longest leak.
-    pub leak_ms: u64,
-    /// Time from the last forbidden arrival to the end of the watch.
-    pub closed_ms: u64,
-    /// Longest gap between replies in milliseconds, and the affected flow.
+    /// The leaks that were still open in the last phase of the watch.
+    pub open_leaks: Vec<String>,
+    /// The most replies that one flow missed, and that flow.
     pub outage: Option<(u64, String)>,
     /// Number of flows that expected replies and got none.
     pub silent: usize,
@@ -139,24 +138,19 @@ impl LeakWatch {
         Ok(LeakWatch { watchers, flows, began })
     }
 
-    /// Stops the watch. The counters of the currently running containers, `now`, are included.
+    /// Sends on every flow for two more phases, and stops. The first phase lets packets that are
+    /// under way arrive. The counters of the currently running containers, `now`, are included.
     pub fn stop(mut self, c: &Cluster, now: &[Endpoint]) -> Result<LeakReport> {
-        let closed_ms = unix_ms().saturating_sub(self.began);
+        self.send_more()?;
+        let last_phase = unix_ms();
+        self.send_more()?;
+        let end = unix_ms();
+        self.tell_all("stop");
+        let (mut seen, mut rounds) = (BTreeMap::new(), BTreeMap::new());
         for watcher in &mut self.watchers {
-            // A watcher exits with its container, but its report is still in the pipe.
-            let _ended = writeln!(watcher.stdin, "stop");
+            let sent = watcher.report(&mut seen)?;
+            rounds.insert(watcher.name.clone(), sent);
         }
-        let mut report = LeakReport { flows: self.flows.len(), closed_ms, ..LeakReport::default() };
-        let (mut all_rounds, mut all_ms) = (0, 0);
-        let mut seen: BTreeMap<(u32, String), Arrivals> = BTreeMap::new();
-        for watcher in &mut self.watchers {
-            let (rounds, ms) = watcher.report(&mut seen)?;
-            (all_rounds, all_ms) = (all_rounds + rounds, all_ms + ms);
-            let forbidden = self.flows.values().filter(|flow| flow.from == watcher.name);
-            let forbidden = forbidden.filter(|flow| flow.may_reach.is_empty()).count();
-            report.forbidden_packets += rounds * u64::try_from(forbidden)?;
-        }
-        report.rate = all_rounds * 1000 / all_ms.max(1);
         for endpoint in now {
             let page = "http://127.0.0.1:8080/holes";
             let Ok(run) = Run::of(&mut endpoint.probe_in_netns(c, &["client", "get", page])) else {
@@ -165,41 +159,58 @@ impl LeakWatch {
             let rows = run.stdout.lines().filter_map(|line| line.split_once(' '));
             for (id, count) in rows.filter_map(|(id, n)| Some((id.parse().ok()?, n.parse().ok()?)))
             {
-                let arrivals = Arrivals::from_count(count, self.began + closed_ms);
+                let arrivals = Arrivals::from_count(count, end);
                 seen.entry((id, endpoint.replica.clone())).or_insert(arrivals);
             }
         }
-        self.evaluate(&seen, &mut report);
-        Ok(report)
+        Ok(self.evaluate(&seen, &rounds, last_phase))
     }
 
-    fn evaluate(&self, seen: &BTreeMap<(u32, String), Arrivals>, report: &mut LeakReport) {
-        let mut open_ms = 0;
-        for ((id, at), arrivals) in seen {
+    /// Waits until every watcher has sent [`ROUNDS`] more rounds, or has ended.
+    fn send_more(&mut self) -> Result<()> {
+        self.tell_all(&format!("more {ROUNDS}"));
+        for watcher in self.watchers.iter_mut().filter(|watcher| watcher.unread.is_none()) {
+            watcher.unread = Some(watcher.line()?).filter(|line| line != "more");
+        }
+        Ok(())
+    }
+
+    fn tell_all(&mut self, command: &str) {
+        for watcher in &mut self.watchers {
+            // A watcher exits with its container, but its report is still in the pipe.
+            let _ended = writeln!(watcher.stdin, "{command}");
+        }
+    }
+
+    fn evaluate(
+        &self,
+        seen: &BTreeMap<(u32, String), Arrivals>,
+        rounds: &BTreeMap<String, u64>,
+        last_phase: u64,
+    ) -> LeakReport {
+        let mut report = LeakReport { flows: self.flows.len(), ..LeakReport::default() };
+        for ((id, at), Arrivals { count, first, last }) in seen {
             // Counters of containers may include flows of an earlier watch.
-            let Some(flow) = self.flows.get(id) else { continue };
-            if flow.may_reach.contains(at) {
+            let Some(flow) = self.flows.get(id).filter(|flow| !flow.may_reach.contains(at)) else {
                 continue;
-            }
-            let Arrivals { count, first, last, .. } = arrivals;
+            };
             let (since, ms) = (first.saturating_sub(self.began), last - first);
-            report.leaks.push(format!(
-                "{flow} arrived {count} times at {at}, after {since} ms and for {ms} ms"
-            ));
-            report.leak_ms = report.leak_ms.max(ms);
-            let until = last.saturating_sub(self.began);
-            open_ms = open_ms.max(until);
+            let leak =
+                format!("{flow} arrived {count} times at {at}, after {since} ms, for {ms} ms");
+            report.open_leaks.extend((*last >= last_phase).then(|| leak.clone()));
+            report.leaks.push(leak);
         }
-        report.closed_ms = report.closed_ms.saturating_sub(open_ms);
-        for (id, flow) in self.flows.iter().filter(|(_, flow)| flow.expects_reply) {
-            match seen.get(&(*id, flow.from.clone())) {
-                None => report.silent += 1,
-                Some(arrivals) => {
-                    let outage = (arrivals.longest_gap, flow.to_string());
-                    report.outage = report.outage.take().max(Some(outage));
-                }
+        for (id, flow) in &self.flows {
+            if flow.may_reach.is_empty() {
+                report.forbidden_packets += rounds[&flow.from];
+            } else if flow.expects_reply {
+                let replies = seen.get(&(*id, flow.from.clone())).map_or(0, |it| it.count);
+                let missed = (rounds[&flow.from] / 2).saturating_sub(replies);
+                report.outage = report.outage.take().max(Some((missed, flow.to_string())));
+                report.silent += usize::from(replies == 0);
             }
         }
+        report
     }
 }
 
@@ -212,20 +223,22 @@ impl Watcher {
         let mut child = command.spawn().with_context(|| format!("a watcher in {name}"))?;
         let stdin = child.stdin.take().context("no stdin")?;
         let stdout = BufReader::new(child.stdout.take().context("no stdout")?);
-        Ok(Watcher { name: name.to_owned(), child, stdin, stdout })
+        Ok(Watcher { name: name.to_owned(), child, stdin, stdout, unread: None })
     }
 
     fn line(&mut self) -> Result<String> {
+        if let Some(line) = self.unread.take() {
+            return Ok(line);
+        }
         let mut line = String::new();
         let bytes = self.stdout.read_line(&mut line)?;
         ensure!(bytes > 0, "the watcher in {} has ended", self.name);
         Ok(line.trim_end().to_owned())
     }
 
-    /// Reads the report into `seen`. Returns the packets sent per flow and the elapsed
-    /// milliseconds.
-    fn report(&mut self, seen: &mut BTreeMap<(u32, String), Arrivals>) -> Result<(u64, u64)> {
-        let (mut rounds, mut ms) = (0, 0);
+    /// Reads the report into `seen`. Returns the number of rounds sent.
+    fn report(&mut self, seen: &mut BTreeMap<(u32, String), Arrivals>) -> Result<u64> {
+        let mut rounds = 0;
         loop {
             let line = self.line()?;
             let words: Vec<&str> = line.split(' ').collect();
@@ -234,18 +247,11 @@ impl Watcher {
                 word.parse().with_context(|| line.clone())
             };
             match words.first() {
-                Some(&"end") => return Ok((rounds, ms)),
-                Some(&"sent") => {
-                    rounds = number(5)?;
-                    ms = number(7)?;
-                }
+                Some(&"end") => return Ok(rounds),
+                Some(&"sent") => rounds = number(5)?,
                 Some(&"seen") => {
-                    let arrivals = Arrivals {
-                        count: number(2)?,
-                        first: number(3)?,
-                        last: number(4)?,
-                        longest_gap: number(5)?,
-                    };
+                    let arrivals =
+                        Arrivals { count: number(2)?, first: number(3)?, last: number(4)? };
                     let id = u32::try_from(number(1)?)?;
                     seen.insert((id, self.name.clone()), arrivals);
                 }
@@ -267,23 +273,13 @@ impl LeakReport {
     /// Formats a one-line summary.
     #[must_use]
     pub fn line(&self, fault: &str) -> String {
-        let LeakReport { flows, forbidden_packets, rate, leak_ms, silent, .. } = self;
-        let (outage, flow) = self.outage.clone().unwrap_or_default();
+        let LeakReport { flows, forbidden_packets, silent, .. } = self;
+        let (missed, flow) = self.outage.clone().unwrap_or_default();
         let leaks = self.leaks.len();
         format!(
-            "{fault}: {flows} flows, {rate} packets/s on each, {forbidden_packets} forbidden packets, \
-             {leaks} leaks in {leak_ms} ms; longest outage {outage} ms ({flow}), {silent} flows silent"
+            "{fault}: {flows} flows, {forbidden_packets} forbidden packets, {leaks} leaks; \
+             at most {missed} replies missed ({flow}), {silent} flows silent"
         )
-    }
-
-    /// Checks that no leak lasted longer than `limit_ms`; 0 allows none. Also fails if the send
-    /// rate was too low to detect leaks.
-    pub fn check_leaks(&self, limit_ms: u64) -> Result<()> {
-        // At a lower rate, a leak of 50 ms could fall between two packets.
-        ensure!(self.rate >= 20, "only {} packets per second and flow", self.rate);
-        let is_closed = self.leaks.is_empty() || limit_ms > 0 && self.leak_ms <= limit_ms;
-        ensure!(is_closed, "leaks for {} ms:\n{}", self.leak_ms, self.leaks.join("\n"));
-        Ok(())
     }
 }
 

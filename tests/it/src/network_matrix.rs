@@ -121,22 +121,18 @@ impl<'c> Matrix<'c> {
         Ok(())
     }
 
-    /// Injects a fault under a leak watch and waits for recovery. Fails if a leak lasts longer than
-    /// `leak_limit_ms`.
+    /// Injects a fault under a leak watch and waits for recovery. Fails if anything leaks.
     pub fn under_watch(
         &mut self,
         fault: &str,
-        leak_limit_ms: u64,
         act: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<LeakReport> {
-        let report = self.watched(fault, |matrix| {
-            act(matrix).and_then(|()| matrix.settle()).with_context(|| fault.to_owned())
-        })?;
-        report.check_leaks(leak_limit_ms).with_context(|| fault.to_owned())?;
+        let report = self.watched(fault, act)?;
+        ensure!(report.leaks.is_empty(), "{fault}: leaks:\n{}", report.leaks.join("\n"));
         Ok(report)
     }
 
-    /// Runs `act` under a leak watch and returns the unchecked report.
+    /// Like [`Matrix::under_watch`], but permits leaks that end with the recovery.
     pub fn watched(
         &mut self,
         fault: &str,
@@ -145,18 +141,16 @@ impl<'c> Matrix<'c> {
         let mut flows = flows(&self.topology);
         flows.retain(|flow| !self.exempt.contains(&flow.target));
         let watch = LeakWatch::start(self.cluster, &self.topology, flows)?;
-        act(self)?;
+        act(self).and_then(|()| self.settle()).with_context(|| fault.to_owned())?;
         let report = watch.stop(self.cluster, &self.topology.endpoints)?;
         self.lines.push(report.line(fault));
+        ensure!(report.open_leaks.is_empty(), "{fault}: open:\n{}", report.open_leaks.join("\n"));
         Ok(report)
     }
 
     /// Watches for leaks without injecting a fault.
-    pub fn watch_idle(&mut self, time: Duration) -> Result<LeakReport> {
-        self.under_watch("nothing", 0, |_| {
-            crate::pause::pause(time);
-            Ok(())
-        })
+    pub fn watch_idle(&mut self) -> Result<LeakReport> {
+        self.under_watch("nothing", |_| Ok(()))
     }
 
     #[must_use]
@@ -175,7 +169,6 @@ impl<'c> Matrix<'c> {
         flow.may_reach = BTreeSet::from([flow.from.clone()]);
         let description = flow.to_string();
         let watch = LeakWatch::start(self.cluster, &self.topology, flows)?;
-        crate::pause::pause(Duration::from_secs(1));
         let report = watch.stop(self.cluster, &self.topology.endpoints)?;
         let is_seen = report.leaks.len() == 1 && report.leaks[0].starts_with(&description);
         ensure!(is_seen, "{description} was not reported as a leak: {report:?}");

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub struct StartupWatch {
     stop: Arc<AtomicBool>,
-    thread: JoinHandle<Result<usize>>,
+    thread: JoinHandle<Result<()>>,
 }
 
 impl StartupWatch {
@@ -26,22 +26,20 @@ impl StartupWatch {
         let stop = Arc::new(AtomicBool::new(false));
         let (stopped, host) = (Arc::clone(&stop), host.clone());
         let thread = thread::spawn(move || {
-            let mut polls = 0;
             while !stopped.load(Ordering::Relaxed) {
                 poll(&host)?;
-                polls += 1;
                 pause(POLL_INTERVAL);
             }
-            Ok(polls)
+            poll(&host)
         });
         StartupWatch { stop, thread }
     }
 
-    /// Stops polling and returns the number of polls.
+    /// Stops polling.
     ///
     /// # Errors
     /// Fails if a container ran while the firewall table was missing.
-    pub fn finish(self) -> Result<usize> {
+    pub fn finish(self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().map_err(|_| anyhow!("the startup watch panicked"))?
     }

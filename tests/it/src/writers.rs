@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,9 @@ use crate::random::Random;
 const BATCH: u32 = 8;
 
 const TRY_FOR: Duration = Duration::from_secs(20);
+
+/// The least number of acknowledged writes, and the time that they may take.
+const ENOUGH: (usize, Duration) = (50, Duration::from_secs(120));
 
 /// Pause after each attempt.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -61,7 +64,8 @@ struct Write {
     revision: Option<u64>,
 }
 
-/// Runs `work` while `users` threads write through `sockets`. The seed determines their choices.
+/// Runs `work` while `users` threads write through `sockets`, and lets them go on until
+/// enough writes are acknowledged. The seed determines their choices.
 ///
 /// # Errors
 /// Fails if `work` fails or a write gets a non-transient error.
@@ -71,10 +75,11 @@ pub fn with_writers<T>(
     seed: u64,
     work: impl FnOnce() -> Result<T>,
 ) -> Result<(WriteLog, T)> {
-    let done = AtomicBool::new(false);
+    let (done, acknowledged) = (AtomicBool::new(false), AtomicUsize::new(0));
     thread::scope(|scope| {
         let user = |user| User {
             sockets,
+            acknowledged: &acknowledged,
             name: format!("load-{seed:x}-{user}"),
             random: Random::new(seed.wrapping_mul(31).wrapping_add(user)),
         };
@@ -84,7 +89,8 @@ pub fn with_writers<T>(
             scope.spawn(move || user.work(done))
         };
         let users: Vec<_> = (0..users).map(start).collect();
-        let worked = work();
+        let is_enough = || Ok((acknowledged.load(Ordering::Relaxed) >= ENOUGH.0).then_some(()));
+        let worked = work().and_then(|value| until("writes", ENOUGH.1, is_enough).map(|()| value));
         done.store(true, Ordering::Relaxed);
         let mut writes = WriteLog::default();
         for user in users {
@@ -96,6 +102,7 @@ pub fn with_writers<T>(
 
 struct User<'a> {
     sockets: &'a [PathBuf],
+    acknowledged: &'a AtomicUsize,
     name: String,
     random: Random,
 }
@@ -111,6 +118,7 @@ impl User<'_> {
                 }
                 let mark = format!("mark-{mark}");
                 let revision = self.write(&batch.deployment, &mark)?;
+                self.acknowledged.fetch_add(revision.is_some().into(), Ordering::Relaxed);
                 batch.writes.push(Write { mark, revision });
                 pause(PAUSE);
             }

@@ -68,7 +68,7 @@ fn the_leader_of_two_asks_its_gateway(c: &mut Cluster) -> Result<()> {
     c.healthy(&[0, 1])?;
     // The first load samples are taken after 3 s.
     pause(Duration::from_secs(6));
-    ensure!(row(c, 0)?["conditions"].is_null(), "the gateway does not answer");
+    wait("an answer of the gateway", || Ok(row(c, 0)?["conditions"].is_null()))?;
 
     c.lab().isolate(c.node(0).name())?;
     pause(Duration::from_secs(8));

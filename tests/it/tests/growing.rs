@@ -28,7 +28,6 @@ fn members_come_and_go_under_load() -> Result<()> {
             ensure!(stays.len() == 3);
             Ok(())
         })?;
-        ensure!(writes.acknowledged() > 50, "{} writes only", writes.acknowledged());
         let left =
             c.nodes().iter().position(|node| node.view().is_ok_and(|v| v["initialized"] == true));
         writes.verify(c, left.unwrap_or_default())

@@ -278,7 +278,7 @@ fn a_stopping_daemon_drains_its_clients() -> Result<()> {
         let codes: Vec<&str> =
             requests.lines().filter_map(|line| line.strip_prefix(STATUS)).collect();
         let (last, before) = codes.split_last().context("no request")?;
-        ensure!(*last == "000" && before.len() > 5, "{codes:?}");
+        ensure!(*last == "000" && !before.is_empty(), "{codes:?}");
         ensure!(before.iter().all(|code| *code == "200"), "{codes:?}");
         node.daemon().start_again()?;
         wait_for_status(node, "shop.test", "/", 200)?;

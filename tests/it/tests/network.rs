@@ -16,15 +16,8 @@ const DEPLOYMENTS: [&str; 2] = ["alpha", "beta"];
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Maximum leak after another process deletes the firewall table. The goal is 1 s; the rest is
-/// margin for slow machines.
-const LEAK_MS: u64 = 3_000;
-
-/// Required leak-free period after the firewall is restored.
-const CLOSED: Duration = Duration::from_secs(2);
-
-/// Longest pause in a flow that still counts as uninterrupted on a slow machine.
-const GAP_MS: u64 = 2_000;
+/// The most replies that a flow may miss and still count as uninterrupted.
+const MISSED_MAX: u64 = 50;
 
 /// Duration of the partition.
 const CUT: Duration = Duration::from_secs(8);
@@ -51,19 +44,19 @@ fn containers_reach_their_own_network_on_every_host_and_nothing_else() -> Result
 fn all_faults(m: &mut Matrix<'_>) -> Result<()> {
     names_are_those_of_the_own_deployment(m)?;
     m.check_leak_detection()?;
-    m.watch_idle(Duration::from_secs(2))?;
-    m.under_watch("daemons killed", 0, daemons_killed)?;
-    m.under_watch("routes flushed", 0, routes_flushed)?;
-    m.under_watch("tunnel deleted", 0, tunnel_deleted)?;
-    m.under_watch("partition", 0, partition)?;
-    m.under_watch("engine restarted", 0, engine_restarted)?;
-    m.under_watch("engine killed", 0, engine_killed)?;
+    m.watch_idle()?;
+    m.under_watch("daemons killed", daemons_killed)?;
+    m.under_watch("routes flushed", routes_flushed)?;
+    m.under_watch("tunnel deleted", tunnel_deleted)?;
+    m.under_watch("partition", partition)?;
+    m.under_watch("engine restarted", engine_restarted)?;
+    m.under_watch("engine killed", engine_killed)?;
     // An engine cannot create networks after its chains were flushed, so this step is earlier.
     the_pool_grows_downwards(m)?;
     nothing_went_in_clear(m.cluster)?;
     // These come last because, without the table, outgoing packets are not masqueraded.
-    m.under_watch("table deleted", LEAK_MS, table_deleted)?;
-    m.under_watch("ruleset flushed", LEAK_MS, ruleset_flushed)?;
+    m.watched("table deleted", table_deleted)?;
+    m.watched("ruleset flushed", ruleset_flushed)?;
     leaks_are_detected_without_a_firewall(m)
 }
 
@@ -207,14 +200,9 @@ fn leaks_are_detected_without_a_firewall(m: &mut Matrix<'_>) -> Result<()> {
         m.cluster.node(0).host().flush_ruleset()?;
         pause(Duration::from_secs(1));
         daemons_start(m)?;
-        wait_for_firewalls(m)?;
-        m.settle()?;
-        pause(CLOSED + Duration::from_secs(1));
-        Ok(())
+        wait_for_firewalls(m)
     })?;
     ensure!(!report.leaks.is_empty(), "without a filter nothing arrives: {report:?}");
-    let closed = Duration::from_millis(report.closed_ms);
-    ensure!(closed >= CLOSED, "open until {closed:?} before the end:\n{}", report.leaks.join("\n"));
     Ok(())
 }
 
@@ -227,8 +215,8 @@ fn the_pool_grows_downwards(m: &mut Matrix<'_>) -> Result<()> {
 
     let before = (m.cluster.start_times("alpha")?, m.topology.nodes.clone());
     let report =
-        m.under_watch("pool grown", 0, |m| m.cluster.node(0).ok(&grow("10.64.0.0/11")).map(drop))?;
-    ensure!(report.outage.as_ref().is_none_or(|(ms, _)| *ms < GAP_MS), "{report:?}");
+        m.under_watch("pool grown", |m| m.cluster.node(0).ok(&grow("10.64.0.0/11")).map(drop))?;
+    ensure!(report.outage.as_ref().is_none_or(|(missed, _)| *missed < MISSED_MAX), "{report:?}");
 
     let daemon = m.cluster.node_mut(1).daemon();
     daemon.stop()?;

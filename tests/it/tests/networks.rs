@@ -86,8 +86,8 @@ fn form_by_names(c: &mut Cluster) -> Result<()> {
 
 fn all(m: &mut Matrix<'_>) -> Result<()> {
     m.settle()?;
-    m.watch_idle(Duration::from_secs(2))?;
-    m.under_watch("engine restarted", 0, |m| {
+    m.watch_idle()?;
+    m.under_watch("engine restarted", |m| {
         let host = m.cluster.node(1).host();
         host.stop_engine()?;
         host.start_engine()

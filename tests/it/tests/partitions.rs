@@ -135,7 +135,6 @@ fn one_way_cuts_stop_no_node(c: &Cluster) -> Result<()> {
             Ok(())
         })?;
         ensure!(writes.unknown() == 0, "{} writes failed", writes.unknown());
-        ensure!(writes.acknowledged() > 10, "{} writes only", writes.acknowledged());
         c.lab().heal()?;
         c.caught_up(&ALL)?;
         // The follower that was cut off must have every write.

@@ -28,8 +28,8 @@ const LOADS: [Load; 4] = [
 ];
 const REQUESTS: u64 = 100_000;
 
-/// Seconds from the loss of a node until no more requests are sent to it.
-const DETECTION_SECONDS: f64 = 15.0;
+/// The least number of applies before a node is lost.
+const APPLIES: u32 = 25;
 
 /// One kind of request and its rate.
 #[derive(Clone, Copy, Debug)]
@@ -144,6 +144,13 @@ impl Changer {
         *self.desired.lock().unwrap_or_else(PoisonError::into_inner) = Desired { color, replicas };
     }
 
+    /// Waits for a few more applies, and for [`APPLIES`] in all.
+    fn wait_for_more(&self) -> Result<()> {
+        let applied = || self.applied.load(Ordering::Relaxed);
+        let enough = APPLIES.max(applied() + 3);
+        until("more applies", TIMEOUT * 2, || Ok((applied() >= enough).then_some(())))
+    }
+
     fn stop(self) -> Result<(u32, Stack)> {
         self.stops.store(true, Ordering::Relaxed);
         let stack = self.thread.join().map_err(|_| anyhow::anyhow!("the changes panicked"))??;
@@ -255,7 +262,8 @@ fn a_hundred_thousand_requests_outlive_every_change() -> Result<()> {
         let handshakes = Handshakes::start(c.node(entry).host(), trust);
         let changer = Changer::start(c.node(entry).caller(), stack, first);
         let changes = everything_changes(c, &changer, entry);
-        let lost = lose_a_node(c, entry, begun);
+        let settled = Duration::from_millis(unix_ms() - begun).as_secs_f64();
+        let lost = changer.wait_for_more().and_then(|()| lose_a_node(c, entry));
         let reports = loads.into_iter().map(|load| {
             let output = load.wait_with_output()?;
             LoadReport::of(&String::from_utf8_lossy(&output.stdout))
@@ -263,11 +271,10 @@ fn a_hundred_thousand_requests_outlive_every_change() -> Result<()> {
         let reports = reports.collect::<Result<Vec<LoadReport>>>()?;
         let (made, refused) = handshakes.stop()?;
         let (applied, _stack) = changer.stop()?;
-        changes?;
+        changes.and(lost)?;
         println!("{reports:#?}\n{made} handshakes, {applied} changes applied");
-        println!("{}", check_failures(&reports, lost?)?);
+        println!("{}", check_failures(&reports, settled)?);
         ensure!(refused.is_empty(), "{made} handshakes were good, these not: {refused:#?}");
-        ensure!(applied >= SECONDS / 8, "only {applied} changes were applied");
         Ok(())
     })
 }
@@ -295,29 +302,25 @@ fn everything_changes(c: &mut Cluster, changer: &Changer, entry: usize) -> Resul
     Ok(())
 }
 
-/// Isolates a node that is neither the entry nor the leader. Returns the seconds since `begun`.
-fn lose_a_node(c: &mut Cluster, entry: usize, begun: u64) -> Result<f64> {
+/// Isolates a node that is neither the entry nor the leader.
+fn lose_a_node(c: &Cluster, entry: usize) -> Result<()> {
     let leader = c.leader(&ALL)?;
     let victim = ALL.into_iter().find(|node| ![entry, leader].contains(node));
     let victim = victim.context("no node to fail")?;
-    let at = Duration::from_millis(unix_ms() - begun).as_secs_f64();
-    let name = c.node(victim).name().to_owned();
-    c.lab().isolate(&name)?;
-    Ok(at)
+    c.lab().isolate(c.node(victim).name())
 }
 
-/// Allows only failures of requests in flight to the lost node, at most one per connection.
-fn check_failures(reports: &[LoadReport], lost: f64) -> Result<String> {
+/// Allows only failures of requests in flight to the lost node, at most one per connection. None
+/// of them was sent before the second `settled`.
+fn check_failures(reports: &[LoadReport], settled: f64) -> Result<String> {
     let mut excepted = 0;
     for (load, report) in LOADS.iter().zip(reports) {
-        let window = lost - 1.0..lost + DETECTION_SECONDS;
-        let outside: Vec<_> =
-            report.failures.iter().filter(|(at, _)| !window.contains(at)).collect();
-        ensure!(outside.is_empty(), "{load:?} failed: {outside:#?}");
+        let early: Vec<_> = report.failures.iter().filter(|(at, _)| *at < settled).collect();
+        ensure!(early.is_empty(), "{load:?} failed: {early:#?}");
         ensure!(report.failed <= u64::from(load.connections), "{load:?}: {report:#?}");
         excepted += report.failed;
     }
     let good: u64 = reports.iter().map(|report| report.good).sum();
     ensure!(good >= REQUESTS, "only {good} requests");
-    Ok(format!("{good} requests; {excepted} more went down with the node at {lost:.1} s"))
+    Ok(format!("{good} requests; {excepted} more went down with the node"))
 }

@@ -117,7 +117,6 @@ fn a_full_disk_stops_one_member_and_no_write() -> Result<()> {
             c.leader(&[0, 1]).map(drop)
         })?;
         ensure!(writes.unknown() == 0, "{} writes failed", writes.unknown());
-        ensure!(writes.acknowledged() > 10, "{} writes only", writes.acknowledged());
         // The daemon keeps serving its last state, and exits for a restart once there is space.
         ensure!(c.node_mut(2).daemon().exit_code()?.is_none(), "a full disk ended the daemon");
         disk.free()?;

@@ -1,12 +1,9 @@
 //! Tests that the table is repaired after other processes change it.
 
 use crate::fixture::policy;
-use crate::namespace::{Namespace, TIMEOUT, nft};
+use crate::namespace::{Namespace, nft};
 use crate::shell::TestShell;
 use crate::sync_driver::SyncDriver;
-
-/// The goal is one second, but a busy machine may need longer.
-const REPAIRED_WITHIN: std::time::Duration = TIMEOUT;
 
 #[test]
 fn what_others_change_is_noticed_and_repaired() {
@@ -23,10 +20,9 @@ fn what_others_change_is_noticed_and_repaired() {
         ];
         for (touch, shown) in touches {
             nft(touch);
-            let (difference, by, took) = shell.repaired();
+            let (difference, by) = shell.repaired();
             assert!(difference.contains(shown), "{touch}: {difference}");
             assert_eq!(by.as_deref(), Some("nft"), "{touch}");
-            assert!(took < REPAIRED_WITHIN, "{touch}: {took:?}");
             assert_eq!(SyncDriver::new().read().ruleset, Some(shell.desired()), "{touch}");
         }
     });

@@ -64,15 +64,15 @@ impl TestShell {
     }
 
     /// Waits for a repair report. Returns the difference, the process name and the repair time.
-    pub(crate) fn repaired(&mut self) -> (String, Option<String>, Duration) {
+    pub(crate) fn repaired(&mut self) -> (String, Option<String>) {
         let is_repair = |report: &Report| matches!(report, Report::Reconciled { .. });
         self.until(|shell| shell.core.is_settled() && shell.reports.iter().any(is_repair));
         let place = self.reports.iter().position(is_repair).unwrap();
-        let Report::Reconciled { difference, by, took, .. } = self.reports.remove(place) else {
+        let Report::Reconciled { difference, by, .. } = self.reports.remove(place) else {
             unreachable!("the report at this position is a repair");
         };
         self.reports.clear();
-        (difference, by, took)
+        (difference, by)
     }
 
     pub(crate) fn desired(&self) -> Ruleset {

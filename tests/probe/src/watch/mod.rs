@@ -87,16 +87,30 @@ pub(crate) fn run(every_ms: u64, beside: Option<&str>) -> Result<(), String> {
                 paths.push(Path::parse(rest).ok_or_else(|| format!("invalid path: {line}"))?);
             }
             ["go"] => {
-                tally.begin(clock::unix_ms());
                 let paths = std::mem::take(&mut paths);
                 let started = send(paths, every_ms, &tally).map_err(|error| error.to_string())?;
                 *lock(&sender) = Some(started);
+            }
+            ["more", count] => {
+                wait_for_rounds(&sender, count.parse().map_err(|_| format!("invalid: {line}"))?);
+                // The lock keeps this line out of a report.
+                let _sender = lock(&sender);
+                println!("more");
             }
             ["stop"] => return report(&tally, &sender, LATE_MS),
             _ => return Err(format!("unknown command: {line}")),
         }
     }
     Ok(())
+}
+
+/// Waits until the sender has sent `count` more rounds, however long they take.
+fn wait_for_rounds(sender: &Shared, count: u64) {
+    let sent = || lock(sender).as_ref().map(|sender| sender.rounds.load(Ordering::Relaxed));
+    let enough = sent().unwrap_or(0) + count;
+    while sent().is_some_and(|sent| sent < enough) {
+        clock::sleep_ms(POLL_MS);
+    }
 }
 
 fn receive(protocol: Protocol, tally: &Arc<Tally>) -> io::Result<()> {
@@ -163,7 +177,6 @@ fn send_round(socket: &OwnedFd, paths: &[(Path, Vec<u8>)], number: u64, tally: &
 fn report(tally: &Tally, sender: &Shared, late_ms: u64) -> Result<(), String> {
     // Hold the lock throughout, so that two threads cannot interleave their reports.
     let mut sender = lock(sender);
-    let stopped = clock::unix_ms();
     let (mut rounds, mut ms) = (0, 0);
     if let Some(sender) = sender.take() {
         sender.stops.store(true, Ordering::Relaxed);
@@ -175,7 +188,7 @@ fn report(tally: &Tally, sender: &Shared, late_ms: u64) -> Result<(), String> {
     let (sent, refused) =
         (tally.sent.load(Ordering::Relaxed), tally.refused.load(Ordering::Relaxed));
     println!("sent {sent} refused {refused} rounds {rounds} ms {ms}");
-    for line in tally.lines(stopped) {
+    for line in tally.lines() {
         println!("{line}");
     }
     println!("end");
