@@ -7,7 +7,7 @@ use std::thread;
 use anyhow::{Context, Result, anyhow};
 use argh::FromArgs;
 use jaco_lab::{
-    Artifact, build_binary, build_jaco_and_tests, ensure_test_tools, ensure_tools, first_release,
+    Artifact, Release, build_binary, build_jaco_and_tests, ensure_test_tools, ensure_tools,
 };
 
 use crate::phases::Phases;
@@ -71,11 +71,9 @@ impl Test {
         // Docker starts thousands of short Go processes, which need not collect their garbage.
         runner.env("GOGC", "800");
         if self.filters.is_empty() || self.releases {
-            println!("==> prepare the first release");
-            if let Some(first) = first_release()? {
-                runner.env("JACO_TEST_FIRST_RELEASE", first);
-            }
-            phases.end("first release");
+            println!("==> prepare the earlier releases");
+            Release::ALL.into_iter().try_for_each(|release| release.binary().map(drop))?;
+            phases.end("earlier releases");
         }
         if has_nextest {
             return Ok(exit_code(phases.test(&mut runner)?));

@@ -1,12 +1,13 @@
 //! Cluster time stays correct when the leader's clock is off by an hour or by ten years.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, pause, probe, unix_ms, with_cluster};
+use jaco_it::{Cluster, Run, Stack, jaco_binary, pause, probe, unix_ms, with_cluster};
 use jaco_lab::Program;
 use serde_json::json;
 
@@ -22,20 +23,19 @@ const TOLERANCE: i64 = 60;
 /// reads its offset from a file.
 struct Clocks {
     directory: tempfile::TempDir,
-    library: PathBuf,
 }
 
 impl Clocks {
     /// Restarts all daemons under libfaketime with an offset of zero.
     fn install(c: &mut Cluster) -> Result<Clocks> {
         let library = Program::fetch("faketime", "faketime")?.plug_ins("faketime");
-        let library = library.join("libfaketime.so.1");
-        let clocks = Clocks { directory: tempfile::tempdir()?, library };
+        let clocks = Clocks { directory: tempfile::tempdir()? };
+        let program = clocks.under_libfaketime(&library.join("libfaketime.so.1"))?;
         for node in ALL {
             clocks.set(node, 0)?;
             let file = clocks.file(node);
             let daemon = c.node_mut(node).daemon();
-            daemon.set_env("LD_PRELOAD", text(&clocks.library)?);
+            daemon.set_binary(&program);
             daemon.set_env("FAKETIME_TIMESTAMP_FILE", text(&file)?);
             daemon.set_env("FAKETIME_CACHE_DURATION", "1");
             daemon.set_env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
@@ -44,6 +44,22 @@ impl Clocks {
         ALL.iter().try_for_each(|node| c.node_mut(*node).daemon().start_again())?;
         c.healthy(&ALL)?;
         Ok(clocks)
+    }
+
+    /// Returns a script that runs `jaco` with the library. The library must not be loaded while the
+    /// lab's command is still root, because it would share its state with root alone.
+    fn under_libfaketime(&self, library: &Path) -> Result<PathBuf> {
+        // The daemons' user may be unable to read the directory of the sources.
+        let directory = self.directory.path();
+        fs::copy(library, directory.join("faketime.so"))?;
+        fs::copy(jaco_binary()?, directory.join("jaco"))?;
+        let (script, at) = (directory.join("start"), text(directory)?);
+        fs::write(
+            &script,
+            format!("#!/bin/sh\nLD_PRELOAD={at}/faketime.so exec {at}/jaco \"$@\"\n"),
+        )?;
+        fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+        Ok(script)
     }
 
     fn file(&self, node: usize) -> PathBuf {

@@ -67,7 +67,8 @@ fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
         .into_iter()
         .flatten()
         .find(|it| it["Destination"] == "/run/secrets/db_password");
-    fs::remove_file(secret.and_then(|it| it["Source"].as_str()).context("the secret's file")?)?;
+    let secret = secret.and_then(|it| it["Source"].as_str()).context("the secret's file")?;
+    Run::of(c.node(db).host().command("rm").arg(secret))?.exits(0)?;
     c.node(db).ok(&["restart", "--in-place", "visits/db"])?;
     ensure!(c.node(db).container("visits", "db")?.id == old);
     all_work(c, db)?;

@@ -1,73 +1,261 @@
-//! Upgrades a cluster of the first release node by node under load, downgrades it, and upgrades it
+//! Upgrades a cluster of each release node by node under load, downgrades it, and upgrades it
 //! permanently.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Stack, checked, jaco_binary, pause, resident, with_cluster_of};
-use jaco_lab::{first_release, until};
+use jaco_it::image_builds::build;
+use jaco_it::{Cluster, Run, Stack, checked, jaco_binary, resident, with_cluster_of};
+use jaco_lab::{Release, until};
 use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
 /// Members compare state hashes at every log index that is a multiple of this.
 const CHECKPOINT: u64 = 1_024;
-/// Seconds of requests around each restart of a daemon.
-const LOAD: &str = "8";
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn stack() -> Result<Stack> {
-    let mut web = resident(json!({ "deploy": { "replicas": 3 } }));
-    web["x-jaco"]["routes"] = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
-    let store = checked(json!({ "volumes": ["data:/data"] }));
-    let services = json!({ "web": web, "store": store });
-    Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))
+/// Commands of every release whose JSON may only grow.
+const READS: [&[&str]; 8] = [
+    &["status", "shop"],
+    &["ps"],
+    &["history", "shop"],
+    &["cluster", "status"],
+    &["get", "deployment", "shop"],
+    &["get", "routes"],
+    &["get", "volumes"],
+    &["get", "networks"],
+];
+
+/// The files of a container of `web` from the second release on, and their contents.
+const FILES: [(&str, &str); 5] = [
+    ("/www/index.html", "a project's directory"),
+    ("/etc/web.conf", "a project's file"),
+    ("/motd", "an inline config"),
+    ("/run/secrets/password", "a project's secret"),
+    ("/run/secrets/token", "a secret of the cluster"),
+];
+
+#[test]
+fn the_first_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
+    upgrade(Release::FIRST)
 }
 
-/// Starts load on one node for `seconds`.
+#[test]
+fn the_second_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
+    upgrade(Release::SECOND)
+}
+
+fn upgrade(release: Release) -> Result<()> {
+    let Some(old) = release.binary()? else {
+        println!("skipped: this clone's history does not reach back to {}", release.commit);
+        return Ok(());
+    };
+    let new = jaco_binary()?;
+    with_cluster_of(&old, "upgrade", 3, 3, |c| {
+        let trial = Trial::begin(c, release, [old.clone(), new.clone()])?;
+        let fields = json_fields(c, &old)?;
+
+        replace(c, 2, &new)?;
+        trial.nothing_changes(c)?;
+        pass_a_checkpoint(c)?;
+        replace(c, 0, &new)?;
+        trial.nothing_changes(c)?;
+        replace(c, 1, &new)?;
+        let features = c.node(1).view()?["features"].take();
+        ensure!(
+            features["level"] == release.level && features["rises_at"].is_string(),
+            "{features}"
+        );
+        trial.nothing_changes(c)?;
+
+        ALL.iter().try_for_each(|node| replace(c, *node, &old))?;
+        trial.nothing_changes(c)?;
+
+        ALL.iter().try_for_each(|node| restart(c, *node, &new))?;
+        c.healthy(&ALL)?;
+        // Raising the feature level fails until every member has reported the new version.
+        until("a higher level", TIMEOUT, || {
+            Ok(c.node(0).api().post("/v1/cluster/features", &Value::Null).ok())
+        })?;
+        c.healthy(&ALL)?;
+        trial.nothing_changes(c)?;
+        let now = json_fields(c, &new)?;
+        ensure!(fields.is_subset(&now), "gone: {:#?}", fields.difference(&now));
+        no_way_back(c, &old, &new)?;
+        trial.nothing_changes(c)?;
+        trial.stored_content_starts_a_replica(c)
+    })
+}
+
+/// A deployment that a release has applied.
+struct Trial {
+    stack: Stack,
+    has_content: bool,
+    /// The release's command line, and today's.
+    clients: [PathBuf; 2],
+    containers: Vec<(usize, jaco_it::Container, Value)>,
+}
+
+impl Trial {
+    fn begin(c: &Cluster, release: Release, clients: [PathBuf; 2]) -> Result<Trial> {
+        let mut web = resident(json!({ "deploy": { "replicas": 3 } }));
+        web["x-jaco"]["routes"] = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
+        let store = checked(json!({ "volumes": ["data:/data"] }));
+        let services = json!({ "web": web, "store": store });
+        let mut compose = json!({ "services": services, "volumes": { "data": {} } });
+        let stack = Stack::new("shop", json!({}))?;
+        let has_content = release != Release::FIRST;
+        if has_content {
+            add_content(c, stack.dir(), &mut compose)?;
+        }
+        stack.write(compose)?;
+        c.node(0).ok(&["apply", &stack.path()])?;
+        until("an answer", TIMEOUT, || Ok(start_load(c, 0, "1")?.wait()?.success().then_some(())))?;
+        Ok(Trial { stack, has_content, clients, containers: c.start_times("shop")? })
+    }
+
+    /// Checks that an apply by either command line through any node changes nothing, that no
+    /// container was replaced or restarted, and that all content is readable.
+    fn nothing_changes(&self, c: &Cluster) -> Result<()> {
+        for (node, client) in
+            ALL.iter().flat_map(|node| self.clients.iter().map(move |it| (*node, it)))
+        {
+            let applied = run(c, node, client, &["apply", &self.stack.path()])?;
+            ensure!(applied["changed"] == false, "{client:?} on node {node} applied {applied:#}");
+        }
+        let now = c.start_times("shop")?;
+        ensure!(now == self.containers, "{:#?} became {now:#?}", self.containers);
+        self.content_is_readable(c)
+    }
+
+    fn content_is_readable(&self, c: &Cluster) -> Result<()> {
+        for node in c.nodes().iter().filter(|_| self.has_content) {
+            let banner = node.jaco(&["config", "cat", "banner"])?.exits(0)?.stdout;
+            ensure!(banner == FILES[4].1, "{}: {banner}", node.name());
+            for web in node.containers("shop")?.iter().filter(|it| it.service == "web") {
+                let pid = node.engine().inspect(&web.id)?["State"]["Pid"].take();
+                for (file, expected) in FILES {
+                    let found = fs::read_to_string(format!("/proc/{pid}/root{file}"))?;
+                    ensure!(found == expected, "{file} of {}: {found}", web.replica);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the containers and the image from every engine, so that only the store has it.
+    fn stored_content_starts_a_replica(&self, c: &Cluster) -> Result<()> {
+        if !self.has_content {
+            return Ok(());
+        }
+        let web =
+            self.containers.iter().find(|(_, it, _)| it.service == "web").context("no web")?;
+        let image = c.node(web.0).engine().inspect(&web.1.id)?["Image"].take();
+        c.node(0).ok(&["scale", "shop/web=0"])?;
+        until("no replica", TIMEOUT, || {
+            Ok(c.containers("shop")?.iter().all(|(_, it)| it.service != "web").then_some(()))
+        })?;
+        for node in c.nodes() {
+            node.host().run_docker(&["rmi", "--force", image.as_str().context("no image")?])?;
+        }
+        c.node(0).ok(&["scale", "shop/web=3"])?;
+        c.node(0).ok(&["wait", "shop"])?;
+        ensure!(c.nodes_running("shop", "web")?.len() == 3);
+        self.content_is_readable(c)
+    }
+}
+
+/// Gives `web` an image that one engine built, and each kind of file.
+fn add_content(c: &Cluster, directory: &Path, compose: &mut Value) -> Result<()> {
+    build(c, 0, "shop-web:1", "one")?;
+    fs::create_dir(directory.join("site"))?;
+    for (file, index) in [("site/index.html", 0), ("web.conf", 1), ("password", 3), ("token", 4)] {
+        fs::write(directory.join(file), FILES[index].1)?;
+    }
+    let token = directory.join("token").display().to_string();
+    c.node(1).ok(&["secret", "create", "token", &token])?;
+    c.node(1).ok(&["config", "create", "banner", &token])?;
+    let web = &mut compose["services"]["web"];
+    web["image"] = json!("shop-web:1");
+    web["volumes"] = json!(["./site:/www:ro", "./web.conf:/etc/web.conf"]);
+    web["configs"] = json!(["motd"]);
+    web["secrets"] = json!(["password", "token"]);
+    compose["configs"] = json!({ "motd": { "content": FILES[2].1 } });
+    compose["secrets"] =
+        json!({ "password": { "file": "password" }, "token": { "external": true } });
+    Ok(())
+}
+
+/// Runs the command line `client` against a node's daemon.
+fn run(c: &Cluster, node: usize, client: &Path, args: &[&str]) -> Result<Value> {
+    let mut command = c.node(node).host().command(client);
+    command.env("JACO_SOCKET", c.node(node).socket()).args(["-o", "json"]).args(args);
+    Run::of(&mut command)?.exits(0)?.json()
+}
+
+/// Returns the path of every field in the output of [`READS`].
+fn json_fields(c: &Cluster, client: &Path) -> Result<BTreeSet<String>> {
+    let mut open = Vec::new();
+    for args in READS {
+        open.push((args.join(" "), run(c, 0, client, args)?));
+    }
+    let mut paths = BTreeSet::new();
+    while let Some((path, value)) = open.pop() {
+        match value {
+            Value::Array(items) => open.extend(items.into_iter().map(|it| (path.clone(), it))),
+            Value::Object(fields) => {
+                open.extend(fields.into_iter().map(|(key, it)| (format!("{path}.{key}"), it)));
+            }
+            _ => {}
+        }
+        paths.insert(path);
+    }
+    Ok(paths)
+}
+
+/// Starts load on one node for `seconds`, or until `stop` is written to it.
 fn start_load(c: &Cluster, node: usize, seconds: &str) -> Result<Child> {
     let mut command = c.node(node).host().command(c.probe());
     command.args(["client", "load", "get", "10", "100", seconds, "http://127.0.0.1/", "shop.test"]);
-    command.env("PROBE_TIMEOUT_MS", "30000").stdout(Stdio::piped()).stderr(Stdio::null());
-    command.spawn().context("cannot start a load")
+    command.env("PROBE_TIMEOUT_MS", "30000").stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.stderr(Stdio::null()).spawn().context("cannot start a load")
 }
 
 /// Restarts a node's daemon with another binary. Requests to the next node must not fail.
 fn replace(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
-    let load = start_load(c, (node + 1) % 3, LOAD)?;
-    pause(Duration::from_secs(1));
-    let daemon = c.node_mut(node).daemon();
-    daemon.stop()?;
-    daemon.set_binary(binary);
-    daemon.start_again()?;
-    c.healthy(&ALL)?;
+    let mut load = start_load(c, (node + 1) % 3, "300")?;
+    let replaced = restart(c, node, binary).and_then(|()| c.healthy(&ALL));
+    // The node's tunnel and ingress must carry requests again before the load ends.
+    let answers = replaced.and_then(|_| {
+        until("an answer", TIMEOUT, || {
+            Ok(start_load(c, node, "1")?.wait()?.success().then_some(()))
+        })
+    });
+    load.stdin.take().context("no stdin")?.write_all(b"stop\n")?;
     let output = load.wait_with_output()?;
+    answers?;
     let report = String::from_utf8_lossy(&output.stdout);
     ensure!(report.contains(" failed 0") && !report.contains("good 0 "), "node {node}: {report}");
     Ok(())
 }
 
-fn running(c: &Cluster) -> Result<Vec<(usize, Container)>> {
-    c.containers("shop")
-}
-
-/// Checks that reapplying is a no-op on every node.
-fn changes_nothing(c: &Cluster, stack: &Stack) -> Result<()> {
-    for node in ALL {
-        let applied = c.node(node).ok(&["apply", &stack.path()])?;
-        ensure!(applied["changed"] == false, "{} applied {applied:#}", c.node(node).name());
-    }
-    Ok(())
+fn restart(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
+    let daemon = c.node_mut(node).daemon();
+    daemon.stop()?;
+    daemon.set_binary(binary);
+    daemon.start_again()
 }
 
 /// Writes until members of both versions have compared their states.
 fn pass_a_checkpoint(c: &Cluster) -> Result<()> {
-    let index = |c: &Cluster| -> Result<u64> {
-        c.node(0).view()?["raft_index"].as_u64().context("no index")
-    };
     let as_it_is = json!({ "services": { "web": 3 } });
-    let until = (index(c)? / CHECKPOINT + 1) * CHECKPOINT + 1;
-    while index(c)? < until {
+    let until = (c.node(0).raft_index()? / CHECKPOINT + 1) * CHECKPOINT + 1;
+    while c.node(0).raft_index()? < until {
         for _ in 0..50 {
             c.node(0).api().post("/v1/deployments/shop/scale", &as_it_is)?;
         }
@@ -75,67 +263,16 @@ fn pass_a_checkpoint(c: &Cluster) -> Result<()> {
     c.healthy(&ALL).map(drop)
 }
 
-#[test]
-fn a_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
-    let Some(old) = first_release()? else {
-        println!("skipped: this clone's history does not reach back to the first release");
-        return Ok(());
-    };
-    let new = jaco_binary()?;
-    with_cluster_of(&old, "upgrade", 3, 3, |c| {
-        let stack = stack()?;
-        c.node(0).ok(&["apply", &stack.path()])?;
-        until("an answer", Duration::from_secs(30), || {
-            Ok(start_load(c, 0, "1")?.wait()?.success().then_some(()))
-        })?;
-        let before = running(c)?;
-
-        replace(c, 2, &new)?;
-        changes_nothing(c, &stack)?;
-        pass_a_checkpoint(c)?;
-        replace(c, 0, &new)?;
-        changes_nothing(c, &stack)?;
-        replace(c, 1, &new)?;
-        let view = c.node(1).view()?;
-        let features = &view["features"];
-        ensure!(features["level"] == 1 && features["rises_at"].is_string(), "{view:#}");
-
-        for node in ALL {
-            replace(c, node, &old)?;
-        }
-        changes_nothing(c, &stack)?;
-        ensure!(running(c)? == before, "{before:#?} became {:#?}", running(c)?);
-
-        for node in ALL {
-            let daemon = c.node_mut(node).daemon();
-            daemon.stop()?;
-            daemon.set_binary(&new);
-            daemon.start_again()?;
-        }
-        c.healthy(&ALL)?;
-        // Raising the feature level fails until every member has reported the new version.
-        until("a higher level", Duration::from_secs(30), || {
-            Ok(c.node(0).api().post("/v1/cluster/features", &Value::Null).ok())
-        })?;
-        c.healthy(&ALL)?;
-        changes_nothing(c, &stack)?;
-        ensure!(running(c)? == before, "{before:#?} became {:#?}", running(c)?);
-        no_way_back(c, &old, &new)?;
-        ensure!(running(c)? == before, "{before:#?} became {:#?}", running(c)?);
-        Ok(())
-    })
-}
-
 /// The old binary rejects the newer data format without damaging the data.
 fn no_way_back(c: &mut Cluster, old: &Path, new: &Path) -> Result<()> {
+    let format = format!("format {}", c.node(0).view()?["features"]["level"]);
     let daemon = c.node_mut(2).daemon();
     daemon.stop()?;
     daemon.set_binary(old);
     daemon.spawn()?;
-    pause(Duration::from_secs(5));
-    let daemon = c.node_mut(2).daemon();
-    let log = std::fs::read_to_string(daemon.log())?;
-    ensure!(log.contains("format 5"), "the old version says nothing of the newer data");
+    until("the old version to name the newer format", TIMEOUT, || {
+        Ok(fs::read_to_string(daemon.log())?.contains(&format).then_some(()))
+    })?;
     daemon.kill()?;
     daemon.set_binary(new);
     daemon.start_again()?;

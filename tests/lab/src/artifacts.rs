@@ -20,7 +20,7 @@ pub struct Artifact<'a> {
     pub is_release: bool,
 }
 
-const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+pub(crate) const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// Returns a cargo command for the current toolchain.
 ///
@@ -48,7 +48,13 @@ pub fn probe_binary() -> Result<PathBuf> {
 
 /// Builds a binary of this workspace and returns its path. Diagnostics go to stderr.
 pub fn build_binary(artifact: Artifact<'_>) -> Result<PathBuf> {
-    build_in(Path::new(WORKSPACE), None, artifact)
+    run_build(&mut binary_command(Path::new(WORKSPACE), artifact), artifact.package)
+}
+
+/// Builds the static release of `jaco`, with variables for the compiler, and returns its path.
+pub fn build_release(env: &[(&str, &str)]) -> Result<PathBuf> {
+    let artifact = Artifact { package: "jaco", is_static: true, is_release: true };
+    run_build(binary_command(Path::new(WORKSPACE), artifact).envs(env.iter().copied()), "jaco")
 }
 
 /// Builds all programs and tests of the workspace and returns the path of `jaco`. A separate build
@@ -72,19 +78,19 @@ fn run_build(command: &mut Command, binary: &str) -> Result<PathBuf> {
         .with_context(|| format!("cargo named no binary of {binary}"))
 }
 
-/// Builds a binary in the given checkout, optionally with another target directory.
-pub(crate) fn build_in(
-    workspace: &Path,
-    target: Option<&Path>,
-    artifact: Artifact<'_>,
-) -> Result<PathBuf> {
+/// Builds `jaco` of another checkout into the given target directory.
+pub(crate) fn build_in(workspace: &Path, target: &Path) -> Result<PathBuf> {
+    let artifact = Artifact { package: "jaco", is_static: false, is_release: false };
+    let mut command = binary_command(workspace, artifact);
+    command.env("CARGO_TARGET_DIR", target);
+    // Match this workspace's profile so that compiled dependencies are shared.
+    command.env("CARGO_PROFILE_DEV_LTO", "off").env("CARGO_PROFILE_DEV_DEBUG", "0");
+    run_build(&mut command, "jaco")
+}
+
+fn binary_command(workspace: &Path, artifact: Artifact<'_>) -> Command {
     let mut command = build_command(workspace);
     command.args(["--package", artifact.package, "--bin", artifact.package]);
-    if let Some(target) = target {
-        command.env("CARGO_TARGET_DIR", target);
-        // Match this workspace's profile so that compiled dependencies are shared.
-        command.env("CARGO_PROFILE_DEV_LTO", "off").env("CARGO_PROFILE_DEV_DEBUG", "0");
-    }
     if artifact.is_release {
         command.arg("--release");
     }
@@ -93,7 +99,7 @@ pub(crate) fn build_in(
         let extra = if artifact.is_release { size_flags(glibc_version()) } else { String::new() };
         command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags() + &extra);
     }
-    run_build(&mut command, artifact.package)
+    command
 }
 
 /// Returns the caller's `RUSTFLAGS` plus the flags for static linking.

@@ -63,16 +63,11 @@ impl Daemon {
         let mut command = self.program()?;
         command
             .arg("daemon")
-            .env("JACO_DATA_DIR", self.data_dir())
-            .env("JACO_SOCKET", self.socket())
-            .env("JACO_SOCKET_GROUP", "")
             .env("JACO_LOG_FORMAT", "text")
             .env("PATH", format!("{}:{}", self.host.data_dir().display(), std::env::var("PATH")?))
             // The daemon warns about unknown `JACO_` variables.
             .env_remove("JACO_TEST_BIN")
             .env_remove("JACO_TEST_PROBE")
-            .env_remove("JACO_TEST_FIRST_RELEASE")
-            .env("JACO_DOCKER_HOST", self.host.docker_host())
             .envs(self.env.iter().map(|(key, value)| (key, value)))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -99,21 +94,23 @@ impl Daemon {
 
     /// Builds the daemon's command. Passing a socket needs a wrapper shell to set `LISTEN_PID`.
     fn program(&self) -> Result<Command> {
-        let Some((name, socket)) = &self.passed else { return Ok(self.host.command(&self.binary)) };
+        let service = self.host.service_command(&self.binary)?;
+        let Some((name, socket)) = &self.passed else { return Ok(service) };
         rustix::io::fcntl_setfd(socket, FdFlags::empty())?;
         let script = format!(
             "exec 3<&{}; export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES='{name}'; exec \"$@\"",
             socket.as_raw_fd()
         );
-        let mut command = self.host.command("bash");
-        command.args(["-c", &script, "bash"]).arg(&self.binary);
+        let mut command = Command::new("bash");
+        command.args(["-c", &script, "bash"]).arg(service.get_program()).args(service.get_args());
+        command.envs(service.get_envs().filter_map(|(name, value)| Some((name, value?))));
         Ok(command)
     }
 
     /// Returns the path of the API socket.
     #[must_use]
     pub fn socket(&self) -> PathBuf {
-        self.host.run_dir().join("jaco.sock")
+        self.host.daemon_socket()
     }
 
     #[must_use]

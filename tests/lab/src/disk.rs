@@ -27,6 +27,7 @@ const CHUNKS: [usize; 2] = [1 << 20, 4096];
 pub struct SmallDisk {
     mount_point: PathBuf,
     image: PathBuf,
+    host: Host,
 }
 
 impl Host {
@@ -47,10 +48,13 @@ impl Host {
         run(Command::new("mkfs.ext4")
             .args(["-q", "-F", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"])
             .arg(&image))?;
-        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(&mount_point))?;
+        // The second mount finds the loop device of the first, so both show one file system.
+        for mut mount in [Command::new("mount"), self.command("mount")] {
+            run(mount.args(["-o", "loop"]).arg(&image).arg(&mount_point))?;
+        }
         // The daemon may expect an empty directory.
         fs::remove_dir(mount_point.join("lost+found"))?;
-        Ok(SmallDisk { mount_point, image })
+        Ok(SmallDisk { mount_point, image, host: self.clone() })
     }
 }
 
@@ -88,7 +92,9 @@ impl SmallDisk {
 
     /// Unmounts and deletes the disk. Fails if a process still uses it.
     pub fn remove(self) -> Result<()> {
-        run(Command::new("umount").arg(&self.mount_point))?;
+        for mut umount in [self.host.command("umount"), Command::new("umount")] {
+            run(umount.arg(&self.mount_point))?;
+        }
         fs::remove_file(&self.image).context("disk image")
     }
 }

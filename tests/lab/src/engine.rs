@@ -16,6 +16,7 @@ use crate::host::enter;
 use crate::layout::HostLayout;
 use crate::process::{self, Namespace, Process};
 use crate::run::run;
+use crate::service_user::SERVICE_USER;
 use crate::wait::until;
 
 /// dockerd starts in under a second, but takes much longer on a machine busy with builds.
@@ -62,6 +63,7 @@ pub(crate) fn start(host: &HostLayout) -> Result<()> {
         path_flag("pidfile", &host.docker_pid_file()),
         path_flag("containerd", &host.containerd_socket()),
         format!("--host=unix://{}", host.docker_socket().display()),
+        format!("--group={SERVICE_USER}"),
         format!("--cgroup-parent=/{}", host.cgroup),
         // The systemd driver would put containers into units of the machine.
         "--exec-opt=native.cgroupdriver=cgroupfs".into(),

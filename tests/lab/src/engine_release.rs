@@ -1,7 +1,6 @@
 //! Selects a host's Docker Engine release: the installed one, or that of another Debian suite.
 //!
-//! A host with a selected release gets a mount namespace in which only `/usr` is replaced. Paths of
-//! volumes and other files are thus the same inside and outside, and the host's `iptables` matches
+//! Another release replaces `/usr` in the host's mount namespace, so the host's `iptables` matches
 //! its engine.
 
 use std::fmt;
@@ -14,7 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::debian_suite;
 use crate::host::enter;
-use crate::layout::{HostLayout, LAB_DIRECTORIES};
+use crate::layout::HostLayout;
 use crate::run::run;
 
 /// A release of Docker Engine that a host may have.
@@ -66,15 +65,9 @@ impl FromStr for EngineRelease {
 }
 
 /// Installs a release on a host whose engine is stopped.
-///
-/// An existing mount namespace is reused, as in a package upgrade, because running containers have
-/// their mounts there.
 pub(crate) fn install(host: &HostLayout, release: EngineRelease) -> Result<()> {
     let usr = debian_suite::usr(release)?;
     ensure!(fs::read_link("/bin").is_ok(), "/bin must be a link into /usr, as on Debian 12");
-    if !has_namespace(host) {
-        make_namespace(host).with_context(|| format!("{}: mount namespace", host.name))?;
-    }
     let mark = host.mount_directory().join("usr");
     let mut inside = enter(host, "sh");
     inside.args(["-ec", USR, "sh"]).arg(&mark);
@@ -88,35 +81,6 @@ mark=$1; shift
 if test -e "$mark"; then umount --lazy /usr; rm "$mark"; fi
 for usr; do mount --bind "$usr" /usr; : >"$mark"; done
 "#;
-
-fn make_namespace(host: &HostLayout) -> Result<()> {
-    let directory = host.mount_directory();
-    fs::create_dir_all(&directory)?;
-    // A mount namespace can be bound only to a file on a mount that does not propagate.
-    run(Command::new("mount").arg("--bind").args([&directory, &directory]))?;
-    run(Command::new("mount").arg("--make-private").arg(&directory))?;
-    fs::write(host.mount_namespace(), "")?;
-    run(Command::new("unshare")
-        .arg(format!("--mount={}", host.mount_namespace().display()))
-        .args(["--propagation", "slave", "sh", "-ec", UNMOUNT_LABS, "sh"])
-        .args(LAB_DIRECTORIES))
-}
-
-/// Unmounts the new namespace's copies of lab mounts, which would otherwise outlive their labs.
-/// Errors are ignored because nested mounts disappear with their parent.
-const UNMOUNT_LABS: &str = r#"
-points=$(cut -d ' ' -f 2 /proc/self/mounts)
-for parent; do
-    for point in $points; do
-        case $point in "$parent"/*) umount --lazy "$point" 2>/dev/null || true ;; esac
-    done
-done
-"#;
-
-/// Returns true if the host has a mount namespace.
-pub(crate) fn has_namespace(host: &HostLayout) -> bool {
-    host.mount_namespace().is_file()
-}
 
 /// Downloads the releases in advance, so that a running lab does not have to wait.
 pub(crate) fn prepare(releases: &[EngineRelease]) -> Result<()> {

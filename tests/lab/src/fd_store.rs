@@ -1,8 +1,10 @@
 //! A mock of systemd's file descriptor store (`FDSTORE` in sd_notify(3)).
 
+use std::fs::{self, Permissions};
 use std::io::IoSliceMut;
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,6 +23,7 @@ impl FdStore {
     /// Listens on `path`, the value for `NOTIFY_SOCKET`.
     pub fn open(path: &Path) -> Result<Self> {
         let socket = UnixDatagram::bind(path).with_context(|| path.display().to_string())?;
+        fs::set_permissions(path, Permissions::from_mode(0o666))?;
         socket.set_read_timeout(Some(Duration::from_secs(30)))?;
         Ok(Self { path: path.to_owned(), socket })
     }

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use rustix::process::Signal;
 
 use crate::engine;
@@ -14,7 +14,7 @@ use crate::engine_release::{self, EngineRelease};
 use crate::layout::HostLayout;
 use crate::tar;
 
-/// A network namespace and host name with a Docker Engine in it.
+/// Network, mount and UTS namespaces with a Docker Engine in them.
 #[derive(Debug, Clone)]
 pub struct Host {
     pub(crate) layout: HostLayout,
@@ -49,6 +49,12 @@ impl Host {
     #[must_use]
     pub fn daemon_data_dir(&self) -> PathBuf {
         self.layout.data_dir.join("jaco")
+    }
+
+    /// Returns the API socket of the host's [`Daemon`](crate::Daemon).
+    #[must_use]
+    pub fn daemon_socket(&self) -> PathBuf {
+        self.layout.run_dir.join("jaco.sock")
     }
 
     /// Returns a directory with a path short enough for sockets, which is removed with the lab.
@@ -152,13 +158,8 @@ impl Host {
     }
 
     /// Stops dockerd and containerd and starts another release on the same data, like a package
-    /// upgrade. The host must have an entry in `LabOptions::engines`.
+    /// upgrade.
     pub fn replace_engine(&self, release: EngineRelease) -> Result<()> {
-        ensure!(
-            engine_release::has_namespace(&self.layout),
-            "{} has no programs of its own",
-            self.name()
-        );
         engine_release::prepare(&[release])?;
         engine::stop(&self.layout)?;
         engine::stop_containerd(&self.layout)?;
@@ -178,13 +179,11 @@ impl Host {
 ///
 /// `ip netns exec` would also mount a new /sys, which hides the control groups from dockerd.
 pub(crate) fn enter(host: &HostLayout, program: impl AsRef<OsStr>) -> Command {
-    let mut command = Command::new("nsenter");
-    command
-        .arg(format!("--net={}", host.net_namespace().display()))
-        .arg(format!("--uts={}", host.uts_namespace().display()));
-    if engine_release::has_namespace(host) {
-        command.arg(format!("--mount={}", host.mount_namespace().display()));
-    }
-    command.arg("--").arg(program);
+    // Entering a mount namespace resets the working directory, which the caller may still set.
+    const ENTER: &str = r#"net=$1 uts=$2 mount=$3; shift 3
+        exec nsenter --net="$net" --uts="$uts" --mount="$mount" -- env --chdir="$PWD" "$@""#;
+    let mut command = Command::new("sh");
+    command.args(["-c", ENTER, "sh"]);
+    command.args([host.net_namespace(), host.uts_namespace(), host.mount_namespace()]).arg(program);
     command
 }

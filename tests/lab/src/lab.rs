@@ -24,8 +24,7 @@ pub struct LabOptions {
     pub hosts: u8,
     /// Parent of the directory for images and containers; a disk, not a tmpfs.
     pub data_root: PathBuf,
-    /// Engine releases of the first hosts; the rest use the installed engine. These hosts get a
-    /// mount namespace, so they do not see later mounts such as a small disk.
+    /// Engine releases of the first hosts; the rest use the installed engine.
     pub engines: Vec<EngineRelease>,
 }
 

@@ -86,9 +86,13 @@ impl HostLayout {
         self.run_dir.join("mounts")
     }
 
-    /// Exists only while the host has a mount namespace.
     pub(crate) fn mount_namespace(&self) -> PathBuf {
         self.mount_directory().join("mnt")
+    }
+
+    /// Holds the directories that the host does not share with the machine.
+    pub(crate) fn private_root(&self) -> PathBuf {
+        self.data_dir.join("private")
     }
 
     /// JSON file with the engine settings chosen by a test.

@@ -4,8 +4,8 @@
 //! the lab's bridge. No other engine or bridge is used or changed. A lab whose owner died is
 //! removed when the next lab starts.
 //!
-//! Paths and PIDs are the same on all hosts. There is no PID namespace, and only hosts with another
-//! engine release get a mount namespace, in which just `/usr` differs.
+//! Each host has its own `/home`, `/root`, `/srv` and `/dev/shm`. Other paths and all PIDs are the
+//! machine's. Daemons run as an unprivileged user with the capabilities of the systemd unit.
 
 #![forbid(unsafe_code)]
 
@@ -18,13 +18,13 @@ mod layout;
 // Fault injection.
 mod disk;
 mod faults;
-mod first_release;
 mod reboot;
 
 // Setup and teardown.
 mod debian_suite;
 mod engine;
 mod engine_release;
+mod file_system;
 mod network;
 mod teardown;
 
@@ -38,7 +38,9 @@ mod fd_store;
 mod image;
 mod mock_dns;
 mod pebble;
+mod release;
 mod server;
+mod service_user;
 pub mod site;
 mod tar;
 mod tools;
@@ -49,7 +51,8 @@ mod run;
 mod wait;
 
 pub use artifacts::{
-    Artifact, STATIC_TARGET, build_binary, build_jaco_and_tests, cargo, probe_binary, static_flags,
+    Artifact, STATIC_TARGET, build_binary, build_jaco_and_tests, build_release, cargo,
+    probe_binary, static_flags,
 };
 pub use daemon::Daemon;
 pub use debian::Program;
@@ -58,13 +61,14 @@ pub use engine_api::{Engine, Response};
 pub use engine_release::EngineRelease;
 pub use faults::Traffic;
 pub use fd_store::FdStore;
-pub use first_release::first_release;
 pub use host::Host;
 pub use inventory::{Owner, Record, list};
 pub use lab::{Lab, LabOptions};
 pub use layout::NUMBERS;
 pub use mock_dns::{MockDns, loopback};
 pub use pebble::{Pebble, PebbleOptions};
+pub use release::Release;
 pub use server::Server;
+pub use service_user::SERVICE_USER;
 pub use tools::{ensure_test_tools, ensure_tools};
 pub use wait::{until, until_every};

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::file_system;
 use crate::host::enter;
 use crate::inventory;
 use crate::layout::{HostLayout, LabLayout};
@@ -55,6 +56,7 @@ pub(crate) fn create_host(lab: &LabLayout, host: &HostLayout) -> Result<()> {
         .arg(format!("--net={}", net.display()))
         .arg(format!("--uts={}", uts.display()))
         .args(["hostname", &host.name]))?;
+    file_system::create(host)?;
     let links = format!(
         "link add {veth} type veth peer name eth0 netns {net}\n\
          link set {veth} master {bridge} up\n",

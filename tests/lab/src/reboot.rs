@@ -7,11 +7,12 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::engine;
+use crate::file_system;
 use crate::host::{Host, enter};
 use crate::network;
 use crate::process::{self, Namespace, Process};
 use crate::run::{run, run_with_input};
-use crate::teardown::{remove_directory, unmount_below};
+use crate::teardown::remove_directory;
 use crate::wait::until;
 
 /// Timeout for killed processes to disappear.
@@ -19,8 +20,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Host {
     /// Kills the host's processes and removes the state that a reboot clears: links, addresses,
-    /// routes, firewall rules and the engine's runtime state. The caller's own children are spared,
-    /// so it must stop the daemon first.
+    /// routes, firewall rules, `/dev/shm` and the engine's runtime state. The caller's own children
+    /// are spared, so it must stop the daemon first.
     pub fn power_off(&self) -> Result<()> {
         let containers = self.container_processes();
         let mine = std::process::id();
@@ -32,11 +33,10 @@ impl Host {
             left.iter().for_each(|process| process::signal(process, Signal::KILL));
             Ok(left.is_empty().then_some(()))
         })?;
-        for directory in ["exec", "containerd"].map(|name| self.layout.run_dir.join(name)) {
-            unmount_below(&directory)?;
-            remove_directory(&directory)?;
-        }
-        unmount_below(&self.layout.data_dir.join("docker"))?;
+        let volatile = ["exec", "containerd"].map(|name| self.layout.run_dir.join(name));
+        let mounted = [&volatile[..], &[self.layout.data_dir.join("docker")]].concat();
+        file_system::reset(&self.layout, &mounted)?;
+        volatile.iter().try_for_each(|directory| remove_directory(directory))?;
         self.reset_network()
     }
 

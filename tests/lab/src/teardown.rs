@@ -116,7 +116,7 @@ fn remove_links(lab: &LabLayout) -> Result<()> {
 }
 
 /// Unmounts everything at and below a directory, the latest mount first.
-pub(crate) fn unmount_below(directory: &Path) -> Result<()> {
+fn unmount_below(directory: &Path) -> Result<()> {
     let table = fs::read_to_string("/proc/self/mountinfo").context("mount table")?;
     let mut points: Vec<PathBuf> = mount_points(&table).collect();
     points.reverse();

@@ -13,7 +13,7 @@ use crate::debian::Program;
 use crate::report::report;
 
 /// Programs and the Debian packages that have them.
-const PROGRAMS: [(&str, &str); 15] = [
+const PROGRAMS: [(&str, &str); 16] = [
     ("containerd", "containerd"),
     ("curl", "curl"),
     ("dockerd", "docker.io"),
@@ -27,6 +27,7 @@ const PROGRAMS: [(&str, &str); 15] = [
     ("openssl", "openssl"),
     ("pebble", "pebble"),
     ("runc", "runc"),
+    ("setpriv", "util-linux"),
     ("setsid", "util-linux"),
     ("unshare", "util-linux"),
 ];

@@ -173,3 +173,28 @@ fn a_lab_of_a_killed_owner_is_swept() {
     assert_eq!(left, Vec::<String>::new());
     next.down().unwrap();
 }
+
+#[test]
+fn hosts_have_their_own_directories_and_daemons_are_unprivileged() {
+    let lab = Lab::up(LabOptions::new("private", 2)).unwrap();
+    let [first, second] = lab.hosts() else { panic!("two hosts") };
+    let prints = |mut shell: Command, script: &str| {
+        String::from_utf8(shell.args(["-c", script]).output().unwrap().stdout).unwrap()
+    };
+    for directory in ["/home", "/root", "/srv"] {
+        let file = format!("{directory}/lab-file");
+        fs::write(first.path(&file), "x").unwrap();
+        assert_eq!(prints(first.command("sh"), &format!("cat {file}")), "x");
+        assert_eq!(prints(second.command("sh"), &format!("cat {file}")), "");
+        assert!(!fs::exists(&file).unwrap());
+    }
+    first.import_probe(&probe_binary().unwrap(), IMAGE).unwrap();
+    first.run_docker(&["run", "--detach", "--volume=/srv/made:/made", IMAGE]).unwrap();
+    assert!(first.path("/srv/made").is_dir() && !second.path("/srv/made").try_exists().unwrap());
+
+    let as_daemon = |script| prints(first.service_command("sh").unwrap(), script);
+    assert_eq!(as_daemon("id -u"), format!("{}\n", jaco_lab::SERVICE_USER));
+    assert_eq!(as_daemon("touch /srv/other || echo denied"), "denied\n");
+    assert_eq!(as_daemon("ip link add own type bridge && docker ps --quiet | wc -l"), "1\n");
+    lab.down().unwrap();
+}

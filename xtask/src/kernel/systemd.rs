@@ -69,7 +69,7 @@ fn populate_root(root: &Path, system: &System) -> Result<()> {
     output(Command::new("chroot").arg(root).args(["depmod", &system.version]))?;
     let legacy = ["update-alternatives", "--set", "iptables", "/usr/sbin/iptables-legacy"];
     output(Command::new("chroot").arg(root).args(legacy))?;
-    let old = jaco_lab::first_release()?.context("the history lacks the first release")?;
+    let old = jaco_lab::Release::FIRST.binary()?.context("the history lacks the first release")?;
     let new = match std::env::var_os("JACO_TEST_BIN") {
         Some(built) => built.into(),
         None => jaco_lab::build_jaco_and_tests(&[])?,

@@ -65,6 +65,9 @@ struct Exec {
     /// name of the lab, default dev
     #[argh(option, default = "default_name()")]
     name: String,
+    /// run with the daemon's user, capabilities and directories, not as root
+    #[argh(switch)]
+    as_daemon: bool,
     /// the host, such as node-1
     #[argh(positional)]
     host: String,
@@ -129,7 +132,10 @@ impl Exec {
         let lab = jaco_lab::Lab::attach(&self.name)?;
         let mut args = self.command.iter().skip_while(|word| *word == "--");
         let program = args.next().context("the command is missing")?;
-        let error = lab.host(&self.host)?.command(program).args(args).exec();
+        let host = lab.host(&self.host)?;
+        let mut command =
+            if self.as_daemon { host.service_command(program)? } else { host.command(program) };
+        let error = command.args(args).exec();
         Err(error).with_context(|| format!("cannot run {program}"))
     }
 }

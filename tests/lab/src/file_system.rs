@@ -1,0 +1,109 @@
+//! Gives each host a mount namespace with its own `/home`, `/root`, `/srv` and `/dev/shm`.
+//!
+//! The first three are stored in the host's data directory. All other paths are the machine's, so a
+//! temporary directory is the same on every host. Mounts made inside, such as the engine's, are not
+//! visible outside.
+
+use std::env;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::artifacts::WORKSPACE;
+use crate::host::{Host, enter};
+use crate::layout::{HostLayout, LAB_DIRECTORIES};
+use crate::run::run;
+
+/// The directories that each host has for itself, with their modes on Debian.
+const PRIVATE: [(&str, u32); 3] = [("home", 0o755), ("root", 0o700), ("srv", 0o755)];
+
+/// Unmounts everything below the given directories. Errors are ignored because nested mounts
+/// disappear with their parent.
+const UNMOUNT_BELOW: &str = r#"
+points=
+while read -r _ point _; do
+    for parent; do
+        case $point in "$parent" | "$parent"/*) points="$point $points" ;; esac
+    done
+done </proc/self/mounts
+test -z "$points" || umount --lazy $points 2>/dev/null || true
+"#;
+
+/// Mounts `$2` over the directory `$3`, by way of the empty directory `$1`. The remaining arguments
+/// are directories below `$3` that stay visible.
+const COVER: &str = r#"
+stage=$1 source=$2 target=$3; shift 3
+mkdir -p "$stage" "$target"
+mount --bind "$source" "$stage"
+for kept; do
+    mkdir -p "$stage${kept#"$target"}"
+    mount --bind "$kept" "$stage${kept#"$target"}"
+done
+mount --move "$stage" "$target"
+"#;
+
+/// udev lets everybody open the TUN device, but not every machine has udev.
+const DEVICES: &str = "
+mount -t tmpfs -o mode=1777 shm /dev/shm
+mkdir -p /dev/net
+mount -t tmpfs -o mode=755 net /dev/net
+mknod -m 666 /dev/net/tun c 10 200
+";
+
+impl Host {
+    /// Returns the path under which the caller reaches the host's absolute path `inside`.
+    #[must_use]
+    pub fn path(&self, inside: impl AsRef<Path>) -> PathBuf {
+        let inside = inside.as_ref();
+        let relative = inside.strip_prefix("/").unwrap_or(inside);
+        let is_private = PRIVATE.iter().any(|(name, _)| relative.starts_with(name));
+        if is_private { self.layout.private_root().join(relative) } else { inside.to_owned() }
+    }
+}
+
+/// Makes the host's mount namespace. Its other namespaces must exist.
+pub(crate) fn create(host: &HostLayout) -> Result<()> {
+    let directory = host.mount_directory();
+    fs::create_dir_all(&directory)?;
+    // A mount namespace can be bound only to a file on a mount that does not propagate.
+    run(Command::new("mount").args(["--bind", "--make-private"]).args([&directory, &directory]))?;
+    fs::write(host.mount_namespace(), "")?;
+    // The namespace's copies of lab mounts would outlive their labs.
+    run(Command::new("unshare")
+        .arg(format!("--mount={}", host.mount_namespace().display()))
+        .args(["--propagation", "slave", "sh", "-ec", &format!("{UNMOUNT_BELOW}{DEVICES}"), "sh"])
+        .args(LAB_DIRECTORIES))?;
+    let shared = shared_directories(host)?;
+    for (name, mode) in PRIVATE {
+        let (source, target) = (host.private_root().join(name), Path::new("/").join(name));
+        fs::create_dir_all(host.private_root())?;
+        DirBuilder::new().mode(mode).create(&source)?;
+        let kept = shared.iter().filter(|path| path.starts_with(&target));
+        let mut cover = enter(host, "sh");
+        cover.args(["-ec", COVER, "sh"]).args([&directory.join("stage"), &source, &target]);
+        run(cover.args(kept)).with_context(|| format!("{}: its own /{name}", host.name))?;
+    }
+    Ok(())
+}
+
+/// Returns the directories that every host must see, wherever they are: the sources, the built
+/// programs, temporary files and the lab's data.
+fn shared_directories(host: &HostLayout) -> Result<Vec<PathBuf>> {
+    let program = env::current_exe()?;
+    let target = program.ancestors().find(|path| path.join("CACHEDIR.TAG").is_file());
+    let mut all = vec![WORKSPACE.into(), env::current_dir()?, env::temp_dir()];
+    all.extend([target, host.data_dir.parent()].into_iter().flatten().map(Path::to_owned));
+    let mut all: Vec<_> = all.iter().filter_map(|path| path.canonicalize().ok()).collect();
+    all.sort();
+    all.dedup_by(|inner, outer| inner.starts_with(outer));
+    Ok(all)
+}
+
+/// Removes what a loss of power would: the mounts below `directories`, and the files in memory.
+pub(crate) fn reset(host: &HostLayout, directories: &[PathBuf]) -> Result<()> {
+    let script = format!("{UNMOUNT_BELOW}find /dev/shm -mindepth 1 -delete");
+    run(enter(host, "sh").args(["-ec", &script, "sh"]).args(directories))
+}
