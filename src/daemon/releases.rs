@@ -1,13 +1,14 @@
-//! Compatibility tests that open data directories written by the first release.
+//! Compatibility tests that open data directories written by earlier releases.
 //!
-//! `tests/releases/a6b64f8` holds the data of a three-member cluster. The expected hashes were
-//! computed by that release and must never change. Values that do not occur in these logs are
-//! covered by `actors/state/testdata/level-1.golden`.
+//! `tests/releases` holds the data of a three-member cluster of each release. The expected hashes
+//! were computed by that release and must never change. Values that do not occur in these logs are
+//! covered by the golden files in `actors/state/testdata`.
 
 use super::boot::initial_state;
 use super::node_files::PeersFile;
+use futures_util::future::BoxFuture;
 use jaco_kit_core::{Core, Now};
-use jaco_model::NodeId;
+use jaco_model::{ContentId, Fault, NodeId};
 use jaco_peers::NodeFiles;
 use jaco_raft::{HostDisk, Loaded, Store};
 use jaco_raft_core::eraftpb::EntryType;
@@ -15,45 +16,59 @@ use jaco_raft_core::{Config, Effect, Input, RaftCore};
 use jaco_state::State;
 use jaco_wire::decode_snapshot;
 use jaco_wiring::{EffectRouter, Io, LocalMember, RouterInit, Step, decode, encode, encode_state};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 use tempfile::TempDir;
+use tokio::sync::watch;
 
-/// Hash of the state after the last entry.
-const STATE_HASH: &str = "e2b73eeeb4289e499904033bab8ab91b7e785b5ec8288e0a578cea76e72b00ed";
+/// The data of one release.
+struct Release {
+    commit: &'static str,
+    level: u32,
+    /// The index of the last entry, and the hash of the state after it.
+    last: (u64, &'static str),
+}
 
-/// Container spec hashes by revision and service.
-const SPEC_HASHES: &str = "\
-hello r1 store 5b484b8b19d2ae986aa05d9597d81bc40fd9ed557e82f5deceb5e670f1e7eb7d
-hello r1 web b1fe12c5b6bd6653aad6b447c7a3c6680ee95dfd416f51ccc8cd5421ba090734
-hello r2 store 5b484b8b19d2ae986aa05d9597d81bc40fd9ed557e82f5deceb5e670f1e7eb7d
-hello r2 web 5cb544614443bb180219c3d5ae15b308a81de731b9280deb8a6bf80a6be5e789
-hello r3 store 5b484b8b19d2ae986aa05d9597d81bc40fd9ed557e82f5deceb5e670f1e7eb7d
-hello r3 web b1fe12c5b6bd6653aad6b447c7a3c6680ee95dfd416f51ccc8cd5421ba090734
-shop r1 api bd0217800ff5ed53ba0e21bf492481e917ae9631746ad5f091c96c335beb499e
-shop r1 db 10209f775843baa7de781e4fad388ff079d05f578ff2916c96b5c5293e0fed41
-shop r1 migrate 4a800628cc797d34dc9dc649184824caa356dca83c4a456c9eca6fc619091929
-shop r1 web 2265e10d184f5c93b20d84ee7f9e798076a20eaa1a82897cdd0fb045444d654b
-shop r1 worker 53a9c89e32f5edff0dc88e47e1273f27d1e45c544d8f4e7302218c82fa56985f
-site r1 each b00cbb3947e3b879dec8dd76a68690eabffe78587922ea35c28be05ed95b06df
-site r1 web 1fa395feb188dcbbe1efa1a4a86797bbc50e685f50794e69ed03e966d0a593fd
-";
+const FIRST: Release = Release {
+    commit: "a6b64f8",
+    level: 1,
+    last: (182, "e2b73eeeb4289e499904033bab8ab91b7e785b5ec8288e0a578cea76e72b00ed"),
+};
 
-/// Copies the data directories, because opening one modifies it.
-fn data_directories() -> [TempDir; 3] {
-    [1, 2, 3].map(|number| {
-        let home = tempfile::tempdir().unwrap();
-        let stored = format!("tests/releases/a6b64f8/node-{number}");
-        for part in ["node", "raft"] {
-            let (from, to) = (Path::new(env!("CARGO_MANIFEST_DIR")), home.path().join(part));
-            std::fs::create_dir(&to).unwrap();
-            for file in std::fs::read_dir(from.join(&stored).join(part)).unwrap() {
-                let file = file.unwrap();
-                std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
-            }
-        }
-        home
-    })
+const SECOND: Release = Release {
+    commit: "1049ead8",
+    level: 5,
+    last: (179, "13268ad945de92ad09ee320f0ae5436fe02b6403ff2635b3d988706676465a77"),
+};
+
+impl Release {
+    fn path(&self, file: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(self.commit).join(file)
+    }
+
+    /// Copies the data directories, because opening one modifies it.
+    fn data_directories(&self) -> [TempDir; 3] {
+        [1, 2, 3].map(|number| {
+            let home = tempfile::tempdir().unwrap();
+            let stored = self.path(&format!("node-{number}/."));
+            assert!(
+                Command::new("cp")
+                    .arg("-r")
+                    .args([&stored, home.path()])
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+            home
+        })
+    }
+}
+
+/// Returns each member of each release.
+fn members() -> impl Iterator<Item = (&'static Release, TempDir)> {
+    [&FIRST, &SECOND].into_iter().flat_map(|it| it.data_directories().map(|home| (it, home)))
 }
 
 fn open(home: &TempDir) -> Loaded {
@@ -106,14 +121,15 @@ fn spec_hashes(state: &State) -> String {
 
 #[test]
 fn every_member_has_the_state_that_it_had() {
-    for home in data_directories() {
+    for (release, home) in members() {
         let state = replay(open(&home));
         state.check().unwrap();
-        assert_eq!(spec_hashes(&state), SPEC_HASHES, "an upgrade would replace containers");
+        let hashes = std::fs::read_to_string(release.path("spec-hashes.txt")).unwrap();
+        assert_eq!(spec_hashes(&state), hashes, "an upgrade would replace containers");
         let hash: String = state.hash().iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(
             (state.applied_index, hash.as_str()),
-            (182, STATE_HASH),
+            release.last,
             "members of the release would fence those of this version"
         );
     }
@@ -121,7 +137,7 @@ fn every_member_has_the_state_that_it_had() {
 
 #[test]
 fn every_member_knows_itself_and_the_others() {
-    for home in data_directories() {
+    for (_, home) in members() {
         let marker = open(&home).marker;
         let identity = NodeFiles::read(home.path()).unwrap().unwrap().identity().unwrap();
         assert_eq!(identity.id().node_id.as_str(), marker.node_id);
@@ -131,15 +147,15 @@ fn every_member_knows_itself_and_the_others() {
     }
 }
 
-/// In a mixed cluster, members on the first release must be able to read all new data.
+/// In a mixed cluster, members on an earlier release must be able to read all new data.
 #[test]
 fn entries_and_snapshots_are_written_as_they_were() {
-    for home in data_directories() {
+    for (release, home) in members() {
         let loaded = open(&home);
         for entry in &loaded.durable.entries {
             let is_command = entry.entry_type == EntryType::EntryNormal as i32;
             if is_command && !entry.data.is_empty() {
-                let again = encode(&decode(&entry.data).unwrap(), 1).unwrap();
+                let again = encode(&decode(&entry.data).unwrap(), release.level).unwrap();
                 assert_eq!(String::from_utf8_lossy(&again), String::from_utf8_lossy(&entry.data));
             }
         }
@@ -149,5 +165,52 @@ fn entries_and_snapshots_are_written_as_they_were() {
             (decode_snapshot(&again).unwrap(), decode_snapshot(&loaded.snapshot).unwrap());
         assert_eq!(again.header, stored.header);
         assert!(again.sections == stored.sections, "a section differs");
+    }
+}
+
+/// A member without peers, so that it can read only what is on its own disk.
+struct Alone(watch::Sender<Arc<State>>);
+
+impl jaco_content::Cluster for Alone {
+    fn me(&self) -> Option<NodeId> {
+        None
+    }
+
+    fn states(&self) -> watch::Receiver<Arc<State>> {
+        self.0.subscribe()
+    }
+
+    fn propose(&self, _: jaco_model::command::Command) -> BoxFuture<'static, Result<(), Fault>> {
+        unreachable!("reading writes nothing");
+    }
+
+    fn call(
+        &self,
+        _: &NodeId,
+        _: Vec<u8>,
+        _: Duration,
+    ) -> BoxFuture<'static, Result<Vec<u8>, Fault>> {
+        unreachable!("every member has all content");
+    }
+}
+
+#[tokio::test]
+async fn every_member_opens_its_content_store() {
+    for home in SECOND.data_directories() {
+        let alone = Alone(watch::Sender::new(Arc::new(replay(open(&home)))));
+        let store = jaco_content::Store::new(alone, home.path(), home.path());
+        let mut all = Vec::new();
+        for index in std::fs::read_dir(home.path().join("content/indexes")).unwrap() {
+            let id = ContentId::new(index.unwrap().file_name().into_string().unwrap());
+            let content = store.read(id, usize::MAX).await.unwrap();
+            all.push(String::from_utf8_lossy(&content).into_owned());
+        }
+        for value in ["canary-token-1", "canary-token-2", "welcome", "canary-registry-9042"] {
+            assert!(all.iter().any(|content| content.trim_end() == value), "{value} is missing");
+        }
+        // Members of the archives of the project's files and of the image.
+        for file in ["index.html", "manifest.json"] {
+            assert!(all.iter().any(|content| content.contains(file)), "{file} is missing");
+        }
     }
 }

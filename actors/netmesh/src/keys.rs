@@ -104,12 +104,15 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_the_first_release_is_read() {
-        let home =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases/a6b64f8/node-1");
-        // The public key that its peers recorded.
-        let public = "A3YIR8Sw5FJRmmuYxgxxY0lPWCLAN7ZhG5o/RbxRChU=";
-        assert_eq!(KeyPair::read(&home).unwrap().public.to_string(), public);
+    fn keys_of_earlier_releases_are_read() {
+        let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases");
+        // The public keys that their peers recorded.
+        for (home, public) in [
+            ("a6b64f8/node-1", "A3YIR8Sw5FJRmmuYxgxxY0lPWCLAN7ZhG5o/RbxRChU="),
+            ("1049ead8/node-1", "ICxlKp2VgZU8isf6tguAD2IkKM9AE5sRzhWrCkpk/2A="),
+        ] {
+            assert_eq!(KeyPair::read(&releases.join(home)).unwrap().public.to_string(), public);
+        }
     }
 
     #[test]
