@@ -5,7 +5,7 @@ use jaco_model::view::VersionView;
 /// The version line, such as `v0.1.0`.
 pub(crate) const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
-/// Returns version, commit and build date. The last two are `unknown` outside a git checkout.
+/// Returns version, commit and build date. `cargo xtask dist` sets the last two.
 pub(crate) fn view() -> VersionView {
     VersionView {
         version: VERSION.to_owned(),

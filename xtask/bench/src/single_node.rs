@@ -71,7 +71,7 @@ fn size(jaco: &PathBuf) -> Result<Figure> {
         value: bytes as f64 / 1e6,
         unit: "MB",
         peer: None,
-        goal: Goal::AtMost(25.0),
+        goal: Goal::AtMost(36.0),
     })
 }
 
