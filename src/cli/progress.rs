@@ -185,7 +185,7 @@ impl Display {
 fn line(service: &ServiceProgress) -> String {
     let ServiceProgress { name, wanted, running, failed, doing } = service;
     // Old replicas keep serving until they are replaced, so "running" would be misleading.
-    let replaced = doing.iter().any(|what| what.ends_with("to be replaced"));
+    let replaced = doing.iter().any(|what| what.contains("to be replaced"));
     let verb = if replaced { "updated" } else { "running" };
     let mut text = format!("  {name} {running}/{wanted} {verb}");
     if *failed > 0 {

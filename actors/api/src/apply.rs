@@ -31,6 +31,7 @@ pub(crate) async fn apply(
 ) -> ApiResult<HttpResponse> {
     let wanted: ApplyRequest = parse_body(&bytes)?;
     let started = api.backend.now();
+    api.require_majority().await?;
     let Prepared { state, mut command, pins, mut warnings } =
         prepare(&api, wanted.documents, wanted.resolve_image).await?;
     if wanted.no_rollback {

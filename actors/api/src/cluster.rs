@@ -31,7 +31,8 @@ pub(crate) async fn inspect(api: Data<Api>) -> ApiResult<HttpResponse> {
     let contacts = api.backend.peer_reachability();
     let features = features(&state, api.backend.raises_level());
     let view = cluster_view(&state, leader.as_ref(), &contacts);
-    let view = ClusterView { free_bind_paths, requires_label, features: Some(features), ..view };
+    let (features, warnings) = (Some(features), api.missing_leader().into_iter().collect());
+    let view = ClusterView { free_bind_paths, requires_label, features, warnings, ..view };
     Ok(HttpResponse::Ok().json(view))
 }
 
@@ -94,6 +95,7 @@ fn cluster_view(
         free_bind_paths: Vec::new(),
         requires_label: false,
         features: None,
+        warnings: Vec::new(),
     }
 }
 

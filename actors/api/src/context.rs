@@ -37,6 +37,40 @@ impl Api {
         self.state()
     }
 
+    /// Returns `quorum_lost` or `no_leader` if this node has no contact with a leader.
+    pub(crate) fn missing_leader(&self) -> Option<Fault> {
+        let Membership::Member { leader, .. } = self.backend.membership().borrow().clone() else {
+            return None;
+        };
+        // A node that does not vote keeps the name of an unreachable leader indefinitely.
+        let suspects = self.backend.peer_reachability().suspects;
+        if leader.is_some_and(|leader| !suspects.contains(&leader)) {
+            return None;
+        }
+        let state = self.backend.state().borrow().clone();
+        Some(match state.reaches_majority(&suspects) {
+            true => Fault::new(ErrorCode::NoLeader, "this node has no contact with a leader"),
+            false => state.quorum_lost(&suspects),
+        })
+    }
+
+    /// Returns `state` as it may be shown to users, and the reason if it may be out of date.
+    pub(crate) fn shown(&self, state: Arc<State>) -> (Arc<State>, Option<Fault>) {
+        let Some(cause) = self.missing_leader() else { return (state, None) };
+        let suspects = self.backend.peer_reachability().suspects;
+        (Arc::new(state.without_leader(&cause, &suspects)), Some(cause))
+    }
+
+    /// Fails if no change can be committed. Call it before work on other nodes, whose errors would
+    /// hide this cause.
+    pub(crate) async fn require_majority(&self) -> ApiResult<()> {
+        match self.missing_leader() {
+            Some(fault) if fault.code == ErrorCode::QuorumLost => Err(fault.into()),
+            Some(_) => self.read(true).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
     /// Fails unless this daemon is a member of a cluster and has replayed its log.
     pub(crate) fn require_member(&self) -> ApiResult<()> {
         match &*self.backend.membership().borrow() {

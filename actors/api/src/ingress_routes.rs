@@ -65,7 +65,7 @@ fn routed<'a>(state: &'a State, of: Option<&DeploymentName>) -> Vec<DeploymentRo
 
 fn row(state: &State, spec: &DeploymentSpec, route: &RouteSpec) -> RouteRow {
     let upstreams = upstreams(state, spec, route);
-    let is_ready = |one: &&&Instance| jaco_state::shown_state(state, one).is_ready();
+    let is_ready = |one: &&&Instance| jaco_state::assess_instance(state, one).0.is_ready();
     let ready = upstreams.iter().filter(is_ready).count();
     RouteRow {
         domain: route.domain.clone(),
@@ -87,7 +87,7 @@ fn entry(state: &State, spec: &DeploymentSpec, route: &RouteSpec, owner: &str) -
             replica: instance.id.replica.to_string(),
             ip: ip.clone(),
             address: ip,
-            state: jaco_state::shown_state(state, instance).as_str().to_owned(),
+            state: jaco_state::assess_instance(state, instance).0.as_str().to_owned(),
         }
     });
     RouteEntry {

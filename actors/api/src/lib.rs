@@ -38,6 +38,7 @@ mod networks;
 mod nodes;
 mod openapi;
 mod pins;
+mod progress;
 mod project;
 mod registries;
 mod replicas;

@@ -7,14 +7,14 @@ use crate::target::{Target, find_deployment, suggest};
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data, Path, Query};
 use jaco_model::command::{Command, Reply};
-use jaco_model::entity::{Instance, Replica, Slot, Transition};
+use jaco_model::entity::{Instance, InstanceState, Replica, Slot, Transition};
 use jaco_model::spec::{Condition, PortSpec, Protocol, ServiceSpec};
 use jaco_model::view::{
     DependencyView, PlacementView, ReplicaDetail, ReplicaRow, RestartRequest, RestartedView,
     TransitionView,
 };
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::State;
+use jaco_state::{State, assess, assess_instance};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ impl ReplicasQuery {
 
 /// `GET /v1/replicas`
 pub(crate) async fn list(api: Data<Api>, query: Query<ReplicasQuery>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
+    let (state, _) = api.shown(api.state()?);
     if let Some(deployment) = &query.deployment {
         find_deployment(&state, deployment)?;
     }
@@ -57,7 +57,7 @@ pub(crate) async fn list(api: Data<Api>, query: Query<ReplicasQuery>) -> ApiResu
 
 /// `GET /v1/replicas/{id}`: a replica by id, or one of its instances.
 pub(crate) async fn inspect(api: Data<Api>, id: Path<String>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
+    let (state, _) = api.shown(api.state()?);
     let by_instance = id.parse::<jaco_model::InstanceId>().ok();
     let replica = state.replicas.get(id.as_str()).or_else(|| {
         by_instance.as_ref().and_then(|instance| state.replicas.get(&instance.replica))
@@ -67,7 +67,7 @@ pub(crate) async fn inspect(api: Data<Api>, id: Path<String>) -> ApiResult<HttpR
         state.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past).collect();
     let shown = match by_instance.filter(|instance| *instance.replica.as_str() != *id.as_str()) {
         Some(wanted) => instances.iter().find(|instance| instance.id == wanted).copied(),
-        None => jaco_state::shown_instance(&state, replica).map(AsRef::as_ref),
+        None => assess(&state, replica).instance,
     };
     Ok(HttpResponse::Ok().json(detail(&state, replica, shown)))
 }
@@ -160,8 +160,15 @@ fn no_such_replica(state: &State, id: &str) -> ApiError {
 
 fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
     let status = &instance.status;
-    let shown = jaco_state::shown_state(state, instance);
-    let (code, message, details) = reason(jaco_state::shown_fault(state, instance).as_ref());
+    let (shown, verdict) = assess_instance(state, instance);
+    let slot = state.replicas.get(&instance.id.replica).map(|replica| assess(state, replica));
+    let slot = slot.filter(|it| it.instance.is_some_and(|shown| shown.id == instance.id));
+    // An instance without an error of its own shows the reason why it is not replaced.
+    let fault = verdict.reason().or(status.fault.as_ref()).or_else(|| slot.as_ref()?.obstacle());
+    let (code, message, details) = reason(fault);
+    // The time of a restart is reported only with the next change, so use that of the transition.
+    let restarted =
+        (shown == InstanceState::Starting && status.restarts > 0).then_some(status.since);
     ReplicaRow {
         id: instance.id.replica.to_string(),
         deployment: instance.deployment.to_string(),
@@ -178,7 +185,7 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
         code,
         message,
         details,
-        started_at: status.started_at.map(rfc3339),
+        started_at: status.started_at.max(restarted).map(rfc3339),
         last_health_at: status.last_health_at.map(rfc3339),
         instance: instance.id.to_string(),
         generation: instance.id.generation.0,
@@ -190,7 +197,7 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
 
 /// The row of a slot that has no instance.
 fn waiting_row(state: &State, replica: &Replica) -> ReplicaRow {
-    let (code, message, details) = reason(replica.waiting.as_ref());
+    let (code, message, details) = reason(assess(state, replica).verdict.reason());
     let record = state.current(&replica.deployment);
     let service = record.and_then(|record| record.spec.services.get(&replica.service));
     ReplicaRow {

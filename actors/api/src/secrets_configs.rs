@@ -124,6 +124,7 @@ async fn accept(api: &Api, bytes: &Bytes) -> ApiResult<ObjectRequest> {
         .with("limit", OBJECT_MAX)
         .into());
     }
+    api.require_majority().await?;
     store.replicate(&request.content).await?;
     Ok(request)
 }

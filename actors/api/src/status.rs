@@ -2,7 +2,7 @@
 
 use crate::context::Api;
 use crate::response::ApiResult;
-use crate::stream::{ndjson, next_state};
+use crate::stream::{POLL_EVERY, ndjson, next_state_within};
 use crate::target::Target;
 use crate::{certificates, ingress_routes, replicas};
 use actix_web::HttpResponse;
@@ -12,6 +12,7 @@ use jaco_model::entity::{Deployment, RolloutState};
 use jaco_model::view::{DeploymentRow, RolloutView, StatusView};
 use jaco_state::State;
 use serde::Deserialize;
+use std::sync::Arc;
 
 /// Query of `GET /v1/status`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -30,7 +31,7 @@ pub(crate) struct StatusQuery {
 pub(crate) async fn status(api: Data<Api>, query: Query<StatusQuery>) -> ApiResult<HttpResponse> {
     let state = api.read(query.consistent).await?;
     let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
-    let view = status_view(&state, target.as_ref(), query.all, &api);
+    let view = status_view(state, target.as_ref(), query.all, &api);
     if !query.watch {
         return Ok(HttpResponse::Ok().json(view));
     }
@@ -41,11 +42,11 @@ pub(crate) async fn status(api: Data<Api>, query: Query<StatusQuery>) -> ApiResu
         async move {
             loop {
                 let state = states.borrow_and_update().clone();
-                let view = status_view(&state, target.as_ref(), all, &api);
+                let view = status_view(state, target.as_ref(), all, &api);
                 if last.as_ref() != Some(&view) {
                     return Some((view.clone(), (states, Some(view))));
                 }
-                next_state(&mut states).await?;
+                next_state_within(&mut states, POLL_EVERY).await?;
             }
         }
     });
@@ -53,7 +54,9 @@ pub(crate) async fn status(api: Data<Api>, query: Query<StatusQuery>) -> ApiResu
 }
 
 /// The status of everything, or of a target.
-fn status_view(state: &State, target: Option<&Target>, all: bool, api: &Api) -> StatusView {
+fn status_view(state: Arc<State>, target: Option<&Target>, all: bool, api: &Api) -> StatusView {
+    let (state, stale) = api.shown(state);
+    let state = &*state;
     let of = target.and_then(|target| target.deployment(state));
     let wanted = |deployment: &Deployment| {
         target.is_none_or(|t| t.deployment(state).as_ref() == Some(&deployment.name))
@@ -64,6 +67,7 @@ fn status_view(state: &State, target: Option<&Target>, all: bool, api: &Api) -> 
         replicas: replicas::rows(state, target, all),
         routes: ingress_routes::rows(state, of.as_ref()),
         certs: certificates::rows(state, of.as_ref(), &api.certificate_cache, api.backend.now()),
+        warnings: stale.into_iter().collect(),
     }
 }
 

@@ -32,3 +32,14 @@ pub(crate) async fn next_state(states: &mut watch::Receiver<Arc<State>>) -> Opti
     tokio::time::sleep(Duration::from_millis(200)).await;
     Some(())
 }
+
+/// Interval at which a stream looks at what is not in the state, such as the loss of the leader.
+pub(crate) const POLL_EVERY: Duration = Duration::from_secs(1);
+
+/// Like [`next_state`], but waits for at most `limit`.
+pub(crate) async fn next_state_within(
+    states: &mut watch::Receiver<Arc<State>>,
+    limit: Duration,
+) -> Option<()> {
+    tokio::time::timeout(limit, next_state(states)).await.unwrap_or(Some(()))
+}

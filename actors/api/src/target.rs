@@ -88,7 +88,7 @@ pub(crate) fn find_deployment(state: &State, name: &str) -> Result<DeploymentNam
 }
 
 /// A service of the deployment's current revision, or one that still has replicas.
-fn find_service(
+pub(crate) fn find_service(
     state: &State,
     deployment: &DeploymentName,
     name: &str,

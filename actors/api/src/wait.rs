@@ -2,22 +2,19 @@
 
 use crate::context::Api;
 use crate::deployments::status_name;
+use crate::progress::service_progress;
 use crate::response::ApiResult;
-use crate::stream::{ndjson, next_state};
-use crate::target::find_deployment;
+use crate::stream::{POLL_EVERY, ndjson, next_state_within};
+use crate::target::{find_deployment, find_service};
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Path, Query};
 use futures_util::stream;
 use jaco_kit::Clock;
-use jaco_model::entity::{
-    Deployment, Desired, InstanceState, Replica, RevisionStatus, RolloutState,
-};
-use jaco_model::spec::ServiceSpec;
+use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
 use jaco_model::view::{Progress, ServiceProgress, WaitFor};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
-use jaco_state::State;
+use jaco_state::{Goal, State};
 use serde::Deserialize;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -48,11 +45,14 @@ pub(crate) async fn wait(
         Err(_) if query.goal == WaitFor::Deleted => DeploymentName::new(name.as_str()),
         known => known?,
     };
+    let service = query.service.as_deref().filter(|_| query.goal != WaitFor::Deleted);
+    let service = service.map(|service| find_service(&state, &name, service)).transpose()?;
     let current = state.deployments.get(&name).map(|deployment| deployment.revision);
     let watcher = Watcher {
         revision: query.revision.map(Revision).or(current).unwrap_or_default(),
         clock: Clock::new(),
         name,
+        service,
         query,
         api: api.clone(),
         rolled_back: None,
@@ -63,6 +63,7 @@ pub(crate) async fn wait(
 /// Follows one change of one deployment.
 struct Watcher {
     name: DeploymentName,
+    service: Option<ServiceName>,
     revision: Revision,
     query: WaitQuery,
     clock: Clock,
@@ -87,7 +88,7 @@ impl Watcher {
             let (mut watcher, mut states, mut last) = following?;
             loop {
                 let state = states.borrow_and_update().clone();
-                match watcher.check(&state) {
+                match watcher.check(state).await {
                     Check::End(progress) => return Some((progress, None)),
                     Check::Step(progress) if last.as_ref() != Some(&progress) => {
                         last = Some(progress.clone());
@@ -95,22 +96,10 @@ impl Watcher {
                     }
                     Check::Step(_) => {}
                 }
-                watcher.wait_for_change(&mut states).await?;
+                let limit = watcher.time_left().map_or(POLL_EVERY, |left| left.min(POLL_EVERY));
+                next_state_within(&mut states, limit).await?;
             }
         })
-    }
-
-    /// Waits for a state change or the timeout, but at most 1 s: pull progress is not in the state
-    /// and has to be polled.
-    async fn wait_for_change(&self, states: &mut watch::Receiver<Arc<State>>) -> Option<()> {
-        let refresh = match self.time_left() {
-            Some(time_left) => time_left.min(Duration::from_secs(1)),
-            None => Duration::from_secs(1),
-        };
-        match tokio::time::timeout(refresh, next_state(states)).await {
-            Ok(changed) => changed,
-            Err(_) => Some(()),
-        }
     }
 
     /// Time left; `None` when there is no limit.
@@ -119,29 +108,53 @@ impl Watcher {
         Some(Duration::from_millis(limit.saturating_sub(self.clock.mono().0)))
     }
 
-    fn check(&mut self, state: &State) -> Check {
+    fn goal(&self) -> Goal<'_> {
+        Goal { deployment: &self.name, service: self.service.as_ref(), condition: self.query.goal }
+    }
+
+    /// Returns the state to judge, and the reason if it may be out of date. A goal that seems
+    /// reached is checked again after a linearizable read, which fails without a majority.
+    async fn confirm(&self, state: Arc<State>) -> (Arc<State>, Option<Fault>) {
+        if self.query.goal == WaitFor::Deleted || !self.goal().is_reached(&state) {
+            return self.api.shown(state);
+        }
+        match self.api.backend.read().await {
+            Ok(_) => (self.api.backend.state().borrow().clone(), None),
+            Err(fault) => {
+                let (state, stale) = self.api.shown(state);
+                (state, stale.or(Some(fault)))
+            }
+        }
+    }
+
+    async fn check(&mut self, state: Arc<State>) -> Check {
+        let (state, stale) = self.confirm(state).await;
+        let state = &*state;
         let Some(deployment) = state.deployments.get(&self.name) else {
             return Check::End(self.deleted());
         };
         let status = status_name(state, &deployment.name);
-        let services = self.services(state, deployment);
-        if let Some(error) = self.failure(state, deployment) {
-            return Check::End(self.ended(error, status, deployment, services));
-        }
-        if self.reached(state, &services) {
-            let revision = deployment.revision.0;
-            return Check::End(match self.rolled_back.take() {
-                Some(error) => self.ended(error, status, deployment, services),
-                None => Progress::Reached { state: status.clone(), status, revision, services },
-            });
+        let services = service_progress(&self.api, state, self.goal(), stale.as_ref());
+        if stale.is_none() {
+            if let Some(error) = self.failure(state, deployment) {
+                return Check::End(self.ended(error, status, deployment, services));
+            }
+            if self.goal().is_reached(state) {
+                let revision = deployment.revision.0;
+                return Check::End(match self.rolled_back.take() {
+                    Some(error) => self.ended(error, status, deployment, services),
+                    None => Progress::Reached { state: status.clone(), status, revision, services },
+                });
+            }
+            if let Some(error) = self.goal().failure(state) {
+                let error = self.rolled_back.take().unwrap_or(error);
+                return Check::End(self.ended(error, status, deployment, services));
+            }
         }
         if self.time_left() == Some(Duration::ZERO) {
-            return Check::End(self.ended(
-                self.timeout_fault(&services),
-                status,
-                deployment,
-                services,
-            ));
+            let error =
+                self.timeout_fault(&services, stale.or_else(|| self.goal().obstacle(state)));
+            return Check::End(self.ended(error, status, deployment, services));
         }
         Check::Step(Progress::Step { state: status.clone(), status, services })
     }
@@ -173,7 +186,7 @@ impl Watcher {
         Progress::Ended { error, state, status, revision, restored_revision, services }
     }
 
-    /// Returns an error if the goal can no longer be reached.
+    /// Returns an error if the change that is followed has stopped or was replaced.
     fn failure(&mut self, state: &State, deployment: &Deployment) -> Option<Fault> {
         if self.query.goal == WaitFor::Deleted {
             return None;
@@ -190,7 +203,7 @@ impl Watcher {
             rollout.deployment == self.name
                 && rollout.to == self.revision
                 && rollout.state == RolloutState::Paused
-                && self.wants(&rollout.service)
+                && self.service.as_ref().is_none_or(|wanted| *wanted == rollout.service)
         });
         let rollout = paused.next()?;
         let reason = rollout.reason.as_ref().map(Fault::to_string).unwrap_or_default();
@@ -227,7 +240,7 @@ impl Watcher {
         Some(Fault::new(ErrorCode::Conflict, message).with("operation", "apply"))
     }
 
-    fn timeout_fault(&self, services: &[ServiceProgress]) -> Fault {
+    fn timeout_fault(&self, services: &[ServiceProgress], obstacle: Option<Fault>) -> Fault {
         let waiting: Vec<String> = services
             .iter()
             .filter(|service| service.running < service.wanted)
@@ -235,79 +248,19 @@ impl Watcher {
             .collect();
         let waiting = if waiting.is_empty() { self.name.to_string() } else { waiting.join(", ") };
         let limit = jaco_model::Millis(self.query.timeout_ms);
-        let message = format!("timed out after {limit}; the change continues in the background");
-        Fault::new(ErrorCode::WaitTimeout, message).with("waiting_for", waiting)
-    }
-
-    fn wants(&self, service: &ServiceName) -> bool {
-        self.query.service.as_deref().is_none_or(|wanted| wanted == service.as_str())
-    }
-
-    fn reached(&self, state: &State, services: &[ServiceProgress]) -> bool {
-        match self.query.goal {
-            WaitFor::Active => jaco_state::is_converged(state, &self.name, self.revision),
-            WaitFor::Running | WaitFor::Healthy => services.iter().all(|s| s.running >= s.wanted),
-            WaitFor::Completed => {
-                let instances = state.instances.values().filter(|i| i.deployment == self.name);
-                let mut instances = instances.filter(|i| self.wants(&i.service)).peekable();
-                instances.peek().is_some()
-                    && instances.all(|i| i.status.state == InstanceState::Completed)
+        let fault = match obstacle {
+            Some(cause) => {
+                let message = format!("timed out after {limit}; {}", cause.message);
+                let details = cause.details;
+                Fault { code: ErrorCode::WaitTimeout, message, details }.with("code", cause.code)
             }
-            // Reached when the deployment is gone, which `check` sees first.
-            WaitFor::Deleted => false,
-        }
-    }
-
-    /// The progress of each service, sorted by name.
-    fn services(&self, state: &State, deployment: &Deployment) -> Vec<ServiceProgress> {
-        let Some(record) = state.current(&self.name) else { return Vec::new() };
-        let services = record.spec.services.values().filter(|service| self.wants(&service.name));
-        services.map(|service| self.progress(state, deployment, service)).collect()
-    }
-
-    /// Counts the replicas that are ready and up to date, and summarises the others.
-    fn progress(
-        &self,
-        state: &State,
-        deployment: &Deployment,
-        service: &ServiceSpec,
-    ) -> ServiceProgress {
-        let key = (deployment.name.clone(), service.name.clone());
-        let replicas: Vec<&Arc<Replica>> = state.replicas_of(&key).collect();
-        let wanted = jaco_state::wanted_count(state, deployment, service);
-        let mut view =
-            ServiceProgress { name: service.name.to_string(), wanted, ..Default::default() };
-        let mut doing: BTreeMap<String, u32> = BTreeMap::new();
-        for replica in replicas {
-            let instances = state.instances_of(&replica.id);
-            let newest = instances.max_by_key(|i| (i.desired == Desired::Run, i.id.generation));
-            let Some(instance) = newest else {
-                *doing.entry(pending_text(replica)).or_default() += 1;
-                continue;
-            };
-            let current = jaco_state::is_up_to_date(state, replica, instance);
-            match jaco_state::shown_state(state, instance) {
-                InstanceState::Running | InstanceState::Completed if current => view.running += 1,
-                InstanceState::Running => {
-                    *doing.entry("to be replaced".to_owned()).or_default() += 1
-                }
-                InstanceState::Failed => view.failed += 1,
-                other => {
-                    let host = jaco_state::host_of(state, &instance.node);
-                    let images =
-                        self.api.backend.images().ok().filter(|_| other == InstanceState::Pulling);
-                    let pull = images.and_then(|it| it.progress(instance));
-                    let pull = pull.map(|pull| format!(" ({pull})")).unwrap_or_default();
-                    let lost = other == InstanceState::Lost;
-                    let waits = replica.waiting.as_ref().filter(|_| lost);
-                    let waits = waits.map(|why| format!(" ({})", why.code)).unwrap_or_default();
-                    let text = format!("{} {host}{pull}{waits}", other.as_str());
-                    *doing.entry(text).or_default() += 1;
-                }
+            None => {
+                let message =
+                    format!("timed out after {limit}; the change continues in the background");
+                Fault::new(ErrorCode::WaitTimeout, message)
             }
-        }
-        view.doing = doing.into_iter().map(|(what, n)| format!("{n} {what}")).collect();
-        view
+        };
+        fault.with("waiting_for", waiting)
     }
 }
 
@@ -324,15 +277,4 @@ fn with_cause(state: &State, name: &DeploymentName, failed: Revision, fault: Fau
         }
     }
     fault
-}
-
-fn pending_text(replica: &Replica) -> String {
-    match &replica.waiting {
-        Some(fault) if fault.code == ErrorCode::Unschedulable => {
-            let nodes = fault.details.iter().take(3).map(|(node, why)| format!("; {node}: {why}"));
-            format!("pending ({}): {}{}", fault.code, fault.message, nodes.collect::<String>())
-        }
-        Some(fault) => format!("pending ({})", fault.code),
-        None => "pending".to_owned(),
-    }
 }

@@ -4,11 +4,26 @@ use crate::context::Api;
 use crate::response::ApiResult;
 use actix_web::HttpResponse;
 use actix_web::web::{Data, Query};
-use jaco_model::view::WhyQuestion;
+use jaco_model::Fault;
+use jaco_model::view::{WhyQuestion, WhyStep, WhyView};
 
 /// `GET /v1/why`
 pub(crate) async fn why(api: Data<Api>, question: Query<WhyQuestion>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let view = api.backend.why(state, question.into_inner()).await?;
+    let (state, stale) = api.shown(api.state()?);
+    let mut view = api.backend.why(state, question.into_inner()).await?;
+    if let Some(cause) = stale {
+        put_first(&mut view, &cause);
+    }
     Ok(HttpResponse::Ok().json(view))
+}
+
+/// Makes the missing leader the first broken step, because the others rest on an old state.
+fn put_first(view: &mut WhyView, cause: &Fault) {
+    let detail = format!("{}, so its state may be out of date", cause.message);
+    view.ok = false;
+    view.summary = format!("unknown beyond leader: {detail}");
+    let hint = cause.detail("hint").unwrap_or("try again in a few seconds, or on another node");
+    view.hint = Some(hint.to_owned());
+    let (step, source, code) = ("leader".to_owned(), "state".to_owned(), cause.code.to_string());
+    view.chain.insert(0, WhyStep { step, ok: false, ts: None, code: Some(code), detail, source });
 }

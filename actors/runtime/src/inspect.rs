@@ -95,7 +95,7 @@ fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
         timeout: or_default(check.timeout),
         failure_threshold: 1,
         success_threshold: 1,
-        start_period: Millis(0),
+        start_period: millis(check.start_period).unwrap_or_default(),
     })
 }
 

@@ -273,9 +273,12 @@ impl DryRun {
             .and_then(|old_instance| before.nodes.get(&old_instance.node));
         let host = host.map(|node| node.name.to_string());
         let replaced = change.old_instance.is_some() && change.to.is_some();
+        // The dry run ended before this replica's turn, because it or another one has no place.
+        let is_held_up = !replaced && !change.removed && self.is_outdated(&change);
         let action = match (&change.old_instance, &change.to) {
             _ if change.removed => "remove",
             (None, _) => "create",
+            (Some(_), None) if is_held_up => "recreate",
             (Some(_), None) => "keep",
             (Some(_), Some(_)) if change.to == host => "recreate",
             (Some(_), Some(_)) => "move",
@@ -294,10 +297,21 @@ impl DryRun {
             host: if change.old_instance.is_some() { host } else { change.to.clone() },
             to_host: change.to.clone().filter(|_| action == "move"),
             order: replaced.then(|| order.to_owned()),
-            step: change.step,
-            reasons: if replaced { self.reasons(before, &change) } else { Vec::new() },
+            step: if is_held_up { self.n_passes + 1 } else { change.step },
+            reasons: if replaced || is_held_up {
+                self.reasons(before, &change)
+            } else {
+                Vec::new()
+            },
             expected_downtime_seconds: known.then_some(0.0),
         }
+    }
+
+    fn is_outdated(&self, change: &ReplicaChange) -> bool {
+        change.old_instance.as_ref().is_some_and(|old| {
+            let replica = self.state.replicas.get(&old.id.replica);
+            replica.is_some_and(|replica| !jaco_state::is_up_to_date(&self.state, replica, old))
+        })
     }
 
     fn reasons(&self, before: &State, change: &ReplicaChange) -> Vec<String> {

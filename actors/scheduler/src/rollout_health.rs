@@ -163,7 +163,12 @@ pub(crate) fn other_services_starting(state: &State, instance: &Instance) -> boo
         let key = (instance.deployment.clone(), other);
         state.instances_of_service(&key).any(|it| {
             let is_starting = matches!(Phase::of(&it.status), Phase::Preparing | Phase::Starting);
-            is_starting && it.status.fault.is_none() && is_alive(state, &it.node)
+            // A check that fails before the start limit may still pass.
+            let may_start =
+                it.status.fault.as_ref().is_none_or(|fault| {
+                    fault.code == ErrorCode::Unhealthy && it.status.restarts == 0
+                });
+            is_starting && may_start && is_alive(state, &it.node)
         })
     })
 }

@@ -10,6 +10,10 @@ pub enum InjectedBug {
     ReusableJoinToken,
     /// Stored results are ignored, so a retry is applied again.
     NoDeduplication,
+    /// A server that exited with code 0 counts as a finished job.
+    CompletedServers,
+    /// Every replica that has not started counts as making progress.
+    AlwaysInProgress,
 }
 
 thread_local! {

@@ -33,9 +33,9 @@ pub use query::{
     deployment_dns_provider, deployment_status, domain_owner, eligible_nodes, host_of,
     is_converged, is_up_to_date, last_apply_at, last_failure, misplaced_replicas, needs_acme_sweep,
     next_preflight_at, order_allowed_at, reach_proof, route_of_path, routed_specs, routes_of_host,
-    shown_fault, shown_instance, shown_state, target_hash, ticket_secret, token_expires_at,
-    wanted_count,
+    shown_instance, shown_state, target_hash, ticket_secret, token_expires_at, wanted_count,
 };
+pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
 pub use record::{AuditLine, RequestRecord};
 pub use snapshot::{Section, SnapshotError};
 pub use state::{ServiceKey, State};

@@ -14,6 +14,8 @@ pub(crate) struct BrokenLink {
     pub(crate) code: String,
     pub(crate) detail: String,
     pub(crate) fix: String,
+    /// True if nothing has failed, and the step needs only time.
+    pub(crate) is_in_progress: bool,
 }
 
 impl BrokenLink {
@@ -22,7 +24,8 @@ impl BrokenLink {
         detail: impl Into<String>,
         fix: impl Into<String>,
     ) -> BrokenLink {
-        BrokenLink { code: code.to_string(), detail: detail.into(), fix: fix.into() }
+        let (code, detail, fix) = (code.to_string(), detail.into(), fix.into());
+        BrokenLink { code, detail, fix, is_in_progress: false }
     }
 
     /// Creates a broken link from an error. The error's own hint takes precedence over `fix`.
@@ -64,7 +67,7 @@ impl Chain {
             Err(broken) => {
                 if self.view.ok {
                     self.view.ok = false;
-                    let verdict = verdict(&broken.code, source);
+                    let verdict = verdict(&broken, source);
                     self.view.summary = format!("{verdict} {step}: {}", broken.detail);
                     self.view.hint = Some(broken.fix).filter(|fix| !fix.is_empty());
                 }
@@ -102,8 +105,9 @@ impl Chain {
 
 /// Classifies a broken link as a policy denial, work in progress, unknown, or a failure. Only the
 /// state defines policy; a node that drops traffic which the state allows has failed.
-fn verdict(code: &str, source: &str) -> &'static str {
-    match code {
+fn verdict(broken: &BrokenLink, source: &str) -> &'static str {
+    match broken.code.as_str() {
+        _ if broken.is_in_progress => "waiting at",
         "cross_scope" | "host" | "control" | "internal" if source == "state" => "denied at",
         "metadata" => "denied at",
         "pending" | "pulling" | "starting" | "updating" | "draining" => "waiting at",

@@ -1,4 +1,5 @@
-//! `jaco why`: explains the state of a replica, node, DNS name, network path, route or certificate.
+//! `jaco why`: explains the state of a deployment, replica, node, DNS name, network path, route or
+//! certificate.
 //!
 //! An explanation is a chain of links, one per check, ordered from cause to effect. It compares the
 //! replicated state with live facts from the nodes involved. [`Diagnosis::requests`] lists the
@@ -18,6 +19,7 @@ mod endpoint;
 
 mod address;
 mod cert;
+mod deployment;
 mod ingress;
 mod name;
 mod name_target;
@@ -62,6 +64,7 @@ impl Diagnosis {
         let state = &self.state;
         let mut requests = match &self.subject {
             Subject::Replica(slot) => replica::requests(state, slot),
+            Subject::Deployment(_) => BTreeMap::new(),
             Subject::Node(node) => node::requests(node),
             Subject::Name { name, from } => name::requests(state, name, from),
             Subject::Path { from, to, .. } => path::requests(state, from, to),
@@ -92,6 +95,10 @@ impl Diagnosis {
                 let failure =
                     replica.map(|it| jaco_state::last_failure(&self.state, &it.deployment));
                 WhyView { failure: failure.unwrap_or_default(), ..replica::explain(cx, slot) }
+            }
+            Subject::Deployment(name) => {
+                let failure = jaco_state::last_failure(&self.state, name);
+                WhyView { failure, ..deployment::explain(cx, name) }
             }
             Subject::Node(node) => node::explain(cx, node),
             Subject::Name { name, from } => name::explain(cx, name, from),

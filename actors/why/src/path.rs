@@ -257,6 +257,10 @@ pub(crate) fn engine_link(cx: Context<'_>, chain: &mut Chain, step: &str, endpoi
             Err(BrokenLink::new(ErrorCode::DockerError, detail, fix))
         }
         (None, Some("running")) => Ok(format!("the engine reports that {name} is running")),
+        (None, Some("paused")) => {
+            let detail = format!("the engine reports that {name} is paused");
+            Err(BrokenLink::new("paused", detail, format!("run `docker unpause {name}` on {host}")))
+        }
         (None, Some(state)) => {
             let detail = format!("the engine reports that {name} is {state}");
             let fix = fix_for(ErrorCode::ContainerExited, &endpoint.instance.id.replica);

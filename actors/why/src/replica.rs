@@ -1,7 +1,8 @@
 //! `jaco why <replica>`: explains the state of a replica, from its manifest to its DNS record.
 //!
-//! manifest → scheduling → node → dependencies → isolation → pull → start → health → addresses →
-//! firewall → bridge → DNS. The first unfinished link is the replica's current stage.
+//! manifest → scheduling → node → engine → dependencies → isolation → pull → start → health →
+//! addresses → firewall → bridge → DNS → update. The replica's [`Verdict`] decides whether its
+//! current stage is in progress or broken.
 
 use crate::chain::{BrokenLink, Chain, Link, list};
 use crate::checks::Context;
@@ -11,8 +12,8 @@ use crate::path::engine_link;
 use crate::subject::Slot;
 use jaco_model::entity::{Desired, Instance, InstanceState, Replica};
 use jaco_model::view::WhyView;
-use jaco_model::{ErrorCode, Fault, NodeId, ReplicaId, WallMs};
-use jaco_state::State;
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, WallMs};
+use jaco_state::{State, Verdict, assess, assess_instance};
 use std::collections::BTreeMap;
 
 /// Requests facts from the replica's node.
@@ -38,28 +39,43 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     let Some(replica) = cx.state.replicas.get(&slot.replica) else { return chain.end("") };
     let instance = slot.instance(cx.state);
     manifest(cx, &mut chain, replica, instance);
+    let assessed = assess(cx.state, replica);
     let Some(instance) = instance else {
-        chain.add("scheduling", "state", waiting(replica));
+        chain.add("scheduling", "state", Err(waiting(replica, &assessed.verdict)));
         return chain.end("");
     };
     let (host, id) = (cx.host(&instance.node), &instance.id);
     let placed = format!("{id} was placed on {host}");
     chain.add_since("scheduling", "state", Some(instance.created_at), Ok(placed));
     cx.node_link(&mut chain, "node", &instance.node);
+    let (shown, verdict) = assess_instance(cx.state, instance);
+    let container = cx.facts(&instance.node).and_then(|facts| facts.container.as_ref());
+    let is_engine_silent = container.is_some_and(|it| it.unread.is_some()) && !shown.has_ended();
     let endpoint = Endpoint::of(cx.state, instance);
-    for stage in Stage::ALL {
-        let pull = cx.facts(&instance.node).and_then(|facts| facts.container.as_ref());
-        let pull = pull.and_then(|container| container.pull.clone());
-        let (since, link) = stage_link(cx, stage, replica, instance, pull);
-        if let Some(link) = link {
-            chain.add_since(stage.name(), "state", since, link);
+    if is_engine_silent {
+        engine_link(cx, &mut chain, "engine", &endpoint);
+    }
+    if let Some(fault) = verdict.obstacle().filter(|_| shown == InstanceState::Lost) {
+        let step = if fault.code == ErrorCode::DockerError { "engine" } else { "failover" };
+        if step != "engine" || !is_engine_silent {
+            chain.add(step, "state", Err(broken_by(fault, fault.message.clone(), &replica.id)));
         }
     }
-    if instance.status.state.has_process() {
+    // The last report of a lost replica says nothing about its stages.
+    if is_engine_silent || shown == InstanceState::Lost {
+        return chain.end("");
+    }
+    let pull = container.and_then(|container| container.pull.as_deref());
+    stages(cx, &mut chain, instance, &verdict, pull);
+    if shown.has_process() {
         engine_link(cx, &mut chain, "container", &endpoint);
         network(cx, &mut chain, &endpoint);
     }
-    chain.end(format!("{id} is {} on {host}", instance.status.state.as_str()))
+    if let Some(fault) = assessed.replacement.as_ref().and_then(Verdict::obstacle) {
+        let detail = format!("{id} is not replaced: {}", fault.message);
+        chain.add("update", "state", Err(broken_by(fault, detail, &replica.id)));
+    }
+    chain.end(format!("{id} is {} on {host}", shown.as_str()))
 }
 
 fn manifest(cx: Context<'_>, chain: &mut Chain, replica: &Replica, instance: Option<&Instance>) {
@@ -89,18 +105,41 @@ fn manifest(cx: Context<'_>, chain: &mut Chain, replica: &Replica, instance: Opt
     chain.add_since("manifest", "state", since, link);
 }
 
-fn waiting(replica: &Replica) -> Link {
-    let Some(fault) = &replica.waiting else {
-        let detail = "not scheduled yet; the leader places it within a second";
-        return Err(BrokenLink::new("pending", detail, "try again shortly"));
-    };
-    let reasons = fault.details.iter().filter(|(key, _)| *key != "hint");
-    let reasons: Vec<String> = reasons.map(|(key, why)| format!("{key}: {why}")).collect();
-    let detail = match reasons.is_empty() {
-        true => fault.message.clone(),
-        false => format!("{} ({})", fault.message, reasons.join("; ")),
-    };
-    Err(BrokenLink::of(fault, detail, fix_for(fault.code, &replica.id)))
+/// Explains a slot without an instance.
+fn waiting(replica: &Replica, verdict: &Verdict) -> BrokenLink {
+    match (verdict.obstacle(), verdict.reason()) {
+        (Some(fault), _) => {
+            // The message names only the first few nodes.
+            let is_new = |(key, why): &(&String, &String)| {
+                *key != "hint"
+                    && fault.code != ErrorCode::DependsOnUnmet
+                    && !fault.message.contains(&format!("{key}: {why}"))
+                    && !(fault.code == ErrorCode::VolumeWaiting && why.contains(&fault.message))
+            };
+            let others = fault.details.iter().filter(is_new);
+            let others: String = others.map(|(key, why)| format!("; {key}: {why}")).collect();
+            broken_by(fault, format!("{}{others}", fault.message), &replica.id)
+        }
+        (None, Some(awaited)) => {
+            in_progress(awaited.code, awaited.message.clone(), &replica.deployment)
+        }
+        (None, None) => in_progress("pending", "not scheduled yet", &replica.deployment),
+    }
+}
+
+/// Builds the link for an error that holds up a replica.
+pub(crate) fn broken_by(fault: &Fault, detail: String, replica: &ReplicaId) -> BrokenLink {
+    BrokenLink::of(fault, detail, fix_for(fault.code, replica))
+}
+
+/// Builds the link for a step that needs only time.
+pub(crate) fn in_progress(
+    code: impl ToString,
+    detail: impl Into<String>,
+    deployment: &DeploymentName,
+) -> BrokenLink {
+    let fix = format!("in progress; run `jaco wait {deployment}`");
+    BrokenLink { is_in_progress: true, ..BrokenLink::new(code, detail, fix) }
 }
 
 /// The startup stages of an instance, in order.
@@ -139,117 +178,95 @@ impl Stage {
     }
 }
 
-/// Returns the timestamp and the link of a stage. The link is `None` if there is nothing to report.
-fn stage_link(
+/// Adds the stages that the instance has passed, and the one that it is in.
+fn stages(
     cx: Context<'_>,
-    stage: Stage,
-    replica: &Replica,
+    chain: &mut Chain,
     instance: &Instance,
-    pull: Option<String>,
-) -> (Option<WallMs>, Option<Link>) {
-    let status = &instance.status;
-    let fault = status.fault.as_ref();
-    if let Some(fault) = fault.filter(|fault| Stage::of(fault) == stage) {
-        let restarts = match status.restarts {
-            0 => String::new(),
-            n => format!(", restarted {n} times"),
-        };
-        let detail = format!("{}: {}{restarts}", status.state.as_str(), fault.message);
-        let broken = BrokenLink::of(fault, detail, fix_for(fault.code, &replica.id));
-        return (Some(status.since), Some(Err(broken)));
+    verdict: &Verdict,
+    pull: Option<&str>,
+) {
+    let current = current_stage(instance, verdict, pull);
+    for stage in Stage::ALL.into_iter().filter(|it| current.as_ref().is_none_or(|(at, _)| it < at))
+    {
+        if let Some((since, detail)) = passed(cx, stage, instance) {
+            chain.add_since(stage.name(), "state", since, Ok(detail));
+        }
     }
-    let at_fault = fault.map(Stage::of);
-    let is_ahead = at_fault.is_some_and(|at| stage > at);
-    let pending = |detail: String| {
-        let fix = format!("in progress; run `jaco wait {}`", replica.deployment);
-        Some(Err(BrokenLink::new(status.state.as_str(), detail, fix)))
-    };
-    match stage {
-        // Stages after the failed one have not been reached.
-        _ if is_ahead => (None, None),
-        Stage::Dependencies => (None, dependencies(cx, instance)),
-        Stage::Isolation => (None, None),
-        Stage::Pull => match status.state {
-            InstanceState::Pending => (Some(status.since), pending("waiting to start".to_owned())),
-            InstanceState::Pulling => {
-                let progress = pull.map(|progress| format!(", {progress}")).unwrap_or_default();
-                (Some(status.since), pending(format!("the image is being pulled{progress}")))
-            }
-            _ => (None, Some(Ok(format!("{} is present", instance.image.digest)))),
-        },
-        Stage::Start => started(instance, pending),
-        Stage::Health => health(instance, pending),
+    if let Some((stage, broken)) = current {
+        chain.add_since(stage.name(), "state", Some(instance.status.since), Err(broken));
     }
 }
 
-fn dependencies(cx: Context<'_>, instance: &Instance) -> Option<Link> {
-    let (spec, service) = cx.state.specs_of(instance)?;
-    if service.depends_on.is_empty() {
-        return None;
-    }
-    // Dependencies only gate the start, so they are not checked afterwards.
-    let has_begun = !matches!(instance.status.state, InstanceState::Pending);
-    let met = |one| jaco_state::dependency_met(cx.state, &spec.name, one);
-    let unmet = service.depends_on.iter().find_map(|one| met(one).err()).filter(|_| !has_begun);
-    let names = list(service.depends_on.iter().map(|one| one.service.to_string()));
-    Some(match unmet {
-        Some(fault) => {
-            let detail = fault.message.clone();
-            Err(BrokenLink::of(&fault, detail, fix_for(fault.code, &instance.id.replica)))
+/// Returns the stage that the instance has not passed, if there is one.
+fn current_stage(
+    instance: &Instance,
+    verdict: &Verdict,
+    pull: Option<&str>,
+) -> Option<(Stage, BrokenLink)> {
+    let (status, replica) = (&instance.status, &instance.id.replica);
+    let waits = |code: &str, detail: String| in_progress(code, detail, &instance.deployment);
+    let state = status.state.as_str();
+    Some(match verdict {
+        Verdict::Serving | Verdict::Finished => return None,
+        Verdict::Stuck(fault) | Verdict::Failed(fault) => {
+            let restarts = match status.restarts {
+                0 => String::new(),
+                n => format!(", restarted {n} times"),
+            };
+            let detail = format!("{state}: {}{restarts}", fault.message);
+            let code =
+                if status.state.has_ended() { ErrorCode::RestartExhausted } else { fault.code };
+            (Stage::of(fault), BrokenLink::of(fault, detail, fix_for(code, replica)))
         }
-        None => Ok(format!("dependencies were met: {names}")),
+        Verdict::Progressing(Some(awaited)) => {
+            (Stage::of(awaited), waits(awaited.code.as_str(), awaited.message.clone()))
+        }
+        Verdict::Progressing(None) => match status.state {
+            _ if instance.desired == Desired::Stop => {
+                (Stage::Start, waits(state, "it is being stopped".to_owned()))
+            }
+            InstanceState::Pulling => {
+                let progress = pull.map(|progress| format!(", {progress}")).unwrap_or_default();
+                (Stage::Pull, waits(state, format!("the image is being pulled{progress}")))
+            }
+            InstanceState::Starting => {
+                (Stage::Health, waits(state, "started but not ready yet".to_owned()))
+            }
+            _ => {
+                let stage = if status.container_id.is_some() { Stage::Start } else { Stage::Pull };
+                (stage, waits(state, "waiting to start".to_owned()))
+            }
+        },
     })
 }
 
-fn started(
-    instance: &Instance,
-    pending: impl Fn(String) -> Option<Link>,
-) -> (Option<WallMs>, Option<Link>) {
-    use InstanceState::{Completed, Failed, Lost, Pending, Pulling, Stopped};
+/// Returns the time and the description of a stage that the instance has passed.
+fn passed(cx: Context<'_>, stage: Stage, instance: &Instance) -> Option<(Option<WallMs>, String)> {
     let status = &instance.status;
-    let since = status.started_at.or(Some(status.since));
-    let container = status.container_id.as_deref().map(|id| id.get(..12).unwrap_or(id));
-    let container = container.map(|id| format!("container {id} ")).unwrap_or_default();
-    let link = match status.state {
-        Pending | Pulling => return (None, None),
-        Failed | Lost | Stopped => {
-            let detail = format!("its container is {}", status.state.as_str());
-            let fix = format!("`jaco get replica {}` shows its history", instance.id.replica);
-            Some(Err(BrokenLink::new(status.state.as_str(), detail, fix)))
+    match stage {
+        Stage::Dependencies => {
+            let dependencies = &cx.state.spec_of(instance)?.depends_on;
+            let names = list(dependencies.iter().map(|one| &one.service));
+            (!names.is_empty()).then(|| (None, format!("dependencies were met: {names}")))
         }
-        Completed => Some(Ok(format!("{container}exited with code 0 and is not restarted"))),
-        _ if instance.desired == Desired::Stop => pending("it is being stopped".to_owned()),
-        _ => {
-            let restarts = status.restarts;
-            Some(Ok(format!("{container}started, {restarts} restarts")))
+        Stage::Isolation => None,
+        Stage::Pull => Some((None, format!("{} is present", instance.image.digest))),
+        Stage::Start => {
+            let container = status.container_id.as_deref().map(|id| id.get(..12).unwrap_or(id));
+            let container = container.map(|id| format!("container {id} ")).unwrap_or_default();
+            let detail = match status.state {
+                InstanceState::Completed => {
+                    format!("{container}exited with code 0 and is not restarted")
+                }
+                _ => format!("{container}started, {} restarts", status.restarts),
+            };
+            Some((status.started_at.or(Some(status.since)), detail))
         }
-    };
-    (since, link)
-}
-
-fn health(
-    instance: &Instance,
-    pending: impl Fn(String) -> Option<Link>,
-) -> (Option<WallMs>, Option<Link>) {
-    use InstanceState::{Degraded, Draining, Running, Starting, Updating};
-    let status = &instance.status;
-    match status.state {
-        Running => (status.last_health_at, Some(Ok("ready, accepts connections".to_owned()))),
-        Starting => (Some(status.since), pending("started but not ready yet".to_owned())),
-        Degraded => {
-            let (detail, replica) = ("was ready, but fails its health check", &instance.id.replica);
-            let broken = BrokenLink::new(
-                ErrorCode::Unhealthy,
-                detail,
-                fix_for(ErrorCode::Unhealthy, replica),
-            );
-            (Some(status.since), Some(Err(broken)))
+        Stage::Health => {
+            let is_ready = status.state.is_ready();
+            is_ready.then(|| (status.last_health_at, "ready, accepts connections".to_owned()))
         }
-        Updating | Draining => (
-            Some(status.since),
-            pending("accepts no new connections: it is being replaced".to_owned()),
-        ),
-        _ => (None, None),
     }
 }
 
@@ -297,10 +314,8 @@ fn dns_link(endpoint: &Endpoint<'_>, facts: &Facts) -> Option<Link> {
         DnsAnswer::Addresses(all) if own.iter().any(|at| all.contains(at)) => {
             Ok(format!("{service} resolves to {}", list(all)))
         }
-        _ if !endpoint.instance.status.state.is_ready() => {
-            let detail = format!("{service} does not resolve to this replica until it is ready");
-            Err(BrokenLink::new("dns_no_data", detail, "see the previous step"))
-        }
+        // The name is not meant to resolve to a replica that is not ready.
+        _ if !endpoint.instance.status.state.is_ready() => return None,
         _ => {
             let detail = format!("{service} does not resolve to this replica although it is ready");
             Err(BrokenLink::new("dns_no_data", detail, "try again in a second"))
@@ -346,8 +361,9 @@ pub(crate) fn fix_for(code: ErrorCode, replica: &ReplicaId) -> String {
         ErrorCode::IsolationUnavailable => {
             "run `jaco doctor` on the node; the replica starts once isolation works".to_owned()
         }
+        ErrorCode::NodeLost => "bring the node back; `jaco node list` shows its status".to_owned(),
         ErrorCode::DockerError | ErrorCode::InspectFailed => {
-            "the error comes from Docker; check its log on the node".to_owned()
+            "check Docker on the node: `systemctl status docker`, and its log".to_owned()
         }
         _ => format!("`jaco get replica {replica}` shows its history"),
     }

@@ -8,12 +8,12 @@ use crate::checks::Context;
 use crate::ingress::{dns_link, listener_links};
 use crate::replica::fix_for;
 use crate::subject::domains;
-use jaco_model::entity::{Desired, Instance, Replica};
+use jaco_model::entity::Replica;
 use jaco_model::suggest::closest;
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, ServiceName};
 use jaco_state::{
-    DeploymentRoute, domain_owner, route_of_path, routed_specs, routes_of_host, shown_instance,
+    DeploymentRoute, Verdict, assess, domain_owner, route_of_path, routed_specs, routes_of_host,
 };
 
 pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
@@ -134,10 +134,7 @@ fn replicas(
     let slots = cx.state.replicas.values().map(AsRef::as_ref);
     let slots: Vec<&Replica> =
         slots.filter(|slot| slot.deployment == *deployment && slot.service == *service).collect();
-    let serving = |slot: &&&Replica| {
-        let mut all = cx.state.instances_of(&slot.id);
-        all.any(|one| one.status.state.is_ready() && one.desired == Desired::Run)
-    };
+    let serving = |slot: &&&Replica| assess(cx.state, slot).verdict == Verdict::Serving;
     let ready = slots.iter().filter(serving).count();
     let total = slots.len();
     let first = slots.iter().find(|slot| !serving(slot));
@@ -170,12 +167,9 @@ fn no_ready_replica(cx: Context<'_>, slot: &Replica, total: usize) -> BrokenLink
 
 /// Describes a replica that is not ready, and returns its error code.
 fn describe_not_ready(cx: Context<'_>, slot: &Replica) -> (String, Option<ErrorCode>) {
-    let instance: Option<&Instance> = shown_instance(cx.state, slot).map(AsRef::as_ref);
-    let fault = match instance {
-        Some(instance) => instance.status.fault.as_ref(),
-        None => slot.waiting.as_ref(),
-    };
-    let state = instance.map_or("pending", |instance| instance.status.state.as_str());
+    let assessed = assess(cx.state, slot);
+    let (instance, fault) = (assessed.instance, assessed.verdict.reason());
+    let state = assessed.state.as_str();
     let at = instance.map(|one| format!(" on {}", cx.host(&one.node))).unwrap_or_default();
     let because = fault.map(|fault| format!(" ({}: {})", fault.code, fault.message));
     let description = format!("{} is {state}{at}{}", slot.id, because.unwrap_or_default());

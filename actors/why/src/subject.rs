@@ -5,14 +5,15 @@ use jaco_model::entity::{Instance, Node, Replica};
 use jaco_model::name::ANY_HOST;
 use jaco_model::suggest::closest;
 use jaco_model::view::WhyQuestion;
-use jaco_model::{ErrorCode, Fault, InstanceId, NodeId, ReplicaId};
-use jaco_state::{State, routed_specs, routes_of_host, shown_instance};
+use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId};
+use jaco_state::{State, assess, routed_specs, routes_of_host};
 use std::net::Ipv4Addr;
 
 /// A question whose subjects exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
     Replica(Slot),
+    Deployment(DeploymentName),
     Node(NodeId),
     Name { name: String, from: Slot },
     Path { from: Slot, to: Destination, port: Option<Port> },
@@ -131,9 +132,11 @@ fn split_port(text: &str) -> Result<(&str, Option<Port>), Fault> {
     }
 }
 
-/// Interprets `text` as a replica, a node or a domain, in that order.
+/// Interprets `text` as a replica, a node, a domain or a deployment, in that order. A service stands
+/// for a replica that is held up, if it has one.
 fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
-    if let Some(slot) = find_slot(state, text) {
+    let held_up = replicas_of(state, text).find(|it| assess(state, it).obstacle().is_some());
+    if let Some(slot) = held_up.map(|it| slot_of(state, it)).or_else(|| find_slot(state, text)) {
         return Ok(Subject::Replica(slot));
     }
     if let Some(node) = find_node(state, text) {
@@ -144,8 +147,12 @@ fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
     {
         return Ok(Subject::Route { host, path });
     }
-    let names = slot_names(state).chain(node_names(state)).chain(domains(state));
-    let message = format!("there is no replica, node or domain named \"{text}\"");
+    if state.deployments.contains_key(text) {
+        return Ok(Subject::Deployment(DeploymentName::from(text)));
+    }
+    let deployments = state.deployments.keys().map(ToString::to_string);
+    let names = slot_names(state).chain(node_names(state)).chain(domains(state)).chain(deployments);
+    let message = format!("there is no deployment, replica, node or domain named \"{text}\"");
     Err(unknown("replica", message, text, names))
 }
 
@@ -184,24 +191,21 @@ fn find_slot(state: &State, text: &str) -> Option<Slot> {
         let replica = id.replica.clone();
         return state.instances.contains_key(&id).then_some(Slot { replica, instance: Some(id) });
     }
-    let (deployment, service) = text.split_once('/')?;
-    let slots = state.replicas.values().filter(|replica| {
-        replica.deployment.as_str() == deployment && replica.service.as_str() == service
-    });
-    let rank = |replica: &&std::sync::Arc<Replica>| {
-        let state = shown_instance(state, replica).map(|instance| instance.status.state);
-        let best = match state {
-            Some(state) if state.is_ready() => 0,
-            Some(state) if state.has_process() => 1,
-            _ => 2,
-        };
-        (best, replica.slot.clone())
+    let rank = |replica: &&Replica| {
+        let shown = assess(state, replica).state;
+        (!shown.is_ready(), !shown.has_process(), replica.slot.clone())
     };
-    slots.min_by_key(rank).map(|replica| slot_of(state, replica))
+    replicas_of(state, text).min_by_key(rank).map(|replica| slot_of(state, replica))
+}
+
+/// Returns the replicas of `<deployment>/<service>`.
+fn replicas_of<'s>(state: &'s State, text: &str) -> impl Iterator<Item = &'s Replica> {
+    let key = text.split_once('/').map(|(deployment, service)| (deployment.into(), service.into()));
+    key.into_iter().flat_map(|key| state.replicas_of(&key)).map(AsRef::as_ref)
 }
 
 fn slot_of(state: &State, replica: &Replica) -> Slot {
-    let instance = shown_instance(state, replica).map(|instance| instance.id.clone());
+    let instance = assess(state, replica).instance.map(|instance| instance.id.clone());
     Slot { replica: replica.id.clone(), instance }
 }
 

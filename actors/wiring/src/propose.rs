@@ -181,20 +181,7 @@ impl EffectRouter {
         if now.mono.since(since) < QUORUM_LOST_AFTER {
             return self.no_leader();
         }
-        let voters = self.state.nodes.values().filter(|node| node.voter).count();
-        let reachable = self
-            .state
-            .nodes
-            .values()
-            .filter(|node| node.voter && !self.suspects.contains(&node.id))
-            .count();
-        let needed = voters / 2 + 1;
-        let message =
-            format!("this node reaches {reachable} of {voters} voters; {needed} are needed");
-        Fault::new(ErrorCode::QuorumLost, message)
-            .with("reachable", reachable)
-            .with("needed", needed)
-            .with("hint", "bring the missing nodes back; if hosts have new addresses, enter these under their hostnames in DNS or /etc/hosts. Running containers are not affected")
+        self.state.quorum_lost(&self.suspects)
     }
 
     /// Delivers the result of a command to its origin.

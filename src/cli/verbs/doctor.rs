@@ -11,6 +11,7 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{CertificateView, ClusterView, NodeView, VersionView};
 use serde::Serialize;
 use std::path::Path;
+use std::time::Duration;
 
 /// check this host; with --config check the daemon's configuration and print every value
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -115,8 +116,7 @@ fn table(report: &Report) -> String {
 
 /// Checks the daemon, its cluster and the engines through the API.
 fn daemon(globals: &Globals) -> Vec<Check> {
-    let response = Client::new(globals)
-        .and_then(|client| client.call::<ClusterView>(&Call::get("/v1/cluster")));
+    let response = Client::new(globals).and_then(|client| settled_cluster(&client));
     let view = match response {
         Ok(view) => view,
         Err(failure) => {
@@ -131,9 +131,13 @@ fn daemon(globals: &Globals) -> Vec<Check> {
         checks.push(Check::warn("cluster", "not in a cluster", "jaco cluster init"));
         return checks;
     }
-    checks.push(match &view.leader {
-        Some(leader) => Check::ok("leader", leader.clone()),
-        None => Check::fail("leader", "there is no leader", "wait a few seconds and try again"),
+    let retry = "wait a few seconds and try again";
+    checks.push(match (view.warnings.first(), &view.leader) {
+        (Some(cause), _) => {
+            Check::fail("leader", &cause.message, cause.detail("hint").unwrap_or(retry))
+        }
+        (None, Some(leader)) => Check::ok("leader", leader.clone()),
+        (None, None) => Check::fail("leader", "there is no leader", retry),
     });
     checks.extend(view.nodes.iter().map(engine));
     checks.extend(view.nodes.iter().filter_map(ports));
@@ -141,6 +145,28 @@ fn daemon(globals: &Globals) -> Vec<Check> {
     checks.extend(addresses(&view));
     checks.extend(certificates(globals));
     checks
+}
+
+/// A new node reports its engine at once, or its absence after 10 s.
+const FIRST_REPORT_POLLS: u32 = 48;
+const FIRST_REPORT_EVERY: Duration = Duration::from_millis(250);
+
+/// Fetches the cluster once every new node has reported its engine, or has had the time to.
+fn settled_cluster(client: &Client) -> Result<ClusterView, Failure> {
+    let call = Call::get("/v1/cluster");
+    for _ in 0..FIRST_REPORT_POLLS {
+        let view: ClusterView = client.call(&call)?;
+        if !view.nodes.iter().any(is_unreported) {
+            return Ok(view);
+        }
+        client.pause(FIRST_REPORT_EVERY);
+    }
+    client.call(&call)
+}
+
+/// Returns true if a new node has reported neither its engine nor the lack of one.
+fn is_unreported(node: &NodeView) -> bool {
+    node.status == "joining" && node.engine_version.is_empty() && node.conditions.is_empty()
 }
 
 /// Pool usage, in percent, at which the check warns.
@@ -222,6 +248,12 @@ fn engine(node: &NodeView) -> Check {
     let conditions = node.conditions.iter().filter(|word| *word != PORT_IN_USE);
     let conditions: Vec<&str> = conditions.map(String::as_str).collect();
     let check = match (node.engine_version.is_empty(), conditions.is_empty()) {
+        _ if node.status == "down" => {
+            Check::warn("engine", "unknown, because the node is down", "jaco node list")
+        }
+        _ if is_unreported(node) => {
+            Check::warn("engine", "the node has not reported its engine yet", "jaco node list")
+        }
         (true, _) => Check::fail(
             "engine",
             "Docker Engine does not answer",
@@ -286,6 +318,14 @@ mod tests {
         assert_eq!(ports(&node).map(|check| (check.id, check.result)), Some(("ports", "warn")));
         let well = NodeView { conditions: vec!["suspect".to_owned()], ..node };
         assert_eq!((engine(&well).result, ports(&well).is_none()), ("warn", true));
+    }
+
+    #[test]
+    fn an_engine_fails_only_once_its_node_says_so() {
+        let new = NodeView { status: "joining".to_owned(), ..NodeView::default() };
+        assert_eq!(engine(&new).result, "warn");
+        let without = NodeView { conditions: vec!["engine_unavailable".to_owned()], ..new };
+        assert_eq!(engine(&without).result, "fail");
     }
 
     #[test]

@@ -74,7 +74,9 @@ pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
         verb.without_node,
     )?;
     show(globals, &plan, || text(&plan));
-    let changes = plan.changes.iter().any(|change| change.action != "keep");
+    let is_new = plan.to_revision != plan.from_revision;
+    let changes = plan.changes.iter().any(|change| change.action != "keep")
+        || (is_new && !plan.unplaced.is_empty());
     let downtime = plan.expected_downtime_seconds.is_none_or(|seconds| seconds > 0.0);
     let check_failed = (verb.exit_code && changes) || (verb.fail_if_downtime && downtime);
     if check_failed { Err(Failure::Silent(EXIT_CHECK_FAILED)) } else { Ok(0) }
@@ -116,7 +118,10 @@ fn text(plan: &PlanView) -> String {
     let count = |action: &str| plan.changes.iter().filter(|c| c.action == action).count();
     let moving = plan.changes.iter().any(|change| change.action != "keep");
     if !moving && plan.unplaced.is_empty() {
-        return "No changes\n".to_owned();
+        return match plan.to_revision {
+            same if same == plan.from_revision => "No changes\n".to_owned(),
+            next => format!("No changes to replicas; other settings change in revision {next}\n"),
+        };
     }
     let mut text = String::new();
     let mut service = "";

@@ -1,11 +1,12 @@
 //! `jaco ps`: lists replicas in one table.
 
+use super::status::stale_text;
 use crate::cli::client::{Call, Client};
-use crate::cli::output::{Table, show, state};
+use crate::cli::output::{Table, eprint_line, show, state};
 use crate::cli::time::{format_elapsed, now};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::ReplicaRow;
+use jaco_model::view::{ClusterView, ReplicaRow};
 
 /// list replicas with their images, ports and uptime
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -30,6 +31,9 @@ pub(crate) fn run(globals: &Globals, verb: Ps) -> Outcome {
         .with("all", verb.all);
     let rows: Vec<ReplicaRow> = client.call(&call)?;
     show(globals, &rows, || text(globals, &rows, now()));
+    // The response is a list, so it has no place for warnings. The rows are useful without them.
+    let cluster: ClusterView = client.call_once(&Call::get("/v1/cluster")).unwrap_or_default();
+    stale_text(&cluster.warnings).lines().for_each(eprint_line);
     Ok(0)
 }
 

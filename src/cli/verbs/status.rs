@@ -5,7 +5,7 @@ use crate::cli::output::{Table, notice, print, short_id, show, state, yaml};
 use crate::cli::stream::for_each_item;
 use crate::cli::{Format, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{CertificateView, DeploymentRow, ReplicaRow, StatusView};
+use jaco_model::view::{CertificateView, DeploymentRow, ReplicaRow, StatusView, Warning};
 use std::collections::BTreeMap;
 
 /// show the status of deployments, replicas, routes and certificates
@@ -102,12 +102,32 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     if !failures.is_empty() {
         failures.insert_str(0, "\nFailures:\n");
     }
+    let (stale, problems) = (stale_text(&view.warnings), problems(&view.deployments));
     format!(
-        "Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{failures}",
+        "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{problems}{failures}",
         deployments.fit(width),
         replicas.fit(width),
         routes.fit(width)
     )
+}
+
+/// Formats the warnings of a node without a leader.
+pub(super) fn stale_text(warnings: &[Warning]) -> String {
+    let line = |warning| format!("warning: {warning}; what it shows may be out of date\n");
+    warnings.iter().map(line).collect()
+}
+
+/// Lists the reason of each deployment in full, because the tables cut it to the terminal.
+fn problems(rows: &[DeploymentRow]) -> String {
+    let line = |row: &DeploymentRow| {
+        let subject = row.details.get("replica").unwrap_or(&row.name);
+        // A paused rollout is reported as a failed revision.
+        let (code, message) = (row.code.as_ref()?, row.message.as_ref()?);
+        (row.state != "paused" || row.failure.is_empty())
+            .then(|| format!("{subject}: {code}: {message}\n"))
+    };
+    let lines: String = rows.iter().filter_map(line).collect();
+    if lines.is_empty() { lines } else { format!("\nReasons:\n{lines}") }
 }
 
 fn certs(globals: &Globals, rows: &[CertificateView]) -> Table {

@@ -5,8 +5,8 @@ use crate::cli::output::{print, show};
 use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::ErrorCode;
 use jaco_model::view::WaitFor;
+use jaco_model::{ErrorCode, Millis};
 use serde::Serialize;
 
 /// wait until a deployment or service reaches a condition
@@ -34,6 +34,9 @@ pub(super) struct WaitReport {
     state: String,
     status: String,
     code: Option<ErrorCode>,
+    /// The reason why the condition was not reached.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<String>,
 }
 
 pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
@@ -50,7 +53,16 @@ pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
         limit: parse_timeout(&verb.timeout)?,
     };
     let client = Client::new(globals)?;
-    let ended = follow(globals, &client, &wanted)?;
+    let clock = jaco_kit::Clock::new();
+    let mut ended = follow(globals, &client, &wanted)?;
+    // A rollout ends without the replicas that wait for a down node, but the deployment is not
+    // active without them.
+    let is_short = ended.services.iter().any(|service| service.running < service.wanted);
+    if goal == WaitFor::Active && revision.is_none() && ended.error.is_none() && is_short {
+        let left = wanted.limit.0.saturating_sub(clock.mono().0).max(1);
+        let limit = Millis(if wanted.limit.0 == 0 { 0 } else { left });
+        ended = follow(globals, &client, &WaitSpec { goal: WaitFor::Healthy, limit, ..wanted })?;
+    }
     let response = WaitReport {
         target: verb.target.clone(),
         condition: verb.condition.clone(),
@@ -58,6 +70,7 @@ pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
         state: ended.status.clone(),
         status: ended.status.clone(),
         code: ended.error.as_ref().map(|fault| fault.code),
+        message: ended.error.as_ref().map(|fault| fault.message.clone()),
     };
     let code = ended.code();
     match (globals.output, ended.error) {

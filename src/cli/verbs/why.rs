@@ -9,11 +9,12 @@ use jaco_model::view::{WhyQuestion, WhyStep, WhyView};
 /// Keywords that select the kind of subject.
 pub(super) const KINDS: [&str; 6] = ["cert", "name", "node", "path", "replica", "route"];
 
-/// diagnose a replica, node, DNS name, network path, route or certificate step by step
+/// diagnose a deployment, replica, node, DNS name, network path, route or certificate
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(
     subcommand,
     name = "why",
+    example = "{command_name} shop",
     example = "{command_name} shop-web-0",
     example = "{command_name} node node-2",
     example = "{command_name} name db --from shop-web-0",
@@ -22,7 +23,7 @@ pub(super) const KINDS: [&str; 6] = ["cert", "name", "node", "path", "replica", 
     example = "{command_name} cert shop.example.com"
 )]
 pub(crate) struct Why {
-    /// a replica, node or domain; or one of: name NAME, path FROM TO, node HOST, route
+    /// a deployment, replica, node or domain; or one of: name NAME, path FROM TO, node HOST, route
     /// DOMAIN[/PATH], cert DOMAIN. FROM and TO are replicas; TO may also be an IPv4 address and may
     /// end in :PORT or :PORT/udp
     #[argh(positional, arg_name = "SUBJECT")]
@@ -74,8 +75,8 @@ fn question(words: &[String], from: Option<&str>) -> Result<WhyQuestion, Failure
         ([subject], None) if !KINDS.contains(subject) => question.subject = some(subject),
         _ => {
             return Err(Failure::usage(
-                "expected REPLICA, DOMAIN, node HOST, name NAME --from REPLICA, path FROM \
-                 TO[:PORT], route DOMAIN[/PATH], or cert DOMAIN",
+                "expected REPLICA, DEPLOYMENT, DOMAIN, node HOST, name NAME --from REPLICA, path \
+                 FROM TO[:PORT], route DOMAIN[/PATH], or cert DOMAIN",
             ));
         }
     }
@@ -88,7 +89,7 @@ fn text(globals: &Globals, view: &WhyView) -> String {
     let width = view.chain.iter().map(|link| link.step.len()).max().unwrap_or_default();
     let mut is_first = true;
     for link in &view.chain {
-        let mark = mark(globals, link, is_first);
+        let mark = mark(globals, link, is_first, view.summary.starts_with("waiting at"));
         is_first &= link.ok;
         let code = link.code.as_ref().map(|code| format!("{code}: ")).unwrap_or_default();
         let (step, detail, source) = (&link.step, &link.detail, &link.source);
@@ -104,10 +105,12 @@ fn text(globals: &Globals, view: &WhyView) -> String {
     text
 }
 
-/// Returns the marker for a step. The first failure is highlighted.
-fn mark(globals: &Globals, link: &WhyStep, is_first: bool) -> String {
+/// Returns the marker for a step. The first that has not passed is highlighted.
+fn mark(globals: &Globals, link: &WhyStep, is_first: bool, is_waiting: bool) -> String {
     let (mark, colour) = match (link.ok, is_first) {
         (true, _) => ("   ok  ", 32),
+        (false, true) if is_waiting => ("-> WAIT", 33),
+        (false, false) if is_waiting => ("   wait", 33),
         (false, true) => ("-> FAIL", 31),
         (false, false) => ("   fail", 33),
     };

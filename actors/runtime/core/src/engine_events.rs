@@ -196,6 +196,7 @@ impl Task {
                 Ok(None) => self.container_removed(cx),
                 Err(_) => self.phase = Phase::Inspecting { op: None, at },
             },
+            Phase::Verifying { .. } => self.checks_inspected(op, result.ok().flatten().as_ref()),
             Phase::Degraded { since, detail: Some(of) } if of == op => {
                 self.phase = Phase::Degraded { since, detail: None };
                 if let Ok(Some(facts)) = result

@@ -1,5 +1,6 @@
 //! Readiness and liveness of a running container, from Docker's healthcheck and native probes.
 
+use crate::failing_check::Inspections;
 use crate::operations::{Operations, Subject};
 use crate::port_readiness::Listening;
 use crate::{Effect, Health};
@@ -20,6 +21,7 @@ pub(crate) struct Checks {
     streak: u32,
     probes: Vec<ProbeState>,
     pub(crate) listening: Listening,
+    pub(crate) inspections: Inspections,
     /// Docker's healthcheck as a probe, if the engine would take long to run it for the first time.
     pub(crate) healthcheck: Option<Probe>,
     /// Time that Docker's healthcheck needs to pass, including settings from the image.
@@ -132,9 +134,14 @@ impl Checks {
         self.health = health;
         self.early.take_if(|_| health != Health::Starting);
         if let Some((output, streak)) = details {
-            self.output = output.to_owned();
-            self.streak = streak;
+            self.set_docker_results(output, streak);
         }
+    }
+
+    /// Records the last output and the failing streak of Docker's healthcheck.
+    pub(crate) fn set_docker_results(&mut self, output: &str, streak: u32) {
+        output.clone_into(&mut self.output);
+        self.streak = streak;
     }
 
     pub(crate) fn verdict(&self) -> HealthStatus {
@@ -201,6 +208,7 @@ impl Checks {
         let runs = self.probes.iter().chain(&self.early).filter(|run| run.op.is_none());
         runs.map(|run| run.next_at)
             .chain(self.listening.poll_at.filter(|_| self.needs_ports()))
+            .chain(self.inspections.next_at.filter(|_| self.verdict() != HealthStatus::Healthy))
             .min()
     }
 
@@ -242,16 +250,50 @@ impl Checks {
         self.health == Health::Unhealthy
     }
 
-    /// The last output of a check that does not pass.
-    pub(crate) fn output(&self) -> &str {
-        let failing = self.probes.iter().find(|run| run.verdict != Some(true));
-        match failing {
-            Some(run) if self.health != Health::Unhealthy => &run.last_error,
-            _ => &self.output,
+    /// Returns true if a check of a process that is `age` old has failed more than a normal start
+    /// explains. Docker counts no failure during `start_period`.
+    pub(crate) fn fails_at_start(&self, age: Duration) -> bool {
+        let fails = |run: &ProbeState| {
+            let (probe, enough) = (&run.probe, run.probe.failure_threshold.max(DOCKER_RETRIES));
+            let allowed = probe.start_period.std() + probe.interval.std().saturating_mul(enough);
+            run.failures >= enough && age >= allowed
+        };
+        self.has_docker_failed() || self.probes.iter().chain(&self.early).any(fails)
+    }
+
+    /// Returns true if Docker has counted a failure, and its healthcheck has not passed since.
+    fn has_docker_failed(&self) -> bool {
+        self.streak > 0 && (self.is_docker_unhealthy() || self.awaits_engine())
+    }
+
+    /// The kind and the last output of a check that does not pass.
+    fn last_failure(&self) -> Option<(&'static str, &str)> {
+        let probe = self.probes.iter().find(|run| run.verdict != Some(true) && run.failures > 0);
+        let early = self.early.as_ref().filter(|run| run.failures > 0);
+        match (probe, early) {
+            _ if self.health == Health::Unhealthy => Some(("healthcheck", &self.output)),
+            (Some(run), _) => Some(("probe", &run.last_error)),
+            (None, Some(run)) => Some(("healthcheck", &run.last_error)),
+            (None, None) => self.has_docker_failed().then_some(("healthcheck", &self.output)),
         }
     }
 
-    /// The fault of a degraded replica. The failing streak is the one at the transition, so that
+    /// The last output of a check that does not pass.
+    pub(crate) fn output(&self) -> &str {
+        self.last_failure().map_or(&self.output, |(_, output)| output)
+    }
+
+    /// Describes a check that does not pass. The output is put on one line, and cannot send escape
+    /// sequences to a terminal.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let (kind, output) = self.last_failure()?;
+        Some(match output.replace(char::is_control, " ").trim() {
+            "" => format!("its {kind} fails"),
+            output => format!("its {kind} fails: {output}"),
+        })
+    }
+
+    /// The fault of a failing check. The failing streak is the one at the transition, so that
     /// further failures cause no further reports.
     pub(crate) fn fault(&self) -> Fault {
         let failing = self.probes.iter().find(|run| run.verdict == Some(false));
@@ -259,7 +301,8 @@ impl Checks {
             Some(run) if self.health != Health::Unhealthy => run.probe.failure_threshold,
             _ => self.streak,
         };
-        Fault::new(ErrorCode::Unhealthy, "health check fails")
+        let message = self.failure().unwrap_or_else(|| "its healthcheck fails".to_owned());
+        Fault::new(ErrorCode::Unhealthy, message)
             .with("output", self.output())
             .with("failing_streak", streak)
     }

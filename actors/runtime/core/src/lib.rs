@@ -15,6 +15,7 @@ mod bridge;
 mod core;
 mod effect;
 mod engine_events;
+mod failing_check;
 mod garbage_collect;
 mod graceful_stop;
 mod health;

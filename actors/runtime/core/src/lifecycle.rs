@@ -165,15 +165,14 @@ impl Task {
             return Some(phase);
         }
         self.drive_checks(false, cx);
+        self.watch_checks(since, cx);
 
         let limit = self.checks.start_limit(&self.service);
         match self.checks.verdict() {
             HealthStatus::Unchecked if self.seems_ready(cx) => Some(self.mark_ready(cx.now)),
             HealthStatus::Healthy => Some(self.mark_ready(cx.now)),
             _ if cx.now.mono >= since.plus(limit.std()) && !self.checks.is_overdue => {
-                let fault = Fault::new(ErrorCode::StartTimeout, "not ready within the start limit")
-                    .with("limit", limit)
-                    .with("output", self.checks.output());
+                let fault = self.start_timeout(limit);
                 if !self.service.writes_data() {
                     return Some(self.fail(fault, cx));
                 }

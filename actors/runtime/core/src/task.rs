@@ -324,7 +324,7 @@ impl Task {
             addresses,
         });
         if facts.running {
-            self.started_at = self.started_at.or(facts.started_at_ms.map(WallMs));
+            self.started_at = facts.started_at_ms.map(WallMs).or(self.started_at);
         }
         self.checks.healthcheck.clone_from(&facts.slow_healthcheck);
         self.checks.limit = facts.healthcheck_limit;

@@ -1,7 +1,7 @@
 //! Convergence of a revision, which `jaco apply` waits for.
 
-use super::instances::{down_node_of, is_running_or_completed, is_up_to_date};
-use super::wanted_count;
+use super::instances::{down_node_of, is_up_to_date};
+use super::{assess_instance, wanted_count};
 use crate::State;
 use jaco_model::entity::{Desired, Instance, Replica, Rollout, RolloutState, Slot};
 use jaco_model::{DeploymentName, Revision, ServiceName};
@@ -22,7 +22,7 @@ pub fn is_converged(state: &State, deployment: &DeploymentName, revision: Revisi
     services.into_iter().all(|service| is_service_converged(state, deployment, service, revision))
 }
 
-fn is_service_converged(
+pub(super) fn is_service_converged(
     state: &State,
     name: &DeploymentName,
     service: ServiceName,
@@ -49,7 +49,9 @@ fn is_service_converged(
     let held = lost.iter().filter(is_held).count();
     let good = |(slot, instance): &(&Arc<Replica>, &Arc<Instance>)| {
         let restarted = instance.status.in_place_done >= instance.in_place;
-        is_running_or_completed(instance) && restarted && is_up_to_date(state, slot, instance)
+        assess_instance(state, instance).1.is_available()
+            && restarted
+            && is_up_to_date(state, slot, instance)
     };
     running.len() + held == wanted
         && running.iter().all(good)

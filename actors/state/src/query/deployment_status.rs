@@ -1,13 +1,10 @@
 //! Computes the status of a deployment.
 
-use super::instances::{
-    is_running_or_completed, is_up_to_date, shown_fault, shown_instance, shown_state,
-};
-use super::wanted_count;
+use super::{Assessment, Verdict, assess, wanted_count};
 use crate::State;
-use jaco_model::entity::{Deployment, Instance, InstanceState, Replica, Rollout, RolloutState};
+use jaco_model::entity::{Deployment, InstanceState, Rollout, RolloutState};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::{DeploymentName, Fault, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,7 +17,7 @@ pub enum DeploymentStatus {
     Active,
     /// A new revision is replacing the old one.
     Updating,
-    /// Serving with fewer replicas than desired.
+    /// Has lost a replica, or serves with fewer replicas than desired.
     Degraded,
     /// A rollout failed and waits for an operator.
     Paused,
@@ -96,23 +93,21 @@ fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceC
     let wanted = wanted_count(state, deployment, spec);
     let name = spec.name.clone();
     let mut count = ServiceCount { name, wanted, running: 0, updated: 0, failed: 0 };
-    for replica in slots(state, deployment, &spec.name) {
-        let Some(instance) = shown_instance(state, replica) else { continue };
-        if serves(state, instance) {
-            count.running += 1;
-            count.updated += u32::from(is_up_to_date(state, replica, instance));
-        }
-        count.failed += u32::from(instance.status.state == InstanceState::Failed);
+    for replica in assessed(state, deployment, &spec.name) {
+        count.running += u32::from(replica.verdict.is_available());
+        count.updated += u32::from(replica.is_done());
+        count.failed += u32::from(matches!(replica.verdict, Verdict::Failed(_)));
     }
     count
 }
 
-fn slots<'a>(
+fn assessed<'a>(
     state: &'a State,
     deployment: &Deployment,
     service: &ServiceName,
-) -> impl Iterator<Item = &'a Arc<Replica>> + use<'a> {
-    state.replicas_of(&(deployment.name.clone(), service.clone()))
+) -> impl Iterator<Item = Assessment<'a>> + use<'a> {
+    let slots = state.replicas_of(&(deployment.name.clone(), service.clone()));
+    slots.map(move |replica| assess(state, replica))
 }
 
 /// Returns the status and its details. Rollouts to earlier revisions are ignored.
@@ -136,43 +131,38 @@ fn classify(
         rollouts.iter().filter(|r| r.state == RolloutState::InProgress).collect();
     // Right after an apply there is no rollout yet, but replicas are already outdated.
     let outdated = services.iter().any(|service| service.updated < service.running);
-    if outdated || in_progress.iter().any(|rollout| rollout.from.is_some()) {
-        return (DeploymentStatus::Updating, BTreeMap::new());
-    }
+    let is_updating = outdated || in_progress.iter().any(|rollout| rollout.from.is_some());
     let missing = || services.iter().filter(|service| service.running < service.wanted);
-    if missing().next().is_none() {
+    if !is_updating && missing().next().is_none() {
         return (DeploymentStatus::Active, BTreeMap::new());
     }
-    let reason = missing().find_map(|service| reason(state, deployment, &service.name));
-    let serves_nothing = missing().any(|service| service.running == 0);
-    // A deployment in its first rollout is pending, not degraded: it was never complete.
-    let status = match in_progress.is_empty() && !serves_nothing {
-        true => DeploymentStatus::Degraded,
-        false => DeploymentStatus::Pending,
+    let concerned = services.iter().filter(|it| is_updating || it.running < it.wanted);
+    let replicas: Vec<_> = concerned.flat_map(|it| assessed(state, deployment, &it.name)).collect();
+    // A deployment in its first rollout is pending until it loses a replica: it was never complete.
+    let is_starting = !in_progress.is_empty() || missing().any(|service| service.running == 0);
+    let status = match replicas.iter().any(|replica| has_dropped_out(state, replica)) {
+        _ if is_updating => DeploymentStatus::Updating,
+        false if is_starting => DeploymentStatus::Pending,
+        _ => DeploymentStatus::Degraded,
     };
-    (status, reason.unwrap_or_default())
+    (status, reason(&replicas).unwrap_or_default())
 }
 
-/// Returns true if the instance is running or completed, and is not lost.
-fn serves(state: &State, instance: &Instance) -> bool {
-    is_running_or_completed(instance) && shown_state(state, instance) != InstanceState::Lost
+/// Returns true if the replica is unavailable although it has served, or was lost with its node.
+fn has_dropped_out(state: &State, assessed: &Assessment<'_>) -> bool {
+    let replica = assessed.replica;
+    let mut instances = state.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past);
+    let has_served =
+        instances.any(|it| it.status.was_ready() || it.status.last_health_at.is_some());
+    !assessed.verdict.is_available() && (has_served || assessed.state == InstanceState::Lost)
 }
 
-/// Returns the error of the first replica that is not serving and has one.
-fn reason(
-    state: &State,
-    deployment: &Deployment,
-    service: &ServiceName,
-) -> Option<BTreeMap<String, String>> {
-    slots(state, deployment, service).find_map(|replica| {
-        let shown = shown_instance(state, replica);
-        if shown.is_some_and(|instance| serves(state, instance)) {
-            return None;
-        }
-        let fault = shown.and_then(|instance| shown_fault(state, instance));
-        let fault = fault.or_else(|| replica.waiting.clone())?;
-        Some(details(&fault, "replica", &replica.id))
-    })
+/// Returns the most telling reason: an obstacle before a wait, and a cause before its dependents.
+fn reason(replicas: &[Assessment<'_>]) -> Option<BTreeMap<String, String>> {
+    let obstacles = replicas.iter().filter_map(|it| Some((it.obstacle()?, it.replica)));
+    let waits = || replicas.iter().find_map(|it| Some((it.verdict.reason()?, it.replica)));
+    let cause = obstacles.min_by_key(|(fault, _)| fault.code == ErrorCode::DependsOnUnmet);
+    cause.or_else(waits).map(|(fault, replica)| details(fault, "replica", &replica.id))
 }
 
 fn details(fault: &Fault, kind: &str, name: impl std::fmt::Display) -> BTreeMap<String, String> {

@@ -2,7 +2,7 @@
 
 use crate::State;
 use jaco_model::entity::{Desired, Instance, InstanceState, Node, NodeStatus, Replica};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
+use jaco_model::{DeploymentName, NodeId, ServiceName};
 use std::sync::Arc;
 
 /// Returns the current spec hash of a service, or `None` if it was removed.
@@ -47,27 +47,8 @@ pub fn shown_state(state: &State, instance: &Instance) -> InstanceState {
     }
 }
 
-/// Returns the error to display. For a lost instance, this is the waiting reason of its slot.
-pub fn shown_fault(state: &State, instance: &Instance) -> Option<Fault> {
-    let Some(node) = down_node_of(state, instance) else { return instance.status.fault.clone() };
-    let replica = state.replicas.get(&instance.id.replica);
-    if let Some(waiting) = replica.and_then(|replica| replica.waiting.clone()) {
-        return Some(waiting);
-    }
-    let message = format!("{} is down; the state of the replica is unknown", node.name);
-    Some(Fault::new(ErrorCode::NodeLost, message).with("host", &node.name))
-}
-
 /// Returns the instance's node if that node is down and the instance had not terminated.
 pub(super) fn down_node_of<'a>(state: &'a State, instance: &Instance) -> Option<&'a Node> {
-    use InstanceState::{Completed, Failed, Stopped};
-    let has_ended = matches!(instance.status.state, Completed | Failed | Stopped);
-    let node = state.nodes.get(&instance.node).filter(|_| !has_ended)?;
+    let node = state.nodes.get(&instance.node).filter(|_| !instance.status.state.has_ended())?;
     (node.status == NodeStatus::Down).then_some(node)
-}
-
-/// Returns true if the instance is active and is running or has completed successfully.
-pub(super) fn is_running_or_completed(instance: &Instance) -> bool {
-    let done = matches!(instance.status.state, InstanceState::Running | InstanceState::Completed);
-    instance.desired == Desired::Run && done
 }

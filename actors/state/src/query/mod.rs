@@ -4,14 +4,17 @@ mod acme;
 mod acme_budget;
 mod acme_rate_limit;
 mod address;
+mod assessment;
 mod certificate_status;
 mod converged;
 mod dependency;
 mod deployment_status;
 mod eligible;
 mod feature_level;
+mod goal;
 mod instances;
 mod lease;
+mod quorum;
 mod reachability;
 mod resource;
 mod route;
@@ -28,6 +31,7 @@ pub use acme_budget::{AcmeBudget, acme_budget, budget_warnings, order_allowed_at
 pub(crate) use acme_budget::{CERTIFICATES_WINDOW, ORDERS_WINDOW};
 pub use acme_rate_limit::LimitScope;
 pub(crate) use address::IDLE_KEPT;
+pub use assessment::{Assessment, Verdict, assess, assess_instance};
 pub use certificate_status::{CertificateAlarm, CertificateStatus, custom_certificate_alarm};
 pub use converged::is_converged;
 pub use dependency::dependency_met;
@@ -35,9 +39,8 @@ pub use deployment_status::{
     DeploymentStatus, DeploymentStatusSummary, ServiceCount, deployment_status, last_failure,
 };
 pub use eligible::{eligible_nodes, misplaced_replicas, wanted_count};
-pub use instances::{
-    host_of, is_up_to_date, shown_fault, shown_instance, shown_state, target_hash,
-};
+pub use goal::Goal;
+pub use instances::{host_of, is_up_to_date, shown_instance, shown_state, target_hash};
 pub use reachability::{ReachProbe, reach_proof};
 pub use route::{DeploymentRoute, domain_owner, route_of_path, routed_specs, routes_of_host};
 pub use slot_address::LocalAddresses;

@@ -2,6 +2,7 @@
 
 mod acme;
 mod addresses;
+mod assessment;
 mod clock;
 mod compatibility;
 mod feature_level;

@@ -143,7 +143,7 @@ pub struct InstanceStatus {
     pub in_place_done: u64,
     /// Time of the last transition.
     pub since: WallMs,
-    /// Time of the container's first start.
+    /// Time of the container's latest start.
     pub started_at: Option<WallMs>,
     /// Time of the last successful health or readiness check.
     pub last_health_at: Option<WallMs>,
@@ -175,6 +175,11 @@ impl InstanceStatus {
     pub fn was_lost(&self) -> bool {
         self.state == InstanceState::Lost
             || self.history.iter().any(|step| step.to == InstanceState::Lost)
+    }
+
+    /// Returns true if the instance is ready or was so before.
+    pub fn was_ready(&self) -> bool {
+        self.state.is_ready() || self.history.iter().any(|step| step.from.is_ready())
     }
 
     /// Returns the initial status of a newly placed instance.
@@ -269,6 +274,11 @@ impl InstanceState {
             | InstanceState::Lost
             | InstanceState::Stopped => false,
         }
+    }
+
+    /// Returns true if the process has exited, and its node does not start it again.
+    pub const fn has_ended(self) -> bool {
+        matches!(self, InstanceState::Completed | InstanceState::Failed | InstanceState::Stopped)
     }
 
     /// Returns true if the instance receives new connections.

@@ -171,6 +171,9 @@ pub struct ClusterView {
     pub requires_label: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub features: Option<FeatureView>,
+    /// `quorum_lost` or `no_leader` if this node's state may be out of date.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<super::Warning>,
 }
 
 /// Response to `cluster feature raise`.

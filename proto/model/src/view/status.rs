@@ -1,6 +1,6 @@
 //! Responses of `status`, `ps`, `get` and `logs`: deployments, replicas, routes and volumes.
 
-use super::CertificateView;
+use super::{CertificateView, Warning};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -16,6 +16,9 @@ pub struct StatusView {
     /// Certificates by domain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certs: Vec<CertificateView>,
+    /// `quorum_lost` or `no_leader` if this node's state may be out of date.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 /// One deployment in `status`.
@@ -233,7 +236,7 @@ pub struct ReplicaRow {
     /// Details of that error.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, String>,
-    /// Time of the container's first start, RFC 3339.
+    /// Time of the container's latest start, RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<String>,
     /// Time of the last successful health check, RFC 3339.

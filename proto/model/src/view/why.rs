@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 ///
 /// | fields | question |
 /// |---|---|
-/// | `subject` | a replica, or else a node, or else a domain of that name |
+/// | `subject` | a replica, node, domain or deployment of that name, in this order |
 /// | `node` | a node |
 /// | `name`, `from` | the resolution of a DNS name for a replica |
 /// | `route` | the handling of a request for a domain and path |
@@ -17,7 +17,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WhyQuestion {
-    /// A replica, one of its instances, a service `<dep>/<service>`, a node, or a domain.
+    /// A replica, one of its instances, a service `<dep>/<service>`, a node, a domain or a
+    /// deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
     /// A node by its hostname.
@@ -45,7 +46,7 @@ pub struct WhyQuestion {
 pub struct WhyView {
     /// The full name of the subject.
     pub subject: String,
-    /// `replica`, `node`, `name`, `path`, `route` or `cert`.
+    /// `replica`, `deployment`, `node`, `name`, `path`, `route` or `cert`.
     pub kind: String,
     /// True if every step passed.
     pub ok: bool,

@@ -1,0 +1,66 @@
+//! The progress lines of a wait: counts the replicas that are done, and describes the others.
+
+use crate::context::Api;
+use jaco_model::Fault;
+use jaco_model::entity::InstanceState;
+use jaco_model::spec::ServiceSpec;
+use jaco_model::view::ServiceProgress;
+use jaco_state::{Assessment, Goal, State, Verdict, assess_instance, host_of, wanted_count};
+use std::collections::BTreeMap;
+
+/// Returns the progress of the goal's services. `stale` is the reason why `state` may be out of
+/// date.
+pub(crate) fn service_progress(
+    api: &Api,
+    state: &State,
+    goal: Goal<'_>,
+    stale: Option<&Fault>,
+) -> Vec<ServiceProgress> {
+    let Some(deployment) = state.deployments.get(goal.deployment) else { return Vec::new() };
+    let progress = |service: &ServiceSpec| {
+        let (name, wanted) = (service.name.to_string(), wanted_count(state, deployment, service));
+        let mut view = ServiceProgress { name, wanted, ..ServiceProgress::default() };
+        let mut doing: BTreeMap<String, u32> = BTreeMap::new();
+        for replica in goal.replicas(state, service) {
+            match replica.verdict {
+                _ if replica.is_done() => view.running += 1,
+                Verdict::Failed(_) if replica.instance.is_some() => view.failed += 1,
+                _ => *doing.entry(activity(api, state, &replica)).or_default() += 1,
+            }
+        }
+        view.doing = doing.into_iter().map(|(what, n)| format!("{n} {what}")).collect();
+        view.doing.extend(stale.map(|cause| format!("as last known ({})", cause.code)));
+        view
+    };
+    goal.services(state).map(progress).collect()
+}
+
+/// Describes the newest instance of a replica that is not done, or the wait for one.
+fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> String {
+    let Some(shown) = assessed.instance else {
+        return format!("pending{}", because(&assessed.verdict));
+    };
+    let successor = state.instances_of(&shown.id.replica).last().filter(|it| it.id > shown.id);
+    let instance = match (successor, &assessed.replacement) {
+        (Some(successor), Some(_)) => successor,
+        (None, Some(next)) if assessed.verdict.is_available() || next.obstacle().is_some() => {
+            return format!("to be replaced{}", because(next));
+        }
+        _ => shown,
+    };
+    let (shown, verdict) = assess_instance(state, instance);
+    let images = api.backend.images().ok().filter(|_| shown == InstanceState::Pulling);
+    let detail = match (images.and_then(|it| it.progress(instance)), verdict.reason()) {
+        (Some(pull), _) => format!(" ({pull})"),
+        (None, Some(fault)) if shown == InstanceState::Lost => format!(" ({})", fault.code),
+        (None, _) => because(&verdict),
+    };
+    format!("{} {}{detail}", shown.as_str(), host_of(state, &instance.node))
+}
+
+fn because(verdict: &Verdict) -> String {
+    verdict
+        .reason()
+        .map(|fault| format!(" ({}): {}", fault.code, fault.message))
+        .unwrap_or_default()
+}

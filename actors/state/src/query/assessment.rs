@@ -1,0 +1,322 @@
+//! Decides whether a replica serves, has finished, makes progress or is stuck. `status`, `ps`,
+//! `wait`, `apply` and `why` all report this decision, so they cannot contradict each other.
+//!
+//! | the instance | verdict |
+//! |---|---|
+//! | is on a node that is down or has no engine, and had not ended | stuck |
+//! | is running | serving |
+//! | exited with code 0 | finished; failed if it is a server |
+//! | failed | failed; stuck while a replacement is due |
+//! | waits for another service | that of the other service |
+//! | has reported another error, or is degraded | stuck |
+//! | is starting or stopping without an error | progressing |
+//!
+//! A slot without an instance is judged by its waiting reason in the same way.
+
+use super::instances::{down_node_of, is_up_to_date};
+use super::{dependency_met, wanted_count};
+use crate::State;
+use crate::injected_bugs::{InjectedBug, is_injected};
+use jaco_model::entity::{
+    Desired, Instance, InstanceState, Node, NodeStatus, Replica, RolloutState,
+};
+use jaco_model::spec::{Condition, HealthcheckTest};
+use jaco_model::{ErrorCode, Fault, ServiceName};
+
+/// Maximum number of dependencies that are followed to find the cause of a wait.
+const DEPTH_MAX: u32 = 16;
+
+/// Maximum number of nodes whose reasons are part of a message.
+const NODES_NAMED: usize = 3;
+
+/// The condition of a replica or an instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Ready, on a node that is up.
+    Serving,
+    /// A job that exited with code 0.
+    Finished,
+    /// Starting or stopping, and nothing has failed. The fault names the event that it waits for.
+    Progressing(Option<Fault>),
+    /// Held up by an error. It continues by itself only if the cause goes away.
+    Stuck(Fault),
+    /// Off, and never started again without an apply or a restart.
+    Failed(Fault),
+}
+
+impl Verdict {
+    /// Returns true if the replica counts towards the desired number.
+    pub fn is_available(&self) -> bool {
+        matches!(self, Verdict::Serving | Verdict::Finished)
+    }
+
+    /// Returns the error that holds the replica up.
+    pub fn obstacle(&self) -> Option<&Fault> {
+        match self {
+            Verdict::Stuck(fault) | Verdict::Failed(fault) => Some(fault),
+            Verdict::Serving | Verdict::Finished | Verdict::Progressing(_) => None,
+        }
+    }
+
+    /// Returns the obstacle, or else the event that the replica waits for.
+    pub fn reason(&self) -> Option<&Fault> {
+        match self {
+            Verdict::Progressing(awaited) => awaited.as_ref(),
+            other => other.obstacle(),
+        }
+    }
+}
+
+/// The verdict on a replica, with the facts to show beside it.
+#[derive(Clone, Debug)]
+pub struct Assessment<'a> {
+    pub replica: &'a Replica,
+    /// The instance that represents the replica; `None` while it waits for one.
+    pub instance: Option<&'a Instance>,
+    /// The state to show. It is `lost` if the last report cannot be trusted.
+    pub state: InstanceState,
+    pub verdict: Verdict,
+    /// True if `instance` has the current spec, and no `jaco restart` is about to replace it.
+    pub is_up_to_date: bool,
+    /// The verdict on the successor of `instance`, if one is due.
+    pub replacement: Option<Verdict>,
+}
+
+impl Assessment<'_> {
+    /// Returns the error that holds up the replica or its successor.
+    pub fn obstacle(&self) -> Option<&Fault> {
+        self.verdict.obstacle().or_else(|| self.replacement.as_ref()?.obstacle())
+    }
+
+    /// Returns true if the replica is available and up to date.
+    pub fn is_done(&self) -> bool {
+        self.verdict.is_available() && self.is_up_to_date
+    }
+}
+
+/// Assesses a replica by its best instance.
+pub fn assess<'a>(state: &'a State, replica: &'a Replica) -> Assessment<'a> {
+    Assessor { state, depth: 0 }.replica(replica)
+}
+
+/// Assesses one instance. Returns the state to show and the verdict.
+pub fn assess_instance(state: &State, instance: &Instance) -> (InstanceState, Verdict) {
+    Assessor { state, depth: 0 }.instance(instance)
+}
+
+/// One assessment, `depth` dependencies away from the replica in question.
+#[derive(Clone, Copy)]
+struct Assessor<'a> {
+    state: &'a State,
+    depth: u32,
+}
+
+impl<'a> Assessor<'a> {
+    fn replica(self, replica: &'a Replica) -> Assessment<'a> {
+        let all = self.state.instances_of(&replica.id).map(|it| (&**it, self.instance(it)));
+        let best = all.max_by_key(|(instance, (shown, verdict))| {
+            let is_wanted = instance.desired == Desired::Run;
+            let is_known = *shown != InstanceState::Lost;
+            (is_wanted, *verdict == Verdict::Serving, is_known, instance.id.generation)
+        });
+        let (instance, (state, verdict)) = match best {
+            Some((instance, judged)) => (Some(instance), judged),
+            None => (None, (InstanceState::Pending, self.waiting(replica))),
+        };
+        let is_up_to_date = instance.is_some_and(|it| is_up_to_date(self.state, replica, it));
+        let replacement = instance
+            .filter(|_| state != InstanceState::Lost)
+            .and_then(|old| self.replacement(replica, old, is_up_to_date));
+        Assessment { replica, instance, state, verdict, is_up_to_date, replacement }
+    }
+
+    fn instance(self, instance: &Instance) -> (InstanceState, Verdict) {
+        use InstanceState::{Completed, Degraded, Failed, Lost, Running};
+        if let Some(fault) = self.loss(instance) {
+            return (Lost, Verdict::Stuck(fault));
+        }
+        let status = &instance.status;
+        let reported_or =
+            |code, message: &str| status.fault.clone().unwrap_or_else(|| Fault::new(code, message));
+        let verdict = match status.state {
+            Lost => Verdict::Stuck(reported_or(ErrorCode::NodeLost, "its state is unknown")),
+            _ if instance.desired == Desired::Stop => Verdict::Progressing(None),
+            Running => Verdict::Serving,
+            Degraded => Verdict::Stuck(reported_or(ErrorCode::Unhealthy, "its healthcheck fails")),
+            Completed if !self.is_server(instance) => Verdict::Finished,
+            Completed => {
+                let message = "the server exited with code 0, and its restart policy leaves it off";
+                self.ended(instance, Fault::new(ErrorCode::ContainerExited, message))
+            }
+            Failed => {
+                let message = "the container exited and is not restarted";
+                self.ended(instance, reported_or(ErrorCode::ContainerExited, message))
+            }
+            _ => {
+                let replica = self.state.replicas.get(&instance.id.replica);
+                let delayed = status.fault.as_ref().zip(replica);
+                delayed.map_or(Verdict::Progressing(None), |(fault, of)| self.delayed(of, fault))
+            }
+        };
+        (status.state, verdict)
+    }
+
+    /// Returns the reason why the instance's last report cannot be trusted.
+    fn loss(self, instance: &Instance) -> Option<Fault> {
+        let (node, code, message) = match down_node_of(self.state, instance) {
+            Some(node) => {
+                let message = format!("{} is down; the state of the replica is unknown", node.name);
+                (node, ErrorCode::NodeLost, message)
+            }
+            None => {
+                let node = self.state.nodes.get(&instance.node).filter(|it| lacks_engine(it))?;
+                if instance.status.state.has_ended() {
+                    return None;
+                }
+                let message = format!("the Docker Engine of {} does not respond", node.name);
+                (&**node, ErrorCode::DockerError, message)
+            }
+        };
+        let waiting =
+            self.state.replicas.get(&instance.id.replica).and_then(|it| it.waiting.as_ref());
+        Some(
+            waiting.map_or_else(
+                || Fault::new(code, message).with("host", &node.name),
+                with_node_reasons,
+            ),
+        )
+    }
+
+    /// Returns true if the instance accepted connections, and no service waits for it to complete.
+    /// A passed check or a declared port also counts, because open ports are only reported for
+    /// containers without a check.
+    fn is_server(self, instance: &Instance) -> bool {
+        let Some((spec, service)) = self.state.specs_of(instance) else { return false };
+        let mut dependencies = spec.services.values().flat_map(|other| &other.depends_on);
+        let is_awaited = dependencies.any(|it| {
+            it.service == service.name && it.condition == Condition::ServiceCompletedSuccessfully
+        });
+        let healthcheck = service.container.healthcheck.as_ref();
+        let mut targets = spec.routes.iter().filter_map(|route| route.target.as_ref());
+        let is_declared = service.probe.is_some()
+            || healthcheck.is_some_and(|check| check.test != HealthcheckTest::Disabled)
+            || service.ports.iter().any(|port| port.published.is_some())
+            || targets.any(|target| target.service == service.name);
+        let status = &instance.status;
+        let has_served = !status.listening.is_empty() || (is_declared && status.was_ready());
+        has_served && !is_awaited && !is_injected(InjectedBug::CompletedServers)
+    }
+
+    /// Judges an instance that is off, and that its node does not start again.
+    fn ended(self, instance: &Instance, fault: Fault) -> Verdict {
+        let replica = self.state.replicas.get(&instance.id.replica);
+        let node = self.state.nodes.get(&instance.node);
+        let stays = replica.is_some_and(|it| is_up_to_date(self.state, it, instance))
+            && node.is_some_and(|it| it.status != NodeStatus::Down && it.drain.is_none())
+            && instance.status.in_place_done >= instance.in_place;
+        if stays { Verdict::Failed(fault) } else { Verdict::Stuck(fault) }
+    }
+
+    /// Judges the successor of `old`, or the wait for one.
+    fn replacement(
+        self,
+        replica: &Replica,
+        old: &Instance,
+        is_up_to_date: bool,
+    ) -> Option<Verdict> {
+        let newer = self.state.instances_of(&replica.id).filter(|it| it.id > old.id);
+        if let Some(next) = newer.filter(|it| it.desired == Desired::Run).last() {
+            return Some(self.instance(next).1);
+        }
+        if replica.waiting.is_some() {
+            return Some(self.waiting(replica));
+        }
+        let key = (replica.deployment.clone(), replica.service.clone());
+        let paused = self.state.rollouts.get(&key).filter(|it| it.state == RolloutState::Paused);
+        let verdict = match paused.and_then(|rollout| rollout.reason.as_ref()) {
+            Some(cause) => {
+                let message = format!("the rollout is paused: {}", cause.message);
+                let hint = "correct the cause and apply again, or run `jaco rollback`";
+                Verdict::Stuck(Fault::new(cause.code, message).with("hint", hint))
+            }
+            None => Verdict::Progressing(None),
+        };
+        (!is_up_to_date).then_some(verdict)
+    }
+
+    /// Judges a slot by the reason why the scheduler places no instance.
+    fn waiting(self, replica: &Replica) -> Verdict {
+        let reason = replica.waiting.as_ref().map(with_node_reasons);
+        reason.map_or(Verdict::Progressing(None), |fault| self.delayed(replica, &fault))
+    }
+
+    /// Judges a start that `fault` delays.
+    fn delayed(self, replica: &Replica, fault: &Fault) -> Verdict {
+        match (fault.code, fault.detail("depends_on")) {
+            _ if is_injected(InjectedBug::AlwaysInProgress) => Verdict::Progressing(None),
+            (ErrorCode::DependsOnUnmet, Some(other)) if self.depth < DEPTH_MAX => {
+                self.dependent(replica, ServiceName::new(other), fault)
+            }
+            _ => Verdict::Stuck(fault.clone()),
+        }
+    }
+
+    /// Judges a wait for the service `other`, which makes progress only while that service does.
+    fn dependent(self, replica: &Replica, other: ServiceName, fault: &Fault) -> Verdict {
+        let (state, name) = (self.state, &replica.deployment);
+        let progressing = Verdict::Progressing(Some(fault.clone()));
+        let because = |cause: String| Fault {
+            message: format!("{}: {cause}", fault.message),
+            ..fault.clone()
+        };
+        let spec_of = |service: &ServiceName| state.current(name)?.spec.services.get(service);
+        let Some((deployment, spec)) = state.deployments.get(name).zip(spec_of(&other)) else {
+            return Verdict::Stuck(fault.clone());
+        };
+        // Waits for a shared namespace or for a service with the same image have no condition.
+        let declared = spec_of(&replica.service)
+            .filter(|_| fault.detail("condition").is_some())
+            .and_then(|own| own.depends_on.iter().find(|it| it.service == other));
+        if declared.is_some_and(|it| dependency_met(state, name, it).is_ok()) {
+            return progressing;
+        }
+        if wanted_count(state, deployment, spec) == 0 {
+            return Verdict::Stuck(because(format!("{other} has no replicas")));
+        }
+        // Only one replica is followed, or the cost would grow exponentially with the depth.
+        let deeper = Assessor { depth: self.depth + 1, ..self };
+        let key = (name.clone(), other);
+        let needs_health = declared.is_some_and(|it| it.condition == Condition::ServiceHealthy);
+        let has_finished = |it: &Assessment<'_>| it.is_done() && it.verdict == Verdict::Finished;
+        let mut others = state.replicas_of(&key).map(|it| deeper.replica(it));
+        let Some(first) = others.find(|it| !it.is_done() || (needs_health && has_finished(it)))
+        else {
+            return progressing;
+        };
+        let id = &first.replica.id;
+        let is_final = declared.is_some() && state.replicas_of(&key).count() == 1;
+        match (&first.verdict, first.obstacle()) {
+            (Verdict::Failed(cause), _) if is_final => {
+                Verdict::Failed(because(format!("{id}: {}", cause.message)))
+            }
+            (_, Some(cause)) => Verdict::Stuck(because(format!("{id}: {}", cause.message))),
+            _ if has_finished(&first) => Verdict::Stuck(because(format!("{id} has exited"))),
+            _ => progressing,
+        }
+    }
+}
+
+fn lacks_engine(node: &Node) -> bool {
+    node.facts.conditions.iter().any(|condition| condition == "engine_unavailable")
+}
+
+/// Adds the first nodes' reasons to the message of a slot that fits nowhere, which only counts them.
+fn with_node_reasons(fault: &Fault) -> Fault {
+    let counts_nodes =
+        matches!(fault.code, ErrorCode::Unschedulable | ErrorCode::CannotSatisfyHostPlacement);
+    let is_node = |key: &str| !matches!(key, "hint" | "host" | "missing" | "others" | "reason");
+    let reasons = fault.details.iter().filter(|(key, _)| counts_nodes && is_node(key));
+    let reasons: String =
+        reasons.take(NODES_NAMED).map(|(node, why)| format!("; {node}: {why}")).collect();
+    Fault { message: format!("{}{reasons}", fault.message), ..fault.clone() }
+}

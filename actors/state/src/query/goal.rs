@@ -1,0 +1,135 @@
+//! Decides whether the goal of a wait is reached, held up, or out of reach.
+
+use super::converged::{is_converged, is_service_converged};
+use super::{Assessment, Verdict, assess, host_of, wanted_count};
+use crate::State;
+use jaco_model::entity::{Desired, InstanceState, RolloutState};
+use jaco_model::spec::ServiceSpec;
+use jaco_model::view::WaitFor;
+use jaco_model::{DeploymentName, Fault, ServiceName};
+
+/// A condition on the current revision of a deployment, or on one of its services.
+#[derive(Clone, Copy, Debug)]
+pub struct Goal<'a> {
+    pub deployment: &'a DeploymentName,
+    pub service: Option<&'a ServiceName>,
+    pub condition: WaitFor,
+}
+
+impl Goal<'_> {
+    pub fn is_reached(&self, state: &State) -> bool {
+        let Some(deployment) = state.deployments.get(self.deployment) else {
+            return self.condition == WaitFor::Deleted;
+        };
+        let (name, revision) = (self.deployment, deployment.revision);
+        match self.condition {
+            WaitFor::Active => match self.service {
+                Some(service) => is_service_converged(state, name, service.clone(), revision),
+                None => is_converged(state, name, revision),
+            },
+            WaitFor::Running | WaitFor::Healthy => self.services(state).all(|service| {
+                let replicas = self.replicas(state, service);
+                // A surplus replica must not make up for one that is off.
+                let is_off = |it: &Assessment<'_>| {
+                    it.instance.is_some_and(|instance| instance.desired == Desired::Run)
+                        && it.state != InstanceState::Lost
+                        && !it.verdict.is_available()
+                };
+                let done = replicas.iter().filter(|it| it.is_done()).count();
+                done >= wanted_count(state, deployment, service) as usize
+                    && !replicas.iter().any(is_off)
+            }),
+            WaitFor::Completed => {
+                let replicas = self.services(state).flat_map(|it| self.replicas(state, it));
+                let mut replicas = replicas.peekable();
+                replicas.peek().is_some()
+                    && replicas.all(|it| it.state == InstanceState::Completed && it.is_up_to_date)
+            }
+            WaitFor::Deleted => false,
+        }
+    }
+
+    /// Returns the error of a replica that keeps the goal out of reach until a user acts.
+    ///
+    /// A running rollout comes first, because it may end in a rollback.
+    pub fn failure(&self, state: &State) -> Option<Fault> {
+        let mut failure = None;
+        for service in self.services(state).filter(|_| self.condition != WaitFor::Deleted) {
+            let replicas = self.replicas(state, service);
+            let failed = replicas.iter().find(|it| {
+                let is_goal =
+                    self.condition == WaitFor::Completed && it.state == InstanceState::Completed;
+                matches!(it.verdict, Verdict::Failed(_)) && !is_goal
+            });
+            if self.awaits_rollout(state, service, &replicas) {
+                return None;
+            }
+            failure = failure.or_else(|| described(state, failed?, "has failed"));
+        }
+        failure
+    }
+
+    /// Returns the error of the first replica that is held up.
+    pub fn obstacle(&self, state: &State) -> Option<Fault> {
+        let replicas = self.services(state).flat_map(|service| self.replicas(state, service));
+        let mut replicas = replicas.filter(|_| self.condition != WaitFor::Deleted);
+        replicas.find_map(|it| described(state, &it, "is stuck"))
+    }
+
+    /// Returns the services that the goal is about, sorted by name.
+    pub fn services<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s ServiceSpec> {
+        let all =
+            state.current(self.deployment).into_iter().flat_map(|it| it.spec.services.values());
+        all.filter(|service| self.service.is_none_or(|wanted| *wanted == service.name))
+    }
+
+    /// Assesses the replicas of a service.
+    pub fn replicas<'s>(&self, state: &'s State, service: &ServiceSpec) -> Vec<Assessment<'s>> {
+        let slots = state.replicas_of(&(self.deployment.clone(), service.name.clone()));
+        slots.map(|replica| assess(state, replica)).collect()
+    }
+
+    /// Returns true if the service's rollout can still get further, or has yet to judge a failure.
+    fn awaits_rollout(
+        &self,
+        state: &State,
+        service: &ServiceSpec,
+        replicas: &[Assessment<'_>],
+    ) -> bool {
+        let revision = state.deployments.get(self.deployment).map(|it| it.revision);
+        let rollout = state.rollouts.get(&(self.deployment.clone(), service.name.clone()));
+        let Some(rollout) = rollout.filter(|it| Some(it.to) == revision) else { return true };
+        let has_failed =
+            |it: &Assessment<'_>| it.instance.is_some() && matches!(it.verdict, Verdict::Failed(_));
+        let is_busy = |it: &Assessment<'_>| !it.is_done() && it.obstacle().is_none();
+        match rollout.state {
+            RolloutState::Completed | RolloutState::Paused => false,
+            RolloutState::Aborted => true,
+            RolloutState::InProgress => {
+                let is_judging = rollout.failures == 0 && replicas.iter().any(has_failed);
+                let is_stuck = replicas.iter().any(|it| it.obstacle().is_some());
+                // An outdated replica waits for its dependencies' rollouts without a stored reason.
+                let is_moving = replicas.iter().any(is_busy) && service.depends_on.is_empty();
+                is_judging || (is_moving && !is_stuck)
+            }
+        }
+    }
+}
+
+/// Returns a replica's obstacle, with the replica and its place added.
+fn described(state: &State, assessed: &Assessment<'_>, predicate: &str) -> Option<Fault> {
+    let (cause, replica) = (assessed.obstacle()?, assessed.replica);
+    let message = format!("{} {predicate}: {}", replica.id, cause.message);
+    let mut fault = Fault { message, ..cause.clone() }
+        .with("service", &replica.service)
+        .with("replica", &replica.id);
+    if let Some(instance) = assessed.instance.filter(|_| !assessed.verdict.is_available()) {
+        fault = fault.with("instance", &instance.id).with("host", host_of(state, &instance.node));
+    }
+    let hint = match (&assessed.verdict, assessed.instance) {
+        (Verdict::Failed(_), Some(_)) => format!("`jaco restart {}` starts it again", replica.id),
+        _ => format!("`jaco why {}` has the details", replica.id),
+    };
+    fault.details.entry("hint".to_owned()).or_insert(hint);
+    Some(fault)
+}

@@ -1,0 +1,59 @@
+//! `jaco why <deployment>`: one link for each service, about its worst replica.
+
+use crate::chain::{BrokenLink, Chain, Link};
+use crate::checks::Context;
+use crate::replica::{broken_by, in_progress};
+use jaco_model::view::WhyView;
+use jaco_model::{DeploymentName, ErrorCode};
+use jaco_state::{Assessment, DeploymentStatus, ServiceCount, assess, deployment_status};
+
+pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
+    let mut chain = Chain::new("deployment", name.to_string());
+    let (Some(deployment), Some(record)) = (cx.state.deployments.get(name), cx.state.current(name))
+    else {
+        return chain.end("");
+    };
+    let summary = deployment_status(cx.state, deployment);
+    if summary.status == DeploymentStatus::Deleting {
+        let fix = format!("`jaco ps {name}` shows the replicas that are left");
+        chain.add(
+            "manifest",
+            "state",
+            Err(BrokenLink::new("deleting", "it is being deleted", fix)),
+        );
+        return chain.end("");
+    }
+    let applied = format!("revision {} by {}", record.number, record.identity);
+    chain.add_since("manifest", "state", Some(record.applied_at), Ok(applied));
+    let mut links: Vec<_> =
+        summary.services.iter().map(|service| (service, service_link(cx, name, service))).collect();
+    // The first broken link becomes the summary, so causes must precede the services that wait.
+    links.sort_by_key(|(_, link)| {
+        let broken = link.as_ref().err();
+        broken.map(|it| (it.is_in_progress, it.code == ErrorCode::DependsOnUnmet.as_str()))
+    });
+    for (service, link) in links {
+        chain.add(service.name.as_str(), "state", link);
+    }
+    let (status, running, wanted) = (summary.status.as_str(), summary.running, summary.wanted);
+    chain.end(format!("{status}, {running} of {wanted} replicas are running or have completed"))
+}
+
+fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) -> Link {
+    let slots = cx.state.replicas_of(&(name.clone(), service.name.clone()));
+    let replicas: Vec<Assessment<'_>> = slots.map(|replica| assess(cx.state, replica)).collect();
+    let count = format!("{} of {} available", service.running, service.wanted);
+    if let Some((id, fault)) = replicas.iter().find_map(|it| Some((&it.replica.id, it.obstacle()?)))
+    {
+        return Err(broken_by(fault, format!("{count}; {id}: {}", fault.message), id));
+    }
+    if service.running < service.wanted {
+        let awaited = replicas.iter().find_map(|it| it.verdict.reason());
+        let doing = awaited.map_or("the others are starting", |fault| &fault.message);
+        return Err(in_progress("pending", format!("{count}; {doing}"), name));
+    }
+    if service.updated < service.running {
+        return Err(in_progress("updating", format!("{count}, {} updated", service.updated), name));
+    }
+    Ok(count)
+}
