@@ -14,6 +14,8 @@ pub enum InjectedBug {
     CompletedServers,
     /// Every replica that has not started counts as making progress.
     AlwaysInProgress,
+    /// A container starts on data that another service is still leaving.
+    DataAlwaysShared,
 }
 
 thread_local! {

@@ -18,6 +18,7 @@ mod store;
 mod apply;
 mod injected_bugs;
 mod invariants;
+pub mod ownership;
 mod query;
 mod snapshot;
 

@@ -65,6 +65,9 @@ pub const POOL_GROWTH: u32 = 5;
 /// Every mesh helper restores [`crate::client_address::ClientOption::Masked`].
 pub const MASKED_CLIENT_OPTION: u32 = 5;
 
+/// Nodes list the containers that write to volumes and host paths.
+pub const WRITER_LISTS: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
     ((0, 1, 0), 1),

@@ -115,6 +115,20 @@ pub fn normalise_deployment_name(text: &str) -> Option<DeploymentName> {
     is_deployment_name(name).then(|| DeploymentName::new(name))
 }
 
+/// Removes `.`, `..` and repeated slashes from an absolute path. Docker does the same before it
+/// follows symlinks.
+pub fn normalise_path(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => _ = parts.pop(),
+            part => parts.push(part),
+        }
+    }
+    format!("/{}", parts.join("/"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

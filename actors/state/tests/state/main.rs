@@ -11,6 +11,7 @@ mod golden;
 mod hashing;
 mod limits;
 mod members;
+mod ownership;
 mod pool_growth;
 mod properties;
 mod resources;

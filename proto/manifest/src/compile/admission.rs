@@ -3,6 +3,7 @@
 //! The check runs on the resolved spec, so no alternative syntax can bypass it. Validate, plan,
 //! apply, rollback and restore all use it.
 
+pub(super) use jaco_model::name::normalise_path;
 use jaco_model::spec::{
     Hook, Isolation, Mount, MountKind, NetworkMode, Security, ServiceSpec, VolumeSpec,
 };
@@ -151,21 +152,6 @@ fn is_unprivileged_bind(source: &str, read_only: bool, allowed_paths: &[String])
         || path.ends_with("/docker.sock")
         || PROTECTED_PATHS.iter().any(|root| under(root));
     !is_protected && allowed_paths.iter().any(|root| under(root.trim_end_matches('/')))
-}
-
-/// Removes `.`, `..` and repeated slashes. Symbolic links can only be resolved on the node.
-pub(super) fn normalise_path(path: &str) -> String {
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
-            part => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
 }
 
 /// Returns true if these options of the `local` volume driver expose host files.

@@ -38,4 +38,4 @@ pub use route::{
     Sticky, TlsMode, UpstreamProtocol,
 };
 pub use secret::SecretText;
-pub use storage::{BoundPath, Mount, MountKind, VolumeSpec};
+pub use storage::{BoundPath, Mount, MountKind, VolumeSpec, bound_device};

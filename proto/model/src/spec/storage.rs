@@ -60,6 +60,12 @@ impl VolumeSpec {
     }
 }
 
+/// Returns the host directory that a `local` volume with the options `o` and `device` binds.
+pub fn bound_device<'a>(flags: Option<&str>, device: Option<&'a str>) -> Option<&'a str> {
+    let binds = flags?.split(',').any(|flag| matches!(flag.trim(), "bind" | "rbind"));
+    device.filter(|device| binds && device.starts_with('/'))
+}
+
 /// One mount of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {

@@ -57,6 +57,9 @@ pub struct ApplyRequest {
     pub no_rollback: bool,
     #[serde(default)]
     pub origin: Origin,
+    /// Allow a second deployment of one project to write to the data of the first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub share_data: bool,
 }
 
 /// Body of `POST /v1/plan`.
