@@ -9,7 +9,7 @@ use crate::probe::probe;
 use crate::watch::{Deliver, watch};
 use jaco_model::spec::{FileMount, Hook, ProbeCheck};
 use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis};
-use jaco_runtime_core::{Effect, EngineFault, Input, PullFault, PullReason};
+use jaco_runtime_core::{Effect, EngineFault, Input, PullFault, PullReason, Writer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -146,6 +146,9 @@ impl Inner {
                 let request = async { self.engine("create")?.create(&plan, &self.files).await };
                 Input::Created { op, result: request.await }
             }
+            Effect::ListWriters { op, container } => {
+                Input::WritersListed { op, result: self.writers(&container).await }
+            }
             Effect::Start { op, container, files } => {
                 Input::Finished { op, result: self.start(&container, &files).await }
             }
@@ -153,9 +156,7 @@ impl Inner {
                 Input::Finished { op, result: self.stop(&container, grace).await }
             }
             Effect::Remove { op, container } => {
-                let removed =
-                    async { self.engine("remove")?.remove(&container, &self.files).await };
-                Input::Finished { op, result: removed.await }
+                Input::Finished { op, result: self.remove(&container).await }
             }
             Effect::Inspect { op, container } => {
                 let request = async { self.engine("inspect")?.inspect(&container).await };
@@ -200,8 +201,16 @@ impl Inner {
         self.engine("count connections")?.connections(container, ports, is_client).await
     }
 
+    async fn writers(&self, container: &str) -> Result<Vec<Writer>, EngineFault> {
+        self.engine("list")?.writers(&self.cluster_id, Some(container)).await
+    }
+
     async fn stop(&self, container: &str, grace: Millis) -> Result<(), EngineFault> {
         self.engine("stop")?.stop_once(container, grace, &self.files).await
+    }
+
+    async fn remove(&self, container: &str) -> Result<(), EngineFault> {
+        self.engine("remove")?.remove(container, &self.files).await
     }
 
     async fn start(

@@ -56,7 +56,7 @@ fn is_never_started(state: &ContainerState) -> bool {
     state.status == Some(ContainerStateStatusEnum::CREATED) && !started
 }
 
-fn instance(labels: &HashMap<String, String>) -> Option<InstanceId> {
+pub(crate) fn instance(labels: &HashMap<String, String>) -> Option<InstanceId> {
     let generation = labels.get(Label::Generation.key())?.parse().ok()?;
     let replica = ReplicaId::new(labels.get(Label::ReplicaId.key())?.clone());
     Some(InstanceId { replica, generation: Generation(generation) })

@@ -14,6 +14,7 @@ mod engine;
 mod error;
 mod exec;
 mod files;
+mod host_paths;
 mod image;
 mod inspect;
 mod lease_watchdog;
@@ -24,12 +25,14 @@ mod probe;
 mod purge;
 mod saved_logs;
 mod watch;
+mod writers;
 
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use driver::{Driver, DriverHandle, EngineConfig, engine_unavailable};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use files::Content;
+pub use host_paths::{PathContent, path_content};
 pub use image::{
     Archive, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage, WantedImage, pin_of,
 };

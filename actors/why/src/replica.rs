@@ -169,7 +169,7 @@ impl Stage {
     /// Returns the stage in which an error occurs.
     fn of(fault: &Fault) -> Stage {
         match fault.code {
-            ErrorCode::DependsOnUnmet => Stage::Dependencies,
+            ErrorCode::DependsOnUnmet | ErrorCode::InUse => Stage::Dependencies,
             ErrorCode::IsolationUnavailable => Stage::Isolation,
             ErrorCode::ImagePullFailed => Stage::Pull,
             ErrorCode::Unhealthy | ErrorCode::StartTimeout => Stage::Health,

@@ -137,6 +137,9 @@ impl RuntimeCore {
             Input::Created { op, result } => {
                 self.complete(now, op, |task, cx| task.created(op, result, cx));
             }
+            Input::WritersListed { op, result } => {
+                self.complete(now, op, |task, cx| task.writers_listed(result, cx));
+            }
             Input::Inspected { op, result } => {
                 self.complete(now, op, |task, cx| task.inspected(op, result, cx));
             }

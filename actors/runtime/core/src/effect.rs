@@ -67,6 +67,13 @@ pub enum Effect {
         op: OpId,
         plan: Box<ContainerPlan>,
     },
+    /// List the containers of the whole engine that can write to volumes and host paths.
+    ListWriters {
+        /// Answered by `WritersListed`.
+        op: OpId,
+        /// The container that is about to start.
+        container: String,
+    },
     /// Start a container's process.
     Start {
         /// Answered by `Finished`.
@@ -161,6 +168,7 @@ impl Effect {
             | Effect::EnsureNetwork { op, .. }
             | Effect::EnsureVolume { op, .. }
             | Effect::Create { op, .. }
+            | Effect::ListWriters { op, .. }
             | Effect::Start { op, .. }
             | Effect::Stop { op, .. }
             | Effect::Remove { op, .. }

@@ -1,6 +1,6 @@
 //! Inputs of the runtime core, and the data that the engine reports.
 
-use crate::{Condition, ContainerPlan};
+use crate::{Condition, ContainerPlan, Writer};
 use jaco_kit_core::OpId;
 use jaco_model::entity::{Capacity, MeshFacts, Platform};
 use jaco_model::spec::Probe;
@@ -74,6 +74,11 @@ pub enum Input {
         op: OpId,
         /// The engine's id of the container, and the names of its replica's anonymous volumes.
         result: Result<(String, Vec<String>), EngineFault>,
+    },
+    /// Outcome of [`crate::Effect::ListWriters`].
+    WritersListed {
+        op: OpId,
+        result: Result<Vec<Writer>, EngineFault>,
     },
     /// Outcome of [`crate::Effect::Inspect`].
     Inspected {

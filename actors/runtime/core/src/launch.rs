@@ -142,6 +142,8 @@ impl Task {
     }
 
     pub(crate) fn while_created(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
+        // A check that has just passed hands its start permit on.
+        let owns_data = self.data_check.take_passed();
         if cx.namespaces.host_status(self) == HostStatus::Replaced {
             return Some(Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono)));
         }
@@ -153,7 +155,7 @@ impl Task {
         if self.is_staged
             || self.awaits_firewall(cx)
             || self.awaits_lease(cx)
-            || cx.ops.launches() >= cx.settings.max_concurrent_starts
+            || !owns_data && cx.ops.launches() >= cx.settings.max_concurrent_starts
         {
             return None;
         }
@@ -164,6 +166,9 @@ impl Task {
         match cx.namespaces.hosts(self) {
             Ok((_, runs)) => self.joined = runs,
             Err(_) => return None,
+        }
+        if !owns_data && self.awaits_data_check(cx) {
+            return None;
         }
         let container = self.container.as_mut()?;
         container.ended = None;

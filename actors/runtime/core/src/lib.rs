@@ -13,6 +13,7 @@ mod address_allocator;
 mod adopt;
 mod bridge;
 mod core;
+mod data_guard;
 mod effect;
 mod engine_events;
 mod failing_check;
@@ -47,6 +48,7 @@ pub use input::{
     ContainerFacts, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Health, Input, Observation,
     ObservedNetwork, ObservedVolume, PullFault, PullReason,
 };
+pub use jaco_state::ownership::{DataMount, SHARE_LABEL, Writer};
 pub use labels::Label;
 pub use node_status::Condition;
 pub use resolv_conf::inherit_search;

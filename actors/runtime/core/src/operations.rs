@@ -12,7 +12,7 @@ pub(crate) enum Subject {
     Observe,
     /// An image pull. Counts against the limit of concurrent pulls.
     Pull(InstanceId),
-    /// A create or start. Counts against the limit of concurrent starts.
+    /// A create, a start or the check before it. Counts against the limit of concurrent starts.
     Launch(InstanceId),
     /// Anything else for an instance.
     Task(InstanceId),

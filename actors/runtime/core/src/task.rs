@@ -1,5 +1,6 @@
 //! [`Task`]: the node-local state of one instance, and its lifecycle phases.
 
+use crate::data_guard::DataCheck;
 use crate::graceful_stop::GracefulStop;
 use crate::health::Checks;
 use crate::restart_policy::RestartState;
@@ -23,7 +24,7 @@ use std::time::Duration;
 /// | `Waiting` | pending | back-off over → `Idle` |
 /// | `Preparing` | pulling | networks and volumes exist, start permit free → `Creating` |
 /// | `Creating` | starting | created → `Created`; error → `Waiting`, if permanent → `Ended` |
-/// | `Created` | starting | a stop-first predecessor has ended, the lease is valid → `Starting` |
+/// | `Created` | starting | a stop-first predecessor has ended, lease valid, data free → `Starting` |
 /// | `Starting` | starting | started → `PostStart`, `Inspecting`; error → `Backoff`, `Stopping` |
 /// | `PostStart` | starting | last `post_start` exited with 0 → `Inspecting`; else → `Stopping` |
 /// | `Inspecting` | starting | running → `Verifying`; exited or gone → `Backoff` or `Ended` |
@@ -178,6 +179,7 @@ pub(crate) struct Task {
     pub(crate) is_signalled: bool,
     /// The container is created, and waits for its predecessor to stop.
     pub(crate) is_staged: bool,
+    pub(crate) data_check: DataCheck,
     /// Container id and start time of each host whose namespaces were joined.
     pub(crate) joined: Vec<(String, Option<u64>)>,
     pub(crate) checks: Checks,
@@ -222,6 +224,7 @@ impl Task {
             has_anonymous_volumes: false,
             is_signalled: false,
             is_staged: false,
+            data_check: DataCheck::default(),
             joined: Vec::new(),
             checks: Checks::default(),
             retries,
@@ -362,7 +365,7 @@ impl Task {
             Phase::Unseen { last, .. } => last.state,
             Phase::Idle | Phase::Waiting { .. } | Phase::Backoff { .. } => InstanceState::Pending,
             Phase::Pulling { .. } | Phase::Preparing => InstanceState::Pulling,
-            Phase::Created if self.is_staged => InstanceState::Pending,
+            Phase::Created if self.is_staged || self.is_blocked() => InstanceState::Pending,
             Phase::Creating { .. }
             | Phase::Created
             | Phase::Starting { .. }
@@ -397,11 +400,11 @@ impl Task {
             }
             Phase::Inspecting { op: None, at } => Some(*at),
             Phase::Stopping(stop) => stop.deadline(),
+            Phase::Created => self.data_check.deadline(),
             Phase::Unseen { .. }
             | Phase::Idle
             | Phase::Preparing
             | Phase::Creating { .. }
-            | Phase::Created
             | Phase::Starting { .. }
             | Phase::PostStart { .. }
             | Phase::Inspecting { op: Some(_), .. }

@@ -153,6 +153,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         Input::Observed { op, .. }
         | Input::Pulled { op, .. }
         | Input::Created { op, .. }
+        | Input::WritersListed { op, .. }
         | Input::Inspected { op, .. }
         | Input::Executed { op, .. }
         | Input::Probed { op, .. }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 
 mod harness;
+mod host_paths;
 mod image;
 mod lifecycle;
 mod network;

@@ -4,8 +4,8 @@ use crate::fixture::{CLUSTER, START};
 use jaco_model::InstanceId;
 use jaco_model::spec::ServiceSpec;
 use jaco_runtime_core::{
-    ContainerFacts, ContainerPlan, Endpoint, EngineEvent, EngineFault, Health, Label, NetworkPlan,
-    Observation, ObservedNetwork, ObservedVolume,
+    ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, Health, Label,
+    NetworkPlan, Observation, ObservedNetwork, ObservedVolume, PlannedMount, Writer,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -19,6 +19,7 @@ pub(crate) struct FakeContainer {
     networks: Vec<(String, Option<Ipv4Addr>)>,
     /// One of its networks was removed. A new network of the same name has another id.
     has_stale_network: bool,
+    mounts: Vec<DataMount>,
 }
 
 impl FakeContainer {
@@ -35,6 +36,8 @@ pub(crate) struct FakeEngine {
     /// Options of networks.
     pub(crate) options: BTreeMap<String, BTreeMap<String, String>>,
     pub(crate) volumes: BTreeMap<String, BTreeMap<String, String>>,
+    /// Running containers of other programs that write to data.
+    pub(crate) foreign_writers: Vec<Writer>,
     next: u32,
 }
 
@@ -62,6 +65,17 @@ impl FakeEngine {
                 .collect(),
             volumes: self.volumes.iter().map(volume).collect(),
         }
+    }
+
+    pub(crate) fn writers(&self) -> Vec<Writer> {
+        let ours = self.containers.values().filter(|it| it.ours).map(|it| Writer {
+            id: it.facts.id.clone(),
+            name: it.facts.instance.iter().map(ToString::to_string).collect(),
+            instance: it.facts.instance.clone(),
+            mounts: it.mounts.clone(),
+            ..Writer::default()
+        });
+        ours.chain(self.foreign_writers.iter().cloned()).collect()
     }
 
     pub(crate) fn create(&mut self, plan: &ContainerPlan) -> Outcome<(String, Vec<String>)> {
@@ -96,6 +110,11 @@ impl FakeEngine {
         };
         container.facts.fixed_addresses = networks.iter().filter_map(fixed).collect();
         container.networks = networks;
+        let mount = |planned: &PlannedMount| {
+            let (source, target) = (planned.volume.clone()?, planned.mount.target.clone());
+            Some(DataMount { real: source.clone(), source, target })
+        };
+        container.mounts = plan.mounts.iter().filter_map(mount).collect();
         container.has_check = service.container.healthcheck.is_some();
 
         if service.name.as_str() == "slow" {
@@ -123,6 +142,7 @@ impl FakeEngine {
             has_check: false,
             networks: Vec::new(),
             has_stale_network: false,
+            mounts: Vec::new(),
         };
         self.containers.insert(id.clone(), container);
         id

@@ -9,7 +9,7 @@ use jaco_model::command::{Command, RestartTarget, Step};
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId, Revision, name};
-use jaco_runtime_core::{Condition, EngineEvent, Health, Input, PullReason};
+use jaco_runtime_core::{Condition, DataMount, EngineEvent, Health, Input, PullReason, Writer};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -69,6 +69,8 @@ impl Script {
                 self.services.retain(|service| service.name != spec.name);
                 self.services.push(spec);
             }
+            ("without", [name]) => self.services.retain(|it| it.name.as_str() != *name),
+            ("writer", volumes) => world.engine.foreign_writers = foreign_writers(volumes),
             ("apply", []) => world.write(fixture::apply(&self.services)),
             ("place", ids) => self.place(ids),
             ("retire", ids) => {
@@ -280,6 +282,16 @@ impl Script {
             self.world.engine.volumes.keys().collect::<Vec<_>>()
         ));
     }
+}
+
+/// Returns a running foreign container for each volume.
+fn foreign_writers(volumes: &[&str]) -> Vec<Writer> {
+    let writer = |volume: &&str| {
+        let source = (*volume).to_owned();
+        let mounts = vec![DataMount { real: source.clone(), source, target: "/data".to_owned() }];
+        Writer { name: "compose-db-1".to_owned(), mounts, ..Writer::default() }
+    };
+    volumes.iter().map(writer).collect()
 }
 
 fn instance(text: &str) -> InstanceId {

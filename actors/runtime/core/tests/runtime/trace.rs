@@ -31,6 +31,7 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
             }
             None => format!("create {}{}", plan.instance, placed(plan)),
         },
+        Effect::ListWriters { container, .. } => format!("list writers for {container}"),
         Effect::Start { container, .. } => format!("start {container}"),
         Effect::Stop { container, grace, .. } => format!("stop {container} grace {grace}"),
         Effect::Remove { container, .. } => format!("remove {container}"),

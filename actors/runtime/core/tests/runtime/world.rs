@@ -320,6 +320,11 @@ impl World {
                 let result = error.map_or_else(|| self.engine.create(&plan), Err);
                 Some(Input::Created { op, result })
             }
+            Effect::ListWriters { op, .. } => {
+                let error = self.fails("writers").then(|| retryable_error("list", "no answer"));
+                let result = error.map_or_else(|| Ok(self.engine.writers()), Err);
+                Some(Input::WritersListed { op, result })
+            }
             Effect::Inspect { op, container } => {
                 let facts = self.engine.containers.get(&container).map(|c| c.facts.clone());
                 Some(Input::Inspected { op, result: Ok(facts) })

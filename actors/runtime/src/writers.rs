@@ -1,0 +1,118 @@
+//! Lists the containers that can write to volumes and host paths, with the real path of each mount.
+
+use crate::engine::Engine;
+use crate::error::{fault, is_not_found};
+use crate::host_paths::real_path;
+use crate::inspect::{instance, parse_rfc3339_ms};
+use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as Status, MountPoint, Volume};
+use bollard::query_parameters::{ListContainersOptionsBuilder, ListVolumesOptionsBuilder};
+use futures_util::future::join_all;
+use jaco_model::WallMs;
+use jaco_runtime_core::{DataMount, EngineFault, Label, SHARE_LABEL, Writer};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+impl Engine {
+    /// Returns the running foreign containers and all containers of this cluster that have writable
+    /// mounts. The container `own` is always included. It and the foreign ones have their times.
+    pub async fn writers(
+        &self,
+        cluster_id: &str,
+        own: Option<&str>,
+    ) -> Result<Vec<Writer>, EngineFault> {
+        let options = ListContainersOptionsBuilder::new().all(true).build();
+        let listed = self.query_client().list_containers(Some(options)).await;
+        let listed = listed.map_err(|error| fault("list", &error))?;
+        let mut writers: Vec<Writer> =
+            listed.into_iter().filter_map(|it| writer(it, cluster_id)).collect();
+        let sources = writers.iter().flat_map(|it| &it.mounts).map(|it| it.source.clone());
+        let real = self.real_paths(sources.collect()).await?;
+        for writer in &mut writers {
+            writer.mounts.retain_mut(|mount| {
+                real.get(&mount.source).map(|real| mount.real.clone_from(real)).is_some()
+            });
+        }
+        writers.retain(|it| !it.mounts.is_empty() || Some(it.id.as_str()) == own);
+        writers.sort_by(|a, b| a.name.cmp(&b.name));
+        for writer in &mut writers {
+            if writer.instance.is_none() || Some(writer.id.as_str()) == own {
+                self.add_times(writer).await?;
+            }
+        }
+        Ok(writers)
+    }
+
+    /// Returns the real path of each volume name and absolute path. Sockets and devices are left
+    /// out, and a volume without a directory on this host keeps its name.
+    pub async fn real_paths(
+        &self,
+        sources: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, String>, EngineFault> {
+        let mut volumes = Vec::new();
+        if sources.iter().any(|source| !source.starts_with('/')) {
+            let filters = HashMap::from([("driver", vec!["local"])]);
+            let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
+            let listed = self.query_client().list_volumes(Some(options)).await;
+            let listed = listed.map_err(|error| fault("list volumes", &error))?;
+            volumes = listed.volumes.unwrap_or_default();
+        }
+        let volumes: BTreeMap<_, _> = volumes.iter().map(|it| (it.name.as_str(), it)).collect();
+        let lookups = sources.into_iter().map(|source| {
+            let path = volumes.get(source.as_str()).map_or(source.as_str(), |it| directory(it));
+            let path = path.to_owned();
+            async move {
+                let real = if path.starts_with('/') { real_path(path).await? } else { path };
+                Some((source, real))
+            }
+        });
+        Ok(join_all(lookups).await.into_iter().flatten().collect())
+    }
+
+    async fn add_times(&self, writer: &mut Writer) -> Result<(), EngineFault> {
+        let found = match self.query_client().inspect_container(&writer.id, None).await {
+            Ok(found) => found,
+            Err(error) if is_not_found(&error) => return Ok(()),
+            Err(error) => return Err(fault("inspect", &error)),
+        };
+        let time = |text: Option<String>| parse_rfc3339_ms(&text?).map(WallMs);
+        let state = found.state.unwrap_or_default();
+        writer.created_at = time(found.created).unwrap_or_default();
+        (writer.started_at, writer.exited_at) = (time(state.started_at), time(state.finished_at));
+        Ok(())
+    }
+}
+
+fn writer(summary: ContainerSummary, cluster_id: &str) -> Option<Writer> {
+    let labels = summary.labels.unwrap_or_default();
+    let is_ours = labels.get(Label::ClusterId.key()).is_some_and(|id| id == cluster_id);
+    let instance = instance(&labels).filter(|_| is_ours);
+    let can_write = match summary.state? {
+        Status::CREATED | Status::EXITED => instance.is_some(),
+        Status::DEAD | Status::REMOVING => false,
+        _ => true,
+    };
+    let mount = |point: MountPoint| {
+        let source = match point.typ.as_deref() {
+            Some("volume") => point.name?,
+            Some("bind") => point.source?,
+            _ => return None,
+        };
+        let mount = DataMount { real: source.clone(), source, target: point.destination? };
+        point.rw?.then_some(mount)
+    };
+    // A legacy link adds a name of the form `/other/alias`.
+    let name = summary.names?.into_iter().min_by_key(|it| it.matches('/').count())?;
+    can_write.then_some(Writer {
+        id: summary.id?,
+        name: name.trim_start_matches('/').to_owned(),
+        instance,
+        shares: labels.get(SHARE_LABEL).is_some_and(|value| value == "true"),
+        mounts: summary.mounts.into_iter().flatten().filter_map(mount).collect(),
+        ..Writer::default()
+    })
+}
+
+/// Returns the directory that a `local` volume binds, or else its own.
+fn directory(volume: &Volume) -> &str {
+    let option = |key: &str| volume.options.get(key).map(String::as_str);
+    jaco_model::spec::bound_device(option("o"), option("device")).unwrap_or(&volume.mountpoint)
+}
