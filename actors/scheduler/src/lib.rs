@@ -29,6 +29,7 @@ mod slot_view;
 
 // Decisions per service.
 mod crash_loop;
+mod data_handover;
 mod dependencies;
 mod even_spread;
 mod fill_slots;

@@ -5,7 +5,7 @@
 
 use crate::Settings;
 use crate::allocations::Allocations;
-use crate::capacity::ClusterCapacity;
+use crate::capacity::{ClusterCapacity, NodeIndex};
 use crate::dependencies;
 use crate::reclaim_blocks;
 use crate::reconcile_service::shared;
@@ -88,6 +88,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) evictions: BTreeMap<&'a NodeId, usize>,
     /// Services for which this pass has started a stop-first replacement.
     pub(crate) stopping: BTreeSet<ServiceKey>,
+    /// The node on which this pass last placed an instance of each service.
+    pub(crate) placed_on: BTreeMap<ServiceKey, NodeIndex>,
     /// The current deployment has not converged.
     pub(crate) unsettled: bool,
     /// The current deployment waits for a shared resource, such as node capacity.
@@ -119,6 +121,7 @@ impl<'a> Pass<'a> {
             timers: Timers::default(),
             evictions: BTreeMap::new(),
             stopping: BTreeSet::new(),
+            placed_on: BTreeMap::new(),
             unsettled: false,
             contends: false,
             wake: None,

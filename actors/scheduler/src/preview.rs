@@ -289,7 +289,8 @@ impl DryRun {
             change.retired_first || record.is_some_and(|record| record.is_stop_first(&key.1));
         let order = if is_stop_first { "stop-first" } else { "start-first" };
         // Downtime is zero unless the service had an outage, whose length cannot be predicted.
-        let known = !(replaced && is_stop_first && self.had_outage.contains(&key.1));
+        let known = !(replaced && is_stop_first && self.had_outage.contains(&key.1)
+            || self.is_renamed(before, &key.1));
         ChangeView {
             service: change.service.clone(),
             replica: replica.to_string(),
@@ -312,6 +313,19 @@ impl DryRun {
             let replica = self.state.replicas.get(&old.id.replica);
             replica.is_some_and(|replica| !jaco_state::is_up_to_date(&self.state, replica, old))
         })
+    }
+
+    /// Returns true if the service is new and has the image of one that served and is removed.
+    fn is_renamed(&self, before: &State, name: &ServiceName) -> bool {
+        let records = before.current(&self.name).zip(self.state.current(&self.name));
+        let Some((old, new)) = records.map(|(old, new)| (&old.spec.services, &new.spec.services))
+        else {
+            return false;
+        };
+        let removed = self.had_outage.iter().filter(|it| !new.contains_key(*it));
+        let mut images = removed.filter_map(|it| old.get(it)).map(|it| &it.container.image);
+        !old.contains_key(name)
+            && new.get(name).is_some_and(|it| images.any(|image| *image == it.container.image))
     }
 
     fn reasons(&self, before: &State, change: &ReplicaChange) -> Vec<String> {

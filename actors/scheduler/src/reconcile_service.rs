@@ -1,6 +1,7 @@
 //! Reconciliation of one service: its view during a pass, and the order of the decisions.
 
 use crate::capacity::NodeIndex;
+use crate::data_handover::local_folders;
 use crate::dependencies;
 use crate::pass::Pass;
 use crate::requirements::ReplicaDemand;
@@ -11,6 +12,7 @@ use jaco_model::entity::{Deployment, Instance, RevisionRecord, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{Fault, InstanceId, Revision, name};
 use jaco_state::ServiceKey;
+use jaco_state::ownership::folder_holders;
 use std::sync::Arc;
 
 /// One service of a deployment's current revision.
@@ -86,11 +88,16 @@ impl<'a> Service<'a> {
 
     /// Returns the node selector, building it on first use.
     pub(crate) fn selector<'s>(&'s mut self, pass: &mut Pass<'a>) -> &'s mut NodeSelector<'a> {
-        let demand = self.demand();
+        let (demand, state) = (self.demand(), pass.state);
+        let linked = if self.selector.is_none() { pass.linked_nodes(self) } else { None };
         let cluster = pass.cluster();
         let (slots, surplus, n_wanted) = (&self.slots, &self.surplus, self.n_wanted);
         self.selector.get_or_insert_with(|| {
             let mut selector = NodeSelector::new(cluster, demand, n_wanted);
+            selector.linked = linked;
+            selector.folders = local_folders(demand.spec)
+                .map(|folder| (folder, folder_holders(state, demand.deployment_spec, folder)))
+                .collect();
             selector.has_anonymous_volumes =
                 self.record.with_anonymous_volumes.contains(&self.spec.name);
             for slot in slots.iter().chain(surplus) {
@@ -122,6 +129,7 @@ impl<'a> Pass<'a> {
         self.scale_slots(&mut service);
         self.handle_node_loss(&mut service);
         self.reconcile_rollout(&mut service);
+        self.release_data(&mut service);
         self.fill_slots(&mut service);
         // Optional moves come last, so that required placements get the capacity first.
         self.move_crash_loops(&mut service);
@@ -140,8 +148,9 @@ impl<'a> Pass<'a> {
         selector.count(&slot, node);
         let cluster = self.cluster();
         cluster.place(node, &selector.claims, &replica, &slot);
-        let node = cluster.nodes()[node].node.id.clone();
-        self.push(Step::Place { replica, generation, node, revision });
+        let id = cluster.nodes()[node].node.id.clone();
+        self.placed_on.insert(service.key.clone(), node);
+        self.push(Step::Place { replica, generation, node: id, revision });
     }
 
     /// Returns the revision for the slot's next instance. This is the current one, except that an

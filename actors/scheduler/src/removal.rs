@@ -60,7 +60,13 @@ impl<'a> Pass<'a> {
         let key = (deployment.clone(), service.clone());
         for replica in self.state.replicas_of(&key).map(shared) {
             let slot = SlotView::from_state(self.state, replica, &DesiredSpec::default());
-            self.remove_slot(&slot);
+            if self.state.instances_of(&replica.id).next().is_none()
+                && self.marks_awaited_folder(replica)
+            {
+                self.unsettled = true;
+            } else {
+                self.remove_slot(&slot);
+            }
         }
         !self.has_instances(deployment, service)
     }

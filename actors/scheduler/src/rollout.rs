@@ -13,6 +13,7 @@
 //!
 //! Tested by `tests/testdata/02_rolling_update.txt` and `03_failure_and_rollback.txt`.
 
+use crate::data_handover::awaited_writer;
 use crate::handover::is_staged;
 use crate::pass::Pass;
 use crate::reconcile_service::Service;
@@ -92,8 +93,8 @@ impl<'a> Pass<'a> {
             let Some(instance) = slot.current.filter(|i| is_monitored(slot, i, rollout)) else {
                 continue;
             };
-            // A staged instance is not allowed to start yet, so its timeouts must not run.
-            if is_staged(self.state, slot, instance) {
+            // An instance that is not allowed to start yet must not run into its timeouts.
+            if is_staged(self.state, slot, instance) || awaited_writer(&instance.status).is_some() {
                 slot.health = ReplicaHealth::Waiting { until: None };
                 continue;
             }

@@ -164,10 +164,10 @@ pub(crate) fn other_services_starting(state: &State, instance: &Instance) -> boo
         state.instances_of_service(&key).any(|it| {
             let is_starting = matches!(Phase::of(&it.status), Phase::Preparing | Phase::Starting);
             // A check that fails before the start limit may still pass.
-            let may_start =
-                it.status.fault.as_ref().is_none_or(|fault| {
-                    fault.code == ErrorCode::Unhealthy && it.status.restarts == 0
-                });
+            let may_start = it.status.fault.as_ref().is_none_or(|fault| {
+                fault.code == ErrorCode::Unhealthy && it.status.restarts == 0
+                    || fault.code == ErrorCode::InUse
+            });
             is_starting && may_start && is_alive(state, &it.node)
         })
     })

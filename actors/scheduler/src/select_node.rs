@@ -9,9 +9,10 @@ use crate::volume_affinity::{VolumeAffinity, volume_affinity};
 use jaco_model::entity::{Instance, Slot};
 use jaco_model::spec::{PlacementPolicy, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, NodeName, WallMs};
+use jaco_state::ownership::FolderHolder;
 use sha2::{Digest, Sha256};
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A node is avoided once the slot has failed there this many times within the window.
 const FAILURES_TO_AVOID: u32 = 3;
@@ -31,6 +32,10 @@ pub(crate) struct NodeSelector<'a> {
     pub(crate) is_alone: bool,
     pub(crate) has_anonymous_volumes: bool,
     pub(crate) volumes: Vec<&'a VolumeSpec>,
+    /// Each writable host directory, with the instances that write or wrote to it.
+    pub(crate) folders: Vec<(&'a str, Vec<FolderHolder<'a>>)>,
+    /// The nodes of the services that its data links it to.
+    pub(crate) linked: Option<BTreeSet<NodeIndex>>,
     /// Result of filters 3 to 5 and of the volume driver check, indexed by node. Empty if the
     /// service accepts any node.
     rejected: Vec<Option<Reason>>,
@@ -83,6 +88,8 @@ impl<'a> NodeSelector<'a> {
             has_anonymous_volumes: false,
             claims: Claims::of(&demand),
             volumes: demand.local_volumes(),
+            folders: Vec::new(),
+            linked: None,
             rejected: checked.map(reject).collect(),
             load: vec![0; cluster.nodes().len()],
             slot_nodes: BTreeMap::new(),

@@ -7,12 +7,15 @@
 //! | one, with `shared: true` or a single replica | on that node |
 //! | several, and the owner is unknown | nowhere, until the user picks a host |
 //! | those of other replicas | with an unclaimed volume if there is one, else anywhere |
-//! | none, but it writes to a host directory | on its last node |
+//! | none, but it writes to a host directory | on its last node, or that of the service that wrote there |
+//! | none, but its data links it to other services | on their node |
 //! | none, but it has anonymous volumes | on its last node, unless down, drained or excluded |
 //! | one on a node down for longer than `recreate` | anywhere, with a new volume |
 //! | its own was on a removed node | nowhere, until `jaco volume rm` |
 //!
-//! Tested by `tests/testdata/10_volumes.txt`.
+//! A replica with several volumes and directories needs a node that has all of them.
+//!
+//! Tested by `tests/testdata/10_volumes.txt` and `30_data_owner.txt`.
 
 use crate::capacity::{ClusterCapacity, NodeIndex, VolumeCopies};
 use crate::filter::{self, Reason};
@@ -20,6 +23,7 @@ use crate::select_node::{NodeSelector, PlacementRequest};
 use jaco_model::WallMs;
 use jaco_model::entity::{Node, NodeStatus, Volume};
 use jaco_model::spec::VolumeSpec;
+use jaco_state::ownership::FolderHolder;
 use std::collections::BTreeSet;
 
 /// The nodes on which a replica may run, and the reason for rejecting the others.
@@ -39,63 +43,147 @@ enum DataLocation {
     Ambiguous,
 }
 
+/// The nodes that have one volume or host directory of a slot.
+struct Requirement {
+    affinity: VolumeAffinity,
+    /// The slot's own data is there, as opposed to a copy that any replica may take.
+    is_strict: bool,
+    /// The nodes among which other data of the slot may decide, if the owner is unknown.
+    ambiguous: BTreeSet<NodeIndex>,
+}
+
 /// Returns the nodes that have the slot's data, or `None` if its data does not restrict placement.
 pub(crate) fn volume_affinity<'a>(
     selector: &NodeSelector<'a>,
     cluster: &ClusterCapacity<'a>,
     request: &PlacementRequest<'_>,
 ) -> Option<VolumeAffinity> {
-    let hosts = |nodes: &mut dyn Iterator<Item = &NodeIndex>| {
-        let names = nodes.map(|node| cluster.nodes()[*node].node.name.as_str());
-        names.collect::<Vec<_>>().join(", ")
+    let volumes =
+        selector.volumes.iter().filter_map(|it| of_volume(selector, cluster, request, it));
+    let folders =
+        selector.folders.iter().filter_map(|it| of_folder(selector, cluster, request, it));
+    let (strict, loose): (Vec<_>, Vec<_>) = volumes.chain(folders).partition(|it| it.is_strict);
+    combine(strict)
+        .or_else(|| loose.into_iter().next().map(|it| it.affinity))
+        .or_else(|| of_last_node(selector, cluster, request))
+        .or_else(|| {
+            let nodes = selector.linked.clone()?;
+            let detail = format!("services that share its data use {}", hosts(cluster, &nodes));
+            Some(VolumeAffinity { nodes, reason: Reason::with("volume_elsewhere", detail) })
+        })
+}
+
+/// Returns the nodes that meet all requirements.
+fn combine(mut all: Vec<Requirement>) -> Option<VolumeAffinity> {
+    let possible = all.iter().map(|it| &it.affinity.nodes | &it.ambiguous);
+    let nodes = possible.reduce(|a, b| &a & &b)?;
+    let is_lost = |it: &Requirement| it.affinity.reason.code == "volume_lost";
+    let located = all.iter().position(|it| !it.affinity.nodes.is_empty());
+    match (all.iter().position(is_lost), located) {
+        (None, Some(_)) if nodes.is_empty() => {
+            let places: Vec<_> = all.iter().map(|it| it.affinity.reason.detail.as_str()).collect();
+            let detail = format!("no node has all its data: {}", places.join(", "));
+            Some(VolumeAffinity { nodes, reason: Reason::with("volume_unclear", detail) })
+        }
+        (None, Some(first)) => Some(VolumeAffinity { nodes, ..all.swap_remove(first).affinity }),
+        (lost, _) => Some(all.swap_remove(lost.unwrap_or(0)).affinity),
+    }
+}
+
+fn of_volume<'a>(
+    selector: &NodeSelector<'a>,
+    cluster: &ClusterCapacity<'a>,
+    request: &PlacementRequest<'_>,
+    volume: &VolumeSpec,
+) -> Option<Requirement> {
+    let name = volume.name_for(request.slot);
+    let copies = cluster.copies_of(&name)?;
+    let is_expired =
+        |node: &NodeIndex| may_recreate(volume, cluster.nodes()[*node].node, request.at);
+    let mut copies = VolumeCopies { on: copies.on.clone(), lost: copies.lost.clone() };
+    copies.on.retain(|node, _| !is_expired(node));
+    let mut ambiguous = BTreeSet::new();
+    let location = locate_data(selector, cluster, request, &copies, volume.shared)?;
+    let is_strict = selector.is_alone
+        || volume.shared
+        || volume.per_replica
+        || matches!(location, DataLocation::Lost);
+    let (nodes, code, detail) = match location {
+        DataLocation::On(nodes) => {
+            let detail = format!("{name} is on {}", hosts(cluster, &nodes));
+            (nodes, "volume_elsewhere", detail)
+        }
+        DataLocation::Lost => {
+            let detail = format!(
+                "{name} was on a removed node; run `jaco volume rm` to start with an empty one"
+            );
+            (BTreeSet::new(), "volume_lost", detail)
+        }
+        DataLocation::Ambiguous => {
+            ambiguous.extend(copies.on.keys());
+            let all = hosts(cluster, &ambiguous);
+            let detail = format!("{name} is on {all}; choose one with `placement: hosts`");
+            (BTreeSet::new(), "volume_unclear", detail)
+        }
     };
-    let by_volume = selector.volumes.iter().find_map(|volume| {
-        let name = volume.name_for(request.slot);
-        let copies = cluster.copies_of(&name)?;
-        let is_expired =
-            |node: &NodeIndex| may_recreate(volume, cluster.nodes()[*node].node, request.at);
-        let mut copies = VolumeCopies { on: copies.on.clone(), lost: copies.lost.clone() };
-        copies.on.retain(|node, _| !is_expired(node));
-        let (nodes, code, detail) = match locate_data(
-            selector,
-            cluster,
-            request,
-            &copies,
-            volume.shared,
-        )? {
-            DataLocation::On(nodes) => {
-                let detail = format!("{name} is on {}", hosts(&mut nodes.iter()));
-                (nodes, "volume_elsewhere", detail)
-            }
-            DataLocation::Lost => {
-                let detail = format!(
-                    "{name} was on a removed node; run `jaco volume rm` to start with an empty one"
-                );
-                (BTreeSet::new(), "volume_lost", detail)
-            }
-            DataLocation::Ambiguous => {
-                let all = hosts(&mut copies.on.keys());
-                let detail = format!("{name} is on {all}; choose one with `placement: hosts`");
-                (BTreeSet::new(), "volume_unclear", detail)
-            }
-        };
-        Some(VolumeAffinity { nodes, reason: Reason::with(code, detail) })
-    });
-    by_volume.or_else(|| {
-        let home = selector.slot_nodes.get(request.slot)?;
-        let node = cluster.nodes()[*home].node;
-        let may_stay = || {
-            node.status != NodeStatus::Down
-                && node.drain.is_none()
-                && node.leaving.is_none()
-                && selector.spec.placement.admits(node)
-        };
-        let anonymous =
-            (selector.has_anonymous_volumes && may_stay()).then_some("its anonymous volume");
-        let detail = format!("{} is on {}", selector.spec.data_folder().or(anonymous)?, node.name);
-        let reason = Reason::with("volume_elsewhere", detail);
-        Some(VolumeAffinity { nodes: BTreeSet::from([*home]), reason })
-    })
+    let affinity = VolumeAffinity { nodes, reason: Reason::with(code, detail) };
+    Some(Requirement { affinity, is_strict, ambiguous })
+}
+
+/// Locates a host directory by the instances that write to it.
+fn of_folder<'a>(
+    selector: &NodeSelector<'a>,
+    cluster: &ClusterCapacity<'a>,
+    request: &PlacementRequest<'_>,
+    (folder, holders): &(&str, Vec<FolderHolder<'a>>),
+) -> Option<Requirement> {
+    let nodes_of = |counts: &dyn Fn(&FolderHolder<'a>) -> bool| -> BTreeSet<NodeIndex> {
+        let holders = holders.iter().filter(|it| counts(it));
+        holders.filter_map(|it| cluster.index_of(&it.instance.node)).collect()
+    };
+    let home = selector.slot_nodes.get(request.slot);
+    let nodes = match home.filter(|home| nodes_of(&|_| true).contains(home)) {
+        Some(home) => BTreeSet::from([*home]),
+        None => {
+            let heirs = nodes_of(&|it| it.leaves && it.instance.slot == *request.slot);
+            let mut nodes =
+                if heirs.is_empty() && selector.is_alone { nodes_of(&|_| true) } else { heirs };
+            // A service that the manifest places elsewhere binds the same path there, as in Swarm.
+            nodes.retain(|node| {
+                filter::check_constraints(cluster.nodes()[*node].node, selector.spec).is_none()
+            });
+            Some(nodes).filter(|it| !it.is_empty())?
+        }
+    };
+    let detail = format!("{folder} is on {}", hosts(cluster, &nodes));
+    let affinity = VolumeAffinity { nodes, reason: Reason::with("volume_elsewhere", detail) };
+    Some(Requirement { affinity, is_strict: selector.is_alone, ambiguous: BTreeSet::new() })
+}
+
+/// Keeps a slot with a host directory or anonymous volumes on its last node.
+fn of_last_node<'a>(
+    selector: &NodeSelector<'a>,
+    cluster: &ClusterCapacity<'a>,
+    request: &PlacementRequest<'_>,
+) -> Option<VolumeAffinity> {
+    let home = selector.slot_nodes.get(request.slot)?;
+    let node = cluster.nodes()[*home].node;
+    let may_stay = || {
+        node.status != NodeStatus::Down
+            && node.drain.is_none()
+            && node.leaving.is_none()
+            && selector.spec.placement.admits(node)
+    };
+    let anonymous =
+        (selector.has_anonymous_volumes && may_stay()).then_some("its anonymous volume");
+    let detail = format!("{} is on {}", selector.spec.data_folder().or(anonymous)?, node.name);
+    let reason = Reason::with("volume_elsewhere", detail);
+    Some(VolumeAffinity { nodes: BTreeSet::from([*home]), reason })
+}
+
+fn hosts(cluster: &ClusterCapacity<'_>, nodes: &BTreeSet<NodeIndex>) -> String {
+    let names = nodes.iter().map(|node| cluster.nodes()[*node].node.name.as_str());
+    names.collect::<Vec<_>>().join(", ")
 }
 
 /// Returns true if the node has been down long enough for the volume to be recreated elsewhere.

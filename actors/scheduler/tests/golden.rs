@@ -218,6 +218,7 @@ impl Script {
         let restarts = words.iter().map(|word| u32::from(*word == "restarted")).sum();
         let code = words.iter().skip(2).find(|word| **word != "restarted");
         let fault = code.map(|code| match code.split_once('/') {
+            Some(("in_use", by)) => world::fault("in_use", None).with("by", by),
             Some((code, reason)) => world::fault(code, Some(reason)),
             None => world::fault(code, None),
         });

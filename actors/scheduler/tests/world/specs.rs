@@ -51,6 +51,7 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "joins" => service.container.network_mode = NetworkMode::Service(ServiceName::new(value)),
         "port" => service.ports.push(port(value.parse().expect("a port"), PortMode::Host)),
         "volume" => mount(deployment, service, value),
+        "bind" => bind(service, value),
         "recreate" => {
             let grace = Some(Millis::secs(number()));
             deployment.volumes.values_mut().for_each(|volume| volume.recreate_after = grace);
@@ -123,6 +124,13 @@ fn mount(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str) 
     deployment.volumes.insert(key.to_owned(), volume);
     let kind = MountKind::Volume { volume: key.to_owned(), no_copy: false, subpath: None };
     service.container.mounts.push(Mount { kind, target: format!("/{key}"), read_only: false });
+    service.update.order = UpdateOrder::StopFirst;
+    service.update.max_unavailable = 1;
+    service.rollback.order = UpdateOrder::StopFirst;
+}
+
+fn bind(service: &mut ServiceSpec, source: &str) {
+    service.container.mounts.push(fixtures::bind(source));
     service.update.order = UpdateOrder::StopFirst;
     service.update.max_unavailable = 1;
     service.rollback.order = UpdateOrder::StopFirst;
