@@ -2,17 +2,17 @@
 
 use crate::daemon::hub::StatusChannels;
 use crate::daemon::membership::internal;
+use futures_util::future::{join_all, try_join};
 use jaco_api::{BoxFuture, Inventory, InventoryRequest};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_netmesh_core::InUse;
-use jaco_runtime::Engine;
-use jaco_runtime::engine_unavailable;
+use jaco_runtime::{Engine, PathContent, engine_unavailable, path_content};
 use jaco_wire::peer::Method;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Timeout per host and per path, because a dead network file system blocks forever.
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout of a peer, which exceeds the time that the peer waits for its file systems.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Takes the inventory of this host.
 pub(crate) async fn local(
@@ -36,10 +36,20 @@ pub(crate) async fn local(
             .map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
         found.volumes.extend(in_use.map(|in_use| (name, in_use)));
     }
-    for path in request.paths {
-        if let Ok(Ok(exists)) = tokio::time::timeout(TIMEOUT, tokio::fs::try_exists(&path)).await {
-            found.paths.insert(path, exists);
+    let lookups = request.paths.iter().map(|path| path_content(engine.as_ref(), path));
+    for (path, content) in request.paths.iter().zip(join_all(lookups).await) {
+        found.paths.extend(content.map(|it| (path.clone(), it != PathContent::Missing)));
+        if content == Some(PathContent::EmptyDirectory) {
+            found.empty_paths.insert(path.clone());
         }
+    }
+    if let Some(cluster_id) = request.writers_beside {
+        let engine = engine.ok_or_else(engine_unavailable)?;
+        let (writers, real_paths) =
+            try_join(engine.writers(&cluster_id, None), engine.real_paths(request.sources))
+                .await
+                .map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
+        (found.writers, found.real_paths) = (writers, Some(real_paths));
     }
     Ok(found)
 }

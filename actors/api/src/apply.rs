@@ -1,6 +1,7 @@
 //! `POST /v1/deployments` and `POST /v1/plan`: compiles resolved documents into a revision.
 
 use crate::context::Api;
+use crate::data_owner::Writers;
 use crate::deployments::applied;
 use crate::pins::Pins;
 use crate::request::{RequestContext, parse_body};
@@ -32,8 +33,9 @@ pub(crate) async fn apply(
     let wanted: ApplyRequest = parse_body(&bytes)?;
     let started = api.backend.now();
     api.require_majority().await?;
-    let Prepared { state, mut command, pins, mut warnings } =
+    let Prepared { state, mut command, pins, mut warnings, writers } =
         prepare(&api, wanted.documents, wanted.resolve_image).await?;
+    warnings.extend(writers.admit(wanted.share_data)?);
     if wanted.no_rollback {
         command.spec.services.values_mut().for_each(pause_on_failure);
     }
@@ -65,6 +67,7 @@ struct Prepared {
     command: ApplyDeployment,
     pins: Pins,
     warnings: Vec<Warning>,
+    writers: Writers,
 }
 
 /// Compiles the documents for this cluster, and pins their files and images.
@@ -90,6 +93,7 @@ async fn prepare(
     project::pin_files(&state, &mut spec, &project)?;
     warnings.extend(project::warnings(&state, &spec, &site));
     warnings.extend(existing_data::apply_to_spec(api, &state, &mut spec, &project, home).await?);
+    let writers = Writers::find(api, &state, &spec, &project.directory).await?;
     let pins =
         Pins::resolve(api, &state, &spec, resolve, project.clone()).await.map_err(|fault| {
             let is_built =
@@ -110,7 +114,7 @@ async fn prepare(
         privileged,
     };
     warnings.extend(jaco_state::budget_warnings(&state, &command.spec, api.backend.now()));
-    Ok(Prepared { state, command, pins, warnings })
+    Ok(Prepared { state, command, pins, warnings, writers })
 }
 
 /// Warns about services that see their clients under a private address, which defeats their IP
@@ -151,11 +155,12 @@ fn pause_on_failure(service: &mut ServiceSpec) {
 /// `POST /v1/plan`
 pub(crate) async fn plan(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
     let wanted: PlanRequest = parse_body(&bytes)?;
-    let Prepared { state, command, warnings, .. } =
+    let Prepared { state, command, warnings, writers, .. } =
         prepare(&api, wanted.documents, wanted.resolve_image).await?;
     let without = wanted.without_nodes.into_iter().map(NodeName::new).collect();
     let mut view = api.backend.plan(&state, command, without)?;
     view.warnings.extend(warnings);
+    writers.annotate(&mut view);
     Ok(HttpResponse::Ok().json(view))
 }
 

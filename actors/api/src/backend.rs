@@ -10,6 +10,7 @@ use jaco_model::view::{
 };
 use jaco_model::{Fault, Identity, NodeId, NodeName, WallMs};
 use jaco_state::State;
+use jaco_state::ownership::Writer;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -79,6 +80,10 @@ pub struct InventoryRequest {
     pub volumes: BTreeSet<String>,
     /// Absolute paths.
     pub paths: BTreeSet<String>,
+    /// Volume names and absolute paths whose real paths are wanted.
+    pub sources: BTreeSet<String>,
+    /// Requests the node's writers. Containers without this cluster id are foreign.
+    pub writers_beside: Option<String>,
     /// The current and the proposed address pool.
     pub pool_growth: Option<(Ipam, Ipam)>,
 }
@@ -89,10 +94,22 @@ pub struct InventoryRequest {
 pub struct Inventory {
     /// The volumes that exist, and whether a running container uses each.
     pub volumes: BTreeMap<String, bool>,
-    /// True for each path that exists. Paths that the daemon cannot access are omitted.
+    /// True for each path that exists. A path is omitted if that is unknown.
     pub paths: BTreeMap<String, bool>,
+    /// The paths that are empty directories.
+    pub empty_paths: BTreeSet<String>,
+    /// The real path of each source that can hold data; `None` from an older daemon.
+    pub real_paths: Option<BTreeMap<String, String>>,
+    pub writers: Vec<Writer>,
     /// A network that the proposed pool would hide, such as `10.70.0.0/16 on eth1`.
     pub pool_conflict: Option<String>,
+}
+
+impl Inventory {
+    /// Returns true if the path exists and is not an empty directory.
+    pub(crate) fn has_content(&self, path: &str) -> bool {
+        self.paths.get(path) == Some(&true) && !self.empty_paths.contains(path)
+    }
 }
 
 /// The rest of the daemon. One value serves all requests, from any thread.

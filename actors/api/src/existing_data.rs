@@ -7,7 +7,7 @@ use crate::backend::{Inventory, InventoryRequest};
 use crate::context::Api;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::{
-    Constraint, ConstraintKey, DeploymentSpec, Mount, PlacementPolicy, ServiceSpec,
+    Constraint, ConstraintKey, DeploymentSpec, Mount, PlacementPolicy, ServiceMode, ServiceSpec,
 };
 use jaco_model::view::{PathKind, ProjectFiles, Warning};
 use jaco_model::{ErrorCode, Fault, level};
@@ -31,35 +31,57 @@ pub(crate) async fn apply_to_spec(
     }
     let candidates = new_volumes(state, spec, project);
     let free = spec.services.values().filter(|it| state.nodes.len() > 1 && is_unpinned(it));
+    let external = free.clone().flat_map(|it| external_volumes(spec, it));
     let request = InventoryRequest {
-        volumes: candidates.values().flatten().cloned().collect(),
+        volumes: candidates.values().flatten().chain(external).cloned().collect(),
         paths: free
             .flat_map(|it| &it.container.mounts)
             .filter_map(Mount::bind_source)
             .map(str::to_owned)
             .collect(),
-        pool_growth: None,
+        ..InventoryRequest::default()
     };
     if request == InventoryRequest::default() {
         return Ok(Vec::new());
     }
+    let (mut found, warnings) = search_nodes(api, state, &request).await;
+    for (_, inventory) in
+        found.iter_mut().filter(|(node, _)| home.is_some_and(|it| it.id == node.id))
+    {
+        // The caller may see more of its own host than an older daemon does.
+        let seen = project.paths.iter().map(|(path, it)| (path.clone(), *it != PathKind::Missing));
+        inventory.paths.extend(seen);
+    }
+    for (node, inventory) in &mut found {
+        // The search for writers is more exact, and names the container.
+        if level::of_version(&node.facts.version) >= level::WRITER_LISTS {
+            inventory.volumes.values_mut().for_each(|is_in_use| *is_in_use = false);
+        }
+    }
+    adopt_volumes(spec, &candidates, &found, project.volumes)?;
+    let excluded: Vec<_> =
+        spec.services.values().map(|it| lacking_nodes(state, spec, it, &found)).collect();
+    for (service, nodes) in spec.services.values_mut().zip(excluded) {
+        service.placement.constraints.extend(nodes.into_iter().map(exclusion));
+    }
+    Ok(warnings)
+}
+
+/// Returns the inventory of each node that answers, and a warning for each other node.
+pub(crate) async fn search_nodes<'a>(
+    api: &Api,
+    state: &'a State,
+    request: &InventoryRequest,
+) -> (Vec<(&'a Node, Inventory)>, Vec<Warning>) {
     let query = async |node: &Arc<Node>| match node.status {
         NodeStatus::Down => Err(Fault::new(ErrorCode::NodeUnreachable, "it is down")),
-        _ => api.backend.inventory(&node.id, &request).await,
+        _ => api.backend.inventory(&node.id, request).await,
     };
     let responses = futures_util::future::join_all(state.nodes.values().map(query)).await;
     let (mut found, mut warnings) = (Vec::new(), Vec::new());
     for (node, response) in state.nodes.values().map(AsRef::<Node>::as_ref).zip(responses) {
         match response {
-            Ok(mut inventory) => {
-                // The caller sees more of its own host than the daemon does.
-                let seen =
-                    project.paths.iter().filter(|_| home.is_some_and(|home| home.id == node.id));
-                inventory
-                    .paths
-                    .extend(seen.map(|(path, kind)| (path.clone(), *kind != PathKind::Missing)));
-                found.push((node, inventory));
-            }
+            Ok(inventory) => found.push((node, inventory)),
             Err(fault) => {
                 let message =
                     format!("{} was not searched for existing data: {}", node.name, fault.message);
@@ -67,24 +89,7 @@ pub(crate) async fn apply_to_spec(
             }
         }
     }
-    adopt_volumes(spec, &candidates, &found, project.volumes)?;
-    for service in spec.services.values_mut().filter(|it| is_unpinned(it)) {
-        // Excluding a node that already runs the service would evict its replicas.
-        let running: BTreeSet<_> = state
-            .instances_of_service(&(spec.name.clone(), service.name.clone()))
-            .map(|it| &it.node)
-            .collect();
-        for node in
-            lacking_paths(service, &found).into_iter().filter(|node| !running.contains(&node.id))
-        {
-            service.placement.constraints.push(Constraint {
-                key: ConstraintKey::Hostname,
-                equal: false,
-                value: node.name.to_string(),
-            });
-        }
-    }
-    Ok(warnings)
+    (found, warnings)
 }
 
 fn is_unpinned(service: &ServiceSpec) -> bool {
@@ -96,19 +101,59 @@ fn is_unpinned(service: &ServiceSpec) -> bool {
             .any(|it| it.equal && it.key == ConstraintKey::Hostname)
 }
 
-/// Returns the nodes that lack a bound path which another node has, unless that would exclude every
-/// eligible node.
-fn lacking_paths<'a>(service: &ServiceSpec, found: &Found<'a>) -> Vec<&'a Node> {
-    let lacks = |inventory: &Inventory, mount: &Mount| {
-        mount.bind_source().is_some_and(|path| {
-            // A directory that the daemon cannot see counts as missing if it is to hold data.
-            let is_here =
-                inventory.paths.get(path).copied().unwrap_or(mount.host_folder().is_none());
-            !is_here && found.iter().any(|(_, other)| other.paths.get(path) == Some(&true))
-        })
+fn exclusion(node: &Node) -> Constraint {
+    Constraint { key: ConstraintKey::Hostname, equal: false, value: node.name.to_string() }
+}
+
+/// Returns the names of the external volumes of a service that each node has its own of.
+fn external_volumes<'a>(
+    spec: &'a DeploymentSpec,
+    service: &'a ServiceSpec,
+) -> impl Iterator<Item = &'a String> {
+    let volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
+    volumes.filter(|it| it.external && !it.per_replica).map(|it| &it.name)
+}
+
+/// Returns the nodes that lack a bound path or data which another node has, unless that would
+/// exclude every eligible node.
+fn lacking_nodes<'a>(
+    state: &State,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+    found: &Found<'a>,
+) -> Vec<&'a Node> {
+    let key = (spec.name.clone(), service.name.clone());
+    let running: BTreeSet<_> = state.instances_of_service(&key).map(|it| &it.node).collect();
+    let before = state.current(&spec.name).and_then(|it| it.spec.services.get(&service.name));
+    let mounts = &service.container.mounts;
+    let misses = |here: &Inventory, has: &dyn Fn(&Inventory) -> bool| {
+        !has(here) && found.iter().any(|(_, other)| has(other))
+    };
+    // A path that a node cannot check counts as missing.
+    let lacks_path = |here: &Inventory| {
+        let mut paths = mounts.iter().filter_map(Mount::bind_source);
+        paths.any(|path| misses(here, &|it| it.paths.get(path) == Some(&true)))
+    };
+    let is_single = service.mode == ServiceMode::Replicated { replicas: 1 };
+    let lacks_data = |here: &Inventory| {
+        let mut folders = mounts.iter().filter_map(Mount::host_folder);
+        is_single
+            && service.data_folder().is_some()
+            && folders.any(|path| misses(here, &|it| it.has_content(path)))
+            || external_volumes(spec, service)
+                .any(|name| misses(here, &|it| it.volumes.contains_key(name)))
+    };
+    let lacks = |(node, here): &&(&Node, Inventory)| {
+        // A service that has its node stays with its data, and an unchanged apply changes nothing.
+        let is_open = running.is_empty()
+            || before.is_some_and(|it| it.placement.constraints.contains(&exclusion(node)));
+        lacks_path(here) || is_open && lacks_data(here)
     };
     let admitted = found.iter().filter(|(node, _)| service.placement.admits(node));
-    let (lacking, having): (Vec<_>, Vec<_>) =
-        admitted.partition(|(_, it)| service.container.mounts.iter().any(|mount| lacks(it, mount)));
-    lacking.into_iter().filter(|_| !having.is_empty()).map(|(node, _)| *node).collect()
+    let (lacking, having): (Vec<_>, Vec<_>) = admitted.partition(lacks);
+    if having.is_empty() || !is_unpinned(service) {
+        return Vec::new();
+    }
+    // Excluding a node that already runs the service would evict its replicas.
+    lacking.into_iter().map(|(node, _)| *node).filter(|it| !running.contains(&it.id)).collect()
 }

@@ -22,6 +22,7 @@ mod cluster;
 mod content;
 mod context;
 mod custom_certificate;
+mod data_owner;
 mod deployments;
 mod dns_provider;
 mod existing_data;

@@ -99,6 +99,7 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         expect_revision: verb.expect_revision,
         resolve_image: resolve_image(&verb.resolve_image)?,
         no_rollback: verb.no_rollback,
+        share_data: false,
     };
     let (applied, headline) = send(globals, &client, &checked, request)?;
     finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
@@ -117,6 +118,10 @@ pub(crate) fn send(
             Ok(applied) => break applied,
             Err(failure) => failure,
         };
+        if !request.share_data && confirm_sharing(globals, &failure)? {
+            request.share_data = true;
+            continue;
+        }
         let Some((name, project)) = missing_image(&failure).zip(request.documents.project.as_mut())
         else {
             return Err(failure);
@@ -136,6 +141,20 @@ pub(crate) fn send(
         false => "No changes".to_owned(),
     };
     Ok((applied, headline))
+}
+
+/// Returns true if the daemon asks whether two deployments of one project may write to the same
+/// data, and the user agrees.
+fn confirm_sharing(globals: &Globals, failure: &Failure) -> Result<bool, Failure> {
+    let Some(fault) = failure.fault().filter(|it| it.detail("confirm") == Some("share_data"))
+    else {
+        return Ok(false);
+    };
+    if globals.yes || !has_terminal() {
+        return Ok(globals.yes);
+    }
+    let is_confirmed = ask_yes_no(&format!("The {}. Let both write?", fault.message));
+    is_confirmed.then_some(true).ok_or(Failure::Silent(1))
 }
 
 /// Asks for confirmation of each new route derived from labels, because the previous proxy may have

@@ -1,0 +1,283 @@
+//! Checks an apply against the containers that write to its data, by the rule that nodes apply
+//! before each start ([`jaco_state::ownership`]), and against data that is on different nodes.
+
+use crate::backend::{Inventory, InventoryRequest};
+use crate::context::Api;
+use crate::existing_data::search_nodes;
+use jaco_model::entity::{Instance, Node, Slot};
+use jaco_model::name::normalise_path;
+use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec, bound_device};
+use jaco_model::view::{PlanView, Warning};
+use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
+use jaco_state::ownership::{Access, Claim, DataMount, DataUser, Overlap, Writer, data_locations};
+use jaco_state::{State, host_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// Number of replicas whose own volumes are checked. Their nodes check the others.
+const SLOTS_MAX: u32 = 16;
+
+/// The other writers of a deployment's data.
+#[derive(Debug, Default)]
+pub(crate) struct Writers {
+    /// Foreign containers, which an apply must not start beside.
+    foreign: Vec<Fault>,
+    /// Containers of another deployment from the same project directory.
+    same_project: Vec<Fault>,
+    warnings: Vec<Warning>,
+    /// Services that start only after another container has stopped.
+    waiting: BTreeSet<ServiceName>,
+}
+
+impl Writers {
+    /// Asks the nodes. `directory` is the caller's project directory.
+    ///
+    /// # Errors
+    /// Fails if no node has all the data of a service.
+    pub(crate) async fn find(
+        api: &Api,
+        state: &State,
+        spec: &DeploymentSpec,
+        directory: &str,
+    ) -> Result<Writers, Fault> {
+        let request = request(state, spec);
+        if request.sources.is_empty() && request.paths.is_empty() {
+            return Writers::of(state, spec, directory, &[]);
+        }
+        // A node that does not answer still checks before each start.
+        let (found, _) = search_nodes(api, state, &request).await;
+        Writers::of(state, spec, directory, &found)
+    }
+
+    fn of(
+        state: &State,
+        spec: &DeploymentSpec,
+        directory: &str,
+        found: &[(&Node, Inventory)],
+    ) -> Result<Writers, Fault> {
+        let mut writers = Writers::default();
+        let present: Vec<_> = found.iter().map(|(node, it)| all_writers(state, node, it)).collect();
+        for service in spec.services.values() {
+            let nodes = candidate_nodes(state, spec, service, found)?;
+            for ((node, inventory), present) in found.iter().zip(&present) {
+                let is_candidate = nodes.as_ref().is_none_or(|it| it.contains(&node.id));
+                if !is_candidate || !service.placement.admits(node) {
+                    continue;
+                }
+                for slot in &slots(spec, service, node) {
+                    let user = DataUser { spec, service, slot };
+                    let container = planned_container(user, inventory);
+                    let (node, current) = (&node.id, Some(spec));
+                    let claim = Claim { state, node, user, current, container: &container };
+                    for overlap in claim.overlaps(present) {
+                        writers.add(&claim, &overlap, directory);
+                    }
+                }
+            }
+        }
+        Ok(writers)
+    }
+
+    fn add(&mut self, claim: &Claim<'_>, overlap: &Overlap<'_>, directory: &str) {
+        let (state, DataUser { spec, service, .. }) = (claim.state, claim.user);
+        let mut fault = claim.in_use(overlap).with("service", &service.name);
+        let instance = overlap.writer.instance.as_ref().map(|id| state.instances.get(id));
+        let name = &service.name;
+        if overlap.access == Access::Wait {
+            self.waiting.insert(name.clone());
+        }
+        let (list, remark) = match (overlap.access, instance) {
+            // The node with the foreign container may never get one of the replicas.
+            (Access::Wait, None) if has_started(claim, overlap.mount) => {
+                (&mut self.warnings, format!("a replica of {name} waits there until it stops"))
+            }
+            (Access::Wait, None) => (&mut self.foreign, format!("{name} would write there too")),
+            (Access::Wait, Some(_)) => {
+                (&mut self.warnings, format!("{name} starts after it has stopped"))
+            }
+            (Access::Tolerated, _) => (&mut self.warnings, format!("{name} writes there too")),
+            (Access::Shared, Some(Some(other))) if other.deployment != spec.name => {
+                fault.details.remove("hint");
+                if is_second_copy(claim, overlap.mount, other, directory) {
+                    fault =
+                        fault.with("deployment", &other.deployment).with("confirm", "share_data");
+                    let remark = format!("{name} of the same project would write there too");
+                    (&mut self.same_project, remark)
+                } else {
+                    (&mut self.warnings, format!("{name} writes there too"))
+                }
+            }
+            (Access::Shared, _) => return,
+        };
+        fault.message = format!("{}; {remark}", fault.message);
+        if !list.contains(&fault) {
+            list.push(fault);
+        }
+    }
+
+    /// Returns the warnings of an apply, or the reason to reject it. `shares_data` is the caller's
+    /// consent to a second deployment on the data of one project.
+    pub(crate) fn admit(self, shares_data: bool) -> Result<Vec<Warning>, Fault> {
+        if let Some(fault) = self.foreign.into_iter().next() {
+            return Err(fault);
+        }
+        match self.same_project.first().filter(|_| !shares_data) {
+            Some(fault) => Err(fault.clone().with(
+                "hint",
+                "give this deployment data of its own, or delete the other; --yes lets both write",
+            )),
+            None => Ok([self.same_project, self.warnings].concat()),
+        }
+    }
+
+    /// Adds everything to a plan as warnings, and the waits as downtime of unknown length.
+    pub(crate) fn annotate(self, plan: &mut PlanView) {
+        for change in plan.changes.iter_mut().filter(|it| it.action != "keep") {
+            if self.waiting.contains(&ServiceName::new(&change.service)) {
+                (change.expected_downtime_seconds, plan.expected_downtime_seconds) = (None, None);
+            }
+        }
+        plan.warnings.extend([self.foreign, self.same_project, self.warnings].concat());
+    }
+}
+
+fn request(state: &State, spec: &DeploymentSpec) -> InventoryRequest {
+    let mut request = InventoryRequest::default();
+    for service in spec.services.values() {
+        for slot in state.nodes.values().flat_map(|node| slots(spec, service, node)) {
+            let mounts = DataUser { spec, service, slot: &slot }.mounts();
+            request.sources.extend(mounts.iter().map(|mount| lookup_name(spec, mount)));
+        }
+        if state.nodes.len() > 1 {
+            let folders = service.container.mounts.iter().filter_map(Mount::host_folder);
+            request.paths.extend(folders.map(str::to_owned));
+        }
+    }
+    request.writers_beside = state.cluster.as_ref().map(|it| it.cluster_id.to_string());
+    request
+}
+
+/// Returns slots that cover the data of a service on a node.
+fn slots(spec: &DeploymentSpec, service: &ServiceSpec, node: &Node) -> Vec<Slot> {
+    let ServiceMode::Replicated { replicas } = service.mode else {
+        return vec![Slot::Node(node.name.clone())];
+    };
+    let mut volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
+    let limit = if volumes.any(|it| it.per_replica) { SLOTS_MAX } else { 1 };
+    (0..replicas.min(limit)).map(Slot::Index).collect()
+}
+
+/// Returns the source of a mount, or the directory that its volume binds, since that volume may not
+/// exist yet.
+fn lookup_name(spec: &DeploymentSpec, mount: &DataMount) -> String {
+    let volume = spec.volumes.values().find(|it| it.name == mount.source);
+    let option = |key| volume?.driver_opts.get(key).map(String::as_str);
+    bound_device(option("o"), option("device")).map_or_else(|| mount.source.clone(), normalise_path)
+}
+
+fn planned_container(user: DataUser<'_>, inventory: &Inventory) -> Writer {
+    let mut mounts = user.mounts();
+    // An older daemon resolves nothing, and a newer one omits sockets.
+    if let Some(real_paths) = &inventory.real_paths {
+        mounts.retain_mut(|mount| {
+            let real = real_paths.get(&lookup_name(user.spec, mount));
+            real.map(|real| mount.real.clone_from(real)).is_some()
+        });
+    }
+    Writer { mounts, ..Writer::default() }
+}
+
+/// Returns the writers in a node's engine, and the instances that have no container yet.
+fn all_writers(state: &State, node: &Node, inventory: &Inventory) -> Vec<Writer> {
+    let listed: BTreeSet<_> = inventory.writers.iter().flat_map(|it| &it.instance).collect();
+    let unlisted = state.instances_on(&node.id).filter(|it| !listed.contains(&it.id));
+    let unlisted = unlisted.filter_map(|instance| Writer::of(state, instance));
+    inventory.writers.iter().cloned().chain(unlisted).collect()
+}
+
+/// Returns the nodes to which the service's data ties it, or `None` if any node may get a replica.
+fn candidate_nodes(
+    state: &State,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+    found: &[(&Node, Inventory)],
+) -> Result<Option<BTreeSet<NodeId>>, Fault> {
+    let mut locations = BTreeMap::new();
+    let deployment = state.deployments.get(&spec.name);
+    let replicas = match (service.mode, deployment) {
+        (ServiceMode::Global, _) => None,
+        (_, Some(deployment)) => state.wanted_replicas(deployment, service),
+        (ServiceMode::Replicated { replicas }, None) => Some(replicas),
+    };
+    if replicas == Some(1) {
+        locations = data_locations(state, spec, service);
+        let folders = service.container.mounts.iter().filter_map(Mount::host_folder);
+        for folder in folders.filter(|_| service.data_folder().is_some()) {
+            if let Some(nodes) = nodes_with_content(state, service, folder, found) {
+                locations.entry(folder.to_owned()).or_insert(nodes);
+            }
+        }
+    }
+    let common = locations.values().cloned().reduce(|a, b| &a & &b);
+    if common.as_ref().is_none_or(|nodes| !nodes.is_empty()) {
+        return Ok(common);
+    }
+    let place = |(name, nodes): (&String, &BTreeSet<NodeId>)| {
+        let hosts: Vec<_> = nodes.iter().map(|node| host_of(state, node)).collect();
+        format!("{name} is on {}", hosts.join(" and "))
+    };
+    let places = locations.iter().map(place).collect::<Vec<_>>().join(", ");
+    let message = format!("no node has all the data of {}: {places}", service.name);
+    let hint = "mount them in separate services; or copy the data to one node, remove the other \
+                volume with `jaco volume rm`, and place the service there with `placement: hosts`";
+    Err(Fault::new(ErrorCode::ValidationFailed, message)
+        .with("reason", "conflict")
+        .with("service", &service.name)
+        .with("hint", hint))
+}
+
+/// Returns the nodes that may have a directory, if it has content on a node that can run the
+/// service.
+fn nodes_with_content(
+    state: &State,
+    service: &ServiceSpec,
+    folder: &str,
+    found: &[(&Node, Inventory)],
+) -> Option<BTreeSet<NodeId>> {
+    let mut admitted = found.iter().filter(|(node, _)| service.placement.admits(node));
+    admitted.find(|(_, it)| it.has_content(folder))?;
+    let lacks = |id: &NodeId| {
+        found.iter().any(|(node, it)| node.id == *id && it.paths.get(folder) == Some(&false))
+    };
+    Some(state.nodes.keys().filter(|id| !lacks(id)).cloned().collect())
+}
+
+/// Returns true if the service already has a replica that has written to the source of `mount`.
+fn has_started(claim: &Claim<'_>, mount: &DataMount) -> bool {
+    let key = (claim.user.spec.name.clone(), claim.user.service.name.clone());
+    let started =
+        claim.state.instances_of_service(&key).filter(|it| it.status.started_at.is_some());
+    let mut mounts =
+        started.filter_map(|it| DataUser::of(claim.state, it)).flat_map(|it| it.mounts());
+    mounts.any(|it| it.source == mount.source)
+}
+
+/// Returns true if the claim would start to share data only because one project is applied under
+/// two names.
+fn is_second_copy(claim: &Claim<'_>, mount: &DataMount, other: &Instance, directory: &str) -> bool {
+    let (state, DataUser { spec, service, slot }) = (claim.state, claim.user);
+    let shares_already = state.current(&spec.name).is_some_and(|record| {
+        let spec = &*record.spec;
+        let mut mounts =
+            spec.services.values().flat_map(|service| DataUser { spec, service, slot }.mounts());
+        mounts.any(|it| it.source == mount.source)
+    });
+    let origin = state.deployments.get(&other.deployment).map(|it| Path::new(&it.origin.directory));
+    let is_same_directory = !directory.is_empty() && origin == Some(Path::new(directory));
+    let is_project_path = !directory.is_empty() && Path::new(&mount.source).starts_with(directory);
+    let is_same_service = other.service == service.name;
+    // The last case is one directory under two names.
+    !shares_already
+        && (is_same_directory && (is_project_path || is_same_service)
+            || is_project_path && is_same_service)
+}
