@@ -28,9 +28,11 @@ pub enum Bug {
     LostTables,
     /// Only the daemon stops a singleton whose lease has expired.
     NoWatchdog,
+    /// A container starts on data that another service is still leaving.
+    TwoWriters,
 }
 
-const ALL: [(Bug, &str); 11] = [
+const ALL: [(Bug, &str); 12] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -42,6 +44,7 @@ const ALL: [(Bug, &str); 11] = [
     (Bug::ForgetfulApply, "forgetful-apply"),
     (Bug::UnfilteredStarts, "unfiltered-starts"),
     (Bug::LostTables, "lost-tables"),
+    (Bug::TwoWriters, "two-writers"),
 ];
 
 impl Bug {

@@ -2,11 +2,12 @@
 //! survives a killed daemon.
 
 use crate::clock::START;
+use crate::data_moves::data_mount;
 use crate::queue::Micros;
 use jaco_model::InstanceId;
 use jaco_runtime_core::{
-    ContainerFacts, ContainerPlan, Endpoint, EngineEvent, EngineFault, NetworkPlan, Observation,
-    ObservedNetwork, ObservedVolume,
+    ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, NetworkPlan,
+    Observation, ObservedNetwork, ObservedVolume, Writer,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -26,6 +27,7 @@ struct Container {
     facts: ContainerFacts,
     /// Network names, each with the requested address.
     networks: Vec<(String, Option<Ipv4Addr>)>,
+    mounts: Vec<DataMount>,
 }
 
 /// The engine of one host.
@@ -63,6 +65,18 @@ impl Engine {
 
     pub(crate) fn inspect(&self, id: &str) -> Option<ContainerFacts> {
         self.containers.get(id).map(|container| container.facts.clone())
+    }
+
+    /// Every container with its mounts.
+    pub(crate) fn writers(&self) -> Vec<Writer> {
+        let writer = |Container { facts, mounts, .. }: &Container| Writer {
+            id: facts.id.clone(),
+            name: facts.instance.iter().map(ToString::to_string).collect(),
+            instance: facts.instance.clone(),
+            mounts: mounts.clone(),
+            ..Writer::default()
+        };
+        self.containers.values().map(writer).collect()
     }
 
     pub(crate) fn observe(&self) -> Observation {
@@ -109,13 +123,14 @@ impl Engine {
                 .collect(),
             ..ContainerFacts::default()
         };
-        self.containers.insert(id.clone(), Container { facts, networks });
+        let mounts = plan.mounts.iter().filter_map(data_mount).collect();
+        self.containers.insert(id.clone(), Container { facts, networks, mounts });
         Ok((id, Vec::new()))
     }
 
     pub(crate) fn start(&mut self, id: &str, now: Micros) -> Outcome<Option<EngineEvent>> {
         let made = self.made;
-        let Some(Container { facts, networks }) = self.containers.get_mut(id) else {
+        let Some(Container { facts, networks, .. }) = self.containers.get_mut(id) else {
             return Err(transient_error("start", "no such container"));
         };
         if facts.running {

@@ -14,6 +14,7 @@ mod trace_format;
 
 mod acme_ca;
 mod clock;
+mod data_moves;
 mod disk;
 mod engine;
 mod event;

@@ -82,6 +82,7 @@ impl World {
     pub(crate) fn tick(&mut self) {
         self.after(TICK_INTERVAL, Event::Tick);
         self.run_watchdogs();
+        self.move_data();
         match self.phase {
             Phase::Setup => {
                 let all_in = self.hosts.iter().all(|host| host.membership == Membership::Member);

@@ -23,6 +23,8 @@ pub(crate) enum Owner {
     Token(u64),
     /// An operator who removes, drains or uncordons a node.
     Operator,
+    /// The operator of `data_moves.rs`.
+    DataMover,
     /// The final check that a write through this node succeeds.
     Probe(HostId),
 }
@@ -255,7 +257,7 @@ impl World {
                 let refused = |fault: Fault| self.violate(format!("a probing write: {fault}"));
                 answer.map_or_else(refused, |_| ());
             }
-            Owner::Operator => {}
+            Owner::Operator | Owner::DataMover => {}
         }
     }
 

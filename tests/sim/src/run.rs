@@ -143,6 +143,7 @@ fn inject_state_bug(bug: Option<Bug>) {
     jaco_state::inject_bug(match bug {
         Some(Bug::TokenTwice) => Some(jaco_state::InjectedBug::ReusableJoinToken),
         Some(Bug::ForgetfulApply) => Some(jaco_state::InjectedBug::NoDeduplication),
+        Some(Bug::TwoWriters) => Some(jaco_state::InjectedBug::DataAlwaysShared),
         _ => None,
     });
 }

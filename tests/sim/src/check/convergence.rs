@@ -48,6 +48,7 @@ impl World {
             return Err(format!("cluster time is {}", state.cluster_time()));
         }
         check_deployments(state)?;
+        self.check_data_moved()?;
         self.check_certificates(state)?;
         members.iter().try_for_each(|host| check_containers(host, state))?;
         running.iter().try_for_each(|(host, process)| cluster_network::check(host, process, state))

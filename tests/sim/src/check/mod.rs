@@ -4,6 +4,7 @@
 mod cluster_network;
 mod convergence;
 mod ledger;
+mod one_writer;
 mod stateful;
 
 use crate::event::{EngineOp, HostId};

@@ -15,7 +15,7 @@ use jaco_model::command::{Command, Reply, RestartTarget};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use std::collections::BTreeMap;
 
-pub(crate) use spec::{routes, stateful, touch, value_of};
+pub(crate) use spec::{apply, routes, service, stateful, touch, value_of};
 
 /// Deployments checked for linearizability. Only clients change their revision.
 const REGISTERS: [&str; 2] = ["alpha", "beta"];
@@ -68,7 +68,7 @@ impl World {
         let expected = random.chance(600).then_some(Revision(seen.unwrap_or(0)));
         // Most revisions change only the documents and replace no container.
         let image = if random.chance(150) { value } else { 0 };
-        Command::Apply(Box::new(spec::apply(&name, value, image, 2, expected)))
+        Command::Apply(Box::new(apply(&name, value, image, 2, expected)))
     }
 
     fn churn(&mut self) -> Command {
@@ -77,7 +77,7 @@ impl World {
         let name = DeploymentName::from(CHURN);
         let replicas = random.between(0, 3);
         match random.weighted(&[4, 3, 1, 2]) {
-            0 => Command::Apply(Box::new(spec::apply(&name, value, value % 3, replicas, None))),
+            0 => Command::Apply(Box::new(apply(&name, value, value % 3, replicas, None))),
             1 => {
                 let replicas = u32::try_from(replicas).unwrap_or(0);
                 let services = [(ServiceName::from("web"), replicas)].into();

@@ -13,7 +13,7 @@ use jaco_model::{DeploymentName, Millis, Revision, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Builds a revision with one service, `web`. `image` is its tag; `value` goes into the documents.
-pub(super) fn apply(
+pub(crate) fn apply(
     name: &DeploymentName,
     value: u64,
     image: u64,
@@ -108,7 +108,7 @@ pub(crate) fn value_of(documents: &Documents) -> u64 {
     documents.compose.strip_prefix('v').and_then(|digits| digits.parse().ok()).unwrap_or(0)
 }
 
-fn service(image: u64, replicas: u32) -> ServiceSpec {
+pub(crate) fn service(image: u64, replicas: u32) -> ServiceSpec {
     ServiceSpec {
         name: ServiceName::from("web"),
         mode: ServiceMode::Replicated { replicas },

@@ -2,6 +2,7 @@
 //! lost.
 
 use super::World;
+use crate::data_moves::SLOW_STOP;
 use crate::engine::{Mode, transient_error};
 use crate::event::{EngineOp, EngineTransition, Event, HostId, Incarnation};
 use crate::queue::{MILLI, Micros, SECOND};
@@ -41,7 +42,7 @@ impl World {
             Effect::Pull { .. } if self.random.chance(300) => {
                 usual + self.random.between(100 * MILLI, 3 * SECOND)
             }
-            Effect::Stop { grace, .. } if self.random.chance(100) => {
+            Effect::Stop { grace, .. } if *grace == SLOW_STOP || self.random.chance(100) => {
                 usual + self.random.below(grace.0 * 1_000)
             }
             _ => usual,
@@ -89,6 +90,7 @@ impl World {
     fn started(&mut self, host: HostId, container: String) {
         self.run_watchdogs();
         self.check_stateful();
+        self.check_one_writer(host, &container);
         let this = self.host_mut(host);
         if let Some(left) = this.crashes.checked_sub(1) {
             this.crashes = left;
@@ -152,6 +154,10 @@ impl World {
             Effect::Create { op, plan } => {
                 let result = if fails { Err(failed("create")) } else { engine.create(plan) };
                 quiet(Input::Created { op: *op, result })
+            }
+            Effect::ListWriters { op, .. } => {
+                let result = if fails { Err(failed("list")) } else { Ok(engine.writers()) };
+                quiet(Input::WritersListed { op: *op, result })
             }
             Effect::Inspect { op, container } => {
                 let seen = engine.inspect(container);

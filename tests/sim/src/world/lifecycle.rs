@@ -159,6 +159,7 @@ impl World {
                 | Bug::TokenTwice
                 | Bug::ForgetfulApply
                 | Bug::UnfilteredStarts
+                | Bug::TwoWriters
                 | Bug::LostTables
                 | Bug::NoWatchdog,
             )

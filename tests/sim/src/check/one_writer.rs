@@ -1,0 +1,31 @@
+//! Invariant 27: two owners never write to the same data. The check does not use the product's
+//! rule: in `data_moves.rs` every service but one is the only owner of what it mounts.
+
+use crate::data_moves::BACKUP;
+use crate::event::HostId;
+use crate::world::World;
+use jaco_runtime_core::Writer;
+
+impl World {
+    /// Checked whenever a container starts.
+    pub(crate) fn check_one_writer(&mut self, host: HostId, container: &str) {
+        let engine = &self.host(host).engine;
+        let is_owner = |it: &Writer| {
+            !it.name.contains(BACKUP) && engine.inspect(&it.id).is_some_and(|facts| facts.running)
+        };
+        let owners: Vec<Writer> = engine.writers().into_iter().filter(is_owner).collect();
+        let Some(new) = owners.iter().find(|it| it.id == container) else { return };
+        for other in owners.iter().filter(|it| it.id != container) {
+            let mut pairs = new
+                .mounts
+                .iter()
+                .flat_map(|a| other.mounts.iter().map(move |b| (&a.real, &b.real)));
+            if let Some((data, _)) = pairs.find(|(a, b)| a.starts_with(*b) || b.starts_with(*a)) {
+                let (new, other) = (&new.name, &other.name);
+                self.violate(format!(
+                    "invariant 27: {new} starts on {data} of {host} beside {other}"
+                ));
+            }
+        }
+    }
+}
