@@ -67,6 +67,7 @@ pub(crate) fn stream_remote(
             .with("replica", &replica)
         }
     };
+    let refused = too_many_streams(&instance.id.replica, host);
     let Some(peers) = peers else {
         let fault = lost("the peer transport is not running");
         return Box::pin(once(async { Err(fault) }));
@@ -79,8 +80,17 @@ pub(crate) fn stream_remote(
     Box::pin(peers.stream(&node, Method::Logs, payload).map(move |item| match item {
         Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| lost(&error.to_string())),
         Err(CallError::Refused(text)) => Err(decode_fault(&text)),
+        Err(CallError::TooMany) => Err(refused.clone()),
         Err(error) => Err(lost(&error.to_string())),
     }))
+}
+
+fn too_many_streams(replica: &ReplicaId, host: &str) -> Fault {
+    let message = format!(
+        "no logs of {replica}: this node already reads too many logs from {host}; \
+         end other `jaco logs --follow` commands, or run this one on {host}"
+    );
+    Fault::new(ErrorCode::TooManyRequests, message).with("host", host).with("replica", replica)
 }
 
 fn view(line: jaco_runtime::LogLine, replica: &ReplicaId, host: &str) -> LogLine {

@@ -26,6 +26,7 @@ mod data_owner;
 mod deployments;
 mod dns_provider;
 mod existing_data;
+mod hangup;
 mod health;
 mod images;
 mod ingress_routes;

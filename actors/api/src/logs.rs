@@ -135,12 +135,14 @@ impl MergedLogs {
         }
     }
 
-    /// Streams lines until the client disconnects.
+    /// Streams lines until the client disconnects, or until a limit of streams is reached: the
+    /// refused log would be missing for as long as the others are followed.
     fn follow(
         self,
         states: watch::Receiver<Arc<State>>,
     ) -> impl futures_util::Stream<Item = Result<LogLine, Fault>> {
-        stream::unfold((self, states), |(mut merged, mut states)| async move {
+        stream::unfold(Some((self, states)), |following| async move {
+            let (mut merged, mut states) = following?;
             loop {
                 let next = async {
                     match merged.lines.next().await {
@@ -150,7 +152,11 @@ impl MergedLogs {
                     }
                 };
                 tokio::select! {
-                    line = next => return Some((line, (merged, states))),
+                    line = next => {
+                        let code = line.as_ref().err().map(|fault| fault.code);
+                        let goes_on = code != Some(ErrorCode::TooManyRequests);
+                        return Some((line, goes_on.then_some((merged, states))));
+                    }
                     changed = states.changed() => {
                         if changed.is_err() {
                             return None;

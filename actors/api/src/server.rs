@@ -3,15 +3,18 @@
 use crate::backend::Backend;
 use crate::caller::Caller;
 use crate::context::Api;
+use crate::hangup::{ClientSocket, end_with_client};
 use crate::response::unknown_endpoint;
 use crate::{
     apply, audit, certificates, cluster, content, deployments, health, images, ingress_routes,
     logs, metrics, networks, nodes, openapi, registries, replicas, secrets_configs, settings,
     status, volumes, wait, why,
 };
-use actix_web::dev::Server;
+use actix_web::dev::{Extensions, Server};
+use actix_web::middleware::from_fn;
 use actix_web::web::Data;
 use actix_web::{App, HttpServer, web};
+use std::any::Any;
 use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
@@ -35,13 +38,12 @@ pub fn serve(backend: Arc<dyn Backend>, listener: UnixListener) -> Result<Server
         App::new()
             .app_data(api.clone())
             .app_data(web::PayloadConfig::new(BODY_MAX))
+            .wrap(from_fn(end_with_client))
             .configure(routes)
             .default_service(web::to(unknown_endpoint))
     })
     .workers(1)
-    .on_connect(|connection, extensions| {
-        extensions.insert(Caller::of_connection(connection));
-    })
+    .on_connect(describe_connection)
     .shutdown_timeout(2)
     .client_request_timeout(Duration::from_secs(30))
     .keep_alive(Duration::from_secs(75))
@@ -49,6 +51,14 @@ pub fn serve(backend: Arc<dyn Backend>, listener: UnixListener) -> Result<Server
     .listen_uds(listener)
     .map_err(Error::Listen)?;
     Ok(server.run())
+}
+
+/// Stores the facts about a new connection that its requests need.
+pub(crate) fn describe_connection(connection: &dyn Any, extensions: &mut Extensions) {
+    extensions.insert(Caller::of_connection(connection));
+    if let Some(socket) = ClientSocket::of_connection(connection) {
+        extensions.insert(socket);
+    }
 }
 
 /// Serves only `/metrics` and `/healthz` on a socket that is already bound.

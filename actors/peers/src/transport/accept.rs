@@ -24,7 +24,7 @@ use crate::transport::{hello, raft_receive, rpc_server, snapshot_receive};
 /// Delay after `accept` fails, usually for lack of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Limit per peer and purpose. A peer needs one connection; the rest allows for half-open ones.
+/// Limit per peer and purpose. A peer needs at most two; the rest allows for half-open ones.
 const CONNECTIONS_PER_PEER: usize = 16;
 
 /// Counts one connection against its peer's limit until dropped.

@@ -29,8 +29,11 @@ pub struct Limits {
     pub queue_messages: usize,
     /// Bytes of queued raft messages per peer.
     pub queue_bytes: usize,
-    /// Open calls and streams per peer and direction.
+    /// Open requests per RPC connection.
     pub calls: usize,
+    /// Open streams per RPC connection. Below `calls`, because peers before version 0.6 send calls
+    /// and streams over the same connection.
+    pub streams: usize,
     /// Payload bytes per RPC connection; applies separately to queued and to in-progress payloads.
     pub call_bytes: u32,
     /// Unauthenticated connections per IP address.
@@ -63,6 +66,7 @@ impl Default for Limits {
             queue_messages: 1_024,
             queue_bytes: 8 << 20,
             calls: 1_024,
+            streams: 768,
             call_bytes: 64 << 20,
             handshakes_per_address: 64,
             handshakes: 1_024,

@@ -145,7 +145,7 @@ impl Peers {
         let (sender, response) = oneshot::channel();
         let task = self.shared.runtime.spawn(async move {
             let result = match peer {
-                Some(peer) => rpc_client::call(peer, method, payload, timeout).await,
+                Some(peer) => rpc_client::call(peer.calls.clone(), method, payload, timeout).await,
                 None => Err(CallError::Unreachable),
             };
             // The caller may be gone.
@@ -167,7 +167,8 @@ impl Peers {
         payload: Vec<u8>,
     ) -> impl Stream<Item = Result<Vec<u8>, CallError>> + Send + Unpin + 'static + use<> {
         let peer = self.shared.peer(node).ok_or(CallError::Unreachable);
-        ResponseStream::new(peer.and_then(|peer| rpc_client::open_stream(peer, method, payload)))
+        let streams = peer.map(|peer| peer.streams.clone());
+        ResponseStream::new(streams.and_then(|it| rpc_client::open_stream(it, method, payload)))
     }
 
     /// Returns the time since the last contact with a peer, or `None` if there was none.

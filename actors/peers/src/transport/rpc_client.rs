@@ -1,4 +1,4 @@
-//! Client side of RPC: tracks the open calls and streams to one peer.
+//! Client side of RPC: tracks the open calls or streams of one connection.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -8,9 +8,7 @@ use jaco_wire::peer::{FRAME_MAX, Frame, Method, Outcome, Request, STREAM_WINDOW}
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::transport::config::Limits;
 use crate::transport::outbox::{Outbox, Outgoing};
-use crate::transport::peer::Peer;
 use crate::transport::shared::lock;
 
 /// Upper bound of the bytes that a frame adds to its payload.
@@ -28,7 +26,7 @@ pub enum CallError {
     /// The call was rejected for the given reason.
     #[error("the node rejected the request: {0}")]
     Refused(String),
-    /// The limit of open calls is reached on either side.
+    /// The limit of open calls or streams is reached on either side.
     #[error("too many calls are open")]
     TooMany,
     /// The call may have taken effect.
@@ -71,7 +69,7 @@ struct State {
     open: BTreeMap<u64, PendingRequest>,
 }
 
-/// Open calls to one peer, and the queue to the task that sends them.
+/// Open requests of one connection, and the queue to the task that sends them.
 #[derive(Debug)]
 pub(super) struct Calls {
     state: Mutex<State>,
@@ -80,11 +78,12 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    pub(super) fn new(limits: &Limits) -> (Calls, mpsc::UnboundedReceiver<Outgoing>) {
-        let (outbox, requests) = Outbox::new(limits.call_bytes);
+    /// Allows `max` open requests and `bytes` of queued payload.
+    pub(super) fn new(max: usize, bytes: u32) -> (Arc<Calls>, mpsc::UnboundedReceiver<Outgoing>) {
+        let (outbox, requests) = Outbox::new(bytes);
         let state = State { link: ConnectionState::Usable, next_id: 1, open: BTreeMap::new() };
-        let permits = Arc::new(Semaphore::new(limits.calls));
-        (Calls { state: Mutex::new(state), permits, outbox }, requests)
+        let permits = Arc::new(Semaphore::new(max));
+        (Arc::new(Calls { state: Mutex::new(state), permits, outbox }), requests)
     }
 
     fn begin(
@@ -211,33 +210,33 @@ impl Waiter {
 /// Cancels its request when dropped.
 #[derive(Debug)]
 pub(super) struct CancelOnDrop {
-    peer: Arc<Peer>,
+    calls: Arc<Calls>,
     id: u64,
 }
 
 impl CancelOnDrop {
     pub(super) fn grant(&self, items: u32) {
-        self.peer.calls.grant(self.id, items);
+        self.calls.grant(self.id, items);
     }
 }
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
-        self.peer.calls.cancel(self.id);
+        self.calls.cancel(self.id);
     }
 }
 
 /// Sends a request and waits for the response.
 pub(super) async fn call(
-    peer: Arc<Peer>,
+    calls: Arc<Calls>,
     method: Method,
     payload: Vec<u8>,
     time_limit: Duration,
 ) -> CallResult {
     let (sender, response) = oneshot::channel();
     let ms = u64::try_from(time_limit.as_millis()).unwrap_or(u64::MAX);
-    let id = peer.calls.begin(Waiter::Call(sender), method, payload, ms)?;
-    let _guard = CancelOnDrop { peer, id };
+    let id = calls.begin(Waiter::Call(sender), method, payload, ms)?;
+    let _guard = CancelOnDrop { calls, id };
     match timeout(time_limit, response).await {
         Ok(response) => response.unwrap_or(Err(CallError::Closed)),
         Err(_) => Err(CallError::Timeout),
@@ -253,13 +252,13 @@ pub(super) struct OpenStream {
 }
 
 pub(super) fn open_stream(
-    peer: Arc<Peer>,
+    calls: Arc<Calls>,
     method: Method,
     payload: Vec<u8>,
 ) -> Result<OpenStream, CallError> {
     // One more than the window, so that a final error always fits.
     let window = usize::try_from(STREAM_WINDOW).unwrap_or(1);
     let (sender, items) = mpsc::channel(window + 1);
-    let id = peer.calls.begin(Waiter::Stream(sender), method, payload, 0)?;
-    Ok(OpenStream { items, guard: CancelOnDrop { peer, id } })
+    let id = calls.begin(Waiter::Stream(sender), method, payload, 0)?;
+    Ok(OpenStream { items, guard: CancelOnDrop { calls, id } })
 }

@@ -122,13 +122,12 @@ async fn begin(
     is_stream: bool,
 ) -> Result<(), ConnectionError> {
     let id = request.id;
-    let running = lock(&session.open).len();
     if lock(&session.open).contains_key(&id) {
         return Err(ConnectionError::UnexpectedFrame("a duplicate request id"));
     }
     let rejection = match Method::from_number(request.method) {
         None => Outcome::UnknownMethod,
-        Some(_) if running >= session.shared.config.limits.calls => Outcome::TooMany,
+        Some(_) if session.is_full(is_stream) => Outcome::TooMany,
         Some(method) => {
             count(&session.shared.counters.calls_served);
             start(session, method, request, is_stream).await;
@@ -180,6 +179,12 @@ fn rejected(mut reason: String) -> Outcome {
 }
 
 impl Session {
+    fn is_full(&self, is_stream: bool) -> bool {
+        let (open, limits) = (lock(&self.open), &self.shared.config.limits);
+        let streams = || open.values().filter(|request| request.credit.is_some()).count();
+        open.len() >= limits.calls || is_stream && streams() >= limits.streams
+    }
+
     fn grant(&self, id: u64, items: u32) {
         let open = lock(&self.open);
         if let Some(credit) = open.get(&id).and_then(|open| open.credit.as_ref()) {

@@ -16,6 +16,7 @@ use crate::tls::{Identity, Roster, RosterEntry};
 use crate::transport::config::{Config, Handler};
 use crate::transport::counters::{AtomicCounters, count};
 use crate::transport::peer::Peer;
+use crate::transport::rpc_client::Calls;
 use crate::transport::{raft_send, rpc_connection};
 
 /// One per transport.
@@ -95,13 +96,17 @@ impl Shared {
     }
 
     fn start_peer(self: &Arc<Shared>, entry: &RosterEntry) -> Arc<Peer> {
-        let (peer, requests) = Peer::new(entry, &self.config.limits);
-        let peer = Arc::new(peer);
+        let limits = &self.config.limits;
+        let calls = Calls::new(limits.calls, limits.call_bytes);
+        let streams = Calls::new(limits.streams, limits.call_bytes);
+        let peer = Arc::new(Peer::new(entry, limits, calls.0.clone(), streams.0.clone()));
         peer.register_task(
             self.runtime.spawn(raft_send::run(self.clone(), peer.clone())).abort_handle(),
         );
-        let calls = rpc_connection::run(self.clone(), peer.clone(), requests);
-        peer.register_task(self.runtime.spawn(calls).abort_handle());
+        for (calls, requests) in [calls, streams] {
+            let connection = rpc_connection::run(self.clone(), peer.clone(), calls, requests);
+            peer.register_task(self.runtime.spawn(connection).abort_handle());
+        }
         peer
     }
 

@@ -202,6 +202,29 @@ async fn open_calls_are_bounded_on_both_sides() {
 }
 
 #[tokio::test]
+async fn open_streams_are_bounded_on_both_sides_and_displace_no_call() {
+    let ca = Ca::new();
+    let few = |config: &mut jaco_peers::transport::Config| {
+        (config.limits.calls, config.limits.streams) = (3, 3);
+    };
+    let nodes = [Node::start_with(1, ca.issue(1), few), Node::start(2, ca.issue(2))];
+    share_roster(&nodes);
+    for (from, to) in [(&nodes[0], &nodes[1]), (&nodes[1], &nodes[0])] {
+        let open = || from.peers.stream(&node_id(to.number), Method::Status, b"1".to_vec());
+        let mut silent = [open(), open(), open()];
+        for stream in &mut silent {
+            assert_eq!(stream.next().await, Some(Ok(b"0".to_vec())));
+        }
+        assert_eq!(open().next().await, Some(Err(CallError::TooMany)));
+        from.ping(to.number).await.unwrap();
+        drop(silent);
+        let ended = || (*to.handler.dropped.lock().unwrap() == 3).then_some(());
+        eventually("the end of the streams", ended).await;
+        assert_eq!(open().next().await, Some(Ok(b"0".to_vec())));
+    }
+}
+
+#[tokio::test]
 async fn streams_deliver_everything_in_order_and_end() {
     let (_ca, nodes) = cluster(2);
     let items = nodes[0].peers.stream(&node_id(2), Method::Logs, b"1000".to_vec());

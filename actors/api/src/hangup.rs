@@ -1,0 +1,111 @@
+//! Ends a streamed response when its client is gone.
+//!
+//! actix notices a closed connection only when it writes, so a silent stream would keep its peer
+//! streams and engine connections. actix could instead abort at the end of the client's input, but
+//! that would also cut off clients that only half-close, and interrupt commands in progress.
+
+use actix_web::body::{BodySize, BodyStream, BoxBody, MessageBody};
+use actix_web::dev::{ServiceRequest, ServiceResponse};
+use actix_web::middleware::Next;
+use actix_web::rt::net::UnixStream;
+use futures_util::{StreamExt, stream};
+use std::any::Any;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::pin::Pin;
+use std::rc::Rc;
+use tokio::io::Interest;
+
+/// A duplicate of a connection's socket.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientSocket(Rc<OwnedFd>);
+
+impl ClientSocket {
+    /// Duplicates the socket when a connection opens.
+    pub(crate) fn of_connection(connection: &dyn Any) -> Option<ClientSocket> {
+        let socket = connection.downcast_ref::<UnixStream>()?.as_fd().try_clone_to_owned().ok()?;
+        Some(ClientSocket(Rc::new(socket)))
+    }
+
+    /// Completes when the client has closed both directions.
+    async fn hangup(self) {
+        if self.wait_until_closed().await.is_err() {
+            // The next write still ends the stream.
+            std::future::pending().await
+        }
+    }
+
+    async fn wait_until_closed(&self) -> io::Result<()> {
+        let socket = UnixStream::from_std(self.0.try_clone()?.into())?;
+        while !socket.ready(Interest::WRITABLE).await?.is_write_closed() {
+            // Clears the readiness, so that the next wait lasts until the socket changes.
+            let _ = socket
+                .try_io(Interest::WRITABLE, || Err::<(), _>(io::ErrorKind::WouldBlock.into()));
+        }
+        Ok(())
+    }
+}
+
+/// Middleware that drops a streamed body as soon as its client hangs up.
+pub(crate) async fn end_with_client(
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> actix_web::Result<ServiceResponse> {
+    let client = request.conn_data::<ClientSocket>().cloned();
+    Ok(next.call(request).await?.map_body(|_, mut body| match client {
+        Some(client) if body.size() == BodySize::Stream => {
+            let chunks = stream::poll_fn(move |context| Pin::new(&mut body).poll_next(context));
+            BoxBody::new(BodyStream::new(chunks.take_until(client.hangup())))
+        }
+        _ => body,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stream::ndjson;
+    use actix_web::middleware::from_fn;
+    use actix_web::{App, HttpServer, web};
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{self, SocketAddr, UnixListener};
+    use std::time::Duration;
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::sync::watch;
+
+    #[actix_web::test]
+    async fn a_silent_stream_survives_a_half_close_and_ends_with_its_client() {
+        let name = format!("jaco-hangup-{}", jaco_kit::Entropy.id().unwrap());
+        let address = SocketAddr::from_abstract_name(name).unwrap();
+        let lines = watch::Sender::new("first");
+        let source = lines.clone();
+        let follow = move || {
+            let mut lines = source.subscribe();
+            lines.mark_changed();
+            std::future::ready(ndjson(stream::unfold(lines, |mut lines| async move {
+                lines.changed().await.ok()?;
+                let line = *lines.borrow();
+                Some((line, lines))
+            })))
+        };
+        let app = move || {
+            App::new().wrap(from_fn(end_with_client)).default_service(web::to(follow.clone()))
+        };
+        let server = HttpServer::new(app).workers(1).on_connect(crate::server::describe_connection);
+        let listener = UnixListener::bind_addr(&address).unwrap();
+        actix_web::rt::spawn(server.disable_signals().listen_uds(listener).unwrap().run());
+
+        let client = net::UnixStream::connect_addr(&address).unwrap();
+        client.set_nonblocking(true).unwrap();
+        let mut client = UnixStream::from_std(client).unwrap();
+        client.write_all(b"GET / HTTP/1.1\r\nHost: jaco\r\n\r\n").await.unwrap();
+        client.shutdown().await.unwrap();
+        let mut response = BufReader::new(client).lines();
+        while response.next_line().await.unwrap().unwrap() != "\"first\"" {}
+        lines.send_replace("second");
+        while response.next_line().await.unwrap().unwrap() != "\"second\"" {}
+        drop(response);
+        let ended = tokio::time::timeout(Duration::from_secs(60), lines.closed());
+        ended.await.expect("the stream is dropped");
+    }
+}
