@@ -15,7 +15,7 @@ use jaco_model::NodeId;
 use jaco_model::entity::{Instance, Replica, Scope};
 use jaco_model::spec::NetworkMode;
 use jaco_model::view::WhyView;
-use jaco_state::{State, shown_instance};
+use jaco_state::{Preference, State, shown_instance};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of replicas that are listed individually.
@@ -196,15 +196,16 @@ fn replicas(cx: Context<'_>, endpoint: &Endpoint<'_>, named: &ServiceMatch<'_>) 
     slots.sort_by(|a, b| a.slot.cmp(&b.slot));
     let mut listed = Vec::new();
     let (mut good, mut first_bad) = (0_usize, None);
+    let rank = |one: &Instance| rank(cx, endpoint, one, named.by == NameKind::Tasks);
+    let best = slots.iter().filter_map(|slot| rank(shown_instance(cx.state, slot)?)).max();
     for slot in &slots {
         let shown = shown_instance(cx.state, slot).map(AsRef::as_ref);
-        let serves =
-            shown.is_some_and(|one| serves(cx, endpoint, one, named.by == NameKind::Tasks));
+        let serves = best.is_some() && shown.and_then(rank) == best;
         good += usize::from(serves);
         if !serves && first_bad.is_none() {
             first_bad = Some((*slot, shown));
         }
-        listed.push(describe_replica(cx, endpoint, slot, shown));
+        listed.push(describe_replica(cx, endpoint, slot, shown, serves));
     }
     let more = listed.len().saturating_sub(MAX_LISTED_REPLICAS);
     listed.truncate(MAX_LISTED_REPLICAS);
@@ -223,16 +224,18 @@ fn replicas(cx: Context<'_>, endpoint: &Endpoint<'_>, named: &ServiceMatch<'_>) 
     Err(unavailable_replica(cx, detail, slot, shown))
 }
 
-/// Returns true if the DNS answer should include this instance.
-fn serves(
+/// Returns the rank of an instance that the DNS answer may include. The answer has those of the best
+/// rank.
+fn rank(
     cx: Context<'_>,
     endpoint: &Endpoint<'_>,
     instance: &Instance,
     any_running: bool,
-) -> bool {
+) -> Option<Preference> {
     let state = instance.status.state;
     let is_good = if any_running { state.has_process() } else { state.is_ready() };
-    is_good && !is_on_down_node(cx, endpoint, instance)
+    let suspects = cx.facts(endpoint.node()).map_or(&cx.observed.suspects, |it| &it.suspects);
+    cx.state.preference(&instance.node, endpoint.node(), suspects).filter(|_| is_good)
 }
 
 /// Returns true if the client's node considers the node of `instance` to be down.
@@ -247,13 +250,14 @@ fn describe_replica(
     endpoint: &Endpoint<'_>,
     slot: &Replica,
     shown: Option<&Instance>,
+    serves: bool,
 ) -> String {
     let Some(instance) = shown else {
         let why = slot.waiting.as_ref().map(|fault| format!(": {}", fault.code));
         return format!("{} is not scheduled{}", slot.id, why.unwrap_or_default());
     };
     let (host, status) = (cx.host(&instance.node), &instance.status);
-    if is_on_down_node(cx, endpoint, instance) {
+    if !serves && is_on_down_node(cx, endpoint, instance) {
         return format!("{} was on {host}, which appears to be down", slot.id);
     }
     let why = status.fault.as_ref().map(|fault| format!(" ({})", fault.code));
@@ -293,9 +297,10 @@ fn unavailable_replica(
 
 fn one_replica(cx: Context<'_>, endpoint: &Endpoint<'_>, replica: &Replica) -> Link {
     let shown = shown_instance(cx.state, replica).map(AsRef::as_ref);
-    let detail = describe_replica(cx, endpoint, replica, shown);
+    let serves = shown.is_some_and(|instance| rank(cx, endpoint, instance, true).is_some());
+    let detail = describe_replica(cx, endpoint, replica, shown, serves);
     match shown {
-        Some(instance) if serves(cx, endpoint, instance, true) => Ok(detail),
+        Some(_) if serves => Ok(detail),
         _ => {
             let mut broken = unavailable_replica(cx, detail, replica, shown);
             if let Some(fault) = shown.and_then(|instance| instance.status.fault.as_ref()) {

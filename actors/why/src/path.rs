@@ -76,7 +76,7 @@ fn resolve_path<'s>(state: &'s State, from: &Slot, to: &Destination) -> Option<R
         Destination::Address(called) => {
             // Translate a slot address as the firewall of the source's node does.
             let at = state
-                .slot_targets(source.node(), &BTreeMap::new())
+                .slot_targets(source.node(), &BTreeMap::new(), &[].into())
                 .get(called)
                 .copied()
                 .unwrap_or(*called);

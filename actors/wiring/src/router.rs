@@ -215,8 +215,10 @@ impl EffectRouter {
                 let suspected = jaco_netmesh_core::Input::Suspected(suspects.clone());
                 let silent = jaco_dns_core::Input::Suspects(suspects.clone());
                 let avoided = jaco_ingress_core::Input::Suspects(suspects.clone());
+                let redirected = jaco_firewall_core::Input::Suspects(suspects.clone());
                 vec![
                     deliver(Delivery::Netmesh(suspected)),
+                    deliver(Delivery::Firewall(redirected)),
                     deliver(Delivery::Dns(silent)),
                     deliver(Delivery::Ingress(avoided)),
                     Step::Io(Io::PublishSuspects(suspects)),

@@ -4,10 +4,10 @@
 //! of a large cluster builds no records for unrelated deployments.
 
 use crate::zone_input::{Attachment, ContainerEntry, NamedPort, ServiceEntry, ZoneInput};
-use jaco_model::entity::{Block, Instance, InstanceState, NodeStatus, Scope};
+use jaco_model::entity::{Block, Instance, InstanceState, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortSpec, ServiceSpec};
 use jaco_model::{DeploymentName, InstanceId, NodeId};
-use jaco_state::State;
+use jaco_state::{Preference, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -55,43 +55,52 @@ pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u3
             }
         }
     }
-    let mut exposed = Vec::new();
+    let mut ranked = Vec::new();
     for instance in state.instances.values() {
         let Some((spec, service)) = state.specs_of(instance) else { continue };
         if scopes_of(spec, service).iter().any(|scope| local.contains(scope)) {
-            let entry = container_entry(state, me, facts, instance, spec, service);
-            match lacks_firewall(state, &instance.node) {
-                true => exposed.push(entry),
-                false => input.containers.push(entry),
-            }
+            let rank = state.preference(&instance.node, me, &facts.suspects);
+            let mut entry = container_entry(state, me, facts, instance, spec, service);
+            entry.is_running &= rank.is_some();
+            entry.is_ready &= rank.is_some();
+            ranked.push((entry, rank));
         }
     }
-    add_as_last_resort(&mut input.containers, exposed);
-    fall_back_to_running(&mut input.containers);
+    input.containers = prefer(ranked);
     input
 }
 
-/// Adds the containers of nodes without a firewall. A service resolves to them only if it has no
-/// ready replica elsewhere, because the same fault may have hit every node.
-fn add_as_last_resort(containers: &mut Vec<ContainerEntry>, exposed: Vec<ContainerEntry>) {
-    let served = ready_services(containers);
-    for mut entry in exposed {
-        entry.is_ready &= !served.contains(&service_key(&entry));
-        containers.push(entry);
-    }
+/// A container and the rank of its node, which is `None` if the node is down.
+type Ranked = (ContainerEntry, Option<Preference>);
+
+/// Lets each service resolve to its ready replicas of the best rank. A service without any resolves
+/// to its running replicas, because the replicas of a clustered application become healthy only
+/// after they have found each other.
+fn prefer(containers: Vec<Ranked>) -> Vec<ContainerEntry> {
+    let best_ready = best_ranks(containers.iter().filter(|(entry, _)| entry.is_ready));
+    let best_running = best_ranks(containers.iter().filter(|(entry, _)| entry.is_running));
+    let choose = |(mut entry, rank): Ranked| {
+        let service = service_key(&entry);
+        entry.is_avoided = rank == Some(Preference::Suspect)
+            && best_running.get(&service).is_some_and(|best| *best > rank);
+        entry.is_ready = match best_ready.get(&service) {
+            Some(best) => entry.is_ready && rank == *best,
+            None => entry.is_running && !entry.is_avoided,
+        };
+        entry
+    };
+    containers.into_iter().map(choose).collect()
 }
 
-/// Lets a service without a ready replica resolve to its running replicas, because the replicas of
-/// a clustered application become healthy only after they have found each other.
-fn fall_back_to_running(containers: &mut [ContainerEntry]) {
-    let served = ready_services(containers);
-    for entry in containers {
-        entry.is_ready |= entry.is_running && !served.contains(&service_key(entry));
+fn best_ranks<'a>(
+    containers: impl Iterator<Item = &'a Ranked>,
+) -> BTreeMap<(DeploymentName, String), Option<Preference>> {
+    let mut ranks = BTreeMap::new();
+    for (entry, rank) in containers {
+        let best = ranks.entry(service_key(entry)).or_insert(*rank);
+        *best = (*rank).max(*best);
     }
-}
-
-fn ready_services(containers: &[ContainerEntry]) -> BTreeSet<(DeploymentName, String)> {
-    containers.iter().filter(|entry| entry.is_ready).map(service_key).collect()
+    ranks
 }
 
 fn service_key(entry: &ContainerEntry) -> (DeploymentName, String) {
@@ -169,16 +178,15 @@ fn container_entry(
         }
     }
     let status = instance.status.state;
-    // A node keeps serving its own containers' records even if others consider it down.
-    let is_up = is_local || is_alive(state, &instance.node, &facts.suspects);
     ContainerEntry {
         replica: instance.id.replica.to_string(),
         deployment: instance.deployment.clone(),
         service: instance.service.to_string(),
         networks,
         ports: ports_of(&service.ports),
-        is_running: is_up && status.has_process(),
-        is_ready: is_up && status.is_ready(),
+        is_running: status.has_process(),
+        is_ready: status.is_ready(),
+        is_avoided: false,
         is_local: is_local && (local_addresses.is_some() || !has_ended(status)),
         shares_namespace: matches!(service.container.network_mode, NetworkMode::Service(_)),
         // Slot addresses are translated by the firewall of the caller's node.
@@ -186,12 +194,6 @@ fn container_entry(
             && (spec.manages_routes(service) || lacks_firewall(state, me)),
         forwarders: forwarders(&service.container.dns),
     }
-}
-
-/// Returns true if the node is neither declared down nor suspected.
-fn is_alive(state: &State, node: &NodeId, suspects: &BTreeSet<NodeId>) -> bool {
-    let is_up = state.nodes.get(node).is_some_and(|node| node.status != NodeStatus::Down);
-    is_up && !suspects.contains(node)
 }
 
 fn lacks_firewall(state: &State, node: &NodeId) -> bool {

@@ -10,8 +10,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub enum Input {
     StateChanged(Arc<State>),
-    /// The nodes suspected to be down. Their records are removed immediately, even if there is no
-    /// leader to declare them down.
+    /// The nodes suspected to be down. Services resolve to other replicas immediately, even if there
+    /// is no leader.
     Suspects(BTreeSet<NodeId>),
     /// The addresses of local containers by network key; replaces the previous map. They arrive
     /// ahead of the replicated state, so a container can send queries as soon as it starts.

@@ -68,6 +68,8 @@ pub struct ContainerEntry {
     pub is_running: bool,
     /// The container is running and accepts new connections.
     pub is_ready: bool,
+    /// Its node is suspect and the service runs elsewhere too, so the `tasks.` name omits it.
+    pub is_avoided: bool,
     /// The container is on this node and may therefore send queries.
     pub is_local: bool,
     /// The container uses the network namespace, and so the addresses, of another container.

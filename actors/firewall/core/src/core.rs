@@ -136,6 +136,10 @@ impl FirewallCore {
                 self.source.local_addresses = local_addresses;
                 self.pending.record_change(now);
             }
+            Input::Suspects(suspects) => {
+                self.source.suspects = suspects;
+                self.pending.record_change(now);
+            }
             Input::Blocked(addresses) => {
                 self.source.set_blocked(addresses);
                 self.pending.record_change(now);

@@ -3,6 +3,7 @@
 use crate::policy::Policy;
 use crate::types::Ruleset;
 use jaco_kit_core::OpId;
+use jaco_model::NodeId;
 use jaco_state::{LocalAddresses, State};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -17,6 +18,8 @@ pub enum Input {
     PolicyChanged(Arc<Policy>),
     /// Addresses of all containers of this node, by network key. Sent before a container starts.
     LocalAddressesChanged(LocalAddresses),
+    /// The nodes suspected to be down. Slot addresses prefer the replicas of other nodes.
+    Suspects(BTreeSet<NodeId>),
     /// The complete set of local containers to block.
     Blocked(BTreeSet<Ipv4Addr>),
     /// Another process changed our table, or netlink notifications were lost.

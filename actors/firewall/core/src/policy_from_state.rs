@@ -18,6 +18,7 @@ pub(crate) fn policy(
     state: &State,
     me: &NodeId,
     local_addresses: &LocalAddresses,
+    suspects: &BTreeSet<NodeId>,
     options: &Options,
 ) -> Option<Policy> {
     let plan = state.cluster.as_ref()?.ipam?;
@@ -38,7 +39,7 @@ pub(crate) fn policy(
     let containers = containers(state, local_addresses);
     let MultiNetworkRules { cross_bridge, cross_network, egress_exceptions } =
         multi_network_rules(state, me, &containers);
-    let slot_targets = state.slot_targets(me, local_addresses);
+    let slot_targets = state.slot_targets(me, local_addresses, suspects);
     // A lost container may still be running, so it keeps its connections while it is the target of
     // its slot address.
     let in_use = containers.iter().filter(|(instance, own)| {

@@ -17,6 +17,7 @@ pub(crate) struct PolicySource {
     latest: Option<Latest>,
 
     pub(crate) local_addresses: LocalAddresses,
+    pub(crate) suspects: BTreeSet<NodeId>,
     blocked: BTreeSet<Ipv4Addr>,
 }
 
@@ -33,6 +34,7 @@ impl PolicySource {
             options,
             latest: None,
             local_addresses: LocalAddresses::new(),
+            suspects: BTreeSet::new(),
             blocked: BTreeSet::new(),
         }
     }
@@ -53,7 +55,8 @@ impl PolicySource {
     pub(crate) fn current(&self) -> Option<Arc<Policy>> {
         let mut policy = match self.latest.as_ref()? {
             Latest::State(state) => {
-                policy_from_state::policy(state, &self.me, &self.local_addresses, &self.options)?
+                let PolicySource { me, local_addresses, suspects, options, .. } = self;
+                policy_from_state::policy(state, me, local_addresses, suspects, options)?
             }
             Latest::Policy(policy) => policy.as_ref().clone(),
         };

@@ -2,10 +2,10 @@
 
 use crate::table::{Endpoint, Service};
 use jaco_model::client_address::ClientOption;
-use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, Scope};
+use jaco_model::entity::{Desired, Instance, InstanceState, Replica, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use jaco_model::{InstanceId, NodeId};
-use jaco_state::State;
+use jaco_state::{Preference, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -38,7 +38,7 @@ pub(crate) fn service_of(
             }
         }
     }
-    avoid_exposed_nodes(state, &mut endpoints);
+    keep_preferred(state, local, &mut endpoints);
     let deployment = state.deployments.get(&spec.name);
     let wanted = deployment.and_then(|deployment| state.wanted_replicas(deployment, service));
     Service {
@@ -53,14 +53,11 @@ pub(crate) fn service_of(
     }
 }
 
-/// Removes the endpoints on nodes without a firewall, unless no other is left: the same fault may
-/// have hit every node.
-fn avoid_exposed_nodes(state: &State, endpoints: &mut Vec<Endpoint>) {
-    let is_protected =
-        |it: &Endpoint| state.nodes.get(&it.node).is_some_and(|node| !node.lacks_firewall());
-    if endpoints.iter().any(is_protected) {
-        endpoints.retain(is_protected);
-    }
+/// Keeps the endpoints on the nodes of the best [`Preference`], and none on a node that is down.
+fn keep_preferred(state: &State, local: &LocalView, endpoints: &mut Vec<Endpoint>) {
+    let rank = |it: &Endpoint| state.preference(&it.node, &local.me, &local.suspects);
+    let best: Option<Preference> = endpoints.iter().filter_map(rank).max();
+    endpoints.retain(|it| best.is_some() && rank(it) == best);
 }
 
 /// Returns true if the slot's instance was retired and its successor has not failed so far.
@@ -75,12 +72,9 @@ fn is_being_replaced(state: &State, replica: &Replica) -> bool {
         })
 }
 
-/// Returns the endpoint of an instance that is ready and whose node is up.
+/// Returns the endpoint of an instance that is ready.
 fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<Endpoint> {
-    let is_local = instance.node == local.me;
-    // Local replicas stay reachable even if the cluster considers this node down.
-    let is_up = is_local || is_alive(state, &instance.node, &local.suspects);
-    if !is_up || !instance.status.state.is_ready() {
+    if !instance.status.state.is_ready() {
         return None;
     }
     let nodes = state.nodes.get(&local.me).zip(state.nodes.get(&instance.node));
@@ -91,16 +85,11 @@ fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<
         instance: instance.id.clone(),
         address: address_of(state, local, instance)?,
         node: instance.node.clone(),
-        is_local,
+        is_local: instance.node == local.me,
         ready_since: instance.status.since,
         client_option: nodes
             .and_then(|(from, to)| ClientOption::between(from, to, state.feature_level())),
     })
-}
-
-fn is_alive(state: &State, node: &NodeId, suspects: &BTreeSet<NodeId>) -> bool {
-    let is_up = state.nodes.get(node).is_some_and(|node| node.status != NodeStatus::Down);
-    is_up && !suspects.contains(node)
 }
 
 /// Returns the container's address in the first network of its service in which it has one. With
@@ -127,31 +116,52 @@ fn address_of(state: &State, local: &LocalView, instance: &Instance) -> Option<I
 mod tests {
     use super::*;
     use jaco_model::WallMs;
-    use jaco_model::entity::Node;
+    use jaco_model::entity::{Node, NodeStatus};
+
+    /// Returns the nodes whose replicas `me` uses. Node `n` has the `n`th trouble.
+    fn chosen(me: &str, troubles: &[&str]) -> Vec<String> {
+        let (mut state, mut endpoints) = (State::default(), Vec::new());
+        let mut local =
+            LocalView { me: me.into(), suspects: [].into(), local_addresses: [].into() };
+        for (index, trouble) in troubles.iter().enumerate() {
+            let id = NodeId::new(index.to_string());
+            let mut node = Node::new(id.clone(), "host".into(), 1);
+            match *trouble {
+                "exposed" => node.facts.conditions.push(Node::FIREWALL_MISSING.to_owned()),
+                "suspect" => drop(local.suspects.insert(id.clone())),
+                "down" => node.status = NodeStatus::Down,
+                _ => {}
+            }
+            state.nodes.insert(id.clone(), node.into());
+            endpoints.push(Endpoint {
+                instance: "shop-web-0.g1".parse().unwrap(),
+                address: Ipv4Addr::LOCALHOST,
+                is_local: id == local.me,
+                node: id,
+                ready_since: WallMs(0),
+                client_option: None,
+            });
+        }
+        keep_preferred(&state, &local, &mut endpoints);
+        endpoints.iter().map(|it| it.node.to_string()).collect()
+    }
 
     #[test]
-    fn a_node_without_a_firewall_is_the_last_resort() {
-        let chosen = |exposed: &[&str]| {
-            let (mut state, mut endpoints) = (State::default(), Vec::new());
-            for name in ["n1", "n2"] {
-                let mut node = Node::new(name.into(), name.into(), 1);
-                if exposed.contains(&name) {
-                    node.facts.conditions.push(Node::FIREWALL_MISSING.to_owned());
-                }
-                state.nodes.insert(name.into(), node.into());
-                endpoints.push(Endpoint {
-                    instance: "shop-web-0.g1".parse().unwrap(),
-                    address: Ipv4Addr::LOCALHOST,
-                    node: name.into(),
-                    is_local: name == "n1",
-                    ready_since: WallMs(0),
-                    client_option: None,
-                });
-            }
-            avoid_exposed_nodes(&state, &mut endpoints);
-            endpoints.iter().map(|it| it.node.to_string()).collect::<Vec<_>>()
-        };
-        assert_eq!(chosen(&["n1"]), ["n2"]);
-        assert_eq!(chosen(&["n1", "n2"]), ["n1", "n2"]);
+    fn a_node_without_a_firewall_is_a_last_resort() {
+        assert_eq!(chosen("0", &["exposed", "none"]), ["1"]);
+        assert_eq!(chosen("0", &["exposed", "exposed"]), ["0", "1"]);
+    }
+
+    #[test]
+    fn a_suspect_node_is_used_while_there_is_no_other() {
+        assert_eq!(chosen("other", &["suspect", "none"]), ["1"]);
+        assert_eq!(chosen("other", &["suspect", "exposed"]), ["1"]);
+        assert_eq!(chosen("other", &["suspect", "down", "suspect"]), ["0", "2"]);
+    }
+
+    #[test]
+    fn a_node_that_is_down_is_used_only_by_itself() {
+        assert_eq!(chosen("other", &["down"]), [""; 0]);
+        assert_eq!(chosen("0", &["down", "none"]), ["0", "1"]);
     }
 }

@@ -11,8 +11,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub enum Input {
     StateChanged(Arc<State>),
-    /// The nodes that liveness suspects to be down. Their replicas get no new requests, even if
-    /// there is no leader to mark the nodes down.
+    /// The nodes that liveness suspects to be down. Other replicas are preferred immediately, even
+    /// if there is no leader.
     Suspects(BTreeSet<NodeId>),
     /// Addresses of the local containers by network key, available before they are replicated.
     /// Replaces the previous value.

@@ -1,11 +1,11 @@
 //! Maps the virtual addresses of slots to container addresses.
 
 use super::instances::down_node_of;
-use crate::{ServiceKey, State};
+use crate::{Preference, ServiceKey, State};
 use jaco_model::entity::{Desired, Instance, Scope, Slot};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{DeploymentName, InstanceId, NodeId, ServiceName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 /// Priority of an instance for new connections, from lowest to highest.
@@ -15,7 +15,7 @@ enum Priority {
     Lost,
     Retired,
     Unready,
-    Ready,
+    Ready(Preference),
 }
 
 /// Addresses of the local containers by network key. They can be newer than the replicated state.
@@ -47,13 +47,14 @@ impl State {
         &self,
         node: &NodeId,
         local: &LocalAddresses,
+        suspects: &BTreeSet<NodeId>,
     ) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
         let mut by_service = BTreeMap::new();
         let mut targets = BTreeMap::new();
         for ((service, scope, slot), entry) in &self.slot_addresses {
             let Candidates { best, stateful } = by_service
                 .entry((service, scope))
-                .or_insert_with(|| self.candidates(service, scope, node, local));
+                .or_insert_with(|| self.candidates(service, scope, node, local, suspects));
             // Spread the redirected slots over the remaining replicas.
             let spread = (entry.address.to_bits() as usize).checked_rem(best.len());
             let target = best.get(slot).or_else(|| match stateful.get(slot) {
@@ -71,6 +72,7 @@ impl State {
         scope: &Scope,
         node: &NodeId,
         local: &LocalAddresses,
+        suspects: &BTreeSet<NodeId>,
     ) -> Candidates<'_> {
         let mut by_priority: BTreeMap<Priority, BTreeMap<&Slot, Ipv4Addr>> = BTreeMap::new();
         let mut stateful = BTreeMap::new();
@@ -82,11 +84,12 @@ impl State {
                 .addresses_by_scope(instance, addresses)
                 .remove(scope)
                 .filter(|_| status.state.has_process());
-            let priority = match instance.desired {
-                _ if !self.is_reachable(instance, node) => Priority::Lost,
-                Desired::Stop => Priority::Retired,
-                Desired::Run if status.state.is_ready() => Priority::Ready,
-                Desired::Run => Priority::Unready,
+            let priority = match (self.preference(&instance.node, node, suspects), instance.desired)
+            {
+                (None, _) => Priority::Lost,
+                (_, Desired::Stop) => Priority::Retired,
+                (Some(rank), Desired::Run) if status.state.is_ready() => Priority::Ready(rank),
+                (_, Desired::Run) => Priority::Unready,
             };
             if let Some(address) = address {
                 by_priority.entry(priority).or_default().insert(&instance.slot, address);

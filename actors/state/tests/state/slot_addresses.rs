@@ -3,7 +3,7 @@
 use crate::fixture::{Harness, node};
 use crate::script::{Line, command};
 use jaco_model::command::Command;
-use jaco_model::entity::{NodeFacts, NodeStatus};
+use jaco_model::entity::{Instance, InstanceState, NodeFacts, NodeStatus};
 use jaco_model::{NodeId, level};
 
 /// Returns a state with two replicas that were placed before the feature level allowed slot
@@ -46,8 +46,13 @@ fn run(harness: &mut Harness, lines: &str) -> Vec<(u8, u8)> {
         harness.apply(command);
         harness.state.check().expect("the invariants hold");
     }
-    let targets = harness.state.slot_targets(&NodeId::from("n1"), &[].into()).into_values().rev();
-    targets.map(|target| (target.octets()[2], target.octets()[3])).collect()
+    targets(harness, &[])
+}
+
+fn targets(harness: &Harness, suspects: &[&str]) -> Vec<(u8, u8)> {
+    let suspects = suspects.iter().copied().map(NodeId::from).collect();
+    let targets = harness.state.slot_targets(&NodeId::from("n1"), &[].into(), &suspects);
+    targets.into_values().rev().map(|target| (target.octets()[2], target.octets()[3])).collect()
 }
 
 #[test]
@@ -90,6 +95,21 @@ fn local_addresses_override_the_replicated_state() {
     run(&mut harness, "report n1 shop-web-0.g1=running");
     let recreated = [("_default".to_owned(), "10.0.0.9".to_owned())].into();
     let local = [(crate::fixture::instance("shop-web-0.g1"), recreated)].into();
-    let targets = harness.state.slot_targets(&NodeId::from("n1"), &local);
+    let targets = harness.state.slot_targets(&NodeId::from("n1"), &local, &[].into());
     assert_eq!(targets.values().map(ToString::to_string).collect::<Vec<_>>(), ["10.0.0.9"; 2]);
+}
+
+#[test]
+fn a_replica_on_a_suspect_node_is_the_target_while_no_other_is_ready() {
+    let mut harness = upgraded();
+    run(&mut harness, "report n1 shop-web-0.g1=running shop-web-1.g1=starting");
+    let id = crate::fixture::instance("shop-web-0.g1");
+    let moved = Instance { node: "n2".into(), ..harness.state.instances[&id].as_ref().clone() };
+    harness.state.nodes.insert("n2".into(), node("n2", "beta").into());
+    harness.state.instances.insert(id, moved.into());
+    assert_eq!(targets(&harness, &["n2"]), [(0, 1), (0, 1)]);
+    let other = &mut harness.state.instances[&crate::fixture::instance("shop-web-1.g1")];
+    std::sync::Arc::make_mut(other).status.state = InstanceState::Running;
+    assert_eq!(targets(&harness, &["n2"]), [(1, 1), (1, 1)]);
+    assert_eq!(targets(&harness, &[]), [(0, 1), (1, 1)]);
 }

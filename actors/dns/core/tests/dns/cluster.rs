@@ -248,8 +248,7 @@ fn dead_nodes_lose_their_records_with_or_without_a_leader() {
     let own = "NOERROR | 10.81.0.2 ttl=5 | 10.81.0.66 ttl=5";
     cluster.input(Input::Suspects([NodeId::from("n2")].into()));
     assert_eq!(cluster.resolve(WEB, "web A"), own);
-    assert!(cluster.resolve(WEB, "tasks.db A").starts_with("NOERROR | SOA"));
-    assert!(cluster.resolve(WEB, "130.0.81.10.in-addr.arpa PTR").starts_with("NXDOMAIN"));
+    assert_eq!(cluster.resolve(WEB, "tasks.web A"), own);
     cluster.input(Input::Suspects([].into()));
     assert!(cluster.resolve(WEB, "web A").contains("10.81.0.130"));
     let down = Command::SetLiveness {
@@ -261,6 +260,8 @@ fn dead_nodes_lose_their_records_with_or_without_a_leader() {
     cluster.command(down);
     cluster.deliver_state();
     assert_eq!(cluster.resolve(WEB, "web A"), own);
+    assert!(cluster.resolve(WEB, "tasks.db A").starts_with("NOERROR | SOA"));
+    assert!(cluster.resolve(WEB, "130.0.81.10.in-addr.arpa PTR").starts_with("NXDOMAIN"));
     // After the node is up again, its records return once it reports its containers as running.
     let up = Command::SetLiveness {
         node: NodeId::from("n2"),
@@ -275,6 +276,25 @@ fn dead_nodes_lose_their_records_with_or_without_a_leader() {
     // A suspected node still serves the records of its own containers.
     cluster.input(Input::Suspects([NodeId::from("n1")].into()));
     assert!(cluster.resolve(WEB, "web A").contains("10.81.0.66"));
+}
+
+#[test]
+fn a_replica_on_a_suspect_node_resolves_while_there_is_no_other() {
+    let mut cluster = webshop();
+    cluster.report("webshop-db-0", InstanceState::Running, &[("_default", "10.81.0.131")]);
+    cluster.deliver_state();
+    cluster.input(Input::Suspects([NodeId::from("n2")].into()));
+    for question in ["db A", "tasks.db A", "webshop-db-0 A"] {
+        assert_eq!(cluster.resolve(WEB, question), "NOERROR | 10.81.0.131 ttl=5", "{question}");
+    }
+    cluster.place("webshop-db-1", "n1");
+    for (state, address) in
+        [(InstanceState::Starting, "10.81.0.131"), (InstanceState::Running, "10.81.0.3")]
+    {
+        cluster.report("webshop-db-1", state, &[("_default", "10.81.0.3")]);
+        cluster.deliver_state();
+        assert_eq!(cluster.resolve(WEB, "db A"), format!("NOERROR | {address} ttl=5"));
+    }
 }
 
 #[test]

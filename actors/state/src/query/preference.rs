@@ -1,0 +1,40 @@
+//! Ranks nodes for new connections. DNS, routes, published ports and slot addresses all use the
+//! ready replicas of the best rank that a service has.
+
+use crate::State;
+use jaco_model::NodeId;
+use jaco_model::entity::NodeStatus;
+use std::collections::BTreeSet;
+
+/// The rank of a node's replicas for new connections, from last resort to first choice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Preference {
+    /// The node does not reply to probes. Its containers still serve if only the daemon has failed.
+    Suspect,
+    /// The node has no firewall. The same fault may have hit every node.
+    Exposed,
+    Normal,
+}
+
+impl State {
+    /// Ranks the replicas on `node` for clients on `from`, which suspects `suspects`. Returns `None`
+    /// if the node is down. A node always uses its own replicas, even if the cluster considers it
+    /// down.
+    pub fn preference(
+        &self,
+        node: &NodeId,
+        from: &NodeId,
+        suspects: &BTreeSet<NodeId>,
+    ) -> Option<Preference> {
+        let (record, is_remote) = (self.nodes.get(node), node != from);
+        if is_remote && record.is_none_or(|record| record.status == NodeStatus::Down) {
+            None
+        } else if is_remote && suspects.contains(node) {
+            Some(Preference::Suspect)
+        } else if record.is_some_and(|record| record.lacks_firewall()) {
+            Some(Preference::Exposed)
+        } else {
+            Some(Preference::Normal)
+        }
+    }
+}
