@@ -199,6 +199,7 @@ impl ImageSources for Images {
     ) -> BoxFuture<'a, Result<Option<(Archive, u64)>, PullFault>> {
         Box::pin(self.find_archive(image, ask_peers).map_err(|fault| match fault.code {
             ErrorCode::StorageLow => PullFault::new(PullReason::DiskFull, fault.message),
+            ErrorCode::ImagePullFailed => PullFault::new(PullReason::NotFound, fault.message),
             _ => PullFault::new(PullReason::Network, fault.message),
         }))
     }

@@ -2,12 +2,14 @@
 
 use crate::logins::is_short_lived;
 use crate::{Images, failed};
+use futures_util::TryStreamExt;
 use jaco_model::entity::{ImagePin, Node, StoredImage};
 use jaco_model::image::canonical_reference;
 use jaco_model::spec::{PullPolicy, ServiceSpec};
 use jaco_model::view::{EngineImage, ProjectFiles};
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
-use jaco_runtime::{ResolvedImage, WantedImage, pin_of};
+use jaco_runtime::{PullFault, PullReason, ResolvedImage, WantedImage, check_layers, pin_of};
+use std::io;
 
 /// Exports that are remembered. A forgotten one only costs another `docker save`.
 const EXPORTS_MAX: usize = 256;
@@ -63,6 +65,8 @@ impl Images {
         }
         let callers = caller.images.get(&pin.reference).filter(|it| it.id == pin.digest);
         if let Some((image, upload)) = callers.zip(caller.content.get(&pin.digest)) {
+            let mut archive = check_layers(self.store.clone().stream(upload.clone()).await?);
+            while archive.try_next().await.map_err(archive_error(image))?.is_some() {}
             return self.record(pin, image, upload.clone()).await.map(Some);
         }
         let token = found.login.as_ref().filter(|it| is_short_lived(it));
@@ -138,7 +142,11 @@ impl Images {
             return Ok(content.clone());
         }
         self.store.check_space(image.size).await?;
-        let content = self.store.add_stream(self.engine()?.export_image(image)).await?;
+        let added = self.store.add_stream(self.engine()?.export_image(image)).await;
+        let content = added.map_err(|error| match error {
+            jaco_content::Error::Io(error) => archive_error(image)(error),
+            other => other.into(),
+        })?;
         if exports.len() >= EXPORTS_MAX {
             exports.clear();
         }
@@ -168,6 +176,20 @@ impl Images {
 
 fn names(pin: &ImagePin) -> std::collections::BTreeSet<String> {
     [canonical_reference(&pin.reference)].into()
+}
+
+/// Converts an error of reading an archive, which [`check_layers`] may have rejected.
+fn archive_error(image: &EngineImage) -> impl FnOnce(io::Error) -> Fault {
+    move |error| {
+        if error.kind() != io::ErrorKind::InvalidData {
+            return jaco_content::Error::Io(error).into();
+        }
+        let message = format!(
+            "{error}, so other nodes cannot use it; build or load the image again where it came \
+             from, or let all nodes pull it from a registry"
+        );
+        failed(&image.id)(PullFault::new(PullReason::NotFound, message))
+    }
 }
 
 fn missing_image(reference: &str) -> Fault {

@@ -187,11 +187,10 @@ impl Engine {
         if !plan.keeps_anonymous_volumes {
             return Ok(ImageDefaults::default());
         }
-        let image = self.query_client().inspect_image(&plan.image).await;
+        let image = self.inspect_image(&plan.image).await;
         let image = image.map_err(|error| fault("create", &error))?;
-        Ok(ImageDefaults {
-            volumes: image.config.and_then(|config| config.volumes).unwrap_or_default(),
-        })
+        let volumes = image["Config"]["Volumes"].as_object().into_iter().flatten();
+        Ok(ImageDefaults { volumes: volumes.map(|(path, _)| path.clone()).collect() })
     }
 
     async fn post_create(

@@ -163,6 +163,20 @@ impl Engine {
         self.docker.clone().with_timeout(limit)
     }
 
+    /// Gets JSON without the client library's strict types, by rewriting a ping.
+    pub(crate) async fn get(
+        &self,
+        path: &str,
+    ) -> Result<serde_json::Value, bollard::errors::Error> {
+        let escaped = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._/:@".contains(&byte) {
+            true => char::from(byte).to_string(),
+            false => format!("%{byte:02X}"),
+        };
+        let path = format!("/v{}{}", self.api, path.bytes().map(escaped).collect::<String>());
+        let docker = self.query_client().with_request_modifier(move |it| with_path(it, &path));
+        Ok(serde_json::from_str(&docker.ping().await?)?)
+    }
+
     /// Posts JSON to a path for which the client library has no call, by rewriting a ping.
     pub(crate) async fn post(
         &self,

@@ -34,7 +34,8 @@ pub use error::Error;
 pub use files::Content;
 pub use host_paths::{PathContent, path_content};
 pub use image::{
-    Archive, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage, WantedImage, pin_of,
+    Archive, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage, WantedImage,
+    check_layers, pin_of,
 };
 pub use jaco_runtime_core::{PullFault, PullReason};
 pub use lease_watchdog::Watchdog;

@@ -69,6 +69,40 @@ fn builds_cross_between_the_classic_and_the_containerd_store() -> Result<()> {
     })
 }
 
+#[test]
+fn an_image_that_lacks_a_layer_in_the_containerd_store_runs_and_is_not_passed_on() -> Result<()> {
+    use jaco_it::image_builds::{all_run, build, everywhere};
+
+    with_engines("hollow", &[Installed, V28], |c| {
+        let registry = format!("{}:5000", c.node(0).host().address());
+        let (classic, containerd) = (c.node(0).host(), c.node(1).host());
+        classic.configure_engine(&json!({ "insecure-registries": [registry] }))?;
+        containerd.configure_engine(&json!({
+            "features": { "containerd-snapshotter": true },
+            "storage-driver": "overlayfs",
+            "insecure-registries": [registry],
+        }))?;
+        let _registry = jaco_lab::Server::registry(classic)?;
+        c.healthy(&[0, 1])?;
+        // The first version arrives as an archive with uncompressed layers. The pull of the second
+        // then skips the compressed blob of their common layer.
+        let (first, second) = (&format!("{registry}/app:1"), &format!("{registry}/app:2"));
+        build(c, 0, first, "first")?;
+        let stack = everywhere("hollow", first)?;
+        c.node(0).ok(&["apply", &stack.path(), "--timeout", "60s"])?;
+        build(c, 0, second, "second")?;
+        classic.run_docker(&["push", second])?;
+        classic.run_docker(&["rmi", second])?;
+        containerd.run_docker(&["pull", second])?;
+        let stack = everywhere("hollow", second)?;
+        c.node(0).ok(&["apply", &stack.path(), "--timeout", "60s"])?;
+        all_run(c, &stack, "second")?;
+        let pushed = c.node(1).jaco(&["image", "push", second])?;
+        ensure!(pushed.stderr.contains("the image's archive lacks"), "{pushed:?}");
+        Ok(())
+    })
+}
+
 /// Returns a service with one replica per node and TCP and UDP echo servers.
 fn service(color: &str) -> Value {
     let environment = json!({

@@ -1,6 +1,7 @@
 //! The images in the engine: find, export, load and remove.
 
 use super::fault::pull_fault;
+use super::layer_check::check_layers;
 use super::pull::STALL_TIMEOUT;
 use crate::engine::Engine;
 use crate::error::is_not_found;
@@ -10,6 +11,7 @@ use bollard::query_parameters::{
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use jaco_model::view::EngineImage;
 use jaco_runtime_core::{PullFault, PullReason};
+use serde_json::Value;
 use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
@@ -27,19 +29,17 @@ pub type Archive = BoxStream<'static, io::Result<Vec<u8>>>;
 impl Engine {
     /// The engine's own copy of an image, by reference, digest or id.
     pub async fn local_image(&self, name: &str) -> Result<Option<EngineImage>, PullFault> {
-        match self.query_client().inspect_image(name).await {
-            Ok(image) => Ok(Some(EngineImage {
-                id: image.id.unwrap_or_default(),
-                repo_digests: image.repo_digests.unwrap_or_default(),
-                arch: image.architecture.unwrap_or_default(),
-                size: image.size.unwrap_or_default().unsigned_abs(),
-                tagged_at: image
-                    .metadata
-                    .and_then(|it| jaco_model::WallMs::parse_rfc3339(&it.last_tag_time?)),
-            })),
+        match self.inspect_image(name).await {
+            Ok(image) => Ok(Some(engine_image(&image))),
             Err(error) if is_not_found(&error) => Ok(None),
             Err(error) => Err(pull_fault(&error)),
         }
+    }
+
+    /// Inspects an image. Any field may be missing: the containerd store omits even required ones
+    /// for an image that runs but lacks the blob of a layer.
+    pub(crate) async fn inspect_image(&self, name: &str) -> Result<Value, bollard::errors::Error> {
+        self.get(&format!("/images/{name}/json")).await
     }
 
     /// Finds a pinned image, whether pulled or loaded, and returns it with its name in the engine.
@@ -57,13 +57,11 @@ impl Engine {
         Ok(None)
     }
 
-    /// The archive of an image. It has no tags, so loading it renames nothing.
+    /// The archive of an image. It has no tags, so loading it renames nothing. It ends with an error
+    /// if it lacks a layer.
     pub fn export_image(&self, image: &EngineImage) -> Archive {
-        self.client(STALL_TIMEOUT)
-            .export_image(&image.id)
-            .map_ok(Vec::from)
-            .map_err(io::Error::other)
-            .boxed()
+        let archive = self.client(STALL_TIMEOUT).export_image(&image.id);
+        check_layers(archive.map_ok(Vec::from).map_err(io::Error::other).boxed())
     }
 
     /// Loads an archive, and returns the reference or else the id of each image in it.
@@ -79,6 +77,13 @@ impl Engine {
             .try_collect()
             .await
             .map_err(|error| pull_fault(&error))?;
+        if let Some((name, reason)) = unpack_error(&text) {
+            // The image stays in the engine, where the next attempt would take it for usable.
+            let _ =
+                self.command_client().remove_image(name, None::<RemoveImageOptions>, None).await;
+            let error = format!("cannot unpack {name}: {reason}");
+            return Err(pull_fault(&bollard::errors::Error::DockerStreamError { error }));
+        }
         let names =
             text.lines().filter_map(|line| line.strip_prefix("Loaded image")?.split_once(": "));
         match names.map(|(_, name)| name.to_owned()).collect::<Vec<_>>() {
@@ -96,7 +101,7 @@ impl Engine {
         digest: &str,
         archive: Archive,
     ) -> Result<(), PullFault> {
-        let names = self.load_images(archive).await?;
+        let names = self.load_images(check_layers(archive)).await?;
         let tag = TagImageOptionsBuilder::new().repo(CACHE).tag(&cache_tag(digest)).build();
         self.command_client()
             .tag_image(&names[0], Some(tag))
@@ -128,6 +133,23 @@ impl Engine {
         let images = self.query_client().list_images(Some(options)).await.unwrap_or_default();
         images.into_iter().flat_map(|it| [it.repo_tags, it.repo_digests]).flatten().collect()
     }
+}
+
+fn engine_image(image: &Value) -> EngineImage {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    EngineImage {
+        id: text(&image["Id"]),
+        repo_digests: image["RepoDigests"].as_array().into_iter().flatten().map(text).collect(),
+        arch: text(&image["Architecture"]),
+        size: image["Size"].as_u64().unwrap_or_default(),
+        tagged_at: jaco_model::WallMs::parse_rfc3339(&text(&image["Metadata"]["LastTagTime"])),
+    }
+}
+
+/// Returns the image that a load could not unpack, and the reason. The containerd store reports
+/// this as an ordinary line of a successful load.
+fn unpack_error(output: &str) -> Option<(&str, &str)> {
+    output.lines().find_map(|line| line.strip_prefix("Error unpacking image ")?.split_once(": "))
 }
 
 fn cache_tag(digest: &str) -> String {

@@ -5,6 +5,7 @@
 mod harness;
 mod host_paths;
 mod image;
+mod incomplete_image;
 mod lifecycle;
 mod network;
 mod probe;
