@@ -165,10 +165,8 @@ async fn serve(
     let watchdog = actix::spawn(sd_notify::watchdog());
     let code = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
     sd_notify::stopping();
-    tokio::join!(daemon.hand_over(code), daemon.drain_ingress(code));
-    supervisor.shutting_down();
+    daemon.stop_serving(code, &handle).await;
     watchdog.abort();
-    handle.stop(true).await;
     if let Some(metrics_server) = metrics_server {
         metrics_server.stop(false).await;
     }

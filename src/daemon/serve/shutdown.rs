@@ -1,7 +1,12 @@
 //! Graceful shutdown: notifies peers, transfers leadership and drains the ingress.
+//!
+//! The ingress closes after everything else that can take time, because its ports stay closed until
+//! the next daemon has started.
 
 use super::Daemon;
+use crate::daemon::hub::IngressHandles;
 use crate::daemon::sd_notify;
+use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
 use std::time::Duration;
 
@@ -11,9 +16,27 @@ const LAME_DUCK: Duration = Duration::from_secs(2);
 /// Maximum wait for the leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Time after which active requests are cut, whatever `ingress.stop_timeout` allows. The unit's
+/// `TimeoutStopSec` is 30 s.
+const STOP_MAX: Duration = Duration::from_secs(25);
+
 impl Daemon {
+    /// Stops the API and, after a clean end of the main loop, the ingress.
+    pub(super) async fn stop_serving(&self, code: u8, api: &ServerHandle) {
+        let began = tokio::time::Instant::now();
+        let within = Duration::from_millis(self.config.ingress.stop_timeout);
+        let member = self.member.as_ref().filter(|_| code == 0);
+        let ingress = member.map(|member| member.hub.ingress_handles());
+        tokio::join!(self.hand_over(code), self.drain(ingress.as_ref(), within));
+        self.supervisor.shutting_down();
+        api.stop(true).await;
+        if let Some(ingress) = ingress {
+            ingress.close(within.min(STOP_MAX.saturating_sub(began.elapsed()))).await;
+        }
+    }
+
     /// Announces the stop and transfers leadership. Does nothing unless the exit code is 0.
-    pub(super) async fn hand_over(&self, code: u8) {
+    async fn hand_over(&self, code: u8) {
         let Some(member) = self.member.as_ref().filter(|_| code == 0) else { return };
         if let Some(host_stops) = sd_notify::is_host_stopping().await {
             member.hub.announce_stop(host_stops);
@@ -33,11 +56,10 @@ impl Daemon {
     }
 
     /// Drains the ingress. `jaco up` skips the lame-duck period, because it has no load balancer.
-    pub(super) async fn drain_ingress(&self, code: u8) {
-        let Some(member) = self.member.as_ref().filter(|_| code == 0) else { return };
+    async fn drain(&self, ingress: Option<&IngressHandles>, within: Duration) {
+        let Some(ingress) = ingress else { return };
         let lame_duck = if self.options.opens_ports { LAME_DUCK } else { Duration::ZERO };
-        let within = Duration::from_millis(self.config.ingress.stop_timeout);
-        member.hub.ingress_handles().close(lame_duck, within).await;
+        ingress.drain(lame_duck, within).await;
         // `jaco up` exits right after its containers and must not leave secrets on disk.
         if let Err(error) = self.content.store.remove_unused_mounts().await {
             tracing::warn!(%error, "cannot remove unused mounts");

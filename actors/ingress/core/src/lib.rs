@@ -22,6 +22,7 @@ mod port_balancer;
 mod proxy_protocol;
 mod routes;
 mod table;
+mod udp_sessions;
 mod websocket;
 
 pub use crate::core::IngressCore;
@@ -39,4 +40,5 @@ pub use routes::HostRoutes;
 pub use table::{
     Endpoint, PortTarget, Route, RouteConfig, ServedCertificate, Service, Table, VirtualHost,
 };
+pub use udp_sessions::{SessionGroup, SessionKey, UdpSessions};
 pub use websocket::{WebSocketScanner, going_away};

@@ -4,6 +4,10 @@ use std::io;
 use std::time::Duration;
 use tokio::sync::watch;
 
+/// Time at shutdown for the last bytes of an idle connection. It is short, because the listeners are
+/// already closed.
+pub(crate) const LINGER: Duration = Duration::from_millis(50);
+
 /// An error from starting the proxy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -1,8 +1,9 @@
 //! Bidirectional copy between two TCP streams, with half-close.
 
 use super::counters::{Counters, add};
+use super::traffic::Traffic;
 use socket2::SockRef;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io::{self, ErrorKind};
 use std::net::Shutdown;
 use std::sync::atomic::AtomicU64;
@@ -21,30 +22,19 @@ thread_local! {
 /// Copies until both directions reach EOF.
 ///
 /// # Errors
-/// Fails on a socket error, or if both directions are idle for `idle` (detected up to 25 % late).
+/// Fails on a socket error, or if both directions are idle for `idle`.
 pub(super) async fn bidirectional(
     client: &TcpStream,
     upstream: &TcpStream,
     counters: &Counters,
+    traffic: &Traffic,
     idle: Option<Duration>,
 ) -> io::Result<()> {
-    let activity = Cell::new(0);
-    let up = one_way(client, upstream, &counters.received, &activity);
-    let down = one_way(upstream, client, &counters.sent, &activity);
+    let up = one_way(client, upstream, &counters.received, || traffic.record(true));
+    let down = one_way(upstream, client, &counters.sent, || traffic.record(false));
     tokio::select! {
         ended = async { tokio::try_join!(up, down) } => ended.map(|_| ()),
-        () = wait_idle(&activity, idle) => Err(ErrorKind::TimedOut.into()),
-    }
-}
-
-/// Completes when the counter has not changed for `idle`, or never without a timeout.
-pub(super) async fn wait_idle(activity: &Cell<u64>, idle: Option<Duration>) {
-    let Some(idle) = idle else { return std::future::pending().await };
-    let (mut seen, mut quiet) = (activity.get(), 0);
-    while quiet < 4 {
-        tokio::time::sleep(idle / 4).await;
-        quiet = if activity.get() == seen { quiet + 1 } else { 0 };
-        seen = activity.get();
+        () = traffic.idle_for(idle) => Err(ErrorKind::TimedOut.into()),
     }
 }
 
@@ -52,7 +42,7 @@ async fn one_way(
     from: &TcpStream,
     to: &TcpStream,
     counter: &AtomicU64,
-    activity: &Cell<u64>,
+    on_transfer: impl Fn(),
 ) -> io::Result<()> {
     let (mut rest, mut turn) = (Vec::new(), 0);
     loop {
@@ -64,7 +54,7 @@ async fn one_way(
             Err(error) => return Err(error),
         };
         add(counter, read);
-        activity.set(activity.get() + 1);
+        on_transfer();
         let mut at = 0;
         while at < rest.len() {
             to.writable().await?;
@@ -73,7 +63,7 @@ async fn one_way(
                 Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
                 Err(error) => return Err(error),
             }
-            activity.set(activity.get() + 1);
+            on_transfer();
         }
         // Free the memory, which `clear` would keep.
         rest = Vec::new();

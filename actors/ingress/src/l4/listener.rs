@@ -1,7 +1,9 @@
 //! State of one published port: connection counts per replica, limits and draining.
 
 use super::counters::{Counters, add};
+use super::node::NodePorts;
 use jaco_ingress_core::{Endpoint, ListenKey, PortTarget, Service, Table, choose_for_port};
+use jaco_kit_core::Mono;
 use jaco_model::InstanceId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,30 +14,20 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 
+/// Minimum time between two log lines about drops on one port.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
 /// State shared by all tasks of a published port.
 #[derive(Debug)]
 pub(super) struct Listener {
     pub(super) key: ListenKey,
     pub(super) counters: Arc<Counters>,
-    node_limit: Rc<NodeLimit>,
+    pub(super) node: Rc<NodePorts>,
     table: RefCell<Arc<Table>>,
     replicas: RefCell<BTreeMap<InstanceId, Rc<ReplicaConnections>>>,
     tie_breaker: Cell<u64>,
     drain: Cell<Duration>,
-}
-
-/// The connection limit of all published ports together. It keeps idle clients from using up the
-/// daemon's file descriptors.
-#[derive(Debug, Default)]
-pub(super) struct NodeLimit {
-    max: u64,
-    open: Cell<u64>,
-}
-
-impl NodeLimit {
-    pub(super) fn new(max: u64) -> NodeLimit {
-        NodeLimit { max, open: Cell::new(0) }
-    }
+    next_log: Cell<Mono>,
 }
 
 /// The connections of a listener to one replica.
@@ -58,16 +50,17 @@ impl Listener {
         key: ListenKey,
         table: Arc<Table>,
         seed: u64,
-        node_limit: Rc<NodeLimit>,
+        node: Rc<NodePorts>,
     ) -> Listener {
         Listener {
             key,
             counters: Arc::default(),
-            node_limit,
+            node,
             table: RefCell::new(table),
             replicas: RefCell::default(),
             tie_breaker: Cell::new(seed),
             drain: Cell::new(Duration::from_secs(30)),
+            next_log: Cell::default(),
         }
     }
 
@@ -108,7 +101,7 @@ impl Listener {
         let replica = replicas.entry(instance.clone()).or_insert_with(new).clone();
         replica.active.set(replica.active.get() + 1);
         add(&self.counters.active, 1);
-        self.node_limit.open.set(self.node_limit.open.get() + 1);
+        self.node.open.set(self.node.open.get() + 1);
         ConnectionPermit { listener: self.clone(), replica }
     }
 
@@ -134,14 +127,18 @@ impl Listener {
         }
     }
 
-    /// Returns true if the limit of the port or of the node is reached.
+    /// Returns true if the port has `max` connections or sessions.
     pub(super) fn is_full(&self, max: Option<u32>) -> bool {
-        let is_spent = self.node_limit.open.get() >= self.node_limit.max;
-        is_spent || max.is_some_and(|max| self.active() >= u64::from(max))
+        max.is_some_and(|max| self.counters.active.load(Ordering::Relaxed) >= u64::from(max))
     }
 
-    pub(super) fn active(&self) -> u64 {
-        self.counters.active.load(Ordering::Relaxed)
+    /// Logs that a connection or datagram was dropped, unless that was logged a moment ago.
+    pub(super) fn log_drop(&self, reason: &str) {
+        let now = self.node.clock.mono();
+        if now >= self.next_log.get() {
+            self.next_log.set(now.plus(LOG_INTERVAL));
+            tracing::warn!(port = %self.key, reason, "a published port drops traffic");
+        }
     }
 }
 
@@ -188,7 +185,7 @@ impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.replica.active.set(self.replica.active.get().saturating_sub(1));
         self.listener.counters.active.fetch_sub(1, Ordering::Relaxed);
-        let open = &self.listener.node_limit.open;
+        let open = &self.listener.node.open;
         open.set(open.get().saturating_sub(1));
     }
 }

@@ -5,10 +5,11 @@ mod copy;
 mod counters;
 mod dns_port;
 mod listener;
+mod node;
 mod proxy_protocol;
-mod sessions;
 mod sys;
 mod tcp;
+mod traffic;
 mod udp;
 
 use counters::Counters;
@@ -16,7 +17,8 @@ pub use counters::PortCounts;
 use jaco_ingress_core::{ListenKey, ListenKind, Table};
 use jaco_kit::Entropy;
 use jaco_model::spec::{PortSpec, Protocol};
-use listener::{Listener, NodeLimit};
+use listener::Listener;
+use node::NodePorts;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
@@ -61,11 +63,18 @@ type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 /// Delay before a failed IPv6 bind is retried.
 const IPV6_RETRY: Duration = Duration::from_secs(30);
 
+/// Silence after which [`L4::settle`] takes a connection for idle.
+const SETTLE_PAUSE: Duration = Duration::from_secs(1);
+/// The same for [`L4::stop`], and its longest wait. Both are short, because the ports are closed.
+const STOP_PAUSE: Duration = Duration::from_millis(100);
+const STOP_MAX: Duration = Duration::from_secs(1);
+
 enum Command {
     Open(ListenKey, Done),
     Close(ListenKey),
     TakeOver(ListenKey, Handover),
     Serve(Arc<Table>),
+    Settle(Duration, oneshot::Sender<()>),
     Stop(Duration, oneshot::Sender<()>),
 }
 
@@ -90,8 +99,8 @@ impl L4 {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let published = counters.clone();
         std::thread::Builder::new().name("ingress-l4".to_owned()).spawn(move || {
-            let node_limit = Rc::new(NodeLimit::new(max));
-            let balancer = Balancer { seed, published, node_limit, ..Balancer::default() };
+            let (node, table) = (Rc::new(NodePorts::new(max)), Arc::default());
+            let balancer = Balancer { seed, published, table, node, open: BTreeMap::new() };
             LocalSet::new().block_on(&runtime, balancer.run(inbox));
         })?;
         Ok(L4 { commands, counters })
@@ -119,7 +128,17 @@ impl L4 {
         self.send(Command::Serve(table));
     }
 
-    /// Closes all ports and waits up to `within` for open connections to finish.
+    /// Waits up to `within` until each TCP connection that is open now has ended or become idle. The
+    /// ports stay open.
+    pub async fn settle(&self, within: Duration) {
+        let (done, settled) = oneshot::channel();
+        self.send(Command::Settle(within, done));
+        // An error means that the thread has already exited.
+        let _ = settled.await;
+    }
+
+    /// Closes all ports and then all connections. Those that began after [`L4::settle`] and are in
+    /// use get a second, but at most `within`, to finish.
     pub async fn stop(&self, within: Duration) {
         let (done, stopped) = oneshot::channel();
         self.send(Command::Stop(within, done));
@@ -150,22 +169,18 @@ impl fmt::Debug for L4 {
 }
 
 /// The state of the balancer's thread.
-#[derive(Default)]
 struct Balancer {
     seed: u64,
     published: SharedCounters,
     table: Arc<Table>,
-    node_limit: Rc<NodeLimit>,
+    node: Rc<NodePorts>,
     /// Open listeners and the tasks that own their sockets.
     open: BTreeMap<ListenKey, (Rc<Listener>, Vec<JoinHandle<()>>)>,
-    /// Closed listeners that are still draining.
-    closed: Vec<Rc<Listener>>,
 }
 
 impl Balancer {
     async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
         while let Some(command) = inbox.recv().await {
-            self.closed.retain(|listener| listener.active() > 0);
             match command {
                 Command::Open(key, done) => done(self.open(key)),
                 Command::Close(key) => self.close(key).await,
@@ -175,6 +190,13 @@ impl Balancer {
                     {
                         tokio::task::spawn_local(tcp::take_over(listener.clone(), handover));
                     }
+                }
+                Command::Settle(within, done) => {
+                    let node = self.node.clone();
+                    tokio::task::spawn_local(async move {
+                        node.tcp.settle(within, SETTLE_PAUSE).await;
+                        let _ = done.send(());
+                    });
                 }
                 Command::Stop(within, done) => {
                     self.stop(within).await;
@@ -204,8 +226,8 @@ impl Balancer {
         let ListenKind::Port(protocol) = key.kind else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a published port"));
         };
-        let (table, node_limit) = (self.table.clone(), self.node_limit.clone());
-        let listener = Rc::new(Listener::new(key, table, self.seed, node_limit));
+        let (table, node) = (self.table.clone(), self.node.clone());
+        let listener = Rc::new(Listener::new(key, table, self.seed, node));
         let tasks = if key.is_fallback() {
             Vec::new()
         } else if key.address.ip() != IpAddr::V4(Ipv4Addr::UNSPECIFIED) {
@@ -231,7 +253,6 @@ impl Balancer {
         }
         self.publish_counters(key, None);
         listener.close();
-        self.closed.push(listener);
     }
 
     async fn stop(&mut self, within: Duration) {
@@ -239,12 +260,7 @@ impl Balancer {
         for key in keys {
             self.close(key).await;
         }
-        let _ = tokio::time::timeout(within, async {
-            while self.closed.iter().any(|listener| listener.active() > 0) {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        })
-        .await;
+        self.node.tcp.settle(within.min(STOP_MAX), STOP_PAUSE).await;
     }
 
     fn publish_counters(&self, key: ListenKey, counters: Option<Arc<Counters>>) {

@@ -101,10 +101,12 @@ async fn proxy_connection(
         add(&counters.no_upstream, 1);
         return reset(&client);
     };
-    if listener.is_full(target.options.max_connections) {
+    if listener.is_full(target.options.max_connections) || !listener.node.make_room() {
         add(&counters.refused, 1);
+        listener.log_drop("too many connections");
         return reset(&client);
     }
+    let traffic = listener.node.tcp.track();
     let Some((mut upstream, permit)) = connect(&listener, &target, &service, peer.ip()).await
     else {
         add(&counters.no_upstream, 1);
@@ -120,9 +122,10 @@ async fn proxy_connection(
         }
         upstream.write_all(&read).await?;
         add(&counters.received, read.len());
+        traffic.record(!read.is_empty());
         drop(read);
         tokio::select! {
-            ended = copy::bidirectional(&client, &upstream, &counters, idle) => ended,
+            ended = copy::bidirectional(&client, &upstream, &counters, &traffic, idle) => ended,
             () = permit.drain_expired() => Err(io::ErrorKind::TimedOut.into()),
         }
     };

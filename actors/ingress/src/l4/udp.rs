@@ -1,11 +1,10 @@
 //! UDP sessions of one listener.
 
-use super::copy::wait_idle;
 use super::counters::add;
-use super::listener::Listener;
+use super::listener::{ConnectionPermit, Listener};
 use super::proxy_protocol::encode_header;
-use super::sessions::{Session, SessionKey, Sessions};
-use jaco_ingress_core::idle_timeout;
+use super::traffic::Traffic;
+use jaco_ingress_core::{SessionGroup, SessionKey, idle_timeout};
 use jaco_model::spec::{Protocol, ProxyVersion};
 use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
 use nix::sys::socket::{
@@ -13,18 +12,25 @@ use nix::sys::socket::{
     sockopt,
 };
 use socket2::{Domain, SockRef, Socket, Type};
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
-use std::os::fd::AsRawFd;
-use std::rc::Rc;
+use std::os::fd::{AsFd, AsRawFd};
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
+use tokio::task::JoinHandle;
 
 const PACKET_MAX: usize = 65_536;
 const SESSIONS_MAX: u32 = 65_536;
-const PER_SOURCE_MAX: u32 = 1_024;
+const PER_SOURCE_MAX: usize = 1_024;
+/// Sessions of all ports from which finished ones are evicted. Each occupies one of the host's
+/// 28,000 ephemeral ports, which DNS look-ups need too.
+const EVICT_FROM: usize = 16_384;
+/// Size of the socket buffers. The kernel doubles it and charges 1 to 2 KiB for a small datagram, so
+/// it holds a burst of several thousand. Memory is used only while datagrams wait.
+const BUFFER_BYTES: usize = 4 << 20;
 /// Datagrams after which the task yields.
 const YIELD_AFTER: usize = 32;
 const ERROR_DELAY: Duration = Duration::from_millis(100);
@@ -43,19 +49,55 @@ pub(super) fn open(address: SocketAddr) -> io::Result<UdpSocket> {
     } else {
         setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?;
     }
+    setsockopt(&socket, sockopt::RxqOvfl, &1)?;
+    enlarge_buffers(&socket);
     socket.bind(&address.into())?;
     UdpSocket::from_std(socket.into())
 }
 
+/// Enlarges both buffers of a socket. Without `CAP_NET_ADMIN`, `net.core.rmem_max` and
+/// `net.core.wmem_max` cap the size.
+fn enlarge_buffers(socket: &impl AsFd) {
+    let _ = setsockopt(socket, sockopt::RcvBufForce, &BUFFER_BYTES)
+        .or_else(|_| setsockopt(socket, sockopt::RcvBuf, &BUFFER_BYTES));
+    let _ = setsockopt(socket, sockopt::SndBufForce, &BUFFER_BYTES)
+        .or_else(|_| setsockopt(socket, sockopt::SndBuf, &BUFFER_BYTES));
+}
+
+/// One listening socket.
+#[derive(Debug)]
 struct Port {
     listener: Rc<Listener>,
     socket: UdpSocket,
-    sessions: RefCell<Sessions>,
+    /// The kernel's count of datagrams that it dropped, as last reported.
+    overflows: Cell<u32>,
+}
+
+impl Drop for Port {
+    fn drop(&mut self) {
+        self.listener.node.udp.borrow_mut().retain(|session| session.port.strong_count() > 0);
+    }
+}
+
+/// The connection of one client to a replica.
+#[derive(Debug)]
+pub(super) struct Session {
+    port: Weak<Port>,
+    socket: Rc<UdpSocket>,
+    permit: ConnectionPermit,
+    traffic: Rc<Traffic>,
+    replies: JoinHandle<()>,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.replies.abort();
+    }
 }
 
 /// Forwards until it is aborted; its sessions end with it.
 pub(super) async fn serve(listener: Rc<Listener>, socket: UdpSocket) {
-    let port = Rc::new(Port { listener, socket, sessions: RefCell::default() });
+    let port = Rc::new(Port { listener, socket, overflows: Cell::new(0) });
     let mut packet = vec![0; PACKET_MAX];
     loop {
         if port.socket.readable().await.is_err() {
@@ -63,7 +105,7 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: UdpSocket) {
         }
         for _ in 0..YIELD_AFTER {
             match port.receive(&mut packet) {
-                Ok((length, Some(addrs))) => port.forward(addrs, &packet[..length]),
+                Ok((length, Some(key))) => port.forward(key, &packet[..length]),
                 Ok((_, None)) => {}
                 Err(_) => break,
             }
@@ -76,7 +118,7 @@ impl Port {
     fn receive(&self, packet: &mut [u8]) -> io::Result<(usize, Option<SessionKey>)> {
         self.socket.try_io(Interest::READABLE, || {
             // `in6_pktinfo` is larger than `in_pktinfo`, so either fits.
-            let mut control = nix::cmsg_space!(in6_pktinfo);
+            let mut control = nix::cmsg_space!(in6_pktinfo, u32);
             let mut slices = [IoSliceMut::new(packet)];
             let (fd, flags) = (self.socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
             let message = recvmsg::<SockaddrStorage>(fd, &mut slices, Some(&mut control), flags)?;
@@ -87,86 +129,107 @@ impl Port {
                 ControlMessageOwned::Ipv6PacketInfo(info) => {
                     Some(Ipv6Addr::from(info.ipi6_addr.s6_addr).into())
                 }
+                // The kernel puts this message before the address.
+                ControlMessageOwned::RxqOvfl(count) => {
+                    if self.overflows.replace(count) != count {
+                        self.listener.log_drop("the receive buffer overflowed");
+                    }
+                    None
+                }
                 _ => None,
             });
             let client = message.address.as_ref().and_then(address_of).filter(|at| at.port() != 0);
-            Ok((message.bytes, client.zip(local)))
+            let key = |(client, local)| SessionKey { port: self.listener.key, client, local };
+            Ok((message.bytes, client.zip(local).map(key)))
         })
     }
 
-    fn forward(self: &Rc<Self>, addrs: SessionKey, packet: &[u8]) {
-        let counters = &self.listener.counters;
-        let mut sessions = self.sessions.borrow_mut();
-        let sent = if let Some(session) = sessions.resume(addrs) {
-            session.activity.set(session.activity.get() + 1);
-            SockRef::from(&*session.socket).send(packet)
-        } else {
-            match self.open_session(&mut sessions, addrs) {
-                // Send directly, because the event loop has not yet seen the new socket as
-                // writable.
-                Some((session, header)) => {
-                    SockRef::from(&*session).send(&[&header, packet].concat())
-                }
-                None => return,
-            }
+    fn forward(self: &Rc<Self>, key: SessionKey, packet: &[u8]) {
+        // Send directly, because the event loop has not yet seen a new socket as writable.
+        let sent = match self.resume_session(key) {
+            Some(socket) => SockRef::from(&*socket).send(packet),
+            None => match self.open_session(key) {
+                Ok((socket, header)) => SockRef::from(&*socket).send(&[&header, packet].concat()),
+                Err(reason) => return self.listener.log_drop(reason),
+            },
         };
-        if sent.is_ok() {
-            add(&counters.received, packet.len());
+        match sent {
+            Ok(_) => add(&self.listener.counters.received, packet.len()),
+            Err(error) => self.listener.log_drop(&format!("cannot send to the replica: {error}")),
         }
     }
 
-    /// Opens a session. Returns its upstream socket and the PROXY header, if any, for the first
-    /// datagram.
-    fn open_session(
-        self: &Rc<Self>,
-        sessions: &mut Sessions,
-        addrs: SessionKey,
-    ) -> Option<(Rc<UdpSocket>, Vec<u8>)> {
-        let (client, local) = addrs;
-        let counters = &self.listener.counters;
-        let Some((target, service)) = self.listener.target() else {
-            add(&counters.no_upstream, 1);
-            return None;
-        };
-        let options = &target.options;
-        let max = options.max_connections.unwrap_or(SESSIONS_MAX).min(SESSIONS_MAX);
-        let source = client.ip();
-        let has_room = (sessions.count_of(source) < PER_SOURCE_MAX
-            || sessions.evict_oldest(Some(source)))
-            && (!self.listener.is_full(Some(max)) || sessions.evict_oldest(None));
-        if !has_room {
-            add(&counters.refused, 1);
+    /// Returns the upstream socket of an open session. A session whose replica is draining ends.
+    fn resume_session(&self, key: SessionKey) -> Option<Rc<UdpSocket>> {
+        let node = &self.listener.node;
+        let mut sessions = node.udp.borrow_mut();
+        let session = sessions.touch(node.clock.mono(), key, true)?;
+        if session.permit.is_draining() {
+            sessions.remove(key);
             return None;
         }
-        let Some(endpoint) = self.listener.choose(&target, &service, source, &[]) else {
+        session.traffic.record(true);
+        Some(session.socket.clone())
+    }
+
+    /// Opens a session. Returns its upstream socket and the PROXY header, if any, for the first
+    /// datagram, or else the reason for dropping the datagram.
+    fn open_session(
+        self: &Rc<Self>,
+        key: SessionKey,
+    ) -> Result<(Rc<UdpSocket>, Vec<u8>), &'static str> {
+        let (listener, source) = (&self.listener, key.client.ip());
+        let (counters, node) = (&listener.counters, &listener.node);
+        let no_upstream = |reason| {
             add(&counters.no_upstream, 1);
-            return None;
+            reason
         };
-        let Ok(socket) = connected(SocketAddrV4::new(endpoint.address, target.port)) else {
-            add(&counters.no_upstream, 1);
-            return None;
-        };
+        let (target, service) = listener.target().ok_or_else(|| no_upstream("no service"))?;
+        let endpoint = listener.choose(&target, &service, source, &[]);
+        let endpoint = endpoint.ok_or_else(|| no_upstream("no replica is ready"))?;
+        let options = &target.options;
+        if !self.make_room(key, options.max_connections) {
+            add(&counters.refused, 1);
+            return Err("too many sessions are in use");
+        }
+        let socket = connected(SocketAddrV4::new(endpoint.address, target.port)).map_err(|_| {
+            // The host may be out of ports, so free one for the client's next attempt.
+            node.evict(SessionGroup::Node);
+            no_upstream("cannot open a socket to the replica")
+        })?;
         // The option stays set, because connection tracking expires a session sooner than we do.
         super::sys::set_client_option(&socket, &target.client_option(source, &endpoint));
-        let (socket, activity) = (Rc::new(socket), Rc::new(Cell::new(0)));
-        let permit = self.listener.acquire(&endpoint.instance);
+        let (port, socket, traffic) = (Rc::downgrade(self), Rc::new(socket), Rc::default());
+        let permit = listener.acquire(&endpoint.instance);
         let idle = idle_timeout(Protocol::Udp, options);
-        let replies =
-            relay_replies(Rc::downgrade(self), addrs, socket.clone(), activity.clone(), idle);
+        let replies = relay_replies(port.clone(), key, socket.clone(), Rc::clone(&traffic), idle);
         let replies = tokio::task::spawn_local(replies);
-        let session = Session { socket: socket.clone(), permit, activity, replies };
-        sessions.insert(addrs, session);
+        let session = Session { port, socket: socket.clone(), permit, traffic, replies };
+        node.udp.borrow_mut().insert(node.clock.mono(), key, session);
         add(&counters.connections, 1);
-        let local = SocketAddr::new(local, self.listener.key.address.port());
+        let local = SocketAddr::new(key.local, key.port.address.port());
         let header = options
             .proxy_protocol
-            .map(|_| encode_header(ProxyVersion::V2, Protocol::Udp, client, local));
-        Some((socket, header.unwrap_or_default()))
+            .map(|_| encode_header(ProxyVersion::V2, Protocol::Udp, key.client, local));
+        Ok((socket, header.unwrap_or_default()))
+    }
+
+    /// Evicts a session at each limit that is reached. Returns false if that leaves no room.
+    fn make_room(&self, key: SessionKey, max: Option<u32>) -> bool {
+        let node = &self.listener.node;
+        for (group, max) in [(key.source(), PER_SOURCE_MAX), (SessionGroup::Node, EVICT_FROM)] {
+            if node.udp.borrow().count(group) >= max {
+                node.evict(group);
+            }
+        }
+        let max = max.unwrap_or(SESSIONS_MAX).min(SESSIONS_MAX);
+        (!self.listener.is_full(Some(max)) || node.evict(SessionGroup::Port(key.port)))
+            && node.make_room()
     }
 
     /// Sends a reply from the address that the client sent to. It is dropped if the socket buffer
     /// is full.
-    fn reply(&self, (client, local): SessionKey, packet: &[u8]) {
+    fn reply(&self, SessionKey { client, local, .. }: SessionKey, packet: &[u8]) {
         let (v4, v6);
         let control = match local {
             IpAddr::V4(local) => {
@@ -184,8 +247,9 @@ impl Port {
         };
         let (fd, flags) = (self.socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
         let to = SockaddrStorage::from(client);
-        if sendmsg(fd, &[IoSlice::new(packet)], &[control], flags, Some(&to)).is_ok() {
-            add(&self.listener.counters.sent, packet.len());
+        match sendmsg(fd, &[IoSlice::new(packet)], &[control], flags, Some(&to)) {
+            Ok(_) => add(&self.listener.counters.sent, packet.len()),
+            Err(error) => self.listener.log_drop(&format!("cannot send to the client: {error}")),
         }
     }
 }
@@ -199,15 +263,16 @@ fn connected(to: SocketAddrV4) -> io::Result<UdpSocket> {
     let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     // A connected socket drops datagrams from other senders.
     socket.connect(to)?;
+    enlarge_buffers(&socket);
     socket.set_nonblocking(true)?;
     UdpSocket::from_std(socket)
 }
 
 async fn relay_replies(
-    port: std::rc::Weak<Port>,
-    addrs: SessionKey,
+    port: Weak<Port>,
+    key: SessionKey,
     socket: Rc<UdpSocket>,
-    activity: Rc<Cell<u64>>,
+    traffic: Rc<Traffic>,
     idle: Option<Duration>,
 ) {
     let forward = async {
@@ -218,17 +283,18 @@ async fn relay_replies(
             // Errors are ICMP reports about earlier datagrams.
             let Ok(_) = socket.recv_buf(&mut packet).await else { continue };
             packet.shrink_to(2_048);
-            activity.set(activity.get() + 1);
+            traffic.record(false);
             let Some(port) = port.upgrade() else { return };
-            port.reply(addrs, &packet);
+            let node = &port.listener.node;
+            node.udp.borrow_mut().touch(node.clock.mono(), key, false);
+            port.reply(key, &packet);
         }
     };
     tokio::select! {
         () = forward => {}
-        () = wait_idle(&activity, idle) => {}
+        () = traffic.idle_for(idle) => {}
     }
     if let Some(port) = port.upgrade() {
-        let gone = port.sessions.borrow_mut().remove(addrs);
-        drop(gone);
+        port.listener.node.udp.borrow_mut().remove(key);
     }
 }

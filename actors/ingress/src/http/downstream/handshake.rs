@@ -11,7 +11,7 @@ use super::proxy_protocol;
 use super::service::{HANDSHAKE_TIMEOUT, SHUTDOWN_GRACE};
 use super::tls_passthrough;
 use crate::http::headers::in_networks;
-use crate::http::lifecycle::Phase;
+use crate::http::lifecycle::{LINGER, Phase};
 use crate::http::shared::Worker;
 use crate::http::telemetry::counters::increment;
 use jaco_ingress_core::{ConnectionAddrs, ListenKind};
@@ -136,15 +136,16 @@ async fn establish(
     Some(Established::Https(Box::new(stream), info))
 }
 
-/// Runs a future with a timeout. During shutdown it gets at most `SHUTDOWN_GRACE` more.
+/// Runs a future with a timeout. During shutdown it gets only `SHUTDOWN_GRACE` from its start.
 async fn with_timeout<T>(
     worker: &Worker,
     timeout: Duration,
     future: impl Future<Output = T>,
 ) -> Option<T> {
+    let began = tokio::time::Instant::now();
     let end = async {
         Phase::stopping(worker.phase.clone()).await;
-        tokio::time::sleep(SHUTDOWN_GRACE).await;
+        tokio::time::sleep(SHUTDOWN_GRACE.saturating_sub(began.elapsed()).max(LINGER)).await;
     };
     tokio::select! {
         output = tokio::time::timeout(timeout, future) => output.ok(),

@@ -55,6 +55,8 @@ async fn serve_until_idle<S: DownstreamIo>(
     mut stopping: Pin<&mut impl Future<Output = ()>>,
 ) -> Option<Http1Stream<S>> {
     let (state, builder) = (info.state.clone(), parser());
+    let clock = worker.shared.config.clock;
+    let began = clock.mono();
     let service = service_fn(move |request| serve_request(worker.clone(), info.clone(), request));
     let connection = builder.serve_connection(TokioIo::new(client), service);
     let mut connection = connection.with_upgrades();
@@ -72,7 +74,7 @@ async fn serve_until_idle<S: DownstreamIo>(
             }
             Some(tokio::select! {
                 ended = &mut connection => ended,
-                () = shutdown_grace(&state) => Ok(()),
+                () = shutdown_grace(&state, clock, began) => Ok(()),
             })
         }
     };

@@ -17,6 +17,7 @@ use hyper::{Request, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jaco_ingress_core::request::framing::{FramingError, MAX_FIELDS, MAX_HEAD_LEN, MAX_TARGET_LEN};
 use jaco_ingress_core::request::request_target::{escaped, raw_bytes};
+use jaco_kit::Clock;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -67,7 +68,7 @@ where
             connection.as_mut().graceful_shutdown();
             tokio::select! {
                 ended = connection.as_mut() => ended,
-                () = close_timeout(reason, &state, phase) => Ok(()),
+                () = close_timeout(reason, &state, phase, shared.config.clock) => Ok(()),
             }
         }
     };
@@ -157,12 +158,14 @@ async fn close_timeout(
     reason: CloseReason,
     state: &ConnectionState,
     phase: watch::Receiver<Phase>,
+    clock: Clock,
 ) {
     match reason {
         CloseReason::Idle => tokio::time::sleep(HANDSHAKE_TIMEOUT).await,
         CloseReason::Requested => {
+            let requested = clock.mono();
             Phase::stopping(phase).await;
-            shutdown_grace(state).await;
+            shutdown_grace(state, clock, requested).await;
         }
     }
 }

@@ -4,12 +4,14 @@ use super::connection_info::ConnectionInfo;
 use super::connection_state::ConnectionState;
 use crate::http::body::Body;
 use crate::http::headers;
-use crate::http::lifecycle::Health;
+use crate::http::lifecycle::{Health, LINGER};
 use crate::http::request::pipeline;
 use crate::http::shared::Worker;
 use hyper::body::Incoming;
 use hyper::header::CONNECTION;
 use hyper::{Request, Response, StatusCode, Version};
+use jaco_kit::Clock;
+use jaco_kit_core::Mono;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use std::time::Duration;
 /// Timeout of the TLS handshake, and of the GOAWAY exchange on an idle connection.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time during shutdown in which an open connection may still start a request.
+/// Time during shutdown in which a connection may still start a request, counted from its last use.
 pub(crate) const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 
 /// Serves one request and decides if it is the last on its connection.
@@ -47,9 +49,14 @@ pub(crate) async fn serve_request(
     Ok(response)
 }
 
-/// Completes after the shutdown grace period, or never if a request is active then.
-pub(crate) async fn shutdown_grace(state: &ConnectionState) {
-    tokio::time::sleep(SHUTDOWN_GRACE).await;
+/// Completes after the shutdown grace period, or never if a request is active then. A connection
+/// that was idle since `since` has used up that much of the period.
+pub(crate) async fn shutdown_grace(state: &ConnectionState, clock: Clock, since: Mono) {
+    let idle = match state.running() {
+        0 => clock.mono().since(since.max(state.last_request_end())),
+        _ => Duration::ZERO,
+    };
+    tokio::time::sleep(SHUTDOWN_GRACE.saturating_sub(idle).max(LINGER)).await;
     if state.running() > 0 {
         std::future::pending().await
     }

@@ -1,6 +1,6 @@
 //! Copies bytes in both directions after a protocol upgrade, such as WebSocket.
 
-use crate::http::lifecycle::Phase;
+use crate::http::lifecycle::{LINGER, Phase};
 use crate::http::upstream::http1::connection::UpstreamConnection;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -9,9 +9,6 @@ use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
-
-/// Time to keep reading after the close frames, so that a reset does not discard them.
-const LINGER: Duration = Duration::from_secs(1);
 
 /// The settings of a tunnel.
 pub(crate) struct TunnelOptions {
@@ -65,7 +62,8 @@ pub(crate) async fn run(
         () = Phase::stopping(options.phase) => {}
     }
     let closing = async { tokio::join!(inbound.close(), outbound.close()) };
-    // Either side may have disconnected, or may never stop sending.
+    // Reading on keeps a reset from discarding the close frames. Either side may have disconnected,
+    // or may never stop sending.
     let _ = tokio::time::timeout(LINGER, closing).await;
     Ok(())
 }

@@ -1,5 +1,8 @@
 //! Published ports over real loopback sockets. Each backend has its own address.
 
+mod shutdown;
+mod udp_sessions;
+
 use jaco_ingress::{L4, PortCounts};
 use jaco_ingress_core::{Endpoint, ListenKey, ListenKind, PortTarget, Service, Table};
 use jaco_kit::Clock;
@@ -424,71 +427,4 @@ fn udp_replies_come_from_the_requested_address_and_sessions_follow_the_replica()
     let (length, from) = client.recv_from(&mut buffer).expect("a reply");
     assert_eq!((&buffer[..length], from), (b"here".as_slice(), destination));
     assert_eq!(fixture.counts().connections, 2);
-}
-
-/// Creates `count` clients that each send `datagrams` datagrams through the balancer to `two`.
-fn senders(fixture: &Fixture, two: &UdpSocket, count: usize, datagrams: usize) -> Vec<UdpSocket> {
-    let client = |_| {
-        let client = UdpSocket::bind("127.0.0.1:0").expect("udp");
-        for _ in 0..datagrams {
-            client.send_to(b"x", fixture.key.address).expect("sent");
-            two.recv_from(&mut [0; 10]).expect("a datagram");
-        }
-        client
-    };
-    (0..count).map(client).collect()
-}
-
-#[test]
-fn one_source_has_at_most_1024_established_sessions() {
-    let mut fixture = Fixture::new(Protocol::Udp, PortOptions::default());
-    fixture.port = fixture.port.checked_sub(1).expect("a port");
-    let two = fixture.udp(2);
-    fixture.serve(&[2]);
-    let _clients = senders(&fixture, &two, 1_024, 2);
-    let late = UdpSocket::bind("127.0.0.1:0").expect("udp");
-    late.send_to(b"x", fixture.key.address).expect("sent");
-    two.set_read_timeout(Some(Duration::from_millis(500))).expect("a timeout");
-    two.recv_from(&mut [0; 10]).expect_err("the last datagram is dropped");
-    assert_eq!(fixture.counts().refused, 1);
-}
-
-#[test]
-fn single_datagram_sessions_are_never_rejected() {
-    let mut fixture = Fixture::new(Protocol::Udp, PortOptions::default());
-    fixture.port = fixture.port.checked_sub(1).expect("a port");
-    let two = fixture.udp(2);
-    fixture.serve(&[2]);
-    let _one_that_goes_on = senders(&fixture, &two, 1, 2);
-    let _clients = senders(&fixture, &two, 1_500, 1);
-    let counts = fixture.counts();
-    assert_eq!((counts.refused, counts.active), (0, 1_024));
-}
-
-#[test]
-fn a_stop_waits_for_connections_and_takes_no_new_ones() {
-    let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
-    fixture.echo(2);
-    fixture.serve_and_drain(&[2], Millis::secs(600));
-    let mut stream = fixture.connect();
-    assert_eq!(read_bytes(&mut stream, 1), [2]);
-    let l4 = fixture.l4.clone();
-    let stopping = thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        runtime.block_on(l4.stop(Duration::from_secs(3_600)));
-    });
-    let clock = Clock::new();
-    let began = clock.mono();
-    let is_late = || clock.mono().since(began) > TIMEOUT;
-    while TcpStream::connect(fixture.key.address).is_ok() {
-        assert!(!is_late(), "it is closed");
-    }
-    stream.write_all(b"on").expect("the stream stays open");
-    assert_eq!(read_bytes(&mut stream, 2), b"on");
-    assert!(!stopping.is_finished());
-    drop(stream);
-    while !stopping.is_finished() {
-        assert!(!is_late(), "shutdown ends with the last connection");
-        thread::yield_now();
-    }
 }

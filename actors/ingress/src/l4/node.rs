@@ -1,0 +1,36 @@
+//! State that all published ports of a node share: their common limit and their sessions.
+
+use super::traffic::Connections;
+use super::udp::Session;
+use jaco_ingress_core::{SessionGroup, UdpSessions};
+use jaco_kit::Clock;
+use std::cell::{Cell, RefCell};
+
+/// The connections and sessions of all ports.
+#[derive(Debug)]
+pub(super) struct NodePorts {
+    pub(super) clock: Clock,
+    /// Keeps idle clients from using up the daemon's file descriptors.
+    max: u64,
+    /// The number of connections and sessions.
+    pub(super) open: Cell<u64>,
+    pub(super) tcp: Connections,
+    pub(super) udp: RefCell<UdpSessions<Session>>,
+}
+
+impl NodePorts {
+    pub(super) fn new(max: u64) -> NodePorts {
+        let (open, tcp, udp) = Default::default();
+        NodePorts { clock: Clock::new(), max, open, tcp, udp }
+    }
+
+    /// Makes room for one connection or session. Returns false if the limit leaves none.
+    pub(super) fn make_room(&self) -> bool {
+        self.open.get() < self.max || self.evict(SessionGroup::Node)
+    }
+
+    /// Ends a finished UDP session of a group, if there is one.
+    pub(super) fn evict(&self, group: SessionGroup) -> bool {
+        self.udp.borrow_mut().evict(self.clock.mono(), group)
+    }
+}

@@ -1,0 +1,33 @@
+//! Graceful shutdown of published ports.
+
+use crate::{Fixture, TIMEOUT, read_bytes};
+use jaco_model::Millis;
+use jaco_model::spec::{PortOptions, Protocol};
+use std::io::Write;
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::time::Duration;
+
+/// Longer than any test, so that a needless wait fails it.
+const HOUR: Duration = Duration::from_secs(3_600);
+
+#[tokio::test]
+async fn a_shutdown_waits_for_a_reply_with_open_ports_and_not_for_idle_connections() {
+    let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
+    let backend = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 2), fixture.port)).expect("a port");
+    fixture.serve_and_drain(&[2], Millis::secs(600));
+    fixture.open();
+    let connect = || (fixture.connect(), backend.accept().expect("a connection").0);
+    let (_idle, (mut client, mut server)) = (connect(), connect());
+    client.write_all(b"?").expect("room");
+    read_bytes(&mut server, 1);
+
+    let mut settled = std::pin::pin!(fixture.l4.settle(HOUR));
+    let early = tokio::time::timeout(Duration::from_millis(1_500), settled.as_mut());
+    early.await.expect_err("the reply is outstanding");
+    let _idle_too = connect();
+    server.write_all(b"!").expect("room");
+    assert_eq!(read_bytes(&mut client, 1), b"!");
+    tokio::time::timeout(TIMEOUT, settled).await.expect("all connections are idle");
+    tokio::time::timeout(TIMEOUT, fixture.l4.stop(HOUR)).await.expect("it ends");
+    TcpStream::connect(fixture.key.address).expect_err("the port is closed");
+}
