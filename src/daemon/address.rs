@@ -3,7 +3,8 @@
 //! An unspecified host (0.0.0.0) in the configuration selects one private address of this machine,
 //! so that cluster ports are never exposed to the Internet by default.
 
-use crate::daemon::node_files::{ADDRESS, node_dir, write_atomic};
+use crate::daemon::node_files::{ADDRESS, node_dir};
+use jaco_kit::write_atomic;
 use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeSet;
 use std::io;

@@ -4,7 +4,7 @@ use crate::daemon::address::{self, Addresses};
 use crate::daemon::config::Config;
 use crate::daemon::host_lock::HostLocked;
 use crate::daemon::hub::{
-    Hub, HubParts, LivenessDriver, RaftDriver, RuntimeDriver, SchedulerDriver, ShellAddresses,
+    Hub, HubParts, LivenessDriver, Mailboxes, RaftDriver, RuntimeDriver, SchedulerDriver,
     StatusChannels,
 };
 use crate::daemon::membership::PeerRecord;
@@ -13,10 +13,9 @@ use crate::daemon::node_files::PeersFile;
 use crate::daemon::peer_server::{self, PeerRequest, PeerServer, PeerServerDeps};
 use crate::daemon::persist::{Deliver as DeliverRaft, Disk};
 use crate::daemon::socket_activation::InheritedSockets;
-use actix::Actor;
 use ipnet::Ipv4Net;
 use jaco_api::Membership;
-use jaco_kit::{Deliver, EffectDriver, Entropy, Shell, StopPolicy, Supervisor};
+use jaco_kit::{EffectDriver, Entropy, Mailbox, Shell, StopPolicy, Supervisor};
 use jaco_kit_core::Core;
 use jaco_liveness_core::LivenessCore;
 use jaco_model::entity::Capacity;
@@ -33,7 +32,7 @@ use jaco_wiring::{ClockSettings, EffectRouter, LocalMember, RouterInit, decode_s
 use std::fmt;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -63,38 +62,6 @@ pub(crate) enum Error {
     /// An OS call failed, such as spawning a thread or reading random bytes.
     #[error("a system call failed")]
     System(#[from] io::Error),
-}
-
-/// A replaceable shell address, for threads that start before a shell or outlive it.
-pub(crate) type Mailbox<I> = Arc<Mutex<Option<actix::Recipient<Deliver<I>>>>>;
-
-/// Sends an input to a shell from any thread. Blocks while the mailbox is full, and drops the input
-/// if there is no shell.
-pub(crate) fn post<I: Send + 'static>(mailbox: &Mailbox<I>, input: I) {
-    let address = mailbox.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let Some(address) = address else { return };
-    let mut message = Deliver(input);
-    // The mailbox holds thousands of inputs, so it fills only while the main thread is stalled.
-    while let Err(actix::dev::SendError::Full(back)) = address.try_send(message) {
-        message = back;
-        std::thread::park_timeout(Duration::from_millis(1));
-    }
-}
-
-/// Like [`post`], but drops the input if the mailbox is full.
-pub(crate) fn try_post<I: Send + 'static>(mailbox: &Mailbox<I>, input: I) {
-    let address = mailbox.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    if address.is_some_and(|address| address.try_send(Deliver(input)).is_err()) {
-        tracing::debug!("a full mailbox dropped an input");
-    }
-}
-
-/// Points a mailbox at a shell.
-pub(crate) fn set_mailbox<I: Send + 'static>(
-    mailbox: &Mailbox<I>,
-    address: actix::Recipient<Deliver<I>>,
-) {
-    *mailbox.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
 }
 
 /// Opens the data directory, creating it if needed. Returns `None` if it holds no cluster.
@@ -169,8 +136,7 @@ pub(crate) fn start(
     inherited: InheritedSockets,
 ) -> Result<RunningMember, Error> {
     let StartOptions { config, supervisor, channels, opens_ports, .. } = options;
-    let raft_mailbox: Mailbox<jaco_raft_core::Input> = Mailbox::default();
-    let runtime_mailbox: Mailbox<jaco_runtime_core::Input> = Mailbox::default();
+    let mailboxes = Mailboxes::default();
     let addresses = if *opens_ports { addresses(config) } else { None };
 
     let node = NodeId::new(loaded.marker.node_id.clone());
@@ -189,11 +155,11 @@ pub(crate) fn start(
     raft_config.tick = Duration::from_millis(config.raft_tick);
     let raft = RaftCore::new(raft_config, loaded.durable)?;
 
-    let disk = start_disk(store, raft_mailbox.clone())?;
-    let engine = start_engine(options, &cluster, runtime_mailbox.clone());
+    let disk = start_disk(store, mailboxes.raft.clone())?;
+    let engine = start_engine(options, &cluster, mailboxes.runtime.clone());
 
     channels.membership.send_replace(Membership::CatchingUp);
-    let hub = Hub::new(HubParts {
+    let parts = HubParts {
         me: node.clone(),
         member: EffectRouter::new(supervisor.clock().now(), me, start),
         disk,
@@ -203,9 +169,10 @@ pub(crate) fn start(
         channels: (*channels).clone(),
         clock: supervisor.clock(),
         peers_file: opens_ports.then(|| PeersFile::of(&config.data_dir)),
-    });
+    };
+    let hub = Hub::new(parts, mailboxes.clone());
     let deps = PeerServerDeps {
-        raft: raft_mailbox.clone(),
+        raft: mailboxes.raft.clone(),
         requests: options.requests.clone(),
         engine: options.engine.clone(),
         content: options.content.clone(),
@@ -222,7 +189,7 @@ pub(crate) fn start(
     start_scheduler(&hub, supervisor, Entropy.seed()?, config);
     let cluster = host.cluster.clone();
     actix::spawn(hub.clone().sample_load(cluster.clone(), config.sample_interval_ms()));
-    start_runtime(&hub, supervisor, host, &runtime_mailbox, Entropy.seed()?);
+    start_runtime(&hub, supervisor, host, Entropy.seed()?);
     if let Some(addresses) = addresses {
         let endpoint = config.wireguard.endpoint.clone();
         actix::spawn(hub.clone().watch_addresses(addresses, endpoint, config.wg_port));
@@ -232,14 +199,14 @@ pub(crate) fn start(
         NetworkSetup { config, supervisor, hub: &hub, node, cluster, opens_ports: *opens_ports };
     setup.start(inherited)?;
     // Raft starts last, so that the other shells exist when it applies the first entries.
-    start_raft(&hub, supervisor, raft, &raft_mailbox);
+    start_raft(&hub, supervisor, raft);
     hub.publish_state();
     Ok(running)
 }
 
 /// Starts the log writer and the snapshot encoder, which both report to the raft shell.
 fn start_disk(store: Store, mailbox: Mailbox<jaco_raft_core::Input>) -> Result<Disk, Error> {
-    let deliver_raft: DeliverRaft = Arc::new(move |input| post(&mailbox, input));
+    let deliver_raft: DeliverRaft = Arc::new(move |input| mailbox.send(input));
     let deliver = deliver_raft.clone();
     let persister = Persister::spawn(store, move |input| deliver(input))?;
     Ok(Disk::new(persister, deliver_raft)?)
@@ -256,7 +223,7 @@ fn start_engine(
         content: Some(Arc::new(options.content.clone())),
         images: Some(options.content.images.clone()),
     };
-    let engine = Driver::spawn(config, cluster, move |input| post(&mailbox, input));
+    let engine = Driver::spawn(config, cluster, move |input| mailbox.send(input));
     // A process becomes a member at most once, so the cell is still empty.
     let _ = options.engine.set(engine.clone());
     engine
@@ -288,16 +255,9 @@ pub(crate) fn known_peers(config: &Config, me: &str) -> Vec<PeerRecord> {
 /// Exit code after a storage failure (`EX_IOERR`).
 const EXIT_STORAGE: u8 = 74;
 
-fn start_raft(
-    hub: &Hub,
-    supervisor: &Supervisor,
-    core: RaftCore,
-    mailbox: &Mailbox<jaco_raft_core::Input>,
-) {
+fn start_raft(hub: &Hub, supervisor: &Supervisor, core: RaftCore) {
     supervisor.supervise("raft", StopPolicy::Exit(EXIT_STORAGE));
-    let address = Shell::new("raft", core, RaftDriver(hub.clone()), supervisor).start();
-    set_mailbox(mailbox, address.clone().recipient());
-    hub.link(|shells| shells.raft = Some(address.recipient()));
+    Shell::new("raft", core, RaftDriver(hub.clone()), supervisor).spawn(&hub.mailboxes().raft);
 }
 
 /// Starts a supervised shell. If it stops, a new one is built and sent the current state; the first
@@ -308,18 +268,17 @@ pub(crate) fn start_supervised<C, P>(
     supervisor: &Supervisor,
     name: &'static str,
     make: impl Fn() -> (C, P) + 'static,
-    link: impl Fn(&mut ShellAddresses, actix::Recipient<Deliver<C::Input>>) + 'static,
+    mailbox: Mailbox<C::Input>,
 ) where
     C: Core + Unpin + 'static,
     C::Input: fmt::Debug + Send + Unpin,
     P: EffectDriver<C::Effect> + Unpin,
 {
     let factory = {
-        let (hub, supervisor) = (hub.clone(), supervisor.clone());
+        let supervisor = supervisor.clone();
         move || {
             let (core, driver) = make();
-            let address = Shell::new(name, core, driver, &supervisor).start().recipient();
-            hub.link(|shells| link(shells, address));
+            Shell::new(name, core, driver, &supervisor).spawn(&mailbox);
         }
     };
     factory();
@@ -344,7 +303,7 @@ fn start_scheduler(hub: &Hub, supervisor: &Supervisor, seed: u64, config: &Confi
     let driver = hub.clone();
     hub.set_scheduling(scheduling(config));
     let make = move || (Scheduler::new(driver.scheduling(), seed), SchedulerDriver(driver.clone()));
-    start_supervised(hub, supervisor, "scheduler", make, |shells, at| shells.scheduler = Some(at));
+    start_supervised(hub, supervisor, "scheduler", make, hub.mailboxes().scheduler);
 }
 
 fn start_liveness(hub: &Hub, supervisor: &Supervisor, node: NodeId, seed: u64) {
@@ -353,25 +312,16 @@ fn start_liveness(hub: &Hub, supervisor: &Supervisor, node: NodeId, seed: u64) {
         let settings = jaco_liveness_core::Settings::default();
         (LivenessCore::new(node.clone(), settings, seed), LivenessDriver(driver.clone()))
     };
-    start_supervised(hub, supervisor, "liveness", make, |shells, at| shells.liveness = Some(at));
+    start_supervised(hub, supervisor, "liveness", make, hub.mailboxes().liveness);
 }
 
-fn start_runtime(
-    hub: &Hub,
-    supervisor: &Supervisor,
-    host: Host,
-    mailbox: &Mailbox<jaco_runtime_core::Input>,
-    seed: u64,
-) {
-    let (driver, mailbox) = (hub.clone(), mailbox.clone());
+fn start_runtime(hub: &Hub, supervisor: &Supervisor, host: Host, seed: u64) {
+    let driver = hub.clone();
     let make = move || {
         let settings = Settings { needs_isolation: true, has_dns: true, ..Settings::default() };
         (RuntimeCore::new(host.clone(), settings, seed), RuntimeDriver(driver.clone()))
     };
-    start_supervised(hub, supervisor, "runtime", make, move |shells, at| {
-        set_mailbox(&mailbox, at.clone());
-        shells.runtime = Some(at);
-    });
+    start_supervised(hub, supervisor, "runtime", make, hub.mailboxes().runtime);
 }
 
 /// Builds the runtime's description of this node from the configuration.

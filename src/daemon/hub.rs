@@ -21,7 +21,7 @@ pub(crate) use drivers::{LivenessDriver, RaftDriver, RuntimeDriver, SchedulerDri
 use find_members::{AdvertisedAddresses, ReportedMembers};
 use network_drivers::NetworkDrivers;
 pub(crate) use network_drivers::{
-    AcmeShellDriver, DnsDriver, FirewallDriver, IngressDriver, NetmeshDriver,
+    AcmeShellDriver, DnsDriver, FirewallDriver, IngressDriver, IngressHandles, NetmeshDriver,
 };
 pub(crate) use peer_calls::ForwardReply;
 pub(crate) use status_channels::StatusChannels;
@@ -29,9 +29,8 @@ pub(crate) use status_channels::StatusChannels;
 use crate::daemon::node_files::PeersFile;
 use crate::daemon::persist::Disk;
 use crate::daemon::sys::KernelClock;
-use actix::Recipient;
 use jaco_api::Membership;
-use jaco_kit::{Clock, Deliver};
+use jaco_kit::{Clock, Mailbox};
 use jaco_kit_core::Mono;
 use jaco_liveness_core::Heartbeat;
 use jaco_model::command::{Envelope, Reply};
@@ -49,18 +48,18 @@ use tokio::sync::oneshot;
 /// A command's log index (0 if nothing was written) and its result.
 pub(crate) type CommandResult = (u64, Result<Reply, Fault>);
 
-/// Addresses of the shells, updated when a shell is rebuilt.
-#[derive(Default)]
-pub(crate) struct ShellAddresses {
-    pub(crate) raft: Option<Recipient<Deliver<jaco_raft_core::Input>>>,
-    pub(crate) scheduler: Option<Recipient<Deliver<jaco_scheduler::Input>>>,
-    pub(crate) runtime: Option<Recipient<Deliver<jaco_runtime_core::Input>>>,
-    pub(crate) liveness: Option<Recipient<Deliver<jaco_liveness_core::Input>>>,
-    pub(crate) netmesh: Option<Recipient<Deliver<jaco_netmesh_core::Input>>>,
-    pub(crate) firewall: Option<Recipient<Deliver<jaco_firewall_core::Input>>>,
-    pub(crate) dns: Option<Recipient<Deliver<jaco_dns_core::Input>>>,
-    pub(crate) ingress: Option<Recipient<Deliver<jaco_ingress_core::Input>>>,
-    pub(crate) acme: Option<Recipient<Deliver<jaco_acme_core::Input>>>,
+/// The mailboxes of the shells.
+#[derive(Clone, Default)]
+pub(crate) struct Mailboxes {
+    pub(crate) raft: Mailbox<jaco_raft_core::Input>,
+    pub(crate) scheduler: Mailbox<jaco_scheduler::Input>,
+    pub(crate) runtime: Mailbox<jaco_runtime_core::Input>,
+    pub(crate) liveness: Mailbox<jaco_liveness_core::Input>,
+    pub(crate) netmesh: Mailbox<jaco_netmesh_core::Input>,
+    pub(crate) firewall: Mailbox<jaco_firewall_core::Input>,
+    pub(crate) dns: Mailbox<jaco_dns_core::Input>,
+    pub(crate) ingress: Mailbox<jaco_ingress_core::Input>,
+    pub(crate) acme: Mailbox<jaco_acme_core::Input>,
 }
 
 /// A handle shared by the drivers of all shells. It is confined to the main thread.
@@ -72,7 +71,7 @@ pub(crate) struct Hub {
 struct Inner {
     me: NodeId,
     member: EffectRouter,
-    shells: ShellAddresses,
+    shells: Mailboxes,
     disk: Disk,
     engine: DriverHandle,
     watchdog: Watchdog,
@@ -230,14 +229,14 @@ pub(crate) struct HubParts {
 }
 
 impl Hub {
-    /// Creates a hub without shells; add them with [`Hub::link`].
-    pub(crate) fn new(parts: HubParts) -> Hub {
+    /// Creates a hub that delivers to `shells` once they are started.
+    pub(crate) fn new(parts: HubParts, shells: Mailboxes) -> Hub {
         let HubParts { me, member, disk, engine, watchdog, witness, channels, clock, peers_file } =
             parts;
         let inner = Inner {
             me,
             member,
-            shells: ShellAddresses::default(),
+            shells,
             disk,
             engine,
             watchdog,
@@ -268,9 +267,8 @@ impl Hub {
         Hub { inner: Rc::new(RefCell::new(inner)) }
     }
 
-    /// Sets addresses of shells.
-    pub(crate) fn link(&self, set: impl FnOnce(&mut ShellAddresses)) {
-        set(&mut self.inner.borrow_mut().shells);
+    pub(crate) fn mailboxes(&self) -> Mailboxes {
+        self.inner.borrow().shells.clone()
     }
 
     /// Submits a local command and sends its result to `reply_tx`.
@@ -340,7 +338,7 @@ impl Hub {
     pub(crate) fn set_scheduling(&self, settings: jaco_scheduler::Settings) {
         let mut inner = self.inner.borrow_mut();
         inner.scheduling = settings;
-        push_to(inner.shells.scheduler.as_ref(), jaco_scheduler::Input::Settings(settings));
+        inner.shells.scheduler.send(jaco_scheduler::Input::Settings(settings));
     }
 
     pub(crate) fn is_leader(&self) -> bool {
@@ -362,16 +360,13 @@ impl Hub {
     /// Transfers leadership, if this node has it, before a planned stop.
     pub(crate) fn transfer_leadership(&self) {
         let inner = self.inner.borrow();
-        push_to(inner.shells.raft.as_ref(), jaco_raft_core::Input::TransferLeadership);
+        inner.shells.raft.send(jaco_raft_core::Input::TransferLeadership);
     }
 
     /// Announces a planned stop of the daemon, or of the whole host, to the peers.
     pub(crate) fn announce_stop(&self, host_stops: bool) {
         use jaco_liveness_core::Input::{Leaving, Pausing};
-        push_to(
-            self.inner.borrow().shells.liveness.as_ref(),
-            if host_stops { Leaving } else { Pausing },
-        );
+        self.inner.borrow().shells.liveness.send(if host_stops { Leaving } else { Pausing });
     }
 
     /// Sends the runtime a state without instances, so that it removes all containers.
@@ -379,7 +374,7 @@ impl Hub {
         let inner = self.inner.borrow();
         let state = inner.member.state().without_instances();
         let input = jaco_runtime_core::Input::StateChanged(Arc::new(state));
-        push_to(inner.shells.runtime.as_ref(), input);
+        inner.shells.runtime.send(input);
     }
 
     /// Sends the current state to all shells and watchers, for example after a shell was rebuilt.
@@ -404,15 +399,15 @@ impl Hub {
     fn deliver(&self, delivery: Delivery) {
         let inner = self.inner.borrow();
         match delivery {
-            Delivery::Raft(input) => push_to(inner.shells.raft.as_ref(), input),
-            Delivery::Scheduler(input) => push_to(inner.shells.scheduler.as_ref(), input),
-            Delivery::Runtime(input) => push_to(inner.shells.runtime.as_ref(), input),
-            Delivery::Liveness(input) => push_to(inner.shells.liveness.as_ref(), input),
-            Delivery::Netmesh(input) => push_to(inner.shells.netmesh.as_ref(), input),
-            Delivery::Firewall(input) => push_to(inner.shells.firewall.as_ref(), input),
-            Delivery::Dns(input) => push_to(inner.shells.dns.as_ref(), input),
-            Delivery::Ingress(input) => push_to(inner.shells.ingress.as_ref(), input),
-            Delivery::Acme(input) => push_to(inner.shells.acme.as_ref(), input),
+            Delivery::Raft(input) => inner.shells.raft.send(input),
+            Delivery::Scheduler(input) => inner.shells.scheduler.send(input),
+            Delivery::Runtime(input) => inner.shells.runtime.send(input),
+            Delivery::Liveness(input) => inner.shells.liveness.send(input),
+            Delivery::Netmesh(input) => inner.shells.netmesh.send(input),
+            Delivery::Firewall(input) => inner.shells.firewall.send(input),
+            Delivery::Dns(input) => inner.shells.dns.send(input),
+            Delivery::Ingress(input) => inner.shells.ingress.send(input),
+            Delivery::Acme(input) => inner.shells.acme.send(input),
         }
     }
 
@@ -429,32 +424,6 @@ impl Hub {
                 self.find_members();
             }
             other => self.inner.borrow_mut().io(other),
-        }
-    }
-}
-
-fn push_to<I: Send + 'static>(link: Option<&Recipient<Deliver<I>>>, input: I) {
-    match link {
-        Some(link) => push(link, input),
-        // The input is not logged, because it may hold secrets.
-        None => tracing::debug!("input for a shell that is being rebuilt"),
-    }
-}
-
-/// Sends an input to a shell. If the mailbox is full, a task delivers the input later.
-pub(crate) fn push<I: Send + 'static>(link: &Recipient<Deliver<I>>, input: I) {
-    match link.try_send(Deliver(input)) {
-        Ok(()) => {}
-        Err(actix::dev::SendError::Full(message)) => {
-            let link = link.clone();
-            actix::spawn(async move {
-                if link.send(message).await.is_err() {
-                    tracing::debug!("input for a shell that has stopped");
-                }
-            });
-        }
-        Err(actix::dev::SendError::Closed(_)) => {
-            tracing::debug!("input for a shell that has stopped");
         }
     }
 }

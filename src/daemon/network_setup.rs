@@ -3,7 +3,7 @@
 
 mod listen;
 
-use crate::daemon::boot::{Mailbox, post, set_mailbox, start_supervised};
+use crate::daemon::boot::start_supervised;
 use crate::daemon::config::{AccountBinding, Config};
 use crate::daemon::hub::{
     AcmeShellDriver, DnsDriver, FirewallDriver, Hub, IngressDriver, NetmeshDriver,
@@ -64,9 +64,9 @@ impl NetworkSetup<'_> {
     }
 
     fn firewall(&self, seed: u64) {
-        let mailbox: Mailbox<jaco_firewall_core::Input> = Mailbox::default();
+        let mailbox = self.hub.mailboxes().firewall;
         let results = mailbox.clone();
-        match jaco_firewall::Driver::spawn(move |input| post(&results, input)) {
+        match jaco_firewall::Driver::spawn(move |input| results.send(input)) {
             Ok(driver) => self.hub.update_drivers(|drivers| drivers.firewall = Some(driver)),
             Err(error) => {
                 tracing::error!(error = logging::chain(&error), "cannot start the firewall");
@@ -90,18 +90,15 @@ impl NetworkSetup<'_> {
             let core = FirewallCore::new(node.clone(), options.clone(), settings, seed);
             (core, FirewallDriver(driver.clone()))
         };
-        start_supervised(self.hub, self.supervisor, "firewall", make, move |shells, at| {
-            set_mailbox(&mailbox, at.clone());
-            shells.firewall = Some(at);
-        });
+        start_supervised(self.hub, self.supervisor, "firewall", make, mailbox);
     }
 
     fn dns(&self) {
-        let mailbox: Mailbox<jaco_dns_core::Input> = Mailbox::default();
+        let mailbox = self.hub.mailboxes().dns;
         let results = mailbox.clone();
         let mut config = jaco_dns::Config::new(self.supervisor.clock());
         config.forwarders = forwarders(&self.config.dns.forwarders);
-        match jaco_dns::Driver::spawn(config, move |input| post(&results, input)) {
+        match jaco_dns::Driver::spawn(config, move |input| results.send(input)) {
             Ok(driver) => self.hub.update_drivers(|drivers| drivers.dns = Some(driver)),
             Err(error) => {
                 tracing::error!(error = logging::chain(&error), "cannot start the DNS responder")
@@ -112,15 +109,12 @@ impl NetworkSetup<'_> {
             let core = DnsCore::new(node.clone(), jaco_dns_core::Settings::default());
             (core, DnsDriver(driver.clone()))
         };
-        start_supervised(self.hub, self.supervisor, "dns", make, move |shells, at| {
-            set_mailbox(&mailbox, at.clone());
-            shells.dns = Some(at);
-        });
+        start_supervised(self.hub, self.supervisor, "dns", make, mailbox);
     }
 
     fn ingress(&self, mut inherited: InheritedSockets) {
-        let mailbox: Mailbox<jaco_ingress_core::Input> = Mailbox::default();
-        let (results, port_results) = (mailbox.clone(), mailbox.clone());
+        let mailbox = self.hub.mailboxes().ingress;
+        let results = mailbox.clone();
         let keys = &self.config.ingress;
         let mut config = jaco_ingress::Config::new(self.supervisor.clock());
         let host = rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase();
@@ -158,13 +152,13 @@ impl NetworkSetup<'_> {
         match jaco_ingress::L4::start() {
             Ok(l4) => {
                 config.passthrough = Some(l4.clone());
-                self.hub.update_drivers(|drivers| drivers.ports = Some((l4, port_results)));
+                self.hub.update_drivers(|drivers| drivers.ports = Some(l4));
             }
             Err(error) => {
                 tracing::error!(error = logging::chain(&error), "cannot start the port balancer")
             }
         }
-        match jaco_ingress::Driver::spawn(config, move |input| post(&results, input)) {
+        match jaco_ingress::Driver::spawn(config, move |input| results.send(input)) {
             Ok(driver) => {
                 inherited.ingress.into_iter().for_each(|(key, socket)| driver.adopt(key, socket));
                 self.hub.update_drivers(|drivers| drivers.ingress = Some(driver));
@@ -176,15 +170,12 @@ impl NetworkSetup<'_> {
         self.hub.publish_meters();
         let driver = self.hub.clone();
         let make = move || (IngressCore::new(settings.clone()), IngressDriver(driver.clone()));
-        start_supervised(self.hub, self.supervisor, "ingress", make, move |shells, at| {
-            set_mailbox(&mailbox, at.clone());
-            shells.ingress = Some(at);
-        });
+        start_supervised(self.hub, self.supervisor, "ingress", make, mailbox);
     }
 
     fn certificates(&self, seed: u64) {
         use jaco_acme_core::{Input, Settings};
-        let mailbox: Mailbox<Input> = Mailbox::default();
+        let mailbox = self.hub.mailboxes().acme;
         let results = mailbox.clone();
         let config = self.config;
         let roots = Some(config.acme_ca_root.clone()).filter(|path| !path.as_os_str().is_empty());
@@ -192,7 +183,7 @@ impl NetworkSetup<'_> {
             if let Err(failure) = &result {
                 tracing::warn!(target: "ingress", ?failure, "a request to the ACME CA failed");
             }
-            post(&results, Input::CallFinished { op, result });
+            results.send(Input::CallFinished { op, result });
         };
         let forwarders = forwarders(&config.dns.forwarders);
         let driver = jaco_acme::Config {
@@ -234,15 +225,12 @@ impl NetworkSetup<'_> {
             let settings = Settings { epoch, ..settings.clone() };
             (AcmeCore::new(settings), AcmeShellDriver(hub.clone()))
         };
-        start_supervised(self.hub, self.supervisor, "acme", make, move |shells, at| {
-            set_mailbox(&mailbox, at.clone());
-            shells.acme = Some(at);
-        });
+        start_supervised(self.hub, self.supervisor, "acme", make, mailbox);
     }
 
     /// Starts the mesh in a task, because its driver must first probe the kernel for WireGuard.
     fn netmesh(&self, seed: u64) {
-        let mailbox: Mailbox<jaco_netmesh_core::Input> = Mailbox::default();
+        let mailbox = self.hub.mailboxes().netmesh;
         let results = mailbox.clone();
         let config = jaco_netmesh::Config {
             data_dir: self.config.data_dir.clone(),
@@ -263,7 +251,7 @@ impl NetworkSetup<'_> {
         let port = self.config.wg_port;
         let (hub, supervisor) = (self.hub.clone(), self.supervisor.clone());
         actix::spawn(async move {
-            let spawned = jaco_netmesh::Driver::spawn(config, move |input| post(&results, input));
+            let spawned = jaco_netmesh::Driver::spawn(config, move |input| results.send(input));
             match spawned.await {
                 Ok(driver) => hub.update_drivers(|drivers| {
                     drivers.port = port;
@@ -277,10 +265,7 @@ impl NetworkSetup<'_> {
             }
             let driver = hub.clone();
             let make = move || (NetmeshCore::new(settings.clone()), NetmeshDriver(driver.clone()));
-            start_supervised(&hub, &supervisor, "netmesh", make, move |shells, at| {
-                set_mailbox(&mailbox, at.clone());
-                shells.netmesh = Some(at);
-            });
+            start_supervised(&hub, &supervisor, "netmesh", make, mailbox);
             // This shell starts late and has missed the initial state.
             hub.publish_state();
         });

@@ -2,10 +2,9 @@
 //! is removed from its cluster.
 
 use crate::daemon::membership::PeerRecord;
+use jaco_kit::write_atomic;
 use jaco_wiring::Peer;
-use std::fs::OpenOptions;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
 const PEERS: &str = "peers.json";
@@ -133,16 +132,6 @@ impl PeersFile {
         let bytes = std::fs::read(&self.0).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
-}
-
-/// Replaces a file atomically: writes a temporary file, syncs it and renames it.
-pub(crate) fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let next = path.with_extension("next");
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&next)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(&next, path)
 }
 
 #[cfg(test)]

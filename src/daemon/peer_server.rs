@@ -1,10 +1,10 @@
 //! Starts the peer transport and the join API, and hands their messages to the rest of the daemon.
 
 use crate::daemon::address::Addresses;
-use crate::daemon::boot::{Mailbox, post, try_post};
 use crate::daemon::membership::PeerRecord;
 use futures_util::stream::{BoxStream, StreamExt};
 use jaco_api::{BoxFuture, JoinService, LogQuery};
+use jaco_kit::Mailbox;
 use jaco_model::entity::Instance;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, WallMs};
 use jaco_peers::NodeFiles;
@@ -64,7 +64,7 @@ struct PeerHandler {
 impl Handler for PeerHandler {
     fn raft_message(&self, message: Message) {
         // Raft retransmits, so dropping on a full mailbox is safe and acts as back-pressure.
-        try_post(&self.raft, Input::PeerMessage(Box::new(message)));
+        self.raft.try_send(Input::PeerMessage(Box::new(message)));
     }
 
     fn snapshot(&self, message: Message) -> futures_util::future::BoxFuture<'static, bool> {
@@ -79,12 +79,12 @@ impl Handler for PeerHandler {
     }
 
     fn unreachable(&self, raft_id: u64) {
-        try_post(&self.raft, Input::PeerUnreachable { peer: raft_id });
+        self.raft.try_send(Input::PeerUnreachable { peer: raft_id });
     }
 
     fn snapshot_reported(&self, raft_id: u64, installed: bool) {
         // This must not be dropped: raft pauses replication to the peer until it arrives.
-        post(&self.raft, Input::SnapshotReported { peer: raft_id, installed });
+        self.raft.send(Input::SnapshotReported { peer: raft_id, installed });
     }
 
     fn violation(&self, raft_id: u64, what: &'static str) {

@@ -2,16 +2,12 @@
 //!
 //! All inputs in the mailbox are passed to the core in one call, so batches grow under load.
 
-use crate::{Clock, Recorder, Supervisor};
+use crate::mailbox::{Deliver, QueuePermit};
+use crate::{Clock, Mailbox, Recorder, Supervisor};
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, SpawnHandle};
 use jaco_kit_core::{Core, Mono, Now};
 use std::fmt;
 use std::time::Duration;
-
-/// Actor message that carries an input to a core.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-pub struct Deliver<I>(pub I);
 
 /// Performs the effects of a core, immediately or in the background.
 pub trait EffectDriver<E>: 'static {
@@ -43,17 +39,14 @@ pub struct Shell<C: Core, P> {
     recorder: Recorder,
     supervisor: Supervisor,
     timer: Option<(Mono, SpawnHandle)>,
-    /// Inputs taken from the mailbox but not yet passed to the core.
-    inbox: Vec<C::Input>,
+    /// Inputs taken from the mailbox but not yet passed to the core. They still count as queued.
+    inbox: Vec<(C::Input, QueuePermit)>,
 }
 
 /// Message from the shell to itself: the mailbox has been drained into the inbox.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 struct MailboxDrained;
-
-/// Maximum number of queued inputs per shell.
-const MAILBOX_CAPACITY: usize = 4_096;
 
 impl<C, P> Shell<C, P>
 where
@@ -67,6 +60,11 @@ where
         let recorder = supervisor.recorder().clone();
         let supervisor = supervisor.clone();
         Shell { name, core, driver, clock, recorder, supervisor, timer: None, inbox: Vec::new() }
+    }
+
+    /// Starts the shell on this thread and connects `mailbox` to it.
+    pub fn spawn(self, mailbox: &Mailbox<C::Input>) {
+        mailbox.connect(self.start().recipient());
     }
 
     fn perform(&mut self, effects: Vec<C::Effect>, ctx: &mut Context<Self>) {
@@ -114,7 +112,6 @@ where
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         // A core may have initial work, such as starting an election.
         let effects = self.core.wake(self.driver.now(self.clock));
         self.perform(effects, ctx);
@@ -133,9 +130,9 @@ where
 {
     type Result = ();
 
-    fn handle(&mut self, Deliver(input): Deliver<C::Input>, ctx: &mut Self::Context) {
+    fn handle(&mut self, Deliver(input, permit): Deliver<C::Input>, ctx: &mut Self::Context) {
         self.recorder.record(self.clock.mono(), self.name, &input);
-        self.inbox.push(input);
+        self.inbox.push((input, permit));
         if self.inbox.len() == 1 {
             // actix handles this notification only after it has drained the mailbox.
             ctx.notify(MailboxDrained);
@@ -152,7 +149,7 @@ where
     type Result = ();
 
     fn handle(&mut self, _: MailboxDrained, ctx: &mut Self::Context) {
-        let inputs = std::mem::take(&mut self.inbox);
+        let inputs = std::mem::take(&mut self.inbox).into_iter().map(|(input, _)| input).collect();
         let effects = self.core.step_all(self.driver.now(self.clock), inputs);
         self.perform(effects, ctx);
     }

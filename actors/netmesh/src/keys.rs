@@ -3,9 +3,8 @@
 use crate::Error;
 use gotatun::x25519::{PublicKey as Point, StaticSecret};
 use jaco_netmesh_core::PublicKey;
-use rustix::fs::{Mode, OFlags};
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -48,20 +47,15 @@ impl KeyPair {
     }
 
     /// Generates a key and replaces any existing one.
-    ///
-    /// The key is written to a temporary file and renamed, so a crash cannot leave a partial key.
     pub(crate) fn generate(data_dir: &Path) -> Result<KeyPair, Error> {
         let path = key_path(data_dir);
         let directory = path.parent().unwrap_or(data_dir);
         create_private_directory(directory)?;
         let bytes = jaco_kit::Entropy.bytes().map_err(Error::io("generate a mesh key"))?;
         let pair = KeyPair::new(StaticSecret::from(bytes));
-        let next = path.with_extension("key.new");
-        write_private(&next, &pair.secret.to_bytes()).map_err(Error::io("write the mesh key"))?;
-        std::fs::rename(&next, &path).map_err(Error::io("save the mesh key"))?;
-        // The rename is durable only after the directory is synced.
-        let synced = File::open(directory).and_then(|directory| directory.sync_all());
-        synced.map_err(Error::io("save the mesh key"))?;
+        // Private keys use the same base64 form as public keys.
+        let text = format!("{}\n", PublicKey(pair.secret.to_bytes()));
+        jaco_kit::write_atomic(&path, text.as_bytes()).map_err(Error::io("save the mesh key"))?;
         Ok(pair)
     }
 }
@@ -70,17 +64,6 @@ impl KeyPair {
 pub(crate) fn create_private_directory(path: &Path) -> Result<(), Error> {
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
     made.map_err(Error::io("create a private directory"))
-}
-
-/// Writes 32 bytes as base64 to a file with mode 0600.
-fn write_private(path: &Path, bytes: &[u8; 32]) -> std::io::Result<()> {
-    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC;
-    let mut file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?);
-    // The mode passed to `open` does not apply to an existing file.
-    rustix::fs::fchmod(&file, Mode::RUSR | Mode::WUSR)?;
-    // Private keys use the same base64 form as public keys.
-    writeln!(file, "{}", PublicKey(*bytes))?;
-    file.sync_all()
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@
 //! written to `node.key.next` and renamed after the new certificate is in place. A reader uses the
 //! key that matches the certificate.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use crate::error::Error;
@@ -63,9 +63,9 @@ impl NodeFiles {
     /// The steps of [`NodeFiles::write`], separate so that tests can simulate a crash between them.
     fn steps() -> [Step; 4] {
         [
-            |files, directory| write_atomic(directory, ROOTS, &files.roots),
-            |files, directory| write_atomic(directory, NEXT_KEY, &files.key),
-            |files, directory| write_atomic(directory, CERTIFICATE, &files.certificate),
+            |files, directory| write_file(directory, ROOTS, &files.roots),
+            |files, directory| write_file(directory, NEXT_KEY, &files.key),
+            |files, directory| write_file(directory, CERTIFICATE, &files.certificate),
             |_, directory| promote_key(directory),
         ]
     }
@@ -95,35 +95,16 @@ impl NodeFiles {
 /// One atomic step of a write.
 type Step = fn(&NodeFiles, &Path) -> Result<(), Error>;
 
-/// Writes a file atomically and durably, with mode 0600.
-fn write_atomic(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
-    let temp = directory.join(format!("{name}.tmp"));
-    remove(&temp)?;
-    let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp);
-    let mut written = opened.map_err(file_error("create", &temp))?;
-    written.write_all(text.as_bytes()).map_err(file_error("write", &temp))?;
-    written.sync_all().map_err(file_error("sync", &temp))?;
-    rename(&temp, &directory.join(name))?;
-    sync_directory(directory)
+fn write_file(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
+    let path = directory.join(name);
+    jaco_kit::write_atomic(&path, text.as_bytes()).map_err(file_error("write", &path))
 }
 
 /// Replaces the key by the next key, whose certificate must be in place.
 fn promote_key(directory: &Path) -> Result<(), Error> {
-    rename(&directory.join(NEXT_KEY), &directory.join(KEY))?;
+    let key = directory.join(KEY);
+    fs::rename(directory.join(NEXT_KEY), &key).map_err(file_error("rename to", &key))?;
     sync_directory(directory)
-}
-
-fn rename(from: &Path, to: &Path) -> Result<(), Error> {
-    fs::rename(from, to).map_err(file_error("rename to", to))
-}
-
-fn remove(path: &Path) -> Result<(), Error> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(file_error("remove", path)(error))
-        }
-        _ => Ok(()),
-    }
 }
 
 fn read_optional(directory: &Path, name: &str) -> Result<Option<String>, Error> {

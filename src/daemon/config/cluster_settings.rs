@@ -6,7 +6,8 @@
 use super::keys::{self, KEYS, Key};
 use super::sources::load_with;
 use super::{Loaded, parse};
-use crate::daemon::node_files::{SETTINGS, node_dir, write_atomic};
+use crate::daemon::node_files::{SETTINGS, node_dir};
+use jaco_kit::write_atomic;
 use jaco_model::suggest::closest;
 use jaco_model::view::{SettingView, SettingsView};
 use jaco_model::{ErrorCode, Fault};

@@ -1,6 +1,6 @@
 //! Periodic checks of host state that other programs can change: iptables, port 53 and addresses.
 
-use super::{Hub, push_to};
+use super::Hub;
 use crate::daemon::address::Addresses;
 use crate::daemon::logging;
 use jaco_runtime_core::{Condition, Input};
@@ -51,6 +51,6 @@ impl Hub {
     }
 
     fn send_to_runtime(&self, input: Input) {
-        push_to(self.inner.borrow().shells.runtime.as_ref(), input);
+        self.inner.borrow().shells.runtime.send(input);
     }
 }

@@ -1,6 +1,6 @@
 //! Samples load and disk space and probes the witness, and delivers the results to the cores.
 
-use super::{Hub, push_to};
+use super::Hub;
 use crate::daemon::witness;
 use jaco_model::ClusterId;
 use jaco_runtime::LoadSampler;
@@ -21,7 +21,7 @@ impl Hub {
             ticks.tick().await;
             let Some(engine) = self.inner.borrow().engine.engine() else { continue };
             if let Some(input) = engine.sample_disk().await {
-                push_to(self.inner.borrow().shells.runtime.as_ref(), input);
+                self.inner.borrow().shells.runtime.send(input);
             }
             let sample = sampler.sample(&engine, cluster.as_str(), interval_ms);
             // Load is used for rebalancing, which needs a second node.
@@ -40,7 +40,7 @@ impl Hub {
         actix::spawn(async move {
             let is_reached = witness::probe(&addresses).await;
             let input = jaco_liveness_core::Input::WitnessProbed { is_reached };
-            push_to(hub.inner.borrow().shells.liveness.as_ref(), input);
+            hub.inner.borrow().shells.liveness.send(input);
         });
     }
 }

@@ -1,7 +1,6 @@
 //! Drivers of the cluster network's shells: mesh, firewall, DNS, ingress and ACME.
 
-use super::{Hub, Inner, push_to};
-use crate::daemon::boot::{Mailbox, post};
+use super::{Hub, Inner};
 use crate::daemon::{sd_notify, socket_activation};
 use jaco_firewall_core::{Isolation, Report};
 use jaco_kit::{Clock, DriverFailed, EffectDriver};
@@ -25,8 +24,8 @@ pub(crate) struct NetworkDrivers {
     pub(crate) dns: Option<jaco_dns::DriverHandle>,
     /// The HTTP proxy.
     pub(crate) ingress: Option<jaco_ingress::DriverHandle>,
-    /// The balancer of published ports, and the mailbox for its listen results.
-    pub(crate) ports: Option<(jaco_ingress::L4, Mailbox<jaco_ingress_core::Input>)>,
+    /// The balancer of published ports.
+    pub(crate) ports: Option<jaco_ingress::L4>,
     /// The ACME client.
     pub(crate) acme: Option<jaco_acme::AcmeDriver>,
     /// True if this node orders certificates while it is the leader.
@@ -103,7 +102,7 @@ impl Hub {
     pub(crate) fn publish_meters(&self) {
         let inner = self.inner.borrow();
         let proxy = inner.drivers.ingress.as_ref().map(jaco_ingress::DriverHandle::stats_reader);
-        let ports = inner.drivers.ports.as_ref().map(|(l4, _)| l4.stats_reader());
+        let ports = inner.drivers.ports.as_ref().map(jaco_ingress::L4::stats_reader);
         inner.channels.meters.send_replace(Some((proxy, ports)));
     }
 
@@ -124,8 +123,7 @@ impl Hub {
 
     pub(crate) fn ingress_handles(&self) -> IngressHandles {
         let drivers = &self.inner.borrow().drivers;
-        let ports = drivers.ports.as_ref().map(|(l4, _)| l4.clone());
-        IngressHandles { ingress: drivers.ingress.clone(), ports }
+        IngressHandles { ingress: drivers.ingress.clone(), ports: drivers.ports.clone() }
     }
 
     /// Returns the mesh driver if it has started.
@@ -141,24 +139,33 @@ pub(crate) struct IngressHandles {
 }
 
 impl IngressHandles {
-    /// Shuts down gracefully. If the proxy serves anything, it first drains for `lame_duck`. Then
-    /// both stop accepting and wait up to `within` for open connections.
-    pub(crate) async fn close(self, lame_duck: Duration, within: Duration) {
-        if let Some(ingress) = self.ingress.as_ref().filter(|ingress| ingress.serves()) {
-            ingress.drain();
-            tokio::time::sleep(lame_duck).await;
-        }
+    /// Prepares for [`IngressHandles::close`] while all ports stay open. If the proxy serves
+    /// anything, it drains for `lame_duck`. Connections to published ports that are in use get up to
+    /// `within`.
+    pub(crate) async fn drain(&self, lame_duck: Duration, within: Duration) {
         let ingress = async {
-            if let Some(ingress) = &self.ingress {
-                ingress.stop(within).await;
+            if let Some(ingress) = self.ingress.as_ref().filter(|ingress| ingress.serves()) {
+                ingress.drain();
+                tokio::time::sleep(lame_duck).await;
             }
         };
         let ports = async {
             if let Some(ports) = &self.ports {
-                ports.stop(within).await;
+                ports.settle(within).await;
             }
         };
         tokio::join!(ingress, ports);
+    }
+
+    /// Closes the proxy, whose active requests get up to `within`, and then the published ports.
+    /// Those close last, because systemd does not hold their sockets.
+    pub(crate) async fn close(&self, within: Duration) {
+        if let Some(ingress) = &self.ingress {
+            ingress.stop(within).await;
+        }
+        if let Some(ports) = &self.ports {
+            ports.stop(within).await;
+        }
     }
 }
 
@@ -179,7 +186,7 @@ impl Inner {
         if let Some(path_mtu) = view.path_mtu {
             let facts = driver.facts(self.drivers.port, path_mtu);
             let input = jaco_runtime_core::Input::Mesh(facts);
-            push_to(self.shells.runtime.as_ref(), input);
+            self.shells.runtime.send(input);
         }
         if let Some(why) = &view.fault {
             tracing::warn!(why, "the mesh is not in its desired state");
@@ -229,14 +236,14 @@ impl Inner {
 
     pub(super) fn ingress(&self, effect: jaco_ingress_core::Effect) {
         use jaco_ingress_core::{Effect, Input, ListenKind};
-        if let Some((l4, mailbox)) = &self.drivers.ports {
+        if let Some(l4) = &self.drivers.ports {
             match &effect {
                 Effect::Serve(table) => l4.serve(table.clone()),
                 Effect::Listen { op, key } if matches!(key.kind, ListenKind::Port(_)) => {
-                    let (op, mailbox) = (*op, mailbox.clone());
+                    let (op, mailbox) = (*op, self.shells.ingress.clone());
                     l4.open(*key, move |result| {
                         let result = result.map_err(|error| jaco_ingress::listen_error(&error));
-                        post(&mailbox, Input::Listening { op, result });
+                        mailbox.send(Input::Listening { op, result });
                     });
                 }
                 Effect::Unlisten { key } => l4.close(*key),

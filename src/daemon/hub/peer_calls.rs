@@ -1,7 +1,7 @@
 //! RPCs between members: forwarded commands and reads, liveness probes, snapshots and removal
 //! notices.
 
-use super::{CommandResult, Hub, Inner, push_to};
+use super::{CommandResult, Hub, Inner};
 use jaco_kit_core::OpId;
 use jaco_liveness_core::Heartbeat;
 use jaco_model::command::Reply;
@@ -37,7 +37,7 @@ impl Hub {
         let now = self.now();
         let inner = self.inner.borrow();
         let input = jaco_liveness_core::Input::ProbeReceived { from, heartbeat };
-        push_to(inner.shells.liveness.as_ref(), input);
+        inner.shells.liveness.send(input);
         let applied_index = inner.member.state().applied_index;
         inner
             .member
@@ -73,7 +73,7 @@ impl Hub {
         } else {
             inner.installing.push((index, installed));
         }
-        push_to(inner.shells.raft.as_ref(), jaco_raft_core::Input::PeerMessage(message));
+        inner.shells.raft.send(jaco_raft_core::Input::PeerMessage(message));
     }
 
     /// Returns true if a removal notice is credible: the local log marks this node as leaving, or
@@ -136,7 +136,7 @@ impl Hub {
                 Some(heartbeat) => jaco_liveness_core::Input::ProbeSucceeded { op, heartbeat },
                 None => jaco_liveness_core::Input::ProbeFailed { op },
             };
-            push_to(hub.inner.borrow().shells.liveness.as_ref(), input);
+            hub.inner.borrow().shells.liveness.send(input);
         });
     }
 

@@ -4,7 +4,8 @@
 //! allows a retry after a lost response or a crash.
 
 use crate::daemon::membership::internal;
-use crate::daemon::node_files::{node_dir, write_atomic};
+use crate::daemon::node_files::node_dir;
+use jaco_kit::write_atomic;
 use jaco_model::Fault;
 use jaco_peers::pki::{JoinToken, NodeKey};
 use serde::{Deserialize, Serialize};
