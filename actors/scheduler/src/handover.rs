@@ -62,6 +62,9 @@ impl<'a> Pass<'a> {
         let slot = &service.slots[index];
         let serves = matches!(new.status.state, InstanceState::Running | InstanceState::Completed);
         match &slot.health {
+            _ if slot.outdated.iter().any(|old| self.leaves_written_file(service, old, new)) => {
+                Some(Retire::New)
+            }
             // The old instance serves no traffic, so there is no reason to keep it.
             _ if !slot.old_is_ready() => Some(Retire::Old),
             // Stopping the new instance could interrupt a data migration.

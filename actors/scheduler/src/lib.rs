@@ -50,6 +50,7 @@ mod filter;
 mod requirements;
 mod select_node;
 mod volume_affinity;
+mod written_files;
 
 // Health, timers and load.
 mod node_load;

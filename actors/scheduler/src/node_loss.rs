@@ -141,7 +141,7 @@ impl<'a> Pass<'a> {
                 return Some(name);
             }
         }
-        service.spec.data_folder().map(str::to_owned)
+        self.written_file_on(service, &node.id).or(service.spec.data_folder().map(str::to_owned))
     }
 
     fn may_recreate(&mut self, volume: &VolumeSpec, node: &Node) -> bool {

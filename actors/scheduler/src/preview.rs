@@ -214,6 +214,7 @@ impl DryRun {
         let to = self.state.deployments.get(&self.name).map_or(from, |d| d.revision);
         let unknown = changes.iter().any(|change| change.expected_downtime_seconds.is_none());
         PlanView {
+            uploads: Vec::new(),
             deployment: self.name.to_string(),
             from_revision: from.0,
             to_revision: to.0,

@@ -242,9 +242,10 @@ impl<'a> Pass<'a> {
         gauge.is_some_and(|gauge| gauge.with(self.usage_on(instance, node)) >= DESTINATION_CAP)
     }
 
-    /// Returns true if the instance has data in a volume that the manifest does not declare.
+    /// Returns true if the instance has data in a written file or an undeclared volume.
     pub(crate) fn has_data(&self, instance: &Instance) -> bool {
         self.local.pressure.footprint(self.state, instance).is_some_and(|of| of.has_data)
+            || self.state.written_file_of(instance).is_some()
     }
 
     /// Returns the instance's share of `node`. An unmeasured replica counts as zero, so the

@@ -98,6 +98,7 @@ impl<'a> Service<'a> {
             selector.folders = local_folders(demand.spec)
                 .map(|folder| (folder, folder_holders(state, demand.deployment_spec, folder)))
                 .collect();
+            selector.written_files = state.written_files_of(&self.deployment.name, self.spec);
             selector.has_anonymous_volumes =
                 self.record.with_anonymous_volumes.contains(&self.spec.name);
             for slot in slots.iter().chain(surplus) {

@@ -204,6 +204,7 @@ impl<'a> Pass<'a> {
                 deployment: name.clone(),
                 to,
                 cause: rollout.reason.clone(),
+                discard_writes: false,
                 expected_revision: Some(rollout.to),
             });
         }

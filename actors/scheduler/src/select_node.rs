@@ -36,6 +36,8 @@ pub(crate) struct NodeSelector<'a> {
     pub(crate) folders: Vec<(&'a str, Vec<FolderHolder<'a>>)>,
     /// The nodes of the services that its data links it to.
     pub(crate) linked: Option<BTreeSet<NodeIndex>>,
+    /// The written copies of the service's files, on all nodes.
+    pub(crate) written_files: Vec<&'a jaco_model::entity::Volume>,
     /// Result of filters 3 to 5 and of the volume driver check, indexed by node. Empty if the
     /// service accepts any node.
     rejected: Vec<Option<Reason>>,
@@ -90,6 +92,7 @@ impl<'a> NodeSelector<'a> {
             volumes: demand.local_volumes(),
             folders: Vec::new(),
             linked: None,
+            written_files: Vec::new(),
             rejected: checked.map(reject).collect(),
             load: vec![0; cluster.nodes().len()],
             slot_nodes: BTreeMap::new(),
@@ -121,6 +124,7 @@ impl<'a> NodeSelector<'a> {
             None => 0..cluster.nodes().len(),
         };
         let affinity = volume_affinity(self, cluster, request);
+        let affinity = crate::written_files::narrow(affinity, self, cluster, request.slot);
         let mut demand = cluster.demand(&self.claims.scopes);
         let mut rejection = |node| self.rejection(cluster, request, &affinity, &mut demand, node);
         let last = request.prefer.filter(|node| nodes.contains(node));

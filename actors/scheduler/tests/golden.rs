@@ -96,6 +96,7 @@ impl Script {
         let words: Vec<&str> = rest.split_whitespace().collect();
         match word {
             "report" => self.report(&words),
+            "write" => self.write(&words),
             "load" => self.load(&words),
             "obey" => {
                 self.world.simulate_nodes();
@@ -199,6 +200,14 @@ impl Script {
             world.scheduler.step(world.clock(), Input::LoadSampled(world.node_id(words[0]), load));
         let commands = world.run(effects);
         world::describe(world, &commands)
+    }
+
+    /// `write web a`: the node reports that the service's file was written to.
+    fn write(&mut self, words: &[&str]) -> String {
+        let file = &self.spec.services[&ServiceName::new(words[0])].container.files[0];
+        let report = jaco_fixtures::written_file(&self.spec.name, file);
+        let node = self.world.node_id(words[1]);
+        self.send(|_| Command::Report { node, instances: Vec::new(), volumes: vec![report] })
     }
 
     /// `report shop-web-0.g1 running [code[/reason]] [restarted]…`

@@ -287,6 +287,9 @@ pub struct ApplyDeployment {
     pub origin: Origin,
     /// Privileged fields by service, for the audit log.
     pub privileged: BTreeMap<ServiceName, Vec<String>>,
+    /// Give up the written files that the revision replaces, instead of rejecting it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub discard_writes: bool,
 }
 
 /// Payload of [`Command::Rollback`].
@@ -298,6 +301,9 @@ pub struct Rollback {
     /// The failure that triggered an automatic rollback. If set, the failed revision is marked
     /// `rolled_back`.
     pub cause: Option<Fault>,
+    /// Give up the written files that the revision replaces, instead of rejecting it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub discard_writes: bool,
     /// Reject the command unless this is the current revision.
     pub expected_revision: Option<Revision>,
 }

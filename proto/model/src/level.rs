@@ -68,6 +68,12 @@ pub const MASKED_CLIENT_OPTION: u32 = 5;
 /// Nodes list the containers that write to volumes and host paths.
 pub const WRITER_LISTS: u32 = 6;
 
+/// Nodes record the project files that containers have written to.
+pub const WRITTEN_FILES: u32 = 6;
+
+/// Nodes expand templates in mounts, and templates other than a bare placeholder.
+pub const MOUNT_TEMPLATES: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
     ((0, 1, 0), 1),
@@ -124,6 +130,9 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         _ => return None,
     };
     // The checks are ordered by descending level, so the first match is the strictest.
+    if apply.spec.services.values().any(|service| service.container.expands_mounts) {
+        return Some(("a template in a mount", MOUNT_TEMPLATES));
+    }
     if apply.images.values().any(|pin| !pin.variants.is_empty()) {
         return Some(("an image for several architectures", IMAGE_VARIANTS));
     }

@@ -34,8 +34,8 @@ pub use node::{
     SettingView, SettingsView, VersionView,
 };
 pub use resource::{
-    ClusterNetworkView, ContentRequest, ContentView, ObjectRequest, ObjectView, PathKind,
-    ProjectFiles, RemovedView, VolumeChoice,
+    ClusterNetworkView, ContentRequest, ContentView, MountedFileView, ObjectRequest, ObjectView,
+    PathKind, ProjectFiles, RemovedView, VolumeChoice, WrittenFileRow,
 };
 pub use status::{
     DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogLine, NetworkView,

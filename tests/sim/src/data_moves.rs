@@ -68,6 +68,7 @@ impl World {
                     deployment: live.name.clone(),
                     to: None,
                     cause: None,
+                    discard_writes: false,
                     expected_revision: None,
                 }),
                 _ => delete(live),

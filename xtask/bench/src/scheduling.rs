@@ -224,6 +224,7 @@ impl Cluster {
             images: images.collect(),
             spec,
             documents: Documents::default(),
+            discard_writes: false,
             expected_revision: None,
             origin: Origin::default(),
             privileged: BTreeMap::new(),

@@ -52,6 +52,7 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "port" => service.ports.push(port(value.parse().expect("a port"), PortMode::Host)),
         "volume" => mount(deployment, service, value),
         "bind" => bind(service, value),
+        "file" => service.container.files.push(fixtures::project_file("users.txt", value)),
         "recreate" => {
             let grace = Some(Millis::secs(number()));
             deployment.volumes.values_mut().for_each(|volume| volume.recreate_after = grace);

@@ -13,6 +13,7 @@ use std::sync::Arc;
 pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
     let name = &request.spec.name;
     let deployment = validate(tx, request)?;
+    super::written_file::replace(tx, &request.spec, request.discard_writes)?;
     // Runs before the no-op check, so that applying the same files resumes a paused rollout.
     restart::retry(tx, name);
     let current = tx.state.current(name).cloned();
@@ -136,6 +137,10 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
     // A stored revision cannot be edited, so they would block the recovery from a failed rollout.
     conflicts::check(tx.state, &target.spec)?;
     shared_networks::check(tx.state, &target.spec)?;
+    // Nothing blocks the recovery from a failed rollout. The files that it wrote stay recorded.
+    if rollback.cause.is_none() {
+        super::written_file::replace(tx, &target.spec, rollback.discard_writes)?;
+    }
     // Only an automatic rollback has a cause.
     let replaced = match rollback.cause {
         Some(_) => RevisionStatus::RolledBack,

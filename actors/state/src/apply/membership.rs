@@ -262,6 +262,7 @@ fn check_quorum_without(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> {
 
 /// Rejects a drain if a replica has data that exists only on this node.
 pub(super) fn check_not_pinned(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> {
+    super::written_file::check_movable(tx.state, member)?;
     let mounts_local = |instance: &Instance| {
         let Some(spec) = tx.state.spec_of(instance) else { return false };
         if spec.data_folder().is_some() && tx.state.feature_level() >= level::INDEX_REUSE {

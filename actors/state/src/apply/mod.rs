@@ -33,6 +33,7 @@ mod shared_networks;
 mod slot_address;
 mod spec_hash;
 mod volume;
+mod written_file;
 
 pub(crate) use acme::UNUSED_KEPT;
 

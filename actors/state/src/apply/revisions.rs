@@ -63,6 +63,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     if let Some(current) = current {
         end_revision(tx, &current, content.replaced);
     }
+    super::written_file::keep_mounted(tx, &record.spec);
     inherit_counters(tx, &record.spec);
     drop_rollouts(tx, &record.spec);
     tx.state.put(record);

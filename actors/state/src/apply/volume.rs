@@ -17,7 +17,7 @@ pub(super) fn report_volume(
     let key = (report.name.clone(), node.clone());
     let Some(existing) = tx.state.volumes.get(&key) else {
         if report.present {
-            let created = Volume {
+            let mut created = Volume {
                 name: report.name.clone(),
                 node: node.clone(),
                 deployment: report.deployment.clone(),
@@ -27,6 +27,7 @@ pub(super) fn report_volume(
                 removing: false,
                 slot: mounting_slot(tx.state, node, report),
             };
+            created.slot = created.slot.take().or(super::written_file::writer(tx.state, &created));
             disown_others(tx, &created);
             tx.state.put(created);
             tx.mark_changed(&report.deployment);
@@ -120,7 +121,7 @@ fn has_instances(tx: &Tx<'_>, name: &DeploymentName) -> bool {
 }
 
 /// Marks a volume for removal by its node, or drops the record if the node was removed.
-fn discard(tx: &mut Tx<'_>, volume: &Volume) {
+pub(super) fn discard(tx: &mut Tx<'_>, volume: &Volume) {
     if tx.state.nodes.contains_key(&volume.node) {
         tx.state.put(Volume { removing: true, ..volume.clone() });
     } else {
@@ -208,7 +209,9 @@ pub(super) fn assign_all_owners(tx: &mut Tx<'_>) {
 pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     let is_named = |volume: &Volume| {
         let record = tx.state.current(&volume.deployment);
-        record.is_some_and(|record| record.spec.volumes.contains_key(&volume.key))
+        record.is_some_and(|it| {
+            it.spec.volumes.contains_key(&volume.key) || crate::query::mounts_file(&it.spec, volume)
+        })
     };
     let keeps = tx.state.feature_level() >= level::INDEX_REUSE;
     let gone = tx.state.volumes.values().filter(|volume| volume.node == *node);
@@ -249,7 +252,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     for volume in &existing {
         let mut here = tx.state.instances_on(&volume.node);
         let user = here.find(|instance| mounts(tx.state, instance).any(|(used, _)| used == name));
-        if let Some(user) = user {
+        if let Some(user) = user.map(AsRef::as_ref).or(tx.state.users_of_file(volume).next()) {
             let message = format!("{} uses volume \"{name}\"", user.id.replica);
             let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
             return Err(fault.with("name", name).with("by", &user.id.replica));

@@ -4,7 +4,6 @@ use super::mounts::{DataUser, is_nested};
 use crate::State;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, Slot};
-use jaco_model::name::normalise_path;
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,8 +27,9 @@ pub fn folder_holders<'a>(
             state.specs_of(instance).or_else(|| state.current_specs_of(instance))?;
         service.data_folder()?;
         let mut folders = service.container.mounts.iter().filter_map(Mount::host_folder);
-        let source = normalise_path(folders.find(|it| is_nested(it, folder))?);
         let user = DataUser { spec: their_spec, service, slot: &instance.slot };
+        let is_held = |it: &&str| is_nested(it, folder) || is_nested(&user.path(it), folder);
+        let source = user.path(folders.find(is_held)?);
         let is_sibling = instance.deployment == spec.name;
         let current = if is_sibling { Some(spec) } else { user.current(state) };
         let leaves = current.is_none_or(|it| !user.writes_in(it, &source));

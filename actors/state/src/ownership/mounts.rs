@@ -5,6 +5,7 @@ use crate::State;
 use jaco_model::entity::{Instance, Slot};
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceMode, ServiceSpec};
+use jaco_model::template::Task;
 use jaco_model::{InstanceId, WallMs};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -134,7 +135,7 @@ impl<'a> DataUser<'a> {
     pub fn mounts(&self) -> Vec<DataMount> {
         let data = |mount: &Mount| {
             let source = self.source_of(mount)?;
-            Some(DataMount { real: source.clone(), source, target: mount.target.clone() })
+            Some(DataMount { real: source.clone(), source, target: self.path(&mount.target) })
         };
         self.service
             .container
@@ -173,7 +174,21 @@ impl<'a> DataUser<'a> {
 
     fn mount_at(&self, target: &str) -> Option<&'a Mount> {
         let target = normalise_path(target);
-        self.service.container.mounts.iter().find(|it| normalise_path(&it.target) == target)
+        let mounts = || self.service.container.mounts.iter();
+        // Only the node can expand the rest of such a target.
+        let may_become = |mount: &&Mount| {
+            self.path(&mount.target)
+                .split_once("{{")
+                .is_some_and(|(fixed, _)| target.starts_with(fixed))
+        };
+        mounts().find(|it| self.path(&it.target) == target).or_else(|| mounts().find(may_become))
+    }
+
+    /// Returns a path of the manifest in normal form, with the replica's templates expanded.
+    pub(super) fn path(&self, text: &str) -> String {
+        let (deployment, service, slot) = (&self.spec.name, self.service, self.slot);
+        let task = Task { deployment, service, slot, node: None, instance: None };
+        normalise_path(&task.storage_text(text))
     }
 
     fn source_of(&self, mount: &Mount) -> Option<String> {
@@ -182,7 +197,7 @@ impl<'a> DataUser<'a> {
             MountKind::Volume { volume, .. } => {
                 Some(self.spec.volumes.get(volume)?.name_for(self.slot))
             }
-            MountKind::Bind { source, .. } => Some(normalise_path(source)),
+            MountKind::Bind { source, .. } => Some(self.path(source)),
             MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => None,
         }
     }

@@ -20,8 +20,10 @@ mod reachability;
 mod resource;
 mod route;
 mod slot_address;
+mod template;
 mod ticket_secret;
 mod wildcard;
+mod written_file;
 
 pub use acme::{
     CertificateRow, DesiredCertificate, acme_domains, certificate, certificates,
@@ -48,3 +50,4 @@ pub use route::{DeploymentRoute, domain_owner, route_of_path, routed_specs, rout
 pub use slot_address::LocalAddresses;
 pub use ticket_secret::{TicketSecret, ticket_secret};
 pub use wildcard::{Wildcard, Wildcards};
+pub(crate) use written_file::mounts_file;

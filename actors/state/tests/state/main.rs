@@ -19,3 +19,4 @@ mod script;
 mod shared_networks;
 mod slot_addresses;
 mod snapshot;
+mod written_files;

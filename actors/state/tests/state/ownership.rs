@@ -157,3 +157,17 @@ fn a_restart_tolerates_only_a_foreign_container_that_it_ran_beside() {
         );
     }
 }
+
+#[test]
+fn a_path_with_a_template_is_the_path_of_its_replica() {
+    for (new, expected) in [("new:/srv/1", Some(Wait)), ("new:/srv/2", None)] {
+        let mut db = crate::fixture::service("db", 1);
+        db.container.mounts.push(jaco_fixtures::bind("/srv/{{.Task.Slot}}"));
+        db.container.expands_mounts = true;
+        let mut harness = Harness::initialised();
+        harness.run(apply_command("shop", vec![db])).unwrap();
+        harness.run(schedule(vec![add("shop", "db", 0), place("shop-db-0", 1, "n1", 1)])).unwrap();
+        apply(&mut harness, "shop", new);
+        assert_eq!(access(&harness, ("shop", "new"), None, old_db(&harness)), expected, "{new}");
+    }
+}

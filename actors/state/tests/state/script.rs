@@ -61,6 +61,7 @@ pub(crate) fn command(harness: &Harness, line: &Line<'_>) -> Command {
             deployment: DeploymentName::from(line.word(1)),
             to: line.number("to").map(Revision),
             cause: line.option("cause").map(|code| Fault::new(named(code), "it failed")),
+            discard_writes: false,
             expected_revision: line.number("expect").map(Revision),
         }),
         "delete" => Command::Delete {

@@ -155,3 +155,14 @@ pub struct Volume {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot: Option<Slot>,
 }
+
+impl Volume {
+    /// The `driver` of a written file.
+    pub const FILE_DRIVER: &str = "file";
+
+    /// Returns true for a node's copy of a project file that a container has written to. Its key is
+    /// the path, such as `./users.txt`, and the engine has no such volume.
+    pub fn is_written_file(&self) -> bool {
+        self.key.starts_with("./")
+    }
+}

@@ -76,6 +76,9 @@ pub struct ContainerSpec {
     /// Files of the project, configs and secrets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<FileMount>,
+    /// True if mounts and their volumes have templates to expand. Otherwise braces are literal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expands_mounts: bool,
 }
 
 /// The policy for resolving and pulling an image.

@@ -1,6 +1,6 @@
 //! Files that reach a container through the content store.
 
-use crate::ContentId;
+use crate::{ContentId, DeploymentName};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -44,6 +44,23 @@ pub struct FileMount {
     pub read_only: bool,
 }
 
+impl FileMount {
+    /// Returns the name under which a node records its copy of a project file once a container has
+    /// written to it. The `@` keeps it apart from the names of the engine's volumes.
+    pub fn copy_name(&self, deployment: &DeploymentName) -> Option<String> {
+        let path = self.source.project_path()?;
+        let version: String = self.content.as_str().chars().take(12).collect();
+        Some(format!("jaco_{deployment}_{}@{version}", path.replace('/', ":")))
+    }
+}
+
+/// The host's ids of a container's root, which differ from 0 on an engine with `userns-remap`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IdShift {
+    pub uid: u32,
+    pub gid: u32,
+}
+
 /// The origin of a mounted file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -71,6 +88,12 @@ pub struct ObjectRef {
 }
 
 impl FileSource {
+    /// Returns the path relative to the compose file, for a project file.
+    pub fn project_path(&self) -> Option<&str> {
+        let FileSource::Project(path) = self else { return None };
+        Some(path)
+    }
+
     /// The secret or config, if it is an external one.
     pub fn external(&self) -> Option<&ObjectRef> {
         match self {

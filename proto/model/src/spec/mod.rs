@@ -23,7 +23,7 @@ pub use deploy::{
     RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy,
 };
 pub use dns_provider::{DnsMethod, DnsProvider, TsigAlgorithm};
-pub use file::{FileMount, FileSource, OBJECT_MAX, ObjectKind, ObjectRef};
+pub use file::{FileMount, FileSource, IdShift, OBJECT_MAX, ObjectKind, ObjectRef};
 pub use health::{
     Healthcheck, HealthcheckTest, HttpProbe, Probe, ProbeCheck, ProbeSpec, check_limit,
     default_start_limit,

@@ -82,6 +82,16 @@ impl Mount {
         Some(source)
     }
 
+    /// Returns the target, and the source of a bind or the subpath of a volume.
+    pub fn paths_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let source = match &mut self.kind {
+            MountKind::Bind { source, .. } => Some(source),
+            MountKind::Volume { subpath, .. } => subpath.as_mut(),
+            MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => None,
+        };
+        source.into_iter().chain([&mut self.target])
+    }
+
     /// Returns the host path if this is a writable bind of a directory.
     pub fn host_folder(&self) -> Option<&str> {
         let source = self.bind_source()?;

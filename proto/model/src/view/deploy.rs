@@ -60,6 +60,9 @@ pub struct ApplyRequest {
     /// Allow a second deployment of one project to write to the data of the first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub share_data: bool,
+    /// Give up the written files that the revision replaces, instead of rejecting it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub discard_writes: bool,
 }
 
 /// Body of `POST /v1/plan`.
@@ -81,6 +84,9 @@ pub struct RollbackRequest {
     /// The revision to restore; defaults to the previous one.
     #[serde(default)]
     pub to: Option<u64>,
+    /// Give up the written files that the revision replaces, instead of rejecting it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub discard_writes: bool,
     /// Reject the request unless this is the current revision.
     #[serde(default)]
     pub expect_revision: Option<u64>,
@@ -132,6 +138,9 @@ pub struct AppliedView {
     pub restored_revision: Option<u64>,
     pub services: Vec<ServiceProgress>,
     pub warnings: Vec<Warning>,
+    /// The project paths that are copied to the nodes, such as `./nginx.conf`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uploads: Vec<String>,
     /// Duration of the request.
     pub duration_seconds: f64,
 }
@@ -295,6 +304,9 @@ pub struct PlanView {
     pub changes: Vec<ChangeView>,
     /// Volumes that would be created.
     pub volumes: Vec<String>,
+    /// The project paths that are copied to the nodes, such as `./nginx.conf`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uploads: Vec<String>,
     pub unplaced: Vec<UnplacedView>,
     pub warnings: Vec<Warning>,
     /// The sum over all services; omitted if unknown.
@@ -344,14 +356,14 @@ pub struct DiffView {
     /// The right side, such as `files`.
     pub to: String,
     pub differs: bool,
-    /// Unified diffs of the documents.
+    /// Unified diffs of the documents, then the mounted files that differ.
     pub files: Vec<DiffFile>,
 }
 
 /// The diff of one document.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiffFile {
-    /// `compose.yaml` or `jaco.yaml`.
+    /// `compose.yaml`, `jaco.yaml`, or a mounted file such as `./nginx.conf` or `secret token`.
     pub name: String,
     /// Unified diff; empty when equal.
     pub diff: String,

@@ -49,6 +49,10 @@ pub struct ProjectFiles {
     /// The mounted paths.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub paths: BTreeMap<String, PathKind>,
+    /// The real path of each mounted path that leads through a symbolic link. The project directory
+    /// is the empty path.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub links: BTreeMap<String, String>,
     /// The uploads, by names such as `./nginx.conf` and `secret db_password`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub content: BTreeMap<String, ContentId>,
@@ -63,6 +67,31 @@ pub struct ProjectFiles {
     /// The caller's credentials for the registries of the images.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub logins: Vec<super::Login>,
+}
+
+/// A file, secret or config that a revision mounts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MountedFileView {
+    /// A name such as `./nginx.conf` or `secret db_password`.
+    pub name: String,
+    /// The keyed digest of the mounted version.
+    pub content: ContentId,
+    /// For an external secret or config, the keyed digest of its newest version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newest: Option<ContentId>,
+}
+
+/// A node's copy of an uploaded file that a container has written to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WrittenFileRow {
+    pub deployment: String,
+    /// The path in the project, such as `./users.txt`.
+    pub path: String,
+    pub host: String,
+    /// The name for `volume rm`.
+    pub volume: String,
+    /// The replicas that mount this copy.
+    pub replicas: Vec<String>,
 }
 
 /// The caller's choice for data that exists before an apply.

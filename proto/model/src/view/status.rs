@@ -19,6 +19,9 @@ pub struct StatusView {
     /// `quorum_lost` or `no_leader` if this node's state may be out of date.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
+    /// Uploaded files that containers have written to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub written_files: Vec<super::WrittenFileRow>,
 }
 
 /// One deployment in `status`.
@@ -168,6 +171,9 @@ pub struct DeploymentView {
     pub compose_yaml: String,
     /// True if values that look secret were redacted.
     pub env_masked: bool,
+    /// The uploaded files, secrets and configs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<super::MountedFileView>,
     /// Client directory of the last apply.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub origin_directory: String,

@@ -39,6 +39,7 @@ pub(crate) fn apply(
             secrets: BTreeMap::new(),
         },
         documents: Documents { compose: format!("v{value}"), jaco: String::new() },
+        discard_writes: false,
         expected_revision,
         origin: Origin::default(),
         privileged: BTreeMap::new(),
