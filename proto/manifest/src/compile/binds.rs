@@ -34,7 +34,7 @@ pub(super) fn decode(cx: &mut Context, location: &Location, bind: Bind) -> Optio
         fail(cx, location, format!("{source}: cannot resolve this path; use an absolute path"));
         return None;
     }
-    let project_path = (!source.starts_with('/')).then(|| normalise(&source));
+    let project_path = project_path(&source);
     let trimmed = source.trim_end_matches('/');
     let source = if trimmed.is_empty() { "/" } else { trimmed }.to_owned();
     let kind = MountKind::Bind {
@@ -49,6 +49,11 @@ pub(super) fn decode(cx: &mut Context, location: &Location, bind: Bind) -> Optio
         creates_by_default: create_host_path.is_none(),
         ..Mount { kind, target, read_only }.into()
     })
+}
+
+/// Returns the normalised path of a relative source.
+pub(super) fn project_path(source: &str) -> Option<String> {
+    (!source.starts_with('/')).then(|| normalise(source))
 }
 
 pub(super) fn fail(cx: &mut Context, location: &Location, message: String) {

@@ -24,11 +24,16 @@ pub struct ClusterContext<'a> {
     pub current: Option<&'a DeploymentSpec>,
     /// Paths bound in place, from the newest revision that has any.
     pub bound: BTreeMap<&'a String, &'a BoundPath>,
-    /// All nodes of the cluster.
+    /// Absolute paths of the deployment's files that were ever bound in place.
+    pub bound_files: BTreeSet<String>,
+    /// The host paths that services of other deployments write to on `node`, each with a service
+    /// such as `blog/backup`.
+    pub written_by_others: BTreeMap<&'a str, String>,
+    /// All nodes of the cluster, the best one for a shared file first. Empty on the client.
     pub nodes: Vec<&'a Node>,
     /// The keys of the volumes that the deployment has or had.
     pub volumes: BTreeSet<String>,
-    /// `--rebind`: bind paths in `directory` even if the current revision binds them elsewhere.
+    /// `--rebind`: resolve paths as in a first apply from `directory`.
     pub rebinds: bool,
 }
 
@@ -40,6 +45,8 @@ impl Default for ClusterContext<'_> {
             node: None,
             current: None,
             bound: BTreeMap::new(),
+            bound_files: BTreeSet::new(),
+            written_by_others: BTreeMap::new(),
             nodes: Vec::new(),
             volumes: BTreeSet::new(),
             rebinds: false,
@@ -59,15 +66,26 @@ impl ClusterContext<'_> {
         location: &Location,
         feature: &str,
     ) -> bool {
-        if !self.has_compose_level() {
-            let (needed, version) = (level::COMPOSE, level::first_version(level::COMPOSE));
+        self.require(cx, location, feature, level::COMPOSE)
+    }
+
+    /// Like [`ClusterContext::require_level`], for a feature of the level `needed`.
+    pub(super) fn require(
+        &self,
+        cx: &mut Context,
+        location: &Location,
+        feature: &str,
+        needed: u32,
+    ) -> bool {
+        if self.level < needed {
+            let version = level::first_version(needed);
             let message = format!(
                 "{feature} needs feature level {needed}; when all members run {version}: jaco \
                  cluster feature raise"
             );
             cx.push(Problem::new(ErrorCode::VersionSkew, location.at, &location.path, message));
         }
-        self.has_compose_level()
+        self.level >= needed
     }
 
     /// Applies the defaults that depend on the feature level, so that nodes of different versions

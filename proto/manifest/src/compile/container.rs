@@ -132,6 +132,9 @@ fn platform(cx: &mut Context, item: &Item<'_>) -> Option<String> {
 fn environment(cx: &mut Context, fields: &Fields<'_>) -> BTreeMap<String, String> {
     let Some(item) = fields.get("environment") else { return BTreeMap::new() };
     let environment = item.pairs(cx);
+    for (name, value) in &environment {
+        super::templates::check_variable(cx, &item.location, name, value);
+    }
     for key in environment.keys().filter(|key| key.ends_with(' ')) {
         let message = format!("\"{key}\" is not a variable name; remove the trailing space");
         cx.fail(&item.location, Reason::Format, message);

@@ -8,7 +8,7 @@
 //! 3. Cross-check services, routes and ports.
 //!
 //! Client and server run the same code, so offline validation agrees with the server. The file
-//! system is accessed only through [`Input::path_kind`].
+//! system is accessed only through [`Input::path_kind`] and [`Input::real_path`].
 
 mod admission;
 mod binds;
@@ -30,11 +30,13 @@ mod healthcheck;
 mod interface_test;
 mod mounts;
 mod networks;
+mod path_uses;
 mod pipeline;
 mod port_checks;
 mod ports;
 mod probe;
 mod project_paths;
+mod project_pins;
 mod resolve_mounts;
 mod resolve_service;
 mod resources;
@@ -99,6 +101,9 @@ pub struct Input<'a> {
     /// Returns the kind of file at a path relative to the compose file. `None` if the client sent
     /// no file information.
     pub path_kind: Option<&'a dyn Fn(&str) -> PathKind>,
+    /// Returns the absolute path on the client, without symbolic links, of a path that is absolute
+    /// or relative to the compose file.
+    pub real_path: Option<&'a dyn Fn(&str) -> String>,
     /// Services that are disabled by their profiles.
     pub disabled: BTreeSet<String>,
     /// `admission.bind_paths` of the cluster.
@@ -123,6 +128,7 @@ impl<'a> Input<'a> {
             name: None,
             directory: None,
             path_kind: None,
+            real_path: None,
             cluster: ClusterContext::default(),
             disabled: BTreeSet::new(),
             bind_paths: DEFAULT_BIND_PATHS.map(str::to_owned).to_vec(),

@@ -3,7 +3,6 @@
 use super::admission::{ALLOW_LABEL, gated_fields};
 use super::context::{Context, Fields, Item, Location, Spanned};
 use super::dns_providers::Provider;
-use super::project_paths::ProjectPaths;
 use super::resolve_service::{self, Declarations};
 use super::route_secrets::RouteSecrets;
 use super::secrets_configs::ObjectSource;
@@ -12,8 +11,8 @@ use super::service_index::Services;
 use super::service_options::Options;
 use super::top_level::{self, TopLevel};
 use super::{
-    Input, Outcome, dependency_graph, networks, port_checks, resolve_mounts, route_checks,
-    secrets_configs, volumes,
+    Input, Outcome, dependency_graph, networks, port_checks, project_paths, resolve_mounts,
+    route_checks, secrets_configs, templates, volumes,
 };
 use crate::{Problem, Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
@@ -67,9 +66,10 @@ fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Co
     // This must precede `complete_draft`, which sets another default restart policy.
     dependency_graph::default_awaited_restart(&mut drafts);
     port_checks::share_with_daemon(cx, &mut drafts);
+    templates::expand_mounts(cx, &input.cluster, &name, &mut drafts, &volumes);
     drafts.iter_mut().for_each(|draft| complete_draft(cx, input, &name, &objects, draft));
-    super::templates::expand_volume_names(cx, &input.cluster, &name, &mut drafts, &mut volumes);
-    let paths = ProjectPaths::resolve(cx, input, &mut drafts, |key| volumes.contains_key(key));
+    templates::expand_volume_names(cx, &input.cluster, &name, &mut drafts, &mut volumes);
+    let pins = project_paths::resolve(cx, input, &mut drafts, &volumes);
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = resolve_mounts::volumes(cx, &name, volumes, &services);
@@ -85,7 +85,8 @@ fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Co
     }
     add_link_aliases(&services, &mut specs);
     check_shared_namespaces(cx, &services, &specs);
-    paths.pin(&drafts, &mut specs);
+    pins.apply(&input.cluster, &drafts, &mut specs);
+    templates::mark_mounts(cx, &input.cluster, &drafts, &volumes, &mut specs);
     dependency_graph::check_cycles(cx, &services);
     let acme = overlay.acme.or(extension.acme).unwrap_or(true);
     let mut secrets = RouteSecrets::new(&input.secrets, &input.configs);

@@ -3,20 +3,23 @@
 //! | source | result |
 //! |---|---|
 //! | a path that an earlier apply turned into a volume | that volume |
-//! | a writable directory or data file, or a path inside or above one | a bind mount, in place |
-//! | the same, if the project directory is not on a node | a volume, if the path is empty |
+//! | a path with data that a service writes, or a path inside or above one | a bind mount, in place |
+//! | the same, if the project directory is not on a node | a volume if the path is empty; a file is uploaded and kept on one node |
 //! | any other file or directory | content uploaded with the apply |
+//!
+//! A writable directory holds data. So does a writable file that is empty, has a data file's name,
+//! was bound before, or is mounted by several services.
 
-use super::admission::normalise_path;
 use super::binds::fail;
 use super::context::{Context, Location, Spanned};
 use super::mounts::MountDraft;
+use super::path_uses::{PathUse, PathUses};
+use super::project_pins::Pins;
 use super::service::Draft;
 use super::{Input, PathKind, Upload, UploadSource};
-use jaco_model::spec::{BoundPath, FileMount, FileSource, MountKind, PlacementPolicy, ServiceSpec};
-use jaco_model::{ContentId, ServiceName};
+use jaco_model::ContentId;
+use jaco_model::spec::{BoundPath, FileMount, FileSource, MountKind, VolumeSpec};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 /// Suffixes of files in which programs store data.
 const DATA_FILE_SUFFIXES: [&str; 9] =
@@ -43,184 +46,301 @@ const FILE_SUFFIXES: [&str; 17] = [
     "Caddyfile",
 ];
 
-/// The mounted paths of one project.
-pub(super) struct ProjectPaths<'a> {
-    input: &'a Input<'a>,
-    /// Node and directory where an earlier revision bound the project's data.
-    previous_binding: Option<&'a BoundPath>,
-    /// Paths that an earlier apply turned into volumes.
-    legacy: BTreeSet<String>,
-    /// Absolute paths that hold writable data.
-    writable: BTreeSet<String>,
-    /// Relative paths that are bound in place, keyed by absolute bind source.
-    bound: BTreeMap<String, String>,
+/// The treatment of one project path.
+#[derive(Clone, Debug)]
+enum Treatment {
+    InPlace,
+    /// The volume that is named after this project path.
+    Volume(String),
+    Upload,
+    /// An upload whose services run on one node and so share one copy.
+    SharedUpload,
+    /// An upload that does not show the writes of this service.
+    StaleUpload(String),
+    Rejected(String),
 }
 
-impl<'a> ProjectPaths<'a> {
-    /// Resolves every relative mount of `drafts`. `is_declared` tests for the key of a top-level
-    /// volume.
-    pub(super) fn resolve(
-        cx: &mut Context,
-        input: &'a Input<'a>,
-        drafts: &mut [Draft],
-        is_declared: impl Fn(&str) -> bool,
-    ) -> ProjectPaths<'a> {
-        let cluster = &input.cluster;
-        let before = if cluster.rebinds { BTreeMap::new() } else { cluster.bound.clone() };
-        let uploaded: BTreeSet<_> = cluster
-            .current
-            .iter()
-            .flat_map(|it| it.files())
-            .map(|it| it.source.to_string())
+/// The mounted paths of one project.
+struct ProjectPaths<'a> {
+    input: &'a Input<'a>,
+    volumes: &'a BTreeMap<String, Spanned<VolumeSpec>>,
+    /// The project directory on the node.
+    directory: Option<&'a str>,
+    uses: PathUses<'a>,
+    /// The paths that the current revision uploads.
+    uploaded: BTreeSet<&'a str>,
+    /// The paths whose writers change data, which no copy can stand in for.
+    data: BTreeSet<String>,
+}
+
+/// Resolves every relative mount of `drafts`, and returns the services that must stay on a node.
+pub(super) fn resolve<'a>(
+    cx: &mut Context,
+    input: &'a Input<'a>,
+    drafts: &mut [Draft],
+    volumes: &'a BTreeMap<String, Spanned<VolumeSpec>>,
+) -> Pins {
+    let cluster = &input.cluster;
+    // The directory of the first apply is kept, so that an apply from another checkout does not
+    // point a database at an empty directory.
+    let kept = cluster.bound.values().next().filter(|_| !cluster.rebinds);
+    let directory = kept
+        .map(|it| it.directory.as_str())
+        .or(cluster.directory.filter(|_| cluster.has_compose_level()));
+    let files = cluster.current.iter().flat_map(|spec| spec.files());
+    let uploaded = files.filter_map(|file| file.source.project_path()).collect();
+    let uses = PathUses::new(input, directory, drafts, volumes);
+    let mut paths = ProjectPaths { input, volumes, directory, uses, uploaded, data: [].into() };
+    if paths.make_relative(drafts) {
+        paths.uses = PathUses::new(input, directory, drafts, volumes);
+    }
+    let mounts = || drafts.iter().flat_map(|draft| &draft.mounts).map(|it| &it.value);
+    let written =
+        mounts().filter(|it| !it.mount.read_only).filter_map(|it| it.project_path.clone());
+    let written: BTreeSet<String> = written.collect();
+    paths.data = written.into_iter().filter(|path| paths.holds_data(path)).collect();
+
+    let node = kept.map(|it| &it.node).or(cluster.node.as_ref());
+    let mut pins = Pins::new(node.zip(directory).map(|(node, directory)| BoundPath {
+        node: node.clone(),
+        directory: directory.to_owned(),
+    }));
+    let mut treatments = BTreeMap::new();
+    for path in mounts().filter_map(|it| it.project_path.as_ref()) {
+        treatments.entry(path.clone()).or_insert_with(|| paths.treat(path, &mut pins));
+    }
+    for Draft { mounts, container, .. } in drafts {
+        mounts.retain_mut(|Spanned { value, location }| {
+            let Some(path) = value.project_path.clone() else { return true };
+            let file = paths.rewrite(cx, location, value, &path, &treatments[&path]);
+            file.map(|file| container.files.push(file)).is_none()
+        });
+    }
+    pins
+}
+
+impl ProjectPaths<'_> {
+    /// Turns `${PWD}/up` into `./up` if both are mounted and the node does not have the caller's
+    /// directory. They would be two directories otherwise. Returns true if a mount changed.
+    fn make_relative(&self, drafts: &mut [Draft]) -> bool {
+        let cluster = &self.input.cluster;
+        let is_elsewhere = self.directory.is_none() || self.directory != cluster.directory;
+        let services = cluster.current.iter().flat_map(|spec| spec.services.values());
+        let deployed: BTreeSet<_> = services
+            .flat_map(|it| &it.container.mounts)
+            .filter_map(|it| it.bind_source())
             .collect();
-        let (legacy, writable, bound) = Default::default();
-        let mut paths = ProjectPaths {
-            input,
-            previous_binding: before.values().next().copied(),
-            legacy,
-            writable,
-            bound,
-        };
-        // Classify all paths first: a writable mount affects every other mount that overlaps it.
-        for Spanned { value, .. } in drafts.iter().flat_map(|draft| &draft.mounts) {
-            let Some(path) = &value.project_path else { continue };
-            let (kind, key, was_bound) =
-                (paths.kind(path), volume_key(path), before.contains_key(path));
-            let is_file = matches!(kind, PathKind::File(_));
-            // An empty file is assumed to have been created with `touch` for a program to write to.
-            let holds_data = !is_file
-                || was_bound
-                || kind == PathKind::File(0)
-                || has_suffix(path, &DATA_FILE_SUFFIXES);
-            let is_migrated =
-                cluster.rebinds || was_bound || uploaded.contains(&format!("./{path}"));
-            if cluster.volumes.contains(&key)
-                && !(is_file || is_migrated || path.starts_with("..") || is_declared(&key))
+        let mut has_changed = false;
+        for Spanned { value, .. } in drafts.iter_mut().flat_map(|draft| &mut draft.mounts) {
+            let source = value.mount.bind_source().filter(|_| value.project_path.is_none());
+            let Some(path) = source.and_then(|it| self.uses.within_project(it)) else { continue };
+            // The client sends the kinds that its own compilation has looked up.
+            self.kind(&path);
+            let uses = self.uses.overlapping(&path);
+            if is_elsewhere
+                && source.is_some_and(|source| !deployed.contains(source))
+                && uses.iter().any(|it| it.project_path().is_some())
+                && uses.iter().any(|it| it.writes)
             {
-                paths.legacy.insert(path.clone());
-            }
-            if kind == PathKind::Other || holds_data && !value.mount.read_only {
-                paths.writable.insert(paths.absolute(path));
+                (value.project_path, has_changed) = (Some(path), true);
             }
         }
-        for Draft { mounts, container, .. } in drafts {
-            mounts.retain_mut(|spanned| {
-                let file = paths.resolve_mount(cx, &spanned.location, &mut spanned.value);
-                file.map(|file| container.files.push(file)).is_none()
-            });
+        has_changed
+    }
+
+    /// Returns true if writes to the path are known to be data before a container has run.
+    fn holds_data(&self, path: &str) -> bool {
+        let uses = self.uses.overlapping(path);
+        let (real, first) = (self.uses.real(path), uses.first().map(|it| &it.service));
+        let is_alias = |it: &PathUse| it.real == real && it.project_path() != Some(path);
+        self.is_evident_data(path)
+            || self.input.cluster.bound_files.contains(&self.uses.absolute(path))
+            || uses.iter().any(|it| Some(&it.service) != first || is_alias(it))
+    }
+
+    /// Returns true if the path alone shows that writes to it are data.
+    fn is_evident_data(&self, path: &str) -> bool {
+        // An empty file is assumed to have been created with `touch` for a program to write to.
+        !matches!(self.kind(path), PathKind::File(1..))
+            || self.input.cluster.bound.contains_key(&path.to_owned())
+            || has_suffix(path, &DATA_FILE_SUFFIXES)
+    }
+
+    fn treat(&self, path: &str, pins: &mut Pins) -> Treatment {
+        if self.is_volume(path) {
+            return Treatment::Volume(path.to_owned());
         }
-        paths
+        let uses = self.uses.overlapping(path);
+        let is_live = |it: &&PathUse| match it.project_path() {
+            Some(other) => {
+                it.writes && self.data.contains(other) || self.kind(other) == PathKind::Other
+            }
+            None => it.writes,
+        };
+        let writers: Vec<&PathUse> = uses.iter().copied().filter(is_live).collect();
+        let treatment = if writers.is_empty() && !path.contains("{{") {
+            Treatment::Upload
+        } else if let Some(treatment) = self.keep_upload(path, &uses, &writers) {
+            treatment
+        } else if self.directory.is_some() {
+            Treatment::InPlace
+        } else {
+            self.away_from_node(path, &uses, &writers)
+        };
+        match treatment {
+            Treatment::InPlace => pins.bind(path, &uses, &self.input.cluster),
+            Treatment::SharedUpload => pins.share(&uses),
+            _ => {}
+        }
+        treatment
+    }
+
+    /// Returns true if an earlier apply turned the path into a volume.
+    fn is_volume(&self, path: &str) -> bool {
+        let (cluster, key) = (&self.input.cluster, volume_key(path));
+        let is_migrated = cluster.rebinds
+            || cluster.bound.contains_key(&path.to_owned())
+            || self.uploaded.contains(path);
+        cluster.volumes.contains(&key)
+            && !matches!(self.kind(path), PathKind::File(_))
+            && !(is_migrated || path.starts_with("..") || self.volumes.contains_key(&key))
+    }
+
+    /// Keeps the copy that the current revision has with the same mounts, because binding the path
+    /// would replace containers whose manifest has not changed.
+    fn keep_upload(
+        &self,
+        path: &str,
+        uses: &[&PathUse],
+        writers: &[&PathUse],
+    ) -> Option<Treatment> {
+        let cluster = &self.input.cluster;
+        let current = cluster.current.filter(|_| !cluster.rebinds)?;
+        if !self.uploaded.contains(path) || !uses.iter().all(|it| it.is_in(current)) {
+            return None;
+        }
+        let writer = &writers.first()?.service;
+        let is_one_file = uses.iter().all(|it| it.project_path() == Some(path));
+        let is_alone = uses.iter().all(|it| it.service == *writer);
+        Some(match is_one_file {
+            true if is_alone && !self.is_evident_data(path) => Treatment::Upload,
+            true if super::project_pins::common_node(current, uses).is_some() => {
+                Treatment::SharedUpload
+            }
+            true if is_alone => return None,
+            _ => Treatment::StaleUpload(writer.to_string()),
+        })
+    }
+
+    /// Treats a path with data when no node has the project directory.
+    fn away_from_node(&self, path: &str, uses: &[&PathUse], writers: &[&PathUse]) -> Treatment {
+        let is_file = |path: &str| matches!(self.kind(path), PathKind::File(_));
+        let rejected = |why: String| {
+            Treatment::Rejected(format!(
+                "./{path} {why} but is not on a cluster node; add :ro, or run the apply on a node"
+            ))
+        };
+        let Some(writer) = writers.first().filter(|_| !path.contains("{{")) else {
+            let message = format!(
+                "./{path} differs between replicas, so it cannot be uploaded; use an absolute path, or run the apply on a node"
+            );
+            return Treatment::Rejected(message);
+        };
+        if writers.iter().all(|it| it.project_path().is_some_and(is_file)) {
+            let is_shared = writers.iter().all(|it| it.project_path() == Some(path));
+            let stale = || Treatment::StaleUpload(writer.service.to_string());
+            return if is_shared { Treatment::SharedUpload } else { stale() };
+        }
+        let is_empty = matches!(self.kind(path), PathKind::Missing | PathKind::EmptyDir);
+        if !is_empty || writers.iter().any(|it| it.project_path().is_none()) {
+            let is_own = writer.project_path() == Some(path);
+            let other = format!("overlaps a path that {} writes", writer.service);
+            return rejected(if is_own { "is writable".to_owned() } else { other });
+        }
+        // One volume serves all names of a directory, but no directory inside or above it.
+        let real = self.uses.real(path);
+        let (same, nested): (Vec<&PathUse>, Vec<&PathUse>) =
+            uses.iter().partition(|it| it.real == real);
+        let is_apart = |it: &&&PathUse| same.iter().any(|own| own.service != it.service);
+        let has_level = self.input.cluster.has_compose_level();
+        if let Some(other) = nested.iter().find(is_apart).filter(|_| has_level) {
+            return Treatment::Rejected(format!(
+                "./{path} overlaps a path of {}, and they would become two volumes; mount the same path in both services, or run the apply on a node",
+                other.service
+            ));
+        }
+        let names = same.iter().filter_map(|it| it.project_path());
+        let name = names.min_by_key(|name| (!self.is_volume(name), *name));
+        Treatment::Volume(name.unwrap_or(path).to_owned())
     }
 
     /// Rewrites one mount, or returns the uploaded file that replaces it.
-    fn resolve_mount(
-        &mut self,
+    fn rewrite(
+        &self,
         cx: &mut Context,
         location: &Location,
         draft: &mut MountDraft,
+        path: &str,
+        treatment: &Treatment,
     ) -> Option<FileMount> {
-        let path = draft.project_path.clone()?;
-        let (kind, absolute) = (self.kind(&path), self.absolute(&path));
+        let (cluster, kind) = (&self.input.cluster, self.kind(path));
         let has_file_info = self.input.path_kind.is_some();
         if has_file_info
             && kind == PathKind::Missing
-            && has_suffix(&path, &FILE_SUFFIXES)
+            && !path.contains("{{")
+            && has_suffix(path, &FILE_SUFFIXES)
             && has_suffix(&draft.mount.target, &FILE_SUFFIXES)
         {
-            fail(
-                cx,
-                location,
-                format!(
-                    "./{path} is missing, and Docker would mount an empty directory; create the \
-                     file"
-                ),
+            let message = format!(
+                "./{path} is missing, and Docker would mount an empty directory; create the file"
             );
+            fail(cx, location, message);
         }
-        let is_in_place = self.overlaps_writable(&absolute);
         if let MountKind::Bind { source, .. } = &mut draft.mount.kind {
-            source.clone_from(&absolute);
+            *source = self.uses.absolute(path);
         }
-        if self.legacy.contains(&path) {
-            to_volume(cx, location, draft, &path);
-        } else if is_in_place && self.directory().is_some() {
-            self.bound.insert(absolute, path);
-        } else if !is_in_place && has_file_info && self.input.cluster.has_compose_level() {
-            let source = FileSource::Project(path.clone());
-            cx.uploads.insert(source.to_string(), Upload::new(UploadSource::Path(path), location));
-            let (target, read_only) = (draft.mount.target.clone(), draft.mount.read_only);
-            return Some(FileMount { source, content: ContentId::new(""), target, read_only });
-        } else if matches!(kind, PathKind::Missing | PathKind::EmptyDir) {
-            to_volume(cx, location, draft, &path);
-        } else if self.input.cluster.require_level(cx, location, "mounting a project file") {
-            fail(
-                cx,
-                location,
-                format!(
-                    "./{path} is writable but is not on a cluster node; add :ro, or run the apply \
-                     on a node"
-                ),
-            );
+        match treatment {
+            Treatment::InPlace => {}
+            Treatment::Volume(name) => to_volume(cx, location, draft, name),
+            Treatment::Rejected(message) => {
+                if cluster.require_level(cx, location, "mounting a project file") {
+                    fail(cx, location, message.clone());
+                }
+            }
+            _ if has_file_info && cluster.has_compose_level() => {
+                return Some(upload(cx, location, draft, path, treatment));
+            }
+            _ if matches!(kind, PathKind::Missing | PathKind::EmptyDir) => {
+                to_volume(cx, location, draft, path);
+            }
+            _ => _ = cluster.require_level(cx, location, "mounting a project file"),
         }
         None
-    }
-
-    /// Pins services that bind project paths, and the services whose namespaces they join, to the
-    /// node that has those paths.
-    pub(super) fn pin(&self, drafts: &[Draft], specs: &mut BTreeMap<ServiceName, ServiceSpec>) {
-        let node = self.previous_binding.map(|it| &it.node).or(self.input.cluster.node.as_ref());
-        let Some((node, directory)) = node.zip(self.directory()) else { return };
-        let location = BoundPath { node: node.clone(), directory: directory.to_owned() };
-        let mut pinned = BTreeSet::new();
-        for draft in drafts {
-            let Some(spec) = specs.get_mut(&draft.name) else { continue };
-            for path in spec
-                .container
-                .mounts
-                .iter()
-                .filter_map(|mount| self.bound.get(mount.bind_source()?))
-            {
-                spec.placement.bound_paths.insert(path.clone(), location.clone());
-                pinned.extend(
-                    draft.joins.iter().map(|join| &join.value.service).chain([&draft.name]),
-                );
-            }
-        }
-        let member = self.input.cluster.nodes.iter().find(|it| it.name == *node);
-        for ServiceSpec { placement, .. } in
-            specs.values_mut().filter(|spec| pinned.contains(&spec.name))
-        {
-            // A service that the manifest places elsewhere binds the same path there, as in Swarm.
-            if placement.policy != PlacementPolicy::Global
-                && member.is_none_or(|it| placement.admits(it))
-            {
-                placement.constraints.push(location.constraint());
-            }
-        }
-    }
-
-    /// Returns true if the path equals, is inside or contains a path with writable data.
-    fn overlaps_writable(&self, absolute: &str) -> bool {
-        let below = format!("{}/", absolute.trim_end_matches('/'));
-        Path::new(absolute).ancestors().any(|it| self.writable.contains(&*it.to_string_lossy()))
-            || self.writable.range(below.clone()..).next().is_some_and(|it| it.starts_with(&below))
-    }
-
-    /// Returns the project directory on the node. The directory of the first apply is kept, so that
-    /// an apply from another checkout does not point a database at an empty directory.
-    fn directory(&self) -> Option<&'a str> {
-        let cluster = &self.input.cluster;
-        self.previous_binding
-            .map(|it| it.directory.as_str())
-            .or(cluster.directory.filter(|_| cluster.has_compose_level()))
-    }
-
-    fn absolute(&self, path: &str) -> String {
-        normalise_path(&format!("{}/{path}", self.directory().unwrap_or_default()))
     }
 
     fn kind(&self, path: &str) -> PathKind {
         self.input.path_kind.map_or(PathKind::Missing, |path_kind| path_kind(path))
     }
+}
+
+fn upload(
+    cx: &mut Context,
+    location: &Location,
+    draft: &MountDraft,
+    path: &str,
+    treatment: &Treatment,
+) -> FileMount {
+    if let Treatment::StaleUpload(writer) = treatment {
+        let message = format!(
+            "./{path} is a copy, which may lack what {writer} writes; `jaco apply --rebind` on a node mounts it in place"
+        );
+        cx.warn(location, message);
+    }
+    let source = FileSource::Project(path.to_owned());
+    let upload = Upload::new(UploadSource::Path(path.to_owned()), location);
+    cx.uploads.insert(source.to_string(), upload);
+    let (target, read_only) = (draft.mount.target.clone(), draft.mount.read_only);
+    FileMount { source, content: ContentId::new(""), target, read_only }
 }
 
 fn has_suffix(path: &str, suffixes: &[&str]) -> bool {
@@ -229,7 +349,8 @@ fn has_suffix(path: &str, suffixes: &[&str]) -> bool {
 
 fn to_volume(cx: &mut Context, location: &Location, draft: &mut MountDraft, path: &str) {
     let volume = volume_key(path);
-    cx.warn(location, format!("./{path} is replaced by the node-local volume {volume}"));
+    let written = draft.project_path.replace(path.to_owned()).unwrap_or_default();
+    cx.warn(location, format!("./{written} is replaced by the node-local volume {volume}"));
     draft.mount.kind = MountKind::Volume { volume, no_copy: false, subpath: None };
 }
 

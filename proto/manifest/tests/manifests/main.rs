@@ -7,4 +7,6 @@ mod edge_cases;
 mod golden;
 mod mutations;
 mod project_paths;
+mod shared_paths;
 mod support;
+mod templates;

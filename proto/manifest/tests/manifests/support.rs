@@ -7,6 +7,7 @@ use jaco_manifest::{
     ClusterContext, FileKind, Files, Input, LoadOptions, Loaded, MemFiles, Outcome, PathKind,
     Problem, Problems, compile, load,
 };
+use jaco_model::entity::Node;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -125,12 +126,41 @@ pub(crate) fn compile_for(
     input.overlay = loaded.overlay.as_ref();
     input.name = Some(loaded.name.name.as_str());
     input.path_kind = Some(&path_kind);
+    // `link` is a symbolic link to `up`.
+    let real_path =
+        |path: &str| loaded.compose_dir.join(path).to_str().unwrap().replace("/link", "/up");
+    input.real_path = Some(&real_path);
     input.cluster = cluster;
     input.bind_paths.push("/project".to_owned());
     // With this setting, the broken cases report each gated field.
     input.requires_label = true;
     input.disabled = loaded.disabled_services.iter().cloned().collect();
     compile(&input)
+}
+
+/// Compiles a compose document in a project that has `users.txt`, `touched` and `up/old`.
+pub(crate) fn compile_text(compose: &str, cluster: ClusterContext<'_>) -> Outcome {
+    let mut files = MemFiles::default();
+    for (path, text) in
+        [("compose.yaml", compose), ("users.txt", "a"), ("touched", ""), ("up/old", "a")]
+    {
+        files.add(format!("{PROJECT}/{path}"), text);
+    }
+    compile_for(&load_project(&files).expect("the document loads"), &files, cluster)
+}
+
+/// Builds a cluster of `nodes`, the first of which has the project.
+pub(crate) fn on_first(nodes: &[Node]) -> ClusterContext<'_> {
+    ClusterContext {
+        directory: Some(PROJECT),
+        node: Some(nodes[0].name.clone()),
+        nodes: nodes.iter().collect(),
+        ..ClusterContext::default()
+    }
+}
+
+pub(crate) fn two_nodes() -> [Node; 2] {
+    ["a", "b"].map(|name| Node::new(name.into(), name.into(), 1))
 }
 
 /// Formats all problems for a golden file.

@@ -1,0 +1,131 @@
+//! Pins the services that share a project path to the node that has it.
+
+use super::ClusterContext;
+use super::path_uses::PathUse;
+use super::service::Draft;
+use jaco_model::spec::{
+    BoundPath, Constraint, ConstraintKey, DeploymentSpec, Placement, PlacementPolicy, ServiceSpec,
+};
+use jaco_model::{NodeName, ServiceName};
+use std::collections::{BTreeMap, BTreeSet};
+
+type Specs = BTreeMap<ServiceName, ServiceSpec>;
+
+/// The services that must stay on a node.
+#[derive(Debug)]
+pub(super) struct Pins {
+    /// The node and directory of the paths that are bound in place.
+    location: Option<BoundPath>,
+    bound: BTreeMap<ServiceName, BTreeSet<String>>,
+    /// Disjoint groups of services that share the copy of an uploaded file.
+    groups: Vec<BTreeSet<ServiceName>>,
+}
+
+impl Pins {
+    pub(super) fn new(location: Option<BoundPath>) -> Pins {
+        Pins { location, bound: BTreeMap::new(), groups: Vec::new() }
+    }
+
+    /// Records that a project path is bound in place. `uses` are the mounts that overlap it.
+    pub(super) fn bind(&mut self, path: &str, uses: &[&PathUse], cluster: &ClusterContext<'_>) {
+        let current = cluster.current.filter(|_| !cluster.rebinds);
+        // A deployed service may have its own data under the same absolute path on another node.
+        let is_free = |it: &PathUse| {
+            current.filter(|spec| it.is_in(spec)).is_some_and(|spec| {
+                cluster.bound.contains_key(&path.to_owned())
+                    && spec
+                        .services
+                        .get(&it.service)
+                        .is_some_and(|it| it.placement.bound_paths.is_empty())
+            })
+        };
+        for it in uses {
+            if it.project_path().map_or_else(|| !is_free(it), |own| own == path) {
+                self.bound.entry(it.service.clone()).or_default().insert(path.to_owned());
+            }
+        }
+    }
+
+    /// Records that these mounts share the copy of an uploaded file.
+    pub(super) fn share(&mut self, uses: &[&PathUse]) {
+        let mut group: BTreeSet<_> = uses.iter().map(|it| it.service.clone()).collect();
+        let joined: Vec<_> = self.groups.extract_if(.., |it| !it.is_disjoint(&group)).collect();
+        group.extend(joined.into_iter().flatten());
+        self.groups.push(group);
+    }
+
+    /// Adds the constraints, also to the services whose namespaces the pinned ones join.
+    pub(super) fn apply(&self, cluster: &ClusterContext<'_>, drafts: &[Draft], specs: &mut Specs) {
+        if let Some(location) = &self.location {
+            for (name, paths) in &self.bound {
+                let Some(spec) = specs.get_mut(name) else { continue };
+                let paths = paths.iter().map(|path| (path.clone(), location.clone()));
+                spec.placement.bound_paths.extend(paths);
+            }
+            pin(&self.bound.keys().cloned().collect(), &location.node, cluster, drafts, specs);
+        }
+        for group in &self.groups {
+            if let Some(node) = choose_node(group, cluster, specs) {
+                let is_free = |name: &&ServiceName| {
+                    specs.get(*name).is_some_and(|it| pinned_to(&it.placement).is_none())
+                };
+                let free = group.iter().filter(is_free).cloned().collect();
+                pin(&free, node, cluster, drafts, specs);
+            }
+        }
+    }
+}
+
+/// Returns the node to which a revision pins all of these mounts' services.
+pub(super) fn common_node<'a>(spec: &'a DeploymentSpec, uses: &[&PathUse]) -> Option<&'a str> {
+    let mut nodes = uses.iter().map(|it| pinned_to(&spec.services.get(&it.service)?.placement));
+    let first = nodes.next()??;
+    nodes.all(|node| node == Some(first)).then_some(first)
+}
+
+fn pinned_to(placement: &Placement) -> Option<&str> {
+    let is_pin = |it: &&Constraint| it.equal && it.key == ConstraintKey::Hostname;
+    placement.constraints.iter().find(is_pin).map(|it| it.value.as_str())
+}
+
+/// Returns the node of the current revision if it admits all services, else the first one that does.
+fn choose_node<'a>(
+    group: &BTreeSet<ServiceName>,
+    cluster: &ClusterContext<'a>,
+    specs: &Specs,
+) -> Option<&'a NodeName> {
+    let deployed = group.iter().filter_map(|name| cluster.current?.services.get(name));
+    let before = deployed.filter_map(|service| pinned_to(&service.placement)).next();
+    let services = || group.iter().filter_map(|name| specs.get(name));
+    let nodes = cluster.nodes.iter().copied();
+    let admitted = nodes.filter(|node| services().all(|it| it.placement.admits(node)));
+    admitted.map(|node| &node.name).min_by_key(|name| Some(name.as_str()) != before)
+}
+
+fn pin(
+    services: &BTreeSet<ServiceName>,
+    node: &NodeName,
+    cluster: &ClusterContext<'_>,
+    drafts: &[Draft],
+    specs: &mut Specs,
+) {
+    let own =
+        drafts.iter().filter(|it| services.contains(&it.name) && specs.contains_key(&it.name));
+    let pinned: BTreeSet<_> = own
+        .flat_map(|it| it.joins.iter().map(|join| &join.value.service).chain([&it.name]))
+        .collect();
+    let member = cluster.nodes.iter().find(|it| it.name == *node);
+    for ServiceSpec { placement, .. } in specs.values_mut().filter(|it| pinned.contains(&it.name)) {
+        // A service that the manifest places elsewhere binds the same path there, as in Swarm.
+        if placement.policy != PlacementPolicy::Global
+            && member.is_none_or(|it| placement.admits(it))
+        {
+            let value = node.to_string();
+            placement.constraints.push(Constraint {
+                key: ConstraintKey::Hostname,
+                equal: true,
+                value,
+            });
+        }
+    }
+}
