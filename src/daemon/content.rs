@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;
 use jaco_model::command::Command;
-use jaco_model::spec::FileMount;
+use jaco_model::spec::{FileMount, IdShift};
 use jaco_model::{DeploymentName, Fault, NodeId};
 use jaco_runtime::DriverHandle;
 use jaco_state::State;
@@ -17,6 +17,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
+
+/// The time for which the removal of a container waits for the report of its written files.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// This node's content store and the image store built on it.
 #[derive(Clone, Debug)]
@@ -79,7 +82,15 @@ impl jaco_runtime::Content for Content {
         &'a self,
         deployment: &'a DeploymentName,
         file: &'a FileMount,
+        shift: IdShift,
     ) -> BoxFuture<'a, Result<PathBuf, Fault>> {
-        Box::pin(async { Ok(self.store.unpack(deployment, file).await?) })
+        Box::pin(async move { Ok(self.store.unpack(deployment, file, shift).await?) })
+    }
+
+    fn report_writes(&self) -> BoxFuture<'_, ()> {
+        // A node without a leader must still get rid of its containers.
+        Box::pin(async {
+            _ = tokio::time::timeout(REPORT_TIMEOUT, self.store.report_writes()).await
+        })
     }
 }

@@ -4,6 +4,7 @@
 
 use crate::disk::{entries, make_private_directory};
 use glob::{MatchOptions, Pattern};
+use jaco_model::spec::IdShift;
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Read};
@@ -137,6 +138,12 @@ impl Attributes {
         header
     }
 
+    /// Returns the host's ids of the owner.
+    pub(crate) fn shifted(self, shift: IdShift) -> Attributes {
+        let (uid, gid) = (self.uid.saturating_add(shift.uid), self.gid.saturating_add(shift.gid));
+        Attributes { uid, gid, ..self }
+    }
+
     /// Syncs a file and sets its mode and owner. The owner comes last, because the daemon has
     /// `CAP_CHOWN` but may not change files that it does not own.
     pub(crate) fn apply(self, path: &Path) -> io::Result<()> {
@@ -157,8 +164,23 @@ impl Attributes {
     }
 }
 
+/// Returns the BLAKE3 of some bytes, in hex.
+pub(crate) fn digest(bytes: impl Read) -> io::Result<String> {
+    let mut hasher = blake3::Hasher::new();
+    for chunk in crate::chunks(bytes) {
+        hasher.update(&chunk?);
+    }
+    Ok(hasher.finalize().to_string())
+}
+
+/// Returns the [`digest`] of the file in the archive of a single file.
+pub(crate) fn digest_of_file(archive: impl Read) -> io::Result<String> {
+    let mut archive = tar::Archive::new(archive);
+    digest(archive.entries()?.next().ok_or(io::ErrorKind::UnexpectedEof)??)
+}
+
 /// Unpacks an archive as `target`, which does not exist yet.
-pub(crate) fn unpack(archive: impl Read, target: &Path) -> io::Result<()> {
+pub(crate) fn unpack(archive: impl Read, target: &Path, shift: IdShift) -> io::Result<()> {
     let mut made: BTreeMap<PathBuf, (EntryType, Attributes)> = BTreeMap::new();
     for entry in tar::Archive::new(archive).entries()? {
         let mut entry = entry?;
@@ -199,7 +221,22 @@ pub(crate) fn unpack(archive: impl Read, target: &Path) -> io::Result<()> {
         );
     }
     // Children first, while their directory is still ours.
-    made.iter().rev().try_for_each(|(path, (_, attributes))| attributes.apply(path))
+    made.iter().rev().try_for_each(|(path, (_, attributes))| attributes.shifted(shift).apply(path))
+}
+
+/// Shifts the owners of a tree that was unpacked without a shift.
+pub(crate) fn shift_owners(path: &Path, shift: IdShift) -> io::Result<()> {
+    let found = path.symlink_metadata()?;
+    if found.uid() >= shift.uid {
+        return Ok(());
+    }
+    if found.is_dir() {
+        // The daemon may list only a directory that it owns.
+        lchown(path, Some(rustix::process::geteuid().as_raw()), None)?;
+        entries(path)?.iter().try_for_each(|child| shift_owners(child, shift))?;
+    }
+    let owner = Attributes { uid: found.uid(), gid: found.gid(), mode: 0 }.shifted(shift);
+    lchown(path, Some(owner.uid), Some(owner.gid))
 }
 
 /// Removes an unpacked tree. Each directory is first made the daemon's own again.
@@ -259,10 +296,23 @@ mod tests {
             blake3::hash(&archive).to_string(),
             "d7e49c3247d65437cee1843d5a5e45cfca2e6ef2889b4dcbc5a5e2c51a50d983"
         );
-        as_daemon(|| unpack(archive.as_slice(), &copy).unwrap());
+        as_daemon(|| unpack(archive.as_slice(), &copy, IdShift::default()).unwrap());
         assert!(packed("copy") == archive);
         as_daemon(|| remove(&copy).unwrap());
         assert!(!copy.try_exists().unwrap());
+    }
+
+    #[test]
+    fn owners_are_shifted_once() {
+        let (root, shift) = (project(), IdShift { uid: 100_000, gid: 200_000 });
+        let archive = pack(root.path(), Path::new("site"), &Excludes::default()).unwrap();
+        as_daemon(|| unpack(archive.as_slice(), &root.path().join("copy"), shift).unwrap());
+        for tree in ["copy", "site"].map(|it| root.path().join(it)) {
+            as_daemon(|| shift_owners(&tree, shift).unwrap());
+            for found in [&tree, &tree.join("own/a.txt")].map(|it| it.metadata().unwrap()) {
+                assert_eq!((found.uid(), found.gid()), (100_070, 200_071));
+            }
+        }
     }
 
     #[test]
@@ -292,7 +342,12 @@ mod tests {
         builder.append_link(&mut header(EntryType::Symlink), "mount/up", "..").unwrap();
         builder.append_data(&mut header(EntryType::Regular), "mount/up/out", io::empty()).unwrap();
         assert!(
-            unpack(builder.into_inner().unwrap().as_slice(), &root.path().join("copy")).is_err()
+            unpack(
+                builder.into_inner().unwrap().as_slice(),
+                &root.path().join("copy"),
+                IdShift::default()
+            )
+            .is_err()
         );
         assert!(!root.path().join("out").try_exists().unwrap());
     }

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod archive;
+mod bound_files;
 mod disk;
 mod error;
 mod keyring;
@@ -18,6 +19,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod writes;
 
 pub use archive::{Excludes, pack};
 pub use error::Error;

@@ -4,8 +4,9 @@ use crate::archive::{self, Attributes};
 use crate::disk::{Disk, entries, make_private_directory};
 use crate::error::{Result, blocking};
 use crate::store::Store;
-use jaco_model::DeploymentName;
-use jaco_model::spec::{FileMount, FileSource, ObjectKind};
+use crate::writes;
+use jaco_model::spec::{FileMount, FileSource, IdShift, ObjectKind};
+use jaco_model::{DeploymentName, level};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
@@ -17,19 +18,36 @@ const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 impl Store {
     /// Fetches and unpacks a file unless it is there, and returns the path to bind.
-    pub async fn unpack(&self, deployment: &DeploymentName, file: &FileMount) -> Result<PathBuf> {
-        let path = self.mount_path(deployment, file);
+    pub async fn unpack(
+        &self,
+        deployment: &DeploymentName,
+        file: &FileMount,
+        shift: IdShift,
+    ) -> Result<PathBuf> {
+        let (path, state) = (self.mount_path(deployment, file), self.state());
+        let copy = file.copy_name(deployment).zip(self.cluster.me());
+        if copy.and_then(|key| state.volumes.get(&key)).is_some_and(|it| it.removing) {
+            // Writes that the user has given up must not reach a new container.
+            self.report_writes().await?;
+        }
         if !path.try_exists()? {
             self.fetch(&file.content).await?;
         }
         let _alone = self.unpacking.lock().await;
-        let file = file.clone();
-        self.on_disk(move |disk| unpack(disk, &file, &path).map(|()| path)).await
+        let (deployment, file) = (deployment.clone(), file.clone());
+        self.on_disk(move |disk| {
+            if unpack(disk, &file, &path, shift)? {
+                writes::add_origin(disk, &deployment, &file, &path)?;
+            }
+            Ok(path)
+        })
+        .await
     }
 
-    /// Removes the files that no instance of this node mounts. One that a service may have written to
-    /// stays as long as its deployment names it.
+    /// Removes the files that no instance of this node mounts. A written file stays until the user
+    /// gives it up; below [`level::WRITTEN_FILES`], as long as its deployment names it.
     pub async fn remove_unused_mounts(&self) -> Result<()> {
+        let reported = self.report_writes().await;
         let _alone = self.unpacking.lock().await;
         let Some(me) = self.cluster.me() else { return Ok(()) };
         let state = self.state();
@@ -48,22 +66,27 @@ impl Store {
         }
         let roots =
             [false, true].map(|is_secret| mount_root(&self.data_dir, &self.run_dir, is_secret));
-        let changed_files = self.data_dir.join("changed-files");
+        let (data_dir, keeps_writes) =
+            (self.data_dir.clone(), state.feature_level() >= level::WRITTEN_FILES);
         blocking(move || {
             for root in roots.iter().filter(|root| check_private(root).is_ok()) {
-                entries(root)?
-                    .difference(&used)
-                    .try_for_each(|path| discard(path, &changed_files))?;
+                for path in unpacked(root)?.difference(&used) {
+                    let is_kept = keeps_writes && writes::origin_path(path).is_file();
+                    if !(is_kept && writes::is_written(path)?) {
+                        discard(path, &data_dir)?;
+                    }
+                }
                 // This fails while something is in it.
                 let _ = fs::remove_dir(root);
             }
             Ok(())
         })
         .await
+        .and(reported)
     }
 
     /// The path of a file. Containers are made with it, so it stays the same in later versions.
-    fn mount_path(&self, deployment: &DeploymentName, file: &FileMount) -> PathBuf {
+    pub(crate) fn mount_path(&self, deployment: &DeploymentName, file: &FileMount) -> PathBuf {
         let (is_secret, attributes) = match &file.source {
             FileSource::Object(it) => {
                 (it.kind == ObjectKind::Secret, format!("{}:{}:{}", it.uid, it.gid, it.mode))
@@ -79,33 +102,34 @@ impl Store {
 pub fn wipe(data_dir: &Path, run_dir: &Path) -> io::Result<()> {
     for root in [true, false].map(|is_secret| mount_root(data_dir, run_dir, is_secret)) {
         if check_private(&root).is_ok() {
-            entries(&root)?
-                .iter()
-                .try_for_each(|path| discard(path, &data_dir.join("changed-files")))?;
+            unpacked(&root)?.iter().try_for_each(|path| discard(path, data_dir))?;
             fs::remove_dir(root)?;
         }
     }
-    ["content", "keys/seal.key"]
+    ["content", "keys/seal.key", crate::bound_files::FILE]
         .into_iter()
         .try_for_each(|name| archive::remove(&data_dir.join(name)))
 }
 
-/// Removes an unpacked file, or moves it to `changed_files` if a service has written to it.
-fn discard(path: &Path, changed_files: &Path) -> io::Result<()> {
-    let found = path.symlink_metadata()?;
-    // Unpacking leaves a whole second as the time; a write does not.
-    if !found.is_file()
-        || found.mtime_nsec() == 0
-        || path.extension().is_some()
-        || !path.starts_with(changed_files.with_file_name("mounts"))
-    {
-        return archive::remove(path);
+/// Returns the entries of a mount root, without the origins of those that are there.
+fn unpacked(root: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    let all = entries(root)?;
+    let origins = all.iter().map(|path| writes::origin_path(path)).collect();
+    Ok(all.difference(&origins).cloned().collect())
+}
+
+/// Removes an unpacked file, or moves it to `changed-files` if a service has written to it.
+pub(crate) fn discard(path: &Path, data_dir: &Path) -> io::Result<()> {
+    let may_be_written = path.extension().is_none() && path.starts_with(data_dir.join("mounts"));
+    if may_be_written && writes::is_written(path)? {
+        let changed_files = data_dir.join("changed-files");
+        let kept = changed_files
+            .join(path.file_name().unwrap_or_default())
+            .with_extension(path.symlink_metadata()?.mtime().to_string());
+        tracing::warn!(path = %kept.display(), "a service has changed a mounted file; its version is kept");
+        make_private_directory(&changed_files).and_then(|()| fs::rename(path, kept))?;
     }
-    let kept = changed_files
-        .join(path.file_name().unwrap_or_default())
-        .with_extension(found.mtime().to_string());
-    tracing::warn!(path = %kept.display(), "a service has changed a mounted file; its version is kept");
-    make_private_directory(changed_files).and_then(|()| fs::rename(path, kept))
+    archive::remove(path).and_then(|()| archive::remove(&writes::origin_path(path)))
 }
 
 fn mount_root(data_dir: &Path, run_dir: &Path, is_secret: bool) -> PathBuf {
@@ -122,23 +146,28 @@ fn short_hash(text: &str) -> String {
     blake3::hash(text.as_bytes()).to_hex()[..32].to_owned()
 }
 
-fn unpack(disk: &Disk, file: &FileMount, path: &Path) -> Result<()> {
+/// Returns false if the file was there already.
+fn unpack(disk: &Disk, file: &FileMount, path: &Path, shift: IdShift) -> Result<bool> {
     let root = path.parent().unwrap_or(path);
     make_private_directory(root)?;
     check_private(root)?;
     if path.try_exists()? {
-        return Ok(());
+        archive::shift_owners(path, shift)?;
+        return Ok(false);
     }
     let (partial, mut content) = (path.with_added_extension("new"), disk.reader(&file.content)?);
-    archive::remove(&partial)?;
+    archive::remove(&partial).and_then(|()| archive::remove(&writes::origin_path(path)))?;
     match &file.source {
-        FileSource::Project(_) => archive::unpack(content, &partial)?,
+        FileSource::Project(_) => archive::unpack(content, &partial, shift)?,
         FileSource::Object(it) => {
             io::copy(&mut content, &mut File::create_new(&partial)?)?;
-            Attributes { uid: it.uid, gid: it.gid, mode: it.mode }.apply(&partial)?;
+            Attributes { uid: it.uid, gid: it.gid, mode: it.mode }
+                .shifted(shift)
+                .apply(&partial)?;
         }
     }
-    Ok(fs::rename(partial, path)?)
+    fs::rename(partial, path)?;
+    Ok(true)
 }
 
 /// Rejects a directory that other users can enter, because any user can create one in /dev/shm.

@@ -34,6 +34,7 @@ impl Store {
             self.repeat("copies", same_assignments, || self.keep_copies()),
             self.repeat("garbage", |a, b| a.keyrings.ptr_eq(&b.keyrings), || self.clean()),
             self.repeat("mounts", none_ended, || self.remove_unused_mounts()),
+            self.watch_writes(),
         );
     }
 

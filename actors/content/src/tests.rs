@@ -258,8 +258,9 @@ async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
         target: "/c".into(),
         read_only: false,
     };
-    store.unpack(&"reader".into(), &file).await.unwrap();
-    std::fs::write(store.unpack(&"writer".into(), &file).await.unwrap(), "new").unwrap();
+    store.unpack(&"reader".into(), &file, Default::default()).await.unwrap();
+    std::fs::write(store.unpack(&"writer".into(), &file, Default::default()).await.unwrap(), "new")
+        .unwrap();
     store.remove_unused_mounts().await.unwrap();
     let texts = |name| {
         entries(&root.join(name))
@@ -269,4 +270,41 @@ async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
             .collect::<String>()
     };
     assert_eq!([texts("a/mounts"), texts("a/changed-files")], ["", "new"]);
+}
+
+#[tokio::test]
+async fn a_written_file_is_reported_and_kept_until_it_is_given_up() {
+    let world = World::new(&["a"]);
+    world.change(|state| {
+        Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::NEWEST;
+    });
+    let (store, root) = (world.store("a"), world.root.path());
+    std::fs::write(root.join("users"), "old").unwrap();
+    let archive = crate::pack(root, "users".as_ref(), &Default::default()).unwrap();
+    let content = world.upload("a", &archive).await;
+    let source = FileSource::Project("users".into());
+    let file = FileMount { source, content, target: "/u".into(), read_only: false };
+    // No instance mounts the file, so the first cleanup must be over before it is unpacked.
+    store.remove_unused_mounts().await.unwrap();
+    let unpack = async || store.unpack(&"shop".into(), &file, Default::default()).await.unwrap();
+    let written = async || {
+        store.report_writes().await.unwrap();
+        store.state().written_files().map(|it| it.key.clone()).collect::<String>()
+    };
+    let path = unpack().await;
+    std::fs::write(&path, "old").unwrap();
+    assert_eq!(written().await, "", "the content is the same");
+
+    // `cp -p` leaves a whole second as the time.
+    std::fs::write(&path, "new").unwrap();
+    std::fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(written().await, "./users");
+    store.remove_unused_mounts().await.unwrap();
+    assert_eq!(std::fs::read_to_string(unpack().await).unwrap(), "new");
+
+    let name = file.copy_name(&"shop".into()).unwrap();
+    world.apply(Command::RemoveVolume { name, node: None }).unwrap();
+    assert_eq!(std::fs::read_to_string(unpack().await).unwrap(), "old");
+    assert!(store.state().volumes.is_empty());
+    assert_eq!(entries(&root.join("a/changed-files")).unwrap().len(), 1);
 }

@@ -21,13 +21,15 @@ const YES: [u8; 1] = [1];
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Request {
+pub(crate) enum Request {
     /// Replies yes if the peer has all of the content.
     Has(ContentId),
     /// Makes the peer fetch one batch of the content. Replies yes once it has all of it.
     Keep(ContentId),
     /// Replies with one piece of a sealed file.
     Read { area: Area, id: ContentId, offset: usize },
+    /// Replies once the peer has reported the files that its containers have written to.
+    ReportWrites,
 }
 
 impl Store {
@@ -36,6 +38,7 @@ impl Store {
         match serde_json::from_slice(request).map_err(io::Error::other)? {
             Request::Has(id) => Ok(vec![self.has(&id).await?.into()]),
             Request::Keep(id) => Ok(vec![self.fetch_some(&id, BATCH).await?.into()]),
+            Request::ReportWrites => self.report_writes().await.map(|()| Vec::new()),
             Request::Read { area, id, offset } => {
                 self.on_disk(move |disk| {
                     let sealed = disk.read_sealed(area, &id)?;
@@ -201,7 +204,7 @@ impl Store {
         self.on_disk(move |disk| Ok(disk.touch(Area::Indexes, &id) && disk.is_complete(&id))).await
     }
 
-    async fn call_peer(&self, node: &NodeId, request: &Request) -> Result<Vec<u8>> {
+    pub(crate) async fn call_peer(&self, node: &NodeId, request: &Request) -> Result<Vec<u8>> {
         let limit = if matches!(request, Request::Keep(_)) { KEEP_TIMEOUT } else { CALL_TIMEOUT };
         let request = serde_json::to_vec(request).map_err(io::Error::other)?;
         self.cluster.call(node, request, limit).await.map_err(Error::Cluster)

@@ -1,5 +1,6 @@
 //! Containers: list, inspect, create, start, stop, remove.
 
+use crate::confinement::Confinement;
 use crate::create::{CreateRequest, ImageDefaults, create_request, whole_seconds};
 use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
@@ -14,6 +15,7 @@ use bollard::query_parameters::{
 use futures_util::stream::{StreamExt as _, TryStreamExt as _};
 use jaco_kit::Clock;
 use jaco_model::Millis;
+use jaco_model::spec::IdShift;
 use jaco_runtime_core::{ContainerFacts, ContainerPlan, EngineFault, Label, inherit_search};
 use std::time::Duration;
 
@@ -84,18 +86,7 @@ impl Engine {
         let rejected = |reason: String| EngineFault { op: "create", reason, retry: false };
         let mut request = create_request(plan, self.api(), &image)
             .map_err(|error| rejected(error.to_string()))?;
-        if let Some(text) = &plan.resolv_conf {
-            let of_host = tokio::fs::read_to_string("/etc/resolv.conf").await.unwrap_or_default();
-            let file = files.write(&request.name, &inherit_search(text, &of_host)).await;
-            let file = file.map_err(|reason| EngineFault { retry: true, ..rejected(reason) })?;
-            let service = plan.spec.services.get(&plan.service);
-            let read_only = service.is_some_and(|it| it.container.read_only);
-            request.bind(file, "/etc/resolv.conf", read_only);
-        }
-        for file in plan.spec.services.get(&plan.service).map_or(&[][..], |it| &it.container.files)
-        {
-            request.bind(files.unpack(&plan.spec.name, file).await?, &file.target, file.read_only);
-        }
+        self.bind_files(&mut request, plan, files).await?;
         let (id, warnings) = match self.post_create(&request).await {
             Ok(created) => created,
             Err(error) if status(&error) == Some(409) => {
@@ -116,6 +107,47 @@ impl Engine {
             tracing::info!(instance = %plan.instance, warning, "the engine ignored a container setting");
         }
         Ok((id, request.anonymous_volumes))
+    }
+
+    /// Writes a container's `resolv.conf`, unpacks its files, and adds them to its request.
+    async fn bind_files(
+        &self,
+        request: &mut CreateRequest,
+        plan: &ContainerPlan,
+        files: &Files,
+    ) -> Result<(), EngineFault> {
+        let Some(spec) = plan.spec.services.get(&plan.service).map(|it| &it.container) else {
+            return Ok(());
+        };
+        let Confinement { has_selinux, shift } = self.confinement().await?;
+        let shift = if spec.security.userns_host { IdShift::default() } else { shift };
+        if let Some(text) = &plan.resolv_conf {
+            let of_host = tokio::fs::read_to_string("/etc/resolv.conf").await.unwrap_or_default();
+            let file = files.write(&request.name, &inherit_search(text, &of_host)).await;
+            let file = file.map_err(|reason| EngineFault { op: "create", reason, retry: true })?;
+            if shift != IdShift::default() {
+                // Without this the container can still read the file, but its root cannot edit it.
+                let _ = std::os::unix::fs::chown(&file, Some(shift.uid), Some(shift.gid));
+            }
+            request.bind(file, "/etc/resolv.conf", spec.read_only, has_selinux);
+        }
+        for file in &spec.files {
+            let source = files.unpack(&plan.spec.name, file, shift).await?;
+            request.bind(source, &file.target, file.read_only, has_selinux);
+        }
+        Ok(())
+    }
+
+    /// Returns the host's ids of a container's root.
+    pub(crate) async fn id_shift(&self, container: &str) -> Result<IdShift, EngineFault> {
+        let shift = self.confinement().await?.shift;
+        if shift == IdShift::default() {
+            return Ok(shift);
+        }
+        let found = self.query_client().inspect_container(container, None).await;
+        let host = found.map_err(|error| fault("start", &error))?.host_config;
+        let is_host = host.and_then(|it| it.userns_mode).is_some_and(|mode| mode == "host");
+        Ok(if is_host { IdShift::default() } else { shift })
     }
 
     /// Starts a container. Does nothing if it is already running.
@@ -176,6 +208,10 @@ impl Engine {
         let options = RemoveContainerOptionsBuilder::new().v(true).build();
         let removed = self.command_client().remove_container(container, Some(options)).await;
         ignore_not_found("remove", removed)?;
+        // The scheduler must see a write during the stop before it places the next instance.
+        if let Some(content) = &files.content {
+            content.report_writes().await;
+        }
         files.remove(&stop_deadline_file(container)).await;
         if let Some(name) = name {
             files.remove(name).await;

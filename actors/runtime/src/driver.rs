@@ -219,7 +219,8 @@ impl Inner {
         files: &[(DeploymentName, FileMount)],
     ) -> Result<(), EngineFault> {
         for (deployment, file) in files {
-            self.files.unpack(deployment, file).await?;
+            let shift = self.engine("start")?.id_shift(container).await?;
+            self.files.unpack(deployment, file, shift).await?;
         }
         self.engine("start")?.start(container, &self.files).await
     }

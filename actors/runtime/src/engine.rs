@@ -1,5 +1,6 @@
 //! The connection to the engine: API version negotiation, request timeouts and host facts.
 
+use crate::confinement::Confinement;
 use crate::error::{Error, error_message, fault};
 use crate::inspect::parse_rfc3339_ms;
 use bollard::models::LocalNodeState;
@@ -11,6 +12,7 @@ use jaco_runtime_core::{EngineFacts, EngineFault, Label};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for the response headers of a cheap request.
@@ -58,6 +60,8 @@ impl FromStr for ApiVersion {
 pub struct Engine {
     docker: Docker,
     api: ApiVersion,
+    /// It changes only with a restart of the engine, which ends this connection.
+    confinement: Arc<tokio::sync::OnceCell<Confinement>>,
 }
 
 impl Engine {
@@ -88,7 +92,7 @@ impl Engine {
             return Err(Error::Api { version, oldest, newest });
         };
         let docker = docker.with_request_modifier(move |request| with_version(request, api));
-        Ok(Engine { docker, api })
+        Ok(Engine { docker, api, confinement: Arc::default() })
     }
 
     /// The API version in use.
@@ -99,6 +103,14 @@ impl Engine {
     /// Queries the engine's version and the capabilities of its host.
     pub async fn facts(&self) -> Result<EngineFacts, EngineFault> {
         self.facts_and_time().await.map(|(facts, _)| facts)
+    }
+
+    pub(crate) async fn confinement(&self) -> Result<Confinement, EngineFault> {
+        let query = async || {
+            let info = self.query_client().info().await.map_err(|error| fault("info", &error))?;
+            Ok(Confinement::of(&info))
+        };
+        self.confinement.get_or_try_init(query).await.copied()
     }
 
     /// Returns true if live-restore is off and can be turned on. In Swarm mode the engine does not

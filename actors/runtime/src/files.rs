@@ -3,7 +3,7 @@
 
 use crate::saved_logs::SavedLogs;
 use futures_util::future::BoxFuture;
-use jaco_model::spec::FileMount;
+use jaco_model::spec::{FileMount, IdShift};
 use jaco_model::{DeploymentName, Fault};
 use jaco_runtime_core::EngineFault;
 use std::os::unix::fs::PermissionsExt;
@@ -17,7 +17,11 @@ pub trait Content: std::fmt::Debug + Send + Sync {
         &'a self,
         deployment: &'a DeploymentName,
         file: &'a FileMount,
+        shift: IdShift,
     ) -> BoxFuture<'a, Result<PathBuf, Fault>>;
+
+    /// Records the files that containers have written to. A failure is retried in the background.
+    fn report_writes(&self) -> BoxFuture<'_, ()>;
 }
 
 /// Per-container files, and shared files from the content store.
@@ -34,6 +38,7 @@ impl Files {
         &self,
         deployment: &DeploymentName,
         file: &FileMount,
+        shift: IdShift,
     ) -> Result<String, EngineFault> {
         let failed = |reason: &str| EngineFault {
             op: "mount",
@@ -41,8 +46,10 @@ impl Files {
             retry: true,
         };
         let content = self.content.as_ref().ok_or_else(|| failed("there is no content store"))?;
-        let path =
-            content.unpack(deployment, file).await.map_err(|fault| failed(&fault.message))?;
+        let path = content
+            .unpack(deployment, file, shift)
+            .await
+            .map_err(|fault| failed(&fault.message))?;
         Ok(path.display().to_string())
     }
 

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod confinement;
 mod connections;
 mod container;
 mod create;

@@ -92,7 +92,8 @@ pub(crate) fn unreported_volumes(
 }
 
 fn removing(state: &State, node: &NodeId) -> BTreeMap<String, VolumeReport> {
-    let here = state.removals_on(node);
+    // The content store removes written files.
+    let here = state.removals_on(node).filter(|volume| !volume.is_written_file());
     let report = |volume: &std::sync::Arc<jaco_model::entity::Volume>| VolumeReport {
         name: volume.name.clone(),
         deployment: volume.deployment.clone(),

@@ -68,7 +68,7 @@ impl Task {
             let strict = cx.bridge_config.has_firewall;
             found.push(cx.resources.ensure_network(&plan, cx.attached, strict, cx.ops));
         }
-        for (_, plan) in plan::volumes(cluster, &self.instance, spec, container) {
+        for (_, plan) in plan::volumes(cluster, cx.state, &self.instance, spec, &self.service) {
             found.push(cx.resources.ensure_volume(&plan, cx.ops));
         }
         found

@@ -52,7 +52,11 @@ pub(crate) fn container(
             && !service.has_explicit_start_first(),
         service: instance.service.clone(),
         labels: container_labels(cluster, state, instance, spec),
-        mounts: planned_mounts(instance, &record.spec, spec),
+        mounts: planned_mounts(
+            instance,
+            &record.spec,
+            &state.task(instance, service).with_mounts(),
+        ),
         endpoints,
         network_of: shared.network,
         ipc_of: shared.ipc,
@@ -101,14 +105,16 @@ pub(crate) fn networks(
 /// The named volumes of an instance with their compose keys.
 pub(crate) fn volumes(
     cluster: &ClusterId,
+    state: &State,
     instance: &Instance,
     spec: &DeploymentSpec,
-    container: &ContainerSpec,
+    service: &ServiceSpec,
 ) -> Vec<(String, VolumePlan)> {
     let mut plans = BTreeMap::new();
-    for mount in &container.mounts {
+    for mount in &service.container.mounts {
         let MountKind::Volume { volume: key, .. } = &mount.kind else { continue };
         let wanted = spec.volumes.get(key).cloned().unwrap_or_default();
+        let wanted = state.task(instance, service).volume(&wanted).into_owned();
         let mut labels = wanted.labels.clone();
         labels.extend(own_labels(cluster, &instance.deployment, Label::Volume, key));
         let plan = VolumePlan {

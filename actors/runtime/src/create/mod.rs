@@ -62,8 +62,18 @@ pub struct CreateRequest {
 }
 
 impl CreateRequest {
-    /// Binds a file or directory that the daemon has written.
-    pub fn bind(&mut self, source: String, target: &str, read_only: bool) {
+    /// Binds a file or directory that the daemon has written. With `relabels`, the engine gives it
+    /// the SELinux label that all containers share.
+    pub fn bind(&mut self, source: String, target: &str, read_only: bool, relabels: bool) {
+        let host = self.body.host_config.get_or_insert_default();
+        // Only the short form can relabel, and it cannot express a path with a colon.
+        if relabels && !source.contains(':') && !target.contains(':') {
+            let access = if read_only { "ro" } else { "rw" };
+            return host
+                .binds
+                .get_or_insert_default()
+                .push(format!("{source}:{target}:{access},z"));
+        }
         let mount = Mount {
             typ: Some(MountType::BIND),
             source: Some(source),
@@ -71,7 +81,6 @@ impl CreateRequest {
             read_only: Some(read_only),
             ..Mount::default()
         };
-        let host = self.body.host_config.get_or_insert_default();
         host.mounts.get_or_insert_default().push(mount);
     }
 }

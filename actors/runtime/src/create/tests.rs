@@ -34,6 +34,22 @@ fn net_raw_is_dropped_unless_requested() {
 }
 
 #[test]
+fn the_daemons_files_are_relabelled_on_an_selinux_engine() {
+    let host = |relabels| {
+        let plan = plan(ContainerSpec::default());
+        let mut request =
+            create_request(&plan, ApiVersion::OLDEST, &ImageDefaults::default()).unwrap();
+        request.bind("/run/jaco/s".to_owned(), "/run/secrets/s", true, relabels);
+        request.bind("/var/lib/jaco/r".to_owned(), "/etc/resolv.conf", false, relabels);
+        let host = request.body.host_config.unwrap();
+        (host.binds.unwrap_or_default(), host.mounts.unwrap_or_default().len())
+    };
+    let binds = ["/run/jaco/s:/run/secrets/s:ro,z", "/var/lib/jaco/r:/etc/resolv.conf:rw,z"];
+    assert_eq!(host(true), (texts(&binds), 0));
+    assert_eq!(host(false), (Vec::new(), 2));
+}
+
+#[test]
 fn requests_match_their_goldens() {
     for minor in [41, 44, 49] {
         check(&format!("full-v1.{minor}"), &full(minor), minor);
