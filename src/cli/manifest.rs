@@ -93,10 +93,13 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
         routes_from_labels: flags.routes_from_labels,
     };
     let mut loaded = jaco_manifest::load(&options, &OsFiles)?;
-    let (outcome, Contents { secrets, configs, paths }) = compile_with_contents(&loaded, rules)?;
+    let (outcome, Contents { secrets, configs, paths, links }) =
+        compile_with_contents(&loaded, rules)?;
     let documents = DocumentsRequest {
-        project: (rules.level >= level::COMPOSE)
-            .then(|| project(&loaded, &outcome, paths.into_inner())),
+        project: (rules.level >= level::COMPOSE).then(|| ProjectFiles {
+            links: if rules.accepts_links { links.into_inner() } else { BTreeMap::new() },
+            ..project(&loaded, &outcome, paths.into_inner())
+        }),
         name: loaded.name.name.to_string(),
         compose: jaco_manifest::emit(&loaded.compose),
         jaco: loaded.overlay.as_ref().map(jaco_manifest::emit).unwrap_or_default(),
@@ -143,6 +146,8 @@ struct Contents {
     configs: BTreeMap<String, String>,
     /// The relative paths that the compiler looked up.
     paths: RefCell<BTreeMap<String, PathKind>>,
+    /// The real path of each path that the compiler looked up and that leads through a link.
+    links: RefCell<BTreeMap<String, String>>,
 }
 
 /// Compiles, reads the secrets and configs that routes refer to, and compiles again with them.
@@ -215,11 +220,21 @@ fn compile(loaded: &Loaded, rules: &Rules, contents: &Contents) -> Outcome {
             .entry(path.to_owned())
             .or_insert_with(|| path_kind(&loaded.compose_dir.join(path)))
     };
+    let resolve = |path: &str| {
+        let written =
+            jaco_model::name::normalise_path(&loaded.compose_dir.join(path).to_string_lossy());
+        let real = jaco_api::real_path(Path::new(&written)).display().to_string();
+        if real != written {
+            contents.links.borrow_mut().insert(path.to_owned(), real.clone());
+        }
+        real
+    };
     let name = loaded.name.name.to_string();
     let mut outcome = jaco_manifest::compile(&Input {
         overlay: loaded.overlay.as_ref(),
         name: Some(&name),
         path_kind: Some(&look),
+        real_path: Some(&resolve),
         disabled: loaded.disabled_services.iter().cloned().collect(),
         cluster: ClusterContext {
             level: rules.level,
@@ -277,19 +292,14 @@ pub(crate) fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checke
     Ok(checked)
 }
 
-/// Prints notices about privileged services, writable file copies and shared networks.
+/// Prints notices about privileged services and shared networks.
 fn print_access_notices(globals: &Globals, outcome: &Outcome) {
     let privileged =
         outcome.privileged.iter().map(|(name, fields)| format!("{name}: {}", fields.join(", ")));
     let networks =
         outcome.spec.iter().flat_map(|spec| spec.cluster_networks()).map(|scope| scope.network);
-    let writable = outcome.spec.iter().flat_map(|spec| spec.files()).filter(|file| !file.read_only);
     for (title, items) in [
         ("Privileged", privileged.collect::<Vec<_>>()),
-        (
-            "Mounted as copies, so writes stay on one node until the file changes (:ro forbids them, an absolute path keeps them)",
-            writable.map(|file| file.source.to_string()).collect(),
-        ),
         ("Networks shared with other deployments", networks.collect()),
     ] {
         if !items.is_empty() {
@@ -303,6 +313,8 @@ pub(crate) struct Rules {
     bind_paths: Vec<String>,
     requires_label: bool,
     level: u32,
+    /// False for a daemon that would reject [`ProjectFiles::links`] as an unknown field.
+    accepts_links: bool,
 }
 
 impl Default for Rules {
@@ -311,6 +323,7 @@ impl Default for Rules {
             bind_paths: jaco_manifest::DEFAULT_BIND_PATHS.map(str::to_owned).to_vec(),
             requires_label: false,
             level: level::NEWEST,
+            accepts_links: true,
         }
     }
 }
@@ -324,6 +337,10 @@ impl Rules {
             Ok(view) if view.initialized => Rules {
                 bind_paths: view.free_bind_paths,
                 requires_label: view.requires_label,
+                accepts_links: view
+                    .features
+                    .as_ref()
+                    .is_some_and(|it| it.newest >= level::WRITTEN_FILES),
                 level: view.features.map_or(1, |it| it.level),
             },
             // A verb that needs the daemon reports its absence itself.

@@ -7,8 +7,8 @@ use super::{Failure, docker_credentials};
 use jaco_content::Excludes;
 use jaco_manifest::node::Node;
 use jaco_manifest::{Loaded, Problem, Reason, UploadSource};
-use jaco_model::ContentId;
 use jaco_model::view::{ContentRequest, ContentView, DocumentsRequest, VolumeChoice};
+use jaco_model::{ContentId, ErrorCode, Fault};
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -39,12 +39,7 @@ pub(crate) fn project(
     project.images = Docker { client, host: None }.images(&images);
     project.logins = docker_credentials::find(client, &images);
     for (name, upload) in &checked.outcome.uploads {
-        let bytes = match &upload.source {
-            UploadSource::Object(source) => read_object(&checked.loaded, source),
-            UploadSource::Path(path) => {
-                pack(&checked.loaded, path).map_err(|error| error.to_string())
-            }
-        };
+        let bytes = read(checked, &upload.source);
         match bytes {
             Ok(bytes) => {
                 _ = project.content.insert(name.clone(), content(client, bytes.as_slice())?)
@@ -61,6 +56,42 @@ pub(crate) fn project(
         }
     }
     if faults.is_empty() { Ok(documents) } else { Err(Failure::manifest(faults)) }
+}
+
+/// Uploads the project path that the daemon has rejected a request for lacking. Only the daemon has
+/// the state that decides on some uploads. Returns `failure` if it has another cause.
+pub(crate) fn missing_path(
+    client: &Client,
+    checked: &Checked,
+    documents: &mut DocumentsRequest,
+    failure: Failure,
+) -> Result<(), Failure> {
+    let message = failure.fault().map(|fault| fault.message.as_str());
+    let name = message.and_then(|it| it.strip_suffix(" was not sent with the documents"));
+    let Some((name, project)) = name.zip(documents.project.as_mut()) else { return Err(failure) };
+    // Each path is uploaded at most once, which bounds the retries.
+    let source = source_of(checked, name).filter(|_| !project.content.contains_key(name));
+    let Some(source) = source else { return Err(failure) };
+    let bytes = read(checked, &source)
+        .map_err(|reason| Fault::new(ErrorCode::ValidationFailed, format!("{name}: {reason}")))?;
+    project.content.insert(name.to_owned(), content(client, bytes.as_slice())?);
+    Ok(())
+}
+
+/// Returns the origin of a name such as `./nginx.conf` or `secret token`, if the manifest has it.
+pub(crate) fn source_of(checked: &Checked, name: &str) -> Option<UploadSource> {
+    let mounted = &checked.documents.project.as_ref()?.paths;
+    let path = name.strip_prefix("./").filter(|path| mounted.contains_key(*path));
+    let upload = || checked.outcome.uploads.get(name).map(|upload| upload.source.clone());
+    path.map(|path| UploadSource::Path(path.to_owned())).or_else(upload)
+}
+
+/// Returns the bytes to upload. The error is a message for the user.
+pub(crate) fn read(checked: &Checked, source: &UploadSource) -> Result<Vec<u8>, String> {
+    match source {
+        UploadSource::Object(source) => read_object(&checked.loaded, source),
+        UploadSource::Path(path) => pack(&checked.loaded, path).map_err(|error| error.to_string()),
+    }
 }
 
 /// Archives a project path, honouring the `exclude` patterns.

@@ -51,7 +51,7 @@ impl Admission {
 }
 
 /// Resolves symlinks in the longest prefix of `path` that exists.
-fn resolved(path: &Path) -> PathBuf {
+pub fn resolved(path: &Path) -> PathBuf {
     let real = |above: &Path| {
         Some(std::fs::canonicalize(above).ok()?.join(path.strip_prefix(above).ok()?))
     };

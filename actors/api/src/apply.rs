@@ -6,7 +6,7 @@ use crate::deployments::applied;
 use crate::pins::Pins;
 use crate::request::{RequestContext, parse_body};
 use crate::response::{ApiError, ApiResult};
-use crate::{Membership, existing_data, project};
+use crate::{Membership, existing_data, files, project};
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data};
 use jaco_manifest::node::{FileId, Node};
@@ -33,9 +33,11 @@ pub(crate) async fn apply(
     let wanted: ApplyRequest = parse_body(&bytes)?;
     let started = api.backend.now();
     api.require_majority().await?;
-    let Prepared { state, mut command, pins, mut warnings, writers } =
+    let Prepared { state, mut command, pins, mut warnings, bound_files, writers } =
         prepare(&api, wanted.documents, wanted.resolve_image).await?;
     warnings.extend(writers.admit(wanted.share_data)?);
+    command.discard_writes = wanted.discard_writes && state.feature_level() >= level::WRITTEN_FILES;
+    warnings.extend(files::warnings(&state, &command.spec, command.discard_writes));
     if wanted.no_rollback {
         command.spec.services.values_mut().for_each(pause_on_failure);
     }
@@ -57,6 +59,9 @@ pub(crate) async fn apply(
             .expected_revision
             .get_or_insert(state.current(&deployment).map_or(Revision(0), |it| it.number));
     }
+    if !bound_files.is_empty() {
+        api.backend.content()?.add_bound_files(deployment.clone(), bound_files).await?;
+    }
     let reply = api.propose(&request, Command::Apply(Box::new(command))).await?;
     Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, warnings, started)?))
 }
@@ -66,6 +71,8 @@ struct Prepared {
     state: Arc<State>,
     command: ApplyDeployment,
     pins: Pins,
+    /// The files that are bound in place for the first time.
+    bound_files: BTreeSet<String>,
     warnings: Vec<Warning>,
     writers: Writers,
 }
@@ -77,6 +84,8 @@ async fn prepare(
     resolve: ResolveImage,
 ) -> ApiResult<Prepared> {
     let project = documents.project.clone().unwrap_or_default();
+    let name = DeploymentName::new(&documents.name);
+    files::collect_writes(api, Some(&name)).await;
     // A stale state could pin a secret from before its rotation, so read consistently. Without a
     // leader, use the local state so that `plan` still works.
     let me = match api.backend.membership().borrow().clone() {
@@ -87,11 +96,18 @@ async fn prepare(
     let is_local = project.directory.starts_with('/') && project.host_id == jaco_kit::host_id();
     let home =
         me.filter(|_| is_local).and_then(|(node, _)| state.nodes.get(&node)).map(AsRef::as_ref);
-    let site = project::site(&state, &DeploymentName::new(&documents.name), &project, home);
+    let bound_before = match home {
+        Some(_) => api.backend.content()?.bound_files(&name).await?,
+        None => BTreeSet::new(),
+    };
+    let site = project::site(&state, &name, &project, home, bound_before.clone());
     let Accepted { mut spec, privileged, mut warnings, built } =
         compile(api, &documents, site.clone())?;
     project::pin_files(&state, &mut spec, &project)?;
     warnings.extend(project::warnings(&state, &spec, &site));
+    warnings.extend(project::gone_paths(api, &spec, &site, &project).await);
+    let mut bound_files = project::bound_files(&spec, &project);
+    bound_files.retain(|path| home.is_some() && !bound_before.contains(path));
     warnings.extend(existing_data::apply_to_spec(api, &state, &mut spec, &project, home).await?);
     let writers = Writers::find(api, &state, &spec, &project.directory).await?;
     let pins =
@@ -111,10 +127,11 @@ async fn prepare(
         images: pins.by_service(),
         expected_revision: None,
         origin: Origin::default(),
+        discard_writes: false,
         privileged,
     };
     warnings.extend(jaco_state::budget_warnings(&state, &command.spec, api.backend.now()));
-    Ok(Prepared { state, command, pins, warnings, writers })
+    Ok(Prepared { state, command, pins, bound_files, warnings, writers })
 }
 
 /// Warns about services that see their clients under a private address, which defeats their IP
@@ -155,10 +172,15 @@ fn pause_on_failure(service: &mut ServiceSpec) {
 /// `POST /v1/plan`
 pub(crate) async fn plan(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
     let wanted: PlanRequest = parse_body(&bytes)?;
-    let Prepared { state, command, warnings, writers, .. } =
+    let Prepared { state, mut command, mut warnings, writers, .. } =
         prepare(&api, wanted.documents, wanted.resolve_image).await?;
     let without = wanted.without_nodes.into_iter().map(NodeName::new).collect();
+    // A plan warns about written files and goes on, so that the change can be previewed.
+    warnings.extend(files::warnings(&state, &command.spec, false));
+    command.discard_writes = true;
+    let uploads = files::uploads(&command.spec);
     let mut view = api.backend.plan(&state, command, without)?;
+    view.uploads = uploads;
     view.warnings.extend(warnings);
     writers.annotate(&mut view);
     Ok(HttpResponse::Ok().json(view))
@@ -193,9 +215,12 @@ fn compile(
         .project
         .as_ref()
         .map(|it| |path: &str| it.paths.get(path).copied().unwrap_or(PathKind::Missing));
+    let project = documents.project.as_ref().filter(|it| it.directory.starts_with('/'));
+    let real_path = project.map(|it| |path: &str| project::real_path(it, path));
     let outcome = jaco_manifest::compile(&Input {
         cluster: site,
         path_kind: look.as_ref().map(|look| look as _),
+        real_path: real_path.as_ref().map(|real_path| real_path as _),
         overlay: overlay.as_ref(),
         name: Some(&documents.name),
         bind_paths: admission.bind_paths.clone(),

@@ -270,6 +270,7 @@ mod tests {
             spec,
             documents: Default::default(),
             images: BTreeMap::new(),
+            discard_writes: false,
             expected_revision: None,
             origin: Default::default(),
             privileged: BTreeMap::new(),

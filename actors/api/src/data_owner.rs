@@ -163,7 +163,8 @@ fn slots(spec: &DeploymentSpec, service: &ServiceSpec, node: &Node) -> Vec<Slot>
         return vec![Slot::Node(node.name.clone())];
     };
     let mut volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
-    let limit = if volumes.any(|it| it.per_replica) { SLOTS_MAX } else { 1 };
+    let differs = service.container.expands_mounts || volumes.any(|it| it.per_replica);
+    let limit = if differs { SLOTS_MAX } else { 1 };
     (0..replicas.min(limit)).map(Slot::Index).collect()
 }
 

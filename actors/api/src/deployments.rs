@@ -74,6 +74,7 @@ pub(crate) async fn inspect(
         jaco_yaml,
         compose_yaml,
         env_masked,
+        files: crate::files::mounted(&state, &record.spec),
         origin_directory: deployment.origin.directory.clone(),
         origin_user: deployment.origin.user.clone(),
         origin_repository: deployment.origin.repository.clone(),
@@ -101,10 +102,13 @@ pub(crate) async fn rollback(
     let started = api.backend.now();
     let state = api.state()?;
     let deployment = find_deployment(&state, &name)?;
+    crate::files::collect_writes(&api, Some(&deployment)).await;
     let command = Command::Rollback(Rollback {
         deployment: deployment.clone(),
         to: params.to.map(Revision),
         cause: None,
+        discard_writes: params.discard_writes
+            && state.feature_level() >= jaco_model::level::WRITTEN_FILES,
         expected_revision: params.expect_revision.map(Revision),
     });
     let reply = api.propose(&request, command).await?;
@@ -195,6 +199,10 @@ pub(crate) fn applied(
         rollback: None,
         restored_revision: restored.map(|revision| revision.0),
         services: Vec::new(),
+        uploads: state
+            .revision(deployment, revision)
+            .map(|it| crate::files::uploads(&it.spec))
+            .unwrap_or_default(),
         warnings,
         duration_seconds: elapsed_ms as f64 / 1_000.0,
     })

@@ -26,6 +26,7 @@ mod data_owner;
 mod deployments;
 mod dns_provider;
 mod existing_data;
+mod files;
 mod hangup;
 mod health;
 mod images;
@@ -58,7 +59,7 @@ mod volumes;
 mod wait;
 mod why;
 
-pub use admission::Admission;
+pub use admission::{Admission, resolved as real_path};
 pub use backend::{
     Backend, BoxFuture, Inventory, InventoryRequest, LogQuery, LogStream, Membership,
     PeerReachability, Requester,

@@ -61,6 +61,7 @@ pub(crate) async fn remove(
     let node = find_node(&state, &name)?.id.clone();
     let leaving = if params.force { Leaving::Force } else { Leaving::Drain };
     if !params.force {
+        crate::files::collect_writes(&api, None).await;
         // The node may hold the only copy of some content.
         api.backend.content()?.evacuate(&node).await?;
     }
@@ -97,6 +98,7 @@ pub(crate) async fn drain(
 ) -> ApiResult<HttpResponse> {
     let params: DrainNodeRequest = parse_body(&bytes)?;
     let drain = if params.force { Drain::Stop } else { Drain::Move };
+    crate::files::collect_writes(&api, None).await;
     manage(&api, &name, &request, NodeAction::Drain { drain }).await
 }
 

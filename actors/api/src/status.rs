@@ -66,6 +66,7 @@ fn status_view(state: Arc<State>, target: Option<&Target>, all: bool, api: &Api)
         deployments: deployments.map(|deployment| deployment_row(state, deployment)).collect(),
         replicas: replicas::rows(state, target, all),
         routes: ingress_routes::rows(state, of.as_ref()),
+        written_files: crate::files::written(state, of.as_ref()),
         certs: certificates::rows(state, of.as_ref(), &api.certificate_cache, api.backend.now()),
         warnings: stale.into_iter().collect(),
     }

@@ -18,6 +18,7 @@ pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
     let volumes = state.volumes.values().map(|volume| {
         let users = state.instances_on(&volume.node).filter(|i| mounts(&state, i, &volume.key));
         let users = users.filter(|instance| instance.deployment == volume.deployment);
+        let users = users.map(AsRef::as_ref).chain(state.users_of_file(volume));
         VolumeView {
             name: volume.name.clone(),
             deployment: volume.deployment.to_string(),

@@ -72,9 +72,12 @@ pub(crate) struct Apply {
     /// create new volumes instead of reusing those of docker compose
     #[argh(switch)]
     new_volumes: bool,
-    /// mount the writable directories of this checkout; their data is not moved
+    /// resolve mounted paths anew, in this checkout; their data is not moved
     #[argh(switch)]
     rebind: bool,
+    /// replace mounted files that containers have written to
+    #[argh(switch)]
+    discard_writes: bool,
 }
 
 pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
@@ -100,13 +103,14 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         resolve_image: resolve_image(&verb.resolve_image)?,
         no_rollback: verb.no_rollback,
         share_data: false,
+        discard_writes: verb.discard_writes,
     };
     let (applied, headline) = send(globals, &client, &checked, request)?;
     finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
 }
 
-/// Sends the request, uploading each image that the daemon lacks, and prints the daemon's warnings.
-/// Returns the response and a summary line.
+/// Sends the request, uploading each path and image that the daemon lacks, and prints the daemon's
+/// warnings. Returns the response and a summary line.
 pub(crate) fn send(
     globals: &Globals,
     client: &Client,
@@ -120,6 +124,10 @@ pub(crate) fn send(
         };
         if !request.share_data && confirm_sharing(globals, &failure)? {
             request.share_data = true;
+            continue;
+        }
+        if missing_image(&failure).is_none() {
+            upload::missing_path(client, checked, &mut request.documents, failure)?;
             continue;
         }
         let Some((name, project)) = missing_image(&failure).zip(request.documents.project.as_mut())
@@ -136,6 +144,9 @@ pub(crate) fn send(
         project.content.insert(image.id.clone(), Docker { client, host: None }.upload(&image.id)?);
     };
     warn_from_server(globals, &checked.outcome.problems, &applied.warnings);
+    if applied.changed && !applied.uploads.is_empty() {
+        notice(globals, &format!("Mounted as copies: {}", applied.uploads.join(", ")));
+    }
     let headline = match applied.changed {
         true => format!("Applied revision: {}", applied.revision),
         false => "No changes".to_owned(),

@@ -1,13 +1,14 @@
 //! `jaco diff`: compares local files with the current revision, or two revisions.
 
 use crate::cli::client::{Call, Client, escape};
-use crate::cli::manifest::{InputFlags, load_valid};
-use crate::cli::output::show;
+use crate::cli::manifest::{Checked, InputFlags, load_valid};
+use crate::cli::output::{notice, show};
 use crate::cli::unified_diff::unified_diff;
 use crate::cli::verbs::plan::EXIT_CHECK_FAILED;
-use crate::cli::{Failure, Globals, Outcome};
+use crate::cli::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{DeploymentView, DiffFile, DiffView};
+use jaco_manifest::{ObjectSource, UploadSource};
+use jaco_model::view::{DeploymentView, DiffFile, DiffView, MountedFileView};
 
 /// compare the files with the current revision, or two revisions
 #[derive(Clone, Debug, FromArgs, ArgsInfo)]
@@ -54,6 +55,7 @@ struct Side {
     label: String,
     compose: String,
     jaco: String,
+    files: Vec<MountedFileView>,
 }
 
 pub(crate) fn run(globals: &Globals, verb: Diff) -> Outcome {
@@ -100,6 +102,7 @@ fn revision(client: &Client, text: &str, reveal: bool) -> Result<Side, Failure> 
         label: view.applied_revision.to_string(),
         compose: view.compose_yaml,
         jaco: view.jaco_yaml,
+        files: view.files,
     })
 }
 
@@ -125,6 +128,7 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
             label: "0".to_owned(),
             compose: String::new(),
             jaco: String::new(),
+            files: Vec::new(),
         },
         Err(failure) => return Err(failure),
     };
@@ -135,10 +139,41 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
     let to = Side {
         deployment: name,
         label: "files".to_owned(),
+        files: local_versions(globals, client, &checked, &from.files)?,
         compose: jaco_manifest::emit(&checked.loaded.compose),
         jaco: checked.documents.jaco,
     };
     Ok((from, to))
+}
+
+/// Returns the versions of the deployed files that an apply would mount.
+fn local_versions(
+    globals: &Globals,
+    client: &Client,
+    checked: &Checked,
+    deployed: &[MountedFileView],
+) -> Result<Vec<MountedFileView>, Failure> {
+    let mut files = Vec::new();
+    for file in deployed {
+        let Some(source) = upload::source_of(checked, &file.name) else {
+            let newest = file.newest.clone();
+            files.extend(newest.map(|content| MountedFileView { content, ..file.clone() }));
+            continue;
+        };
+        let content = match upload::read(checked, &source) {
+            // Digests are keyed, so only the daemon can compute one.
+            Ok(bytes) => upload::content(client, bytes.as_slice())?,
+            Err(reason) => {
+                notice(globals, &format!("warning: {} is not compared: {reason}", file.name));
+                // A pipeline may compare the files without having the secrets in its environment.
+                let is_variable =
+                    matches!(source, UploadSource::Object(ObjectSource::Environment(_)));
+                if is_variable { file.content.clone() } else { "".into() }
+            }
+        };
+        files.push(MountedFileView { content, ..file.clone() });
+    }
+    Ok(files)
 }
 
 fn is_unknown(failure: &Failure) -> bool {
@@ -148,7 +183,7 @@ fn is_unknown(failure: &Failure) -> bool {
 
 fn compare(from: &Side, to: &Side) -> DiffView {
     let pairs = [("compose.yaml", &from.compose, &to.compose), ("jaco.yaml", &from.jaco, &to.jaco)];
-    let files: Vec<DiffFile> = pairs
+    let mut files: Vec<DiffFile> = pairs
         .into_iter()
         .map(|(name, old, new)| DiffFile {
             name: name.to_owned(),
@@ -158,6 +193,16 @@ fn compare(from: &Side, to: &Side) -> DiffView {
             ),
         })
         .collect();
+    // A file that only one side mounts shows in the documents. Content may be secret or binary.
+    let is_changed = |old: &&MountedFileView| {
+        to.files.iter().any(|new| new.name == old.name && new.content != old.content)
+    };
+    files.extend(from.files.iter().filter(is_changed).map(|MountedFileView { name, .. }| {
+        DiffFile {
+            name: name.clone(),
+            diff: format!("{name} differs between {} and {}\n", from.label, to.label),
+        }
+    }));
     DiffView {
         deployment: to.deployment.clone(),
         from: from.label.clone(),

@@ -103,12 +103,19 @@ fn request_plan(
 ) -> Result<PlanView, Failure> {
     let checked = load_valid(globals, flags)?;
     let client = Client::new(globals)?;
-    let request = PlanRequest {
+    let mut request = PlanRequest {
         documents: upload::project(&client, &checked, volumes)?,
         without_nodes,
         resolve_image: resolve_image(resolve)?,
     };
-    let plan: PlanView = client.call(&Call::post("/v1/plan", &request))?;
+    let plan: PlanView = loop {
+        match client.call(&Call::post("/v1/plan", &request)) {
+            Ok(plan) => break plan,
+            Err(failure) => {
+                upload::missing_path(&client, &checked, &mut request.documents, failure)?
+            }
+        }
+    };
     warn_from_server(globals, &checked.outcome.problems, &plan.warnings);
     Ok(plan)
 }
@@ -134,6 +141,9 @@ fn text(plan: &PlanView) -> String {
     }
     for volume in &plan.volumes {
         text.push_str(&format!("+ volume {volume}\n"));
+    }
+    for path in &plan.uploads {
+        text.push_str(&format!("^ upload {path} (mounted as a copy)\n"));
     }
     for replica in &plan.unplaced {
         text.push_str(&format!("! {} cannot be placed\n", replica.replica));

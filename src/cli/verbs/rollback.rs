@@ -27,6 +27,9 @@ pub(crate) struct Rollback {
     /// time to wait; 0 waits forever (default: 10m)
     #[argh(option, default = "String::from(\"10m\")")]
     timeout: String,
+    /// replace mounted files that containers have written to
+    #[argh(switch)]
+    discard_writes: bool,
 }
 
 pub(crate) fn run(globals: &Globals, verb: &Rollback) -> Outcome {
@@ -36,7 +39,8 @@ pub(crate) fn run(globals: &Globals, verb: &Rollback) -> Outcome {
         return preview(globals, &client, verb);
     }
     let path = format!("/v1/deployments/{}/rollback", escape(&verb.deployment));
-    let request = RollbackRequest { to: verb.to, expect_revision: None };
+    let request =
+        RollbackRequest { to: verb.to, expect_revision: None, discard_writes: verb.discard_writes };
     let applied: AppliedView = client.call(&Call::post(path, &request))?;
     let restored = applied.restored_revision.unwrap_or_default();
     let headline =

@@ -5,7 +5,9 @@ use crate::cli::output::{Table, notice, print, short_id, show, state, yaml};
 use crate::cli::stream::for_each_item;
 use crate::cli::{Format, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{CertificateView, DeploymentRow, ReplicaRow, StatusView, Warning};
+use jaco_model::view::{
+    CertificateView, DeploymentRow, ReplicaRow, StatusView, Warning, WrittenFileRow,
+};
 use std::collections::BTreeMap;
 
 /// show the status of deployments, replicas, routes and certificates
@@ -97,6 +99,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
         true => String::new(),
         false => format!("\nCerts:\n{}", certs(globals, &view.certs).fit(width)),
     };
+    let files = written_files(&view.written_files);
     let mut failures: String =
         view.deployments.iter().map(|row| failed_revision::text(&row.failure)).collect();
     if !failures.is_empty() {
@@ -104,7 +107,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     }
     let (stale, problems) = (stale_text(&view.warnings), problems(&view.deployments));
     format!(
-        "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{problems}{failures}",
+        "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{files}{problems}{failures}",
         deployments.fit(width),
         replicas.fit(width),
         routes.fit(width)
@@ -128,6 +131,19 @@ fn problems(rows: &[DeploymentRow]) -> String {
     };
     let lines: String = rows.iter().filter_map(line).collect();
     if lines.is_empty() { lines } else { format!("\nReasons:\n{lines}") }
+}
+
+/// Lists the files that keep replicas on their nodes.
+fn written_files(rows: &[WrittenFileRow]) -> String {
+    let line = |WrittenFileRow { deployment, path, host, volume, replicas }: &WrittenFileRow| {
+        let consequence = match replicas.is_empty() {
+            true => format!("no replica mounts it; `jaco volume rm {volume}` gives it up"),
+            false => format!("keeps {} there", replicas.join(", ")),
+        };
+        format!("{deployment}: {path} on {host}: {consequence}\n")
+    };
+    let title = if rows.is_empty() { "" } else { "\nWritten files:\n" };
+    title.to_owned() + &rows.iter().map(line).collect::<String>()
 }
 
 fn certs(globals: &Globals, rows: &[CertificateView]) -> Table {

@@ -1,0 +1,162 @@
+//! Mounted files: writes, shared paths, templates, `diff`, and an engine with `userns-remap`.
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::{Cluster, Run, Stack, import_stock_images, with_cluster};
+use jaco_lab::until;
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[test]
+fn no_write_to_a_mounted_path_is_lost() -> Result<()> {
+    with_cluster("files", 2, 2, |c| {
+        import_stock_images(c)?;
+        let c = &*c;
+        let parts = [
+            a_written_file_is_data,
+            a_path_is_one_under_all_its_names,
+            replicas_get_their_own_directories,
+            owners_are_shifted_on_a_remapped_engine,
+        ];
+        parts.into_iter().try_for_each(|part| part(c))
+    })
+}
+
+fn a_written_file_is_data(c: &Cluster) -> Result<()> {
+    let app = shell(json!({ "volumes": ["./users.txt:/users"], "secrets": ["token"] }));
+    let compose =
+        json!({ "services": { "app": app }, "secrets": { "token": { "file": "token" } } });
+    let stack = Stack::new("written", compose)?;
+    let (node, path, users) = (c.node(0), stack.path(), stack.dir().join("users.txt"));
+    fs::write(&users, "one")?;
+    fs::write(stack.dir().join("token"), "hush")?;
+    ensure!(node.ok(&["plan", &path])?["uploads"] == json!(["./users.txt"]));
+    node.ok(&["apply", &path])?;
+    node.jaco(&["diff", &path, "--exit-code"])?.exits(0)?;
+    fs::write(stack.dir().join("token"), "other-value")?;
+    let diff = node.jaco(&["diff", &path, "--exit-code"])?.exits(5)?.stdout;
+    ensure!(diff.contains("secret token differs") && !diff.contains("other-value"), "{diff}");
+
+    // Entrypoints touch their configuration, which must not pin them.
+    run(c, "written/app", "echo -n one >/users")?;
+    let first = c.node(find(c, "written/app")?.0).name();
+    node.ok(&["node", "drain", first])?;
+    node.ok(&["node", "uncordon", first])?;
+    let home = find(c, "written/app")?.0;
+    run(c, "written/app", "echo -n two >/users")?;
+    let refusal = c.node(1 - home).fails(1, &["node", "drain", c.node(home).name()])?;
+    ensure!(refusal.to_string().contains("./users.txt"), "{refusal}");
+    ensure!(node.jaco(&["status"])?.stdout.contains("./users.txt on"));
+
+    node.ok(&["delete", "written", "--yes"])?;
+    node.ok(&["apply", &path])?;
+    ensure!(run(c, "written/app", "cat /users")? == "two");
+
+    fs::write(&users, "three")?;
+    node.jaco(&["diff", &path, "--exit-code"])?.exits(5)?;
+    ensure!(node.ok(&["plan", &path])?["warnings"].to_string().contains("would lose"));
+    ensure!(node.fails(1, &["apply", &path])?["code"] == "in_use");
+    node.ok(&["apply", &path, "--discard-writes"])?;
+    ensure!(run(c, "written/app", "cat /users; echo -n four >/users")? == "three");
+    ensure!(node.fails(1, &["rollback", "written"])?["code"] == "in_use");
+    node.ok(&["delete", "written", "--volumes", "--yes"])?;
+    until("the written files to go", TIMEOUT, || {
+        Ok((!node.ok(&["volume", "ls"])?.to_string().contains("users.txt")).then_some(()))
+    })
+}
+
+fn a_path_is_one_under_all_its_names(c: &Cluster) -> Result<()> {
+    let stack = Stack::new("names", json!({}))?;
+    let (node, path, dir) = (c.node(1), stack.path(), stack.dir());
+    let writer = [&format!("{path}/up:/up"), "./users.txt:/users", "./own.json:/own"];
+    let compose = json!({ "services": {
+        "writer": shell(json!({ "volumes": writer })),
+        "reader": shell(json!({ "volumes": ["./link:/up:ro", "./users.txt:/users:ro"] })),
+    }});
+    stack.write(compose.clone())?;
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
+    fs::create_dir(dir.join("up"))?;
+    symlink("up", dir.join("link"))?;
+    fs::write(dir.join("users.txt"), "old")?;
+    fs::write(dir.join("own.json"), "")?;
+    node.ok(&["apply", &path])?;
+    run(c, "names/writer", "echo -n a >/up/new; echo -n b >/users; echo -n c >/own")?;
+    ensure!(run(c, "names/reader", "cat /up/new /users")? == "ab");
+
+    node.ok(&["delete", "names", "--yes"])?;
+    node.ok(&["apply", &path])?;
+    run(c, "names/writer", "echo -n d >>/own")?;
+    ensure!(fs::read_to_string(dir.join("own.json"))? == "cd");
+
+    let checkout = Stack::new("names", compose)?;
+    for name in ["users.txt", "own.json"] {
+        fs::rename(dir.join(name), checkout.dir().join(name))?;
+    }
+    let warnings = c.node(0).ok(&["plan", &checkout.path()])?["warnings"].to_string();
+    ensure!(
+        warnings.contains("./users.txt is gone") && !warnings.contains("./link is gone"),
+        "{warnings}"
+    );
+    node.ok(&["delete", "names", "--yes"]).map(drop)
+}
+
+fn replicas_get_their_own_directories(c: &Cluster) -> Result<()> {
+    let app = json!({ "volumes": ["./data/{{ .Task.Slot }}:/data"], "scale": 2 });
+    let stack = Stack::new("slots", json!({ "services": { "app": shell(app) } }))?;
+    c.node(0).ok(&["apply", &stack.path()])?;
+    ensure!(["data/1", "data/2"].iter().all(|it| stack.dir().join(it).is_dir()));
+    c.node(0).ok(&["delete", "slots", "--yes"]).map(drop)
+}
+
+fn owners_are_shifted_on_a_remapped_engine(c: &Cluster) -> Result<()> {
+    let host = c.node(1).host();
+    let ranges = host.run_dir().join("subid");
+    fs::write(&ranges, "daemon:200000:65536\n")?;
+    for file in ["/etc/subuid", "/etc/subgid"] {
+        // The mount is visible only on this host.
+        Run::of(host.command("mount").arg("--bind").arg(&ranges).arg(file))?.exits(0)?;
+    }
+    host.configure_engine(&json!({ "userns-remap": "daemon" }))?;
+    import_stock_images(c)?;
+    let secret = json!({ "source": "token", "uid": "70", "gid": "71", "mode": "0400" });
+    let app = json!({
+        "volumes": ["./token:/file:ro"],
+        "secrets": [secret],
+        "x-jaco": { "placement": "hosts", "hosts": [c.node(1).name()] },
+    });
+    let compose =
+        json!({ "services": { "app": shell(app) }, "secrets": { "token": { "file": "token" } } });
+    let stack = Stack::new("remapped", compose)?;
+    fs::write(stack.dir().join("token"), "hush")?;
+    c.node(0).ok(&["apply", &stack.path()])?;
+    let owners = run(c, "remapped/app", "stat -c %u:%g /run/secrets/token /file /etc/resolv.conf")?;
+    ensure!(owners == "70:71\n0:0\n0:0", "{owners}");
+    Ok(())
+}
+
+/// A service that only waits.
+fn shell(mut service: Value) -> Value {
+    service["image"] = json!("postgres:15");
+    service["entrypoint"] = json!(["sh", "-c", "trap 'exit 0' INT; sleep 999 & wait"]);
+    service["deploy"] = json!({ "update_config": { "monitor": "0s" } });
+    service
+}
+
+/// The node and the id of the only running container of `deployment/service`.
+fn find(c: &Cluster, target: &str) -> Result<(usize, String)> {
+    let (deployment, service) = target.split_once('/').context("a service")?;
+    until(&format!("one container of {target}"), TIMEOUT, || {
+        let mut found = c.containers(deployment)?;
+        found.retain(|(_, it)| it.service == service && it.state == "running");
+        Ok(found.pop().filter(|_| found.is_empty()).map(|(node, it)| (node, it.id)))
+    })
+}
+
+fn run(c: &Cluster, target: &str, script: &str) -> Result<String> {
+    let (node, id) = find(c, target)?;
+    let mut exec = c.node(node).host().docker(["exec", &id, "sh", "-ec", script]);
+    Ok(Run::of(&mut exec)?.exits(0)?.stdout.trim().to_owned())
+}
