@@ -154,7 +154,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
     let flapping_until = node.steadiness.damped_until(state.cluster_time());
     conditions.extend(flapping_until.map(|_| "flapping".to_owned()));
     conditions.extend(node.drain.map(|_| {
-        let is_empty = state.instances_on(&node.id).next().is_none();
+        let is_empty = state.unfinished_on(&node.id).next().is_none();
         if is_empty { "drained".to_owned() } else { "draining".to_owned() }
     }));
     conditions.extend(node.leaving.map(|_| "leaving".to_owned()));
@@ -175,7 +175,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
         platform: facts.platform.clone(),
         capacity: CapacityView::from(&facts.capacity),
         reserved: reserved(state, node),
-        replicas: u32::try_from(state.instances_on(&node.id).count()).unwrap_or(u32::MAX),
+        replicas: u32::try_from(state.unfinished_on(&node.id).count()).unwrap_or(u32::MAX),
         last_contact_seconds: contacts.ages.get(&node.id).map(Duration::as_secs),
         down_since: node.down_since().map(rfc3339),
         flapping_until: flapping_until.map(rfc3339),

@@ -113,7 +113,9 @@ impl State {
         ensure(self.spec_of(instance).is_some(), INTERNAL, || {
             format!("{id} runs revision {}, which is not kept", instance.revision)
         })?;
-        ensure(self.nodes.contains_key(&instance.node), INTERNAL, || format!("{id} has no node"))?;
+        let is_placed =
+            self.nodes.contains_key(&instance.node) || !instance.status.state.has_process();
+        ensure(is_placed, INTERNAL, || format!("{id} has no node"))?;
         let n_steps = instance.status.history.len();
         ensure(n_steps <= InstanceStatus::HISTORY_KEPT, INTERNAL, || {
             format!("{id} keeps {n_steps} transitions")

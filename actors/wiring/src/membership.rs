@@ -70,7 +70,7 @@ impl EffectRouter {
             Some(Leaving::Drain) if node.status == NodeStatus::Down => true,
             // Per-node replicas do not move; they end with their node.
             Some(Leaving::Drain) => {
-                self.state.instances_on(&node.id).all(|i| matches!(i.slot, Slot::Node(_)))
+                self.state.unfinished_on(&node.id).all(|i| matches!(i.slot, Slot::Node(_)))
             }
         }
     }

@@ -337,7 +337,7 @@ pub enum Step {
     },
     /// Marks an instance to be drained, stopped and removed.
     Retire { instance: InstanceId },
-    /// Removes a slot that has no instance.
+    /// Removes a slot that has no instance, or from feature level 6 only retired ones on down nodes.
     RemoveReplica { replica: ReplicaId },
     /// Records the reason why a slot is waiting for an instance.
     Explain {

@@ -74,6 +74,15 @@ pub const WRITTEN_FILES: u32 = 6;
 /// Nodes expand templates in mounts, and templates other than a bare placeholder.
 pub const MOUNT_TEMPLATES: u32 = 6;
 
+/// Nodes record the time at which their engine stopped or resumed responding.
+pub const ENGINE_TIMES: u32 = 6;
+
+/// A finished one-shot outlives its node.
+pub const LASTING_COMPLETION: u32 = 6;
+
+/// A slot can be removed with the retired instances that it has on down nodes.
+pub const LEFTOVERS: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
     ((0, 1, 0), 1),

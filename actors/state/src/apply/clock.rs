@@ -97,6 +97,7 @@ fn visit_all(state: &mut State, visit: Visit<'_>) {
         visit_each::<Credential>(state, visit);
         update_each(state, |node: &mut Node| {
             node.liveness_since.iter_mut().for_each(&mut *visit);
+            node.engine_since.iter_mut().for_each(&mut *visit);
             node.steadiness.times_mut().for_each(&mut *visit);
         });
     }

@@ -303,8 +303,8 @@ pub(super) fn forget(tx: &mut Tx<'_>, id: &NodeId) -> Result<Reply, Fault> {
         let message = format!("node {} is not leaving, or still votes", member.name);
         return Err(Fault::new(ErrorCode::Conflict, message).with("operation", "forget"));
     }
-    let left: Vec<Instance> =
-        tx.state.instances_on(id).map(|instance| instance.as_ref().clone()).collect();
+    let left = tx.state.instances_on(id).filter(|instance| !tx.state.outlives_node(instance));
+    let left: Vec<Instance> = left.map(|instance| instance.as_ref().clone()).collect();
     for mut instance in left {
         let from = instance.status.state;
         instance.status.state = InstanceState::Lost;

@@ -20,6 +20,7 @@ mod domains;
 mod idempotency;
 mod image;
 mod keyring;
+mod leftovers;
 mod membership;
 mod node;
 mod node_maintenance;

@@ -23,7 +23,11 @@ pub(super) fn report_node(
     if node.status != NodeStatus::Down && status != NodeStatus::Down {
         node.status = status;
     }
+    let lacked_engine = node.lacks_engine();
     node.facts = facts.clone();
+    if node.lacks_engine() != lacked_engine && tx.state.feature_level() >= level::ENGINE_TIMES {
+        node.engine_since = Some(tx.now);
+    }
     if tx.state.put(node) {
         tx.events.push(Event::NodeChanged(id.clone()));
     }

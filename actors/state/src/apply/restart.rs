@@ -81,6 +81,7 @@ fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
 /// Requests the replacement of the instances on `node`. The scheduler places them elsewhere.
 pub(super) fn replace_on(tx: &mut Tx<'_>, node: &NodeId) {
     let running = tx.state.instances_on(node).filter(|i| i.desired == Desired::Run);
+    let running = running.filter(|instance| !tx.state.outlives_node(instance));
     let replicas: BTreeSet<(ReplicaId, u64)> =
         running.map(|i| (i.id.replica.clone(), i.restart_nonce)).collect();
     for (id, nonce) in replicas {

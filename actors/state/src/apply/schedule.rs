@@ -3,8 +3,9 @@
 //! The scheduler worked on an older state, so each step is validated again. A stale step is dropped
 //! without affecting the others, and the next pass corrects it.
 
+use super::report::end_instance;
 use super::revisions::kept_revisions;
-use super::{Tx, address, next_generation, slot_address, volume};
+use super::{Tx, address, leftovers, next_generation, slot_address, volume};
 use crate::ServiceKey;
 use jaco_model::command::{Reply, Step};
 use jaco_model::entity::{
@@ -203,7 +204,12 @@ fn place(
 fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
     let instance = tx.state.instances.get(id).ok_or_else(|| not_found("instance", id))?;
     let state = instance.status.state;
+    let ends = leftovers::ends_when_retired(tx, instance);
     let mut instance = Instance { desired: Desired::Stop, ..instance.as_ref().clone() };
+    if ends {
+        end_instance(tx, instance, state);
+        return Ok(());
+    }
     let node = tx.state.nodes.get(&instance.node);
     if node.is_some_and(|node| node.status == NodeStatus::Down)
         && tx.state.feature_level() >= level::LIVENESS_TIMES
@@ -226,6 +232,7 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
     if !tx.state.replicas.contains_key(id) {
         return Err(not_found("replica", id));
     }
+    leftovers::abandon(tx, id);
     if tx.state.instances_of(id).next().is_some() {
         return Err(stale(format!("{id} still has an instance")));
     }
@@ -334,7 +341,9 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     }
     tx.state.take::<Deployment>(name);
     if tx.state.feature_level() >= level::INDEX_REUSE {
-        tx.state.remove_counters(name);
+        if !leftovers::may_exist(tx) {
+            tx.state.remove_counters(name);
+        }
         volume::forget_lost(tx, name);
     }
     address::release_deployment(tx, name);

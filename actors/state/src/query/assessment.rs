@@ -17,9 +17,7 @@ use super::instances::{down_node_of, is_up_to_date};
 use super::{dependency_met, wanted_count};
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
-use jaco_model::entity::{
-    Desired, Instance, InstanceState, Node, NodeStatus, Replica, RolloutState,
-};
+use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, RolloutState};
 use jaco_model::spec::{Condition, HealthcheckTest};
 use jaco_model::{ErrorCode, Fault, ServiceName};
 
@@ -169,7 +167,7 @@ impl<'a> Assessor<'a> {
                 (node, ErrorCode::NodeLost, message)
             }
             None => {
-                let node = self.state.nodes.get(&instance.node).filter(|it| lacks_engine(it))?;
+                let node = self.state.nodes.get(&instance.node).filter(|it| it.lacks_engine())?;
                 if instance.status.state.has_ended() {
                     return None;
                 }
@@ -212,7 +210,8 @@ impl<'a> Assessor<'a> {
         let replica = self.state.replicas.get(&instance.id.replica);
         let node = self.state.nodes.get(&instance.node);
         let stays = replica.is_some_and(|it| is_up_to_date(self.state, it, instance))
-            && node.is_some_and(|it| it.status != NodeStatus::Down && it.drain.is_none())
+            && (self.state.is_finished(instance)
+                || node.is_some_and(|it| it.status != NodeStatus::Down && it.drain.is_none()))
             && instance.status.in_place_done >= instance.in_place;
         if stays { Verdict::Failed(fault) } else { Verdict::Stuck(fault) }
     }
@@ -304,10 +303,6 @@ impl<'a> Assessor<'a> {
             _ => progressing,
         }
     }
-}
-
-fn lacks_engine(node: &Node) -> bool {
-    node.facts.conditions.iter().any(|condition| condition == "engine_unavailable")
 }
 
 /// Adds the first nodes' reasons to the message of a slot that fits nowhere, which only counts them.

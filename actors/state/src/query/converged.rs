@@ -3,7 +3,9 @@
 use super::instances::{down_node_of, is_up_to_date};
 use super::{assess_instance, wanted_count};
 use crate::State;
-use jaco_model::entity::{Desired, Instance, Replica, Rollout, RolloutState, Slot};
+use jaco_model::entity::{
+    Desired, Instance, Node, NodeStatus, Replica, Rollout, RolloutState, Slot,
+};
 use jaco_model::{DeploymentName, Revision, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,6 +39,13 @@ pub(super) fn is_service_converged(
     let slots = state.replicas_of(&key);
     let instances = slots.flat_map(|slot| state.instances_of(&slot.id).map(move |i| (slot, i)));
     let wanted_ones = instances.filter(|(_, i)| i.desired == Desired::Run);
+    // A global one-shot stays on a node that takes no work, where `wanted` does not count it.
+    let wanted_ones = wanted_ones.filter(|(_, it)| {
+        let takes_work = |node: &Arc<Node>| node.status == NodeStatus::Ready && node.schedulable;
+        matches!(it.slot, Slot::Index(_))
+            || !state.is_finished(it)
+            || state.nodes.get(&it.node).is_some_and(takes_work)
+    });
     let (lost, running): (Vec<_>, Vec<_>) =
         wanted_ones.partition(|(_, instance)| down_node_of(state, instance).is_some());
     let rollout = state.rollouts.get(&key);

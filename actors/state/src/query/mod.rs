@@ -11,6 +11,7 @@ mod dependency;
 mod deployment_status;
 mod eligible;
 mod feature_level;
+mod finished;
 mod goal;
 mod instances;
 mod lease;

@@ -163,6 +163,14 @@ impl InstanceStatus {
     /// Transitions kept for `get replica`.
     pub const HISTORY_KEPT: usize = 10;
 
+    /// The `op` of a `docker_error` that means that the engine does not respond.
+    pub const CONNECT: &str = "connect";
+
+    /// Returns true if the instance is not running because its node's engine does not respond.
+    pub fn awaits_engine(&self) -> bool {
+        self.fault.as_ref().is_some_and(|fault| fault.detail("op") == Some(InstanceStatus::CONNECT))
+    }
+
     /// Applies a transition and appends it to the bounded history.
     pub fn record_transition(&mut self, step: Transition) {
         (self.state, self.since) = (step.to, step.ts);
@@ -180,6 +188,11 @@ impl InstanceStatus {
     /// Returns true if the instance is ready or was so before.
     pub fn was_ready(&self) -> bool {
         self.state.is_ready() || self.history.iter().any(|step| step.from.is_ready())
+    }
+
+    /// Returns true if the instance is `completed` or was in its recorded history.
+    pub fn has_completed(&self) -> bool {
+        self.history.iter().any(|step| step.to == InstanceState::Completed)
     }
 
     /// Returns the initial status of a newly placed instance.
@@ -235,7 +248,7 @@ pub enum InstanceState {
     Completed,
     /// Failed and will not be restarted automatically.
     Failed,
-    /// The node is down.
+    /// The node is down, or its engine has been down for a minute and the instance does not serve.
     Lost,
     /// The container was removed.
     Stopped,

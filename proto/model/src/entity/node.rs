@@ -122,6 +122,10 @@ pub struct Node {
     /// feature level 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub liveness_since: Option<WallMs>,
+    /// Time at which [`Node::ENGINE_UNAVAILABLE`] was last set or cleared. `None` if it never was,
+    /// and below feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_since: Option<WallMs>,
     /// Flap damping state.
     #[serde(default, skip_serializing_if = "FlapDamping::is_steady")]
     pub steadiness: FlapDamping,
@@ -219,6 +223,9 @@ impl Node {
     /// The condition of a node whose firewall table is gone and cannot be restored.
     pub const FIREWALL_MISSING: &str = "firewall_missing";
 
+    /// The condition of a node whose engine does not respond.
+    pub const ENGINE_UNAVAILABLE: &str = "engine_unavailable";
+
     /// Creates the record of a joining node that has not reported any facts yet.
     pub fn new(id: NodeId, name: NodeName, raft_id: u64) -> Node {
         Node {
@@ -234,6 +241,7 @@ impl Node {
             serials: Vec::new(),
             liveness_epoch: 0,
             liveness_since: None,
+            engine_since: None,
             steadiness: FlapDamping::default(),
             drain: None,
             leaving: None,
@@ -244,6 +252,17 @@ impl Node {
     /// Returns the time at which the node went down, if it is down and the time was recorded.
     pub fn down_since(&self) -> Option<WallMs> {
         self.liveness_since.filter(|_| self.status == NodeStatus::Down)
+    }
+
+    /// Returns true if the node has the condition [`Node::ENGINE_UNAVAILABLE`].
+    pub fn lacks_engine(&self) -> bool {
+        self.facts.conditions.iter().any(|condition| condition == Node::ENGINE_UNAVAILABLE)
+    }
+
+    /// Returns the time at which the engine was reported unavailable, if it still is and the time
+    /// was recorded.
+    pub fn engine_down_since(&self) -> Option<WallMs> {
+        self.engine_since.filter(|_| self.lacks_engine())
     }
 
     /// Returns a label's value, or the empty string. Operator labels override configured labels.

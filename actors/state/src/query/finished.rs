@@ -1,0 +1,43 @@
+//! One-shots that have ended. Only a user's command runs them again.
+
+use crate::State;
+use jaco_model::entity::{Desired, Instance, InstanceState};
+use jaco_model::spec::RestartCondition;
+use jaco_model::{NodeId, level};
+use std::sync::Arc;
+
+impl State {
+    /// Returns true if the instance has completed, or has failed in the one attempt that
+    /// `restart: "no"` allows. It stays in its slot when its node is drained, lost or removed.
+    pub fn is_finished(&self, instance: &Instance) -> bool {
+        let status = &instance.status;
+        let has_one_attempt = || {
+            self.spec_of(instance).is_some_and(|it| it.restart.condition == RestartCondition::None)
+        };
+        let has_ended = match status.state {
+            InstanceState::Completed => true,
+            InstanceState::Failed => status.exit_code.is_some() && has_one_attempt(),
+            _ => false,
+        };
+        // The drain of an older member waits until the node has no instance at all.
+        let is_supported =
+            || self.feature_level().max(self.supported_level()) >= level::LASTING_COMPLETION;
+        has_ended
+            && instance.desired == Desired::Run
+            && status.in_place_done >= instance.in_place
+            && is_supported()
+    }
+
+    /// Returns the instances that keep a node from being drained.
+    pub fn unfinished_on<'a>(
+        &'a self,
+        node: &NodeId,
+    ) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
+        self.instances_on(node).filter(|instance| !self.is_finished(instance))
+    }
+
+    /// Returns true if the instance stays in the state when its node is removed.
+    pub(crate) fn outlives_node(&self, instance: &Instance) -> bool {
+        self.feature_level() >= level::LASTING_COMPLETION && self.is_finished(instance)
+    }
+}
