@@ -78,19 +78,21 @@ pub(crate) fn first_unmet(
 }
 
 /// Returns the start of the latest completed rollout that replaced a dependency with `restart:
-/// true`. Instances placed earlier must be replaced too.
+/// true`. Instances placed earlier must be replaced too. A finished one-shot runs again only if a
+/// new revision replaced the dependency, not if the dependency moved.
 pub(crate) fn dependency_replaced_at(
     pass: &Pass<'_>,
     deployment: &Deployment,
     record: &RevisionRecord,
     spec: &ServiceSpec,
+    is_finished: bool,
 ) -> Option<WallMs> {
     let tied = spec.depends_on.iter().filter(|dependency| dependency.restart);
     tied.filter_map(|dependency| {
         let rollout = pass.rollout(&(deployment.name.clone(), dependency.service.clone()))?;
         let replaced = rollout.to == record.number
             && rollout.state == RolloutState::Completed
-            && rollout.from.is_some()
+            && rollout.from.is_some_and(|from| !is_finished || from != rollout.to)
             && rollout.total > 0;
         replaced.then_some(rollout.started_at)
     })

@@ -47,7 +47,7 @@ impl<'a> Pass<'a> {
             if !slot.is_empty() || rolls_back {
                 continue;
             }
-            if waits_for_dependencies(service, slot) {
+            if waits_for_dependencies(service, slot) && self.displaced(service, slot).is_none() {
                 let state = self.state;
                 let unmet = unmet_cache.get_or_insert_with(|| {
                     dependencies::first_unmet(state, service.deployment, service.spec)

@@ -97,7 +97,7 @@ pub(crate) fn check_volume_drivers(node: &Node, drivers: &BTreeSet<&str>) -> Opt
 pub(crate) fn check_engine(node: &Node) -> Option<Reason> {
     let has_condition =
         |condition: &str| node.facts.conditions.iter().any(|known| known == condition);
-    let condition = ["engine_unavailable", "disk_pressure"]
+    let condition = [Node::ENGINE_UNAVAILABLE, "disk_pressure"]
         .into_iter()
         .find(|condition| has_condition(condition));
     condition.map(Reason::new)

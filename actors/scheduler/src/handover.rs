@@ -29,10 +29,11 @@ impl<'a> Pass<'a> {
     /// Decides between the old and the new instance of each slot that has both.
     pub(crate) fn hand_over(&mut self, service: &mut Service<'a>, policy: &UpdatePolicy) {
         for index in 0..service.slots.len() {
-            let slot = &mut service.slots[index];
-            if slot.outdated.is_empty() {
+            let slot = &service.slots[index];
+            if slot.outdated.is_empty() || self.is_moving(service, slot) {
                 continue;
             }
+            let slot = &mut service.slots[index];
             let Some(current) = slot.current else {
                 self.keep_best_outdated(slot);
                 continue;
@@ -98,10 +99,12 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Retires all outdated instances but one, preferring the oldest ready one. A superseded
-    /// rollout can leave several.
+    /// Retires all outdated instances but one, preferring the oldest ready one that may stay on its
+    /// node. A superseded rollout can leave several.
     fn keep_best_outdated(&mut self, slot: &mut SlotView<'a>) {
-        let rank = |old: &&Instance| (old.status.state.is_ready(), Reverse(old.id.generation));
+        let rank = |old: &&Instance| {
+            (old.status.state.is_ready(), !self.is_drained(&old.node), Reverse(old.id.generation))
+        };
         let Some(best) = slot.outdated.iter().copied().max_by_key(rank) else { return };
         slot.outdated.retain(|old| old.id != best.id);
         self.retire_outdated(slot);

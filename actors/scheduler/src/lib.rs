@@ -21,6 +21,7 @@ mod settings;
 
 // A pass and its views of the state.
 mod feature_level;
+mod leftovers;
 mod pass;
 mod reclaim_blocks;
 mod reconcile_service;
@@ -31,6 +32,7 @@ mod slot_view;
 mod crash_loop;
 mod data_handover;
 mod dependencies;
+mod displaced;
 mod even_spread;
 mod fill_slots;
 mod handover;

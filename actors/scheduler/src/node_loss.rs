@@ -10,15 +10,19 @@
 //! | pinned to hosts, at most one on each | if a listed host is free |
 //! | any other | after the grace period |
 //!
+//! A node whose engine stays down reports the instances that no longer serve as lost. The same table
+//! applies to them, except that volumes are never recreated.
+//!
 //! If more than a third of a larger cluster goes down within a minute (a *storm*), a network
 //! partition is the likelier cause, so rescheduling is delayed briefly.
 //!
-//! Tested by `tests/testdata/20_node_loss.txt`.
+//! Tested by `tests/testdata/20_node_loss.txt` and `29_engine_loss.txt`.
 
+use crate::fill_slots::OldInstance;
 use crate::pass::Pass;
 use crate::reconcile_service::Service;
-use crate::slot_view::SlotView;
-use jaco_model::entity::{Instance, Node, NodeStatus, Slot};
+use crate::slot_view::{SlotView, is_alive};
+use jaco_model::entity::{Instance, InstanceState, Node, NodeStatus, Slot};
 use jaco_model::spec::{NodeLossAction, PlacementPolicy, VolumeSpec};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use std::sync::Arc;
@@ -46,12 +50,23 @@ impl<'a> Pass<'a> {
                 Some(lost) => self.reason_to_wait(service, slot, lost),
                 None => self.drained_data_reason(service, slot),
             };
+            let held = held.or(lease).or_else(|| self.lacks_refuge(service, index));
             let slot = &mut service.slots[index];
-            slot.held = held.or(lease);
+            slot.held = held;
             if service.spec.singleton && slot.held.is_none() {
                 self.abandon(slot);
             }
         }
+    }
+
+    /// Returns the waiting reason of a singleton that has lost its engine and fits on no other node.
+    /// Unless it is retired, it resumes in its container.
+    fn lacks_refuge(&mut self, service: &mut Service<'a>, slot: usize) -> Option<Fault> {
+        let lost = service.slots[slot].lost.last().filter(|_| service.spec.singleton)?;
+        if !is_alive(self.state, &lost.node) {
+            return None;
+        }
+        self.find_node(service, slot, OldInstance::Gone).err()
     }
 
     /// Returns the waiting reason of an empty slot whose data is on a drained node.
@@ -68,7 +83,9 @@ impl<'a> Pass<'a> {
     /// Retires the lost instances of a slot. The best one is kept until a successor is ready, in
     /// case its node recovers first.
     fn retire_lost(&mut self, slot: &mut SlotView<'a>) {
-        let is_starting = slot.current.is_some_and(|current| !current.status.state.is_ready());
+        let is_starting = slot.current.is_some_and(|current| {
+            !matches!(current.status.state, InstanceState::Running | InstanceState::Completed)
+        });
         let is_needed = slot.active().next().is_none() || is_starting;
         let best =
             slot.lost.iter().max_by_key(|lost| (lost.status.state.is_ready(), lost.id.generation));
@@ -90,38 +107,44 @@ impl<'a> Pass<'a> {
     ) -> Option<Fault> {
         let node: Option<&'a Node> = self.state.nodes.get(&lost.node).map(AsRef::as_ref);
         let node = node?;
+        let down = match node.status {
+            NodeStatus::Down => node.name.to_string(),
+            NodeStatus::Joining | NodeStatus::Ready => format!("Docker on {}", node.name),
+        };
         let waits = |code, message: String| Fault::new(code, message).with("host", &node.name);
         if matches!(slot.slot, Slot::Node(_)) {
-            let message =
-                format!("{} is down; the replica resumes when the node is back", node.name);
+            let message = format!("{down} is down; the replica resumes when the node is back");
             return Some(waits(ErrorCode::NodeLost, message));
         }
         if let Some(data) = self.data_on(service, slot, node) {
-            let message = format!("its data is on {}, which is down", node.name);
+            let which = if node.status == NodeStatus::Down { "which" } else { "whose Docker" };
+            let message = format!("its data is on {}, {which} is down", node.name);
             return Some(waits(ErrorCode::VolumeWaiting, message).with("volume", data));
         }
         let policy = &service.spec.on_node_loss;
         if policy.action == NodeLossAction::Wait {
-            let message = format!("{} is down, and on_node_loss prevents rescheduling", node.name);
+            let message = format!("{down} is down, and on_node_loss prevents rescheduling");
             return Some(waits(ErrorCode::NodeLost, message).with("held_by", "on_node_loss"));
         }
         if self.is_pinned(service) {
             let message =
-                format!("{} is down, and every other listed host already has a replica", node.name);
+                format!("{down} is down, and every other listed host already has a replica");
             let fault = waits(ErrorCode::CannotSatisfyHostPlacement, message);
             return Some(fault.with("missing", &node.name));
         }
         let grace = policy.grace.unwrap_or(self.settings.reschedule_grace);
+        let since = match node.status {
+            NodeStatus::Down => node.down_since(),
+            _ => node.engine_down_since().or(Some(lost.status.since.min(self.timestamp()))),
+        };
         // Wait for the storm delay or the grace period, whichever ends later.
-        let (until, holder) = match (self.storm_ends(), self.grace_ends(node, grace)) {
+        let (until, holder) = match (self.storm_ends(), self.grace_ends(since, grace)) {
             (Some(storm), grace) if grace.is_none_or(|grace| grace < storm) => (storm, "storm"),
             (_, Some(grace)) => (grace, "grace"),
             (_, None) => return None,
         };
-        let message = format!(
-            "{} is down; the replica will be rescheduled unless the node recovers",
-            node.name
-        );
+        let message =
+            format!("{down} is down; the replica will be rescheduled unless the node recovers");
         self.requeue_at_cluster_time(until);
         Some(waits(ErrorCode::NodeLost, message).with("held_by", holder))
     }
@@ -146,17 +169,17 @@ impl<'a> Pass<'a> {
 
     fn may_recreate(&mut self, volume: &VolumeSpec, node: &Node) -> bool {
         let Some(grace) = volume.recreate_after else { return false };
-        let until = self.grace_ends(node, grace);
+        let until = self.grace_ends(node.down_since(), grace);
         if let Some(until) = until {
             self.requeue_at_cluster_time(until);
         }
         until.is_none()
     }
 
-    /// Returns the end of the node's grace period, or `None` if it has passed.
-    fn grace_ends(&self, node: &Node, grace: Millis) -> Option<WallMs> {
+    /// Returns the end of a grace period, or `None` if it has passed.
+    fn grace_ends(&self, since: Option<WallMs>, grace: Millis) -> Option<WallMs> {
         // At feature level 1 the state does not record when a node went down.
-        let since = node.down_since().unwrap_or(self.timestamp());
+        let since = since.unwrap_or(self.timestamp());
         let until = WallMs(since.0.saturating_add(grace.0));
         (until > self.timestamp()).then_some(until)
     }
@@ -182,8 +205,9 @@ impl<'a> Pass<'a> {
         {
             return false;
         }
-        let is_up =
-            |node: &&Arc<Node>| node.status != NodeStatus::Down && hosts.contains(&node.name);
+        let is_up = |node: &&Arc<Node>| {
+            node.status != NodeStatus::Down && !node.lacks_engine() && hosts.contains(&node.name)
+        };
         let mut up = self.state.nodes.values().filter(is_up);
         let has_one = |node: &Arc<Node>| {
             service.slots.iter().flat_map(SlotView::active).any(|there| there.node == node.id)

@@ -44,12 +44,18 @@ impl<'a> Service<'a> {
     ) -> Service<'a> {
         let key = (deployment.name.clone(), spec.name.clone());
         let hash = record.hashes.get(&spec.name).map_or("", String::as_str);
-        let replaced = dependencies::dependency_replaced_at(pass, deployment, record, spec);
+        let [replaced, revised] = [false, true].map(|is_finished| {
+            dependencies::dependency_replaced_at(pass, deployment, record, spec, is_finished)
+        });
         let mut slots: Vec<SlotView<'a>> = Vec::new();
         for replica in pass.state.replicas_of(&key) {
             let joined =
                 dependencies::namespace_replaced_at(pass.state, deployment, spec, &replica.slot);
-            let wanted = DesiredSpec { hash, placed_after: replaced.max(joined) };
+            let is_finished = |it: &Arc<Instance>| pass.state.is_finished(it);
+            let has_run =
+                replaced != revised && pass.state.instances_of(&replica.id).any(is_finished);
+            let tied = if has_run { revised } else { replaced };
+            let wanted = DesiredSpec { hash, placed_after: tied.max(joined) };
             slots.push(SlotView::from_state(pass.state, replica, &wanted));
         }
         slots.sort_by(|a, b| a.slot.cmp(&b.slot));
@@ -155,12 +161,15 @@ impl<'a> Pass<'a> {
     }
 
     /// Returns the revision for the slot's next instance. This is the current one, except that an
-    /// instance lost during a paused rollout keeps its revision.
+    /// instance keeps its revision if it is lost during a paused rollout, or has to leave its node
+    /// while the rollout waits for a dependency.
     fn revision_for(&self, service: &Service<'a>, slot: &SlotView<'a>) -> Revision {
         let rollout = self.rollout(&service.key);
         let is_paused = rollout.is_some_and(|rollout| rollout.state == RolloutState::Paused);
         let lost = slot.last_lost().filter(|_| is_paused);
-        let kept = lost.map(|lost| lost.revision);
+        let displaced =
+            self.displaced(service, slot).filter(|it| it.spec_hash != service.wanted.hash);
+        let kept = lost.or(displaced).map(|kept| kept.revision);
         let kept =
             kept.filter(|kept| self.state.revision(&service.deployment.name, *kept).is_some());
         kept.unwrap_or(service.record.number)

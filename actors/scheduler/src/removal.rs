@@ -24,7 +24,7 @@ impl<'a> Pass<'a> {
             let held = current.is_some_and(|spec| {
                 others.clone().any(|other| {
                     dependencies::depends_on(spec, other, service)
-                        && self.has_instances(name, other)
+                        && self.has_reachable_instances(name, other)
                 })
             });
             is_empty &= !held && self.remove_all(name, service);
@@ -44,7 +44,7 @@ impl<'a> Pass<'a> {
                 other != service
                     && self.last_spec(name, other).is_some_and(|spec| {
                         dependencies::depends_on(spec, other, service)
-                            && self.has_instances(name, other)
+                            && self.has_reachable_instances(name, other)
                     })
             });
             if held {
@@ -67,6 +67,7 @@ impl<'a> Pass<'a> {
             } else {
                 self.remove_slot(&slot);
             }
+            self.remove_abandoned(&slot);
         }
         !self.has_instances(deployment, service)
     }

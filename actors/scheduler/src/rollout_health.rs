@@ -58,6 +58,7 @@ impl Phase {
         let pulling = |fault: &Fault| fault.code == ErrorCode::ImagePullFailed;
         match status.state {
             InstanceState::Pending if status.fault.as_ref().is_none_or(pulling) => Phase::Preparing,
+            InstanceState::Pending if status.awaits_engine() => Phase::Preparing,
             InstanceState::Pulling => Phase::Preparing,
             InstanceState::Pending | InstanceState::Starting => Phase::Starting,
             InstanceState::Running => Phase::Ready,

@@ -74,18 +74,21 @@ impl<'a> Pass<'a> {
             let slot = &mut service.slots[*index];
             slot.waiting_reason = slot.stored_reason();
         }
-        if candidates.is_empty()
-            || !dependencies::are_rolled_out(self, service.deployment, service.record, service.spec)
-            || self.is_in_delay(service, rollout, policy)
-        {
+        if candidates.is_empty() || self.is_in_delay(service, rollout, policy) {
             return;
         }
-        if let Some(unmet) = dependencies::first_unmet(self.state, service.deployment, service.spec)
-        {
-            for index in candidates {
-                service.slots[index].waiting_reason = Some(unmet.clone());
+        let (deployment, spec) = (service.deployment, service.spec);
+        let is_its_turn = dependencies::are_rolled_out(self, deployment, service.record, spec);
+        let unmet = dependencies::first_unmet(self.state, deployment, spec);
+        if !is_its_turn || unmet.is_some() {
+            let waiting;
+            (candidates, waiting) = candidates.into_iter().partition::<Vec<_>, _>(|index| {
+                let slot = &service.slots[*index];
+                slot.outdated.len() == 1 && self.displaced(service, slot).is_some()
+            });
+            for index in waiting.into_iter().filter(|_| is_its_turn) {
+                service.slots[index].waiting_reason.clone_from(&unmet);
             }
-            return;
         }
         let limit = if policy.parallelism == 0 { usize::MAX } else { policy.parallelism as usize };
         let mut in_flight =
@@ -108,7 +111,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    fn is_drained(&self, node: &NodeId) -> bool {
+    pub(crate) fn is_drained(&self, node: &NodeId) -> bool {
         self.state
             .nodes
             .get(node)
@@ -351,6 +354,7 @@ fn counts_against_parallelism(slot: &SlotView<'_>, policy: &UpdatePolicy) -> boo
     let overlaps = policy.order == UpdateOrder::StartFirst && policy.delay.0 == 0;
     match slot.current {
         Some(_) if !slot.outdated.is_empty() => true,
+        None if slot.outdated.len() > 1 => true,
         Some(new) if overlaps && new.status.state.is_ready() => false,
         // Keep the capacity that the old instance freed for this slot.
         None if will_be_filled(slot) && slot.last_ended().is_some() => true,

@@ -34,8 +34,10 @@ impl<'a> Pass<'a> {
         let mut kept = Vec::new();
         for slot in std::mem::take(&mut service.slots) {
             let node = nodes.get(&slot.slot).copied();
+            let is_finished = slot.current.is_some_and(|it| self.state.is_finished(it));
             let stays = |node: &Arc<Node>| {
-                filter::check_constraints(node, spec).is_none() && !self.is_emptied(node)
+                filter::check_constraints(node, spec).is_none()
+                    && (is_finished || !self.is_emptied(node))
             };
             if node.is_some_and(stays) {
                 // Global replicas leave a draining node last, so changes in other deployments can
@@ -60,7 +62,7 @@ impl<'a> Pass<'a> {
 
     /// Returns true if the node is draining and only replicas of global services remain.
     fn is_emptied(&self, node: &Node) -> bool {
-        let mut here = self.state.instances_on(&node.id);
+        let mut here = self.state.unfinished_on(&node.id);
         node.drain.is_some() && here.all(|instance| matches!(instance.slot, Slot::Node(_)))
     }
 

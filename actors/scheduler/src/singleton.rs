@@ -4,11 +4,14 @@
 //! successor if the node is still down. After that, the node cannot renew its lease without seeing
 //! that its instance was retired.
 //!
+//! A node that has lost only its engine keeps its lease. Its instance is retired like any other, and
+//! the successor waits until the node reports that the process has ended.
+//!
 //! Tested by `tests/testdata/22_singleton.txt`.
 
 use crate::pass::Pass;
-use crate::slot_view::SlotView;
-use jaco_model::entity::Instance;
+use crate::slot_view::{SlotView, is_alive};
+use jaco_model::entity::{Instance, InstanceState};
 use jaco_model::{ErrorCode, Fault, lease};
 
 impl<'a> Pass<'a> {
@@ -23,12 +26,18 @@ impl<'a> Pass<'a> {
         let last = slot.lost.last().copied().or(slot.last_ended());
         let is_over =
             |old: &Instance| last.is_some_and(|last| last.id > old.id && last.node != old.node);
+        let state = self.state;
+        let is_unreported = |old: &&Instance| {
+            !is_alive(state, &old.node) && old.status.state != InstanceState::Completed
+        };
+        let earlier = earlier.filter(is_unreported);
         let earlier = earlier.filter(|old| !(old.status.leased && is_over(old)));
         // Do not short-circuit: the timer of every instance must be started.
         earlier.fold(None, |reason, instance| self.await_lease(instance).or(reason))
     }
 
-    fn await_lease(&mut self, instance: &Instance) -> Option<Fault> {
+    /// Returns the reason to wait while an instance on a down node may still run.
+    pub(crate) fn await_lease(&mut self, instance: &Instance) -> Option<Fault> {
         let host = jaco_state::host_of(self.state, &instance.node);
         let waits = |message: String, holder| {
             Fault::new(ErrorCode::NodeLost, message).with("host", &host).with("held_by", holder)

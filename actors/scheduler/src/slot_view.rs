@@ -26,8 +26,8 @@ pub(crate) struct SlotView<'a> {
     pub(crate) current: Option<&'a Instance>,
     /// Other active instances, oldest first.
     pub(crate) outdated: Vec<&'a Instance>,
-    /// Active instances on down nodes, oldest first. They are kept until a successor is ready,
-    /// because the node may recover.
+    /// Active instances that are lost with their node or its engine, oldest first. They are kept
+    /// until a successor is ready, because the node may recover.
     pub(crate) lost: Vec<&'a Instance>,
     /// Retired instances on down nodes. Only a singleton waits for them.
     pub(crate) abandoned: Vec<&'a Instance>,
@@ -59,7 +59,14 @@ impl<'a> SlotView<'a> {
             match instance.desired {
                 Desired::Stop if alive => view.leaving.push(instance),
                 Desired::Stop => view.abandoned.push(instance),
-                Desired::Run if !alive => view.lost.push(instance),
+                Desired::Run
+                    if state.is_finished(instance) && is_up_to_date(instance, replica, wanted) =>
+                {
+                    up_to_date.push(instance);
+                }
+                Desired::Run if !alive || instance.status.state == InstanceState::Lost => {
+                    view.lost.push(instance);
+                }
                 Desired::Run
                     if is_up_to_date(instance, replica, wanted) && !must_move(state, instance) =>
                 {
@@ -94,7 +101,7 @@ impl<'a> SlotView<'a> {
 
     /// Picks the newest up-to-date instance as the current one. If it is not ready yet and the node
     /// of an older, ready instance has recovered, the older one wins, so that a healed partition
-    /// causes no outage.
+    /// causes no outage. An instance that has completed wins over all others.
     fn choose_current(&mut self, state: &State, mut up_to_date: Vec<&'a Instance>) {
         let Some(newest) = up_to_date.last().copied() else { return };
         let has_recovered = |old: &&Instance| {
@@ -106,7 +113,10 @@ impl<'a> SlotView<'a> {
             old.status.state.is_ready() && is_steady && is_back
         };
         let is_serving = newest.status.state.is_ready();
-        let best = up_to_date.iter().rposition(has_recovered).filter(|_| !is_serving);
+        let recovered = up_to_date.iter().rposition(has_recovered).filter(|_| !is_serving);
+        let completed =
+            up_to_date.iter().rposition(|it| it.status.state == InstanceState::Completed);
+        let best = completed.or(recovered);
         self.current = Some(up_to_date.remove(best.unwrap_or(up_to_date.len() - 1)));
         self.outdated.extend(up_to_date);
         self.outdated.sort_by_key(|old| old.id.generation);

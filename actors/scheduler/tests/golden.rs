@@ -166,6 +166,7 @@ impl Script {
                 "cordon" => node.schedulable = false,
                 "cpu" => node.facts.capacity.cpu_milli = value.parse().unwrap(),
                 "memory" => node.facts.capacity.memory = value.parse::<u64>().unwrap() << 20,
+                "recovers" => node.facts.conditions.clear(),
                 "condition" => node.facts.conditions.push(value.to_owned()),
                 label => {
                     node.labels.insert(label.to_owned(), value.to_owned());
@@ -221,6 +222,7 @@ impl Script {
             InstanceState::Degraded,
             InstanceState::Completed,
             InstanceState::Failed,
+            InstanceState::Lost,
             InstanceState::Stopped,
         ];
         let state = states.into_iter().find(|state| state.as_str() == words[1]).unwrap();

@@ -166,7 +166,7 @@ impl World {
                 .state
                 .nodes
                 .get(&instance.node)
-                .is_some_and(|node| node.status == NodeStatus::Ready);
+                .is_some_and(|node| node.status == NodeStatus::Ready && !node.lacks_engine());
             let next = match instance.desired {
                 Desired::Stop => InstanceState::Stopped,
                 Desired::Run if self.is_held_back(&instance) => InstanceState::Pending,
@@ -207,7 +207,11 @@ impl World {
             fault,
             container_id: is_made.then(|| id.to_string()),
             restarts: instance.status.restarts + more_restarts,
-            exit_code: (state == InstanceState::Completed).then_some(0),
+            exit_code: match state {
+                InstanceState::Completed => Some(0),
+                InstanceState::Failed => Some(1),
+                _ => None,
+            },
             leased: instance.status.leased,
             ..fixtures::instance_report(id.clone(), state, WallMs(self.clock().wall.0))
         };
