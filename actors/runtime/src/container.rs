@@ -154,7 +154,8 @@ impl Engine {
     pub(crate) async fn start(&self, container: &str, files: &Files) -> Result<(), EngineFault> {
         files.remove(&stop_deadline_file(container)).await;
         let started = self.command_client().start_container(container, None).await;
-        started.map_err(|error| fault("start", &error))
+        let op = |error: &ClientError| status(error).map_or(EngineFault::CONNECT, |_| "start");
+        started.map_err(|error| fault(op(&error), &error))
     }
 
     /// Sends the stop signal, and kills the process after `grace`. The engine does both, so the

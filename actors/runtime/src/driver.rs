@@ -6,10 +6,11 @@ use crate::files::{Content, Files};
 use crate::image::{ImageSources, PullTable, WantedImage};
 use crate::logs::{LogQuery, LogStream};
 use crate::probe::probe;
+use crate::processes;
 use crate::watch::{Deliver, watch};
 use jaco_model::spec::{FileMount, Hook, ProbeCheck};
 use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis};
-use jaco_runtime_core::{Effect, EngineFault, Input, PullFault, PullReason, Writer};
+use jaco_runtime_core::{Effect, EngineFault, Input, Processes, PullFault, PullReason, Writer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -59,11 +60,18 @@ impl Driver {
         let deliver: Deliver = Arc::new(deliver);
         let (current, engine) = tokio::sync::watch::channel(None);
         let cluster_id = cluster_id.as_str().to_owned();
+        let socket = PathBuf::from(config.docker_host.trim_start_matches("unix://"));
         let task = watch(config.docker_host, cluster_id.clone(), current, deliver.clone());
         let watch = Arc::new(WatchGuard(runtime.spawn(task).abort_handle()));
         let files = Files { directory: config.files, content: config.content };
-        let inner =
-            Inner { engine, pulls: PullTable::new(config.images), cluster_id, files, deliver };
+        let inner = Inner {
+            engine,
+            socket,
+            pulls: PullTable::new(config.images),
+            cluster_id,
+            files,
+            deliver,
+        };
         DriverHandle { inner: Arc::new(inner), runtime, _watch: watch }
     }
 }
@@ -114,6 +122,7 @@ impl Drop for WatchGuard {
 
 struct Inner {
     engine: tokio::sync::watch::Receiver<Option<Engine>>,
+    socket: PathBuf,
     pulls: PullTable,
     cluster_id: String,
     files: Files,
@@ -129,6 +138,12 @@ impl Inner {
             Effect::Observe { op } => {
                 let request = async { self.engine("observe")?.observe(&self.cluster_id).await };
                 Input::Observed { op, result: request.await }
+            }
+            Effect::FindProcesses { op, containers } => {
+                Input::ProcessesFound { op, result: self.find_processes(containers).await }
+            }
+            Effect::Terminate { op, container, by_force } => {
+                Input::Finished { op, result: processes::terminate(&container, by_force) }
             }
             Effect::Pull { op, instance, image, policy, platform } => {
                 let image = WantedImage { pin: image, policy, platform };
@@ -170,16 +185,12 @@ impl Inner {
                 Input::Probed { op, result: self.probe(&address, check, timeout, &container).await }
             }
             Effect::CountConnections { op, container, ports, from, outside } => {
-                let is_client = |peer: Ipv4Addr| {
-                    from.contains(&peer)
-                        || !peer.is_loopback() && outside.is_some_and(|pool| !pool.contains(&peer))
-                };
-                let result = self.count_connections(&container, &ports, is_client).await;
+                let is_outside = |peer: Ipv4Addr| outside.is_some_and(|it| !it.contains(&peer));
+                let result = self.count_connections(&container, &ports, &from, is_outside).await;
                 Input::Counted { op, result }
             }
             Effect::ListPorts { op, container } => {
-                let listed = async { self.engine("list ports")?.open_ports(&container).await };
-                Input::PortsListed { op, result: listed.await }
+                Input::PortsListed { op, result: self.open_ports(&container).await }
             }
             Effect::RemoveNetwork { op, name } => {
                 let removed = async { self.engine("remove network")?.remove_network(&name).await };
@@ -196,13 +207,28 @@ impl Inner {
         &self,
         container: &str,
         ports: &BTreeSet<u16>,
-        is_client: impl Fn(Ipv4Addr) -> bool,
+        from: &BTreeSet<Ipv4Addr>,
+        is_outside: impl Fn(Ipv4Addr) -> bool,
     ) -> Result<u32, EngineFault> {
+        let is_client =
+            |peer: Ipv4Addr| from.contains(&peer) || !peer.is_loopback() && is_outside(peer);
         self.engine("count connections")?.connections(container, ports, is_client).await
     }
 
     async fn writers(&self, container: &str) -> Result<Vec<Writer>, EngineFault> {
         self.engine("list")?.writers(&self.cluster_id, Some(container)).await
+    }
+
+    async fn open_ports(&self, container: &str) -> Result<BTreeSet<u16>, EngineFault> {
+        self.engine("list ports")?.open_ports(container).await
+    }
+
+    async fn find_processes(&self, containers: BTreeSet<String>) -> Option<Processes> {
+        processes::find(containers, &self.socket).await
+    }
+
+    async fn remove(&self, container: &str) -> Result<(), EngineFault> {
+        self.engine("remove")?.remove(container, &self.files).await
     }
 
     async fn stop(&self, container: &str, grace: Millis) -> Result<(), EngineFault> {
@@ -222,7 +248,7 @@ impl Inner {
             let shift = self.engine("start")?.id_shift(container).await?;
             self.files.unpack(deployment, file, shift).await?;
         }
-        self.engine("start")?.start(container, &self.files).await
+        self.engine(EngineFault::CONNECT)?.start(container, &self.files).await
     }
 
     async fn pull(&self, instance: &InstanceId, image: WantedImage) -> Result<(), PullFault> {
@@ -269,7 +295,8 @@ impl Inner {
 
 /// The fault of a request while [`DriverHandle::engine`] is `None`.
 pub fn engine_unavailable() -> Fault {
-    Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer").with("op", "connect")
+    Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
+        .with("op", EngineFault::CONNECT)
 }
 
 fn misrouted() -> Fault {

@@ -7,13 +7,15 @@ use bollard::models::LocalNodeState;
 use bollard::{BollardRequest, Docker};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::uri::PathAndQuery;
+use jaco_kit::Clock;
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{EngineFacts, EngineFault, Label};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
+use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Timeout for the response headers of a cheap request.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,6 +64,8 @@ pub struct Engine {
     api: ApiVersion,
     /// It changes only with a restart of the engine, which ends this connection.
     confinement: Arc<tokio::sync::OnceCell<Confinement>>,
+    /// Start of the engine, in milliseconds since the Unix epoch.
+    started_at_ms: u64,
 }
 
 impl Engine {
@@ -92,7 +96,8 @@ impl Engine {
             return Err(Error::Api { version, oldest, newest });
         };
         let docker = docker.with_request_modifier(move |request| with_version(request, api));
-        Ok(Engine { docker, api, confinement: Arc::default() })
+        let started_at_ms = started_at_ms(Path::new(path));
+        Ok(Engine { docker, api, confinement: Arc::default(), started_at_ms })
     }
 
     /// The API version in use.
@@ -137,7 +142,11 @@ impl Engine {
                 *generic.entry(spec.kind.unwrap_or_default()).or_insert(0) += 1;
             }
         }
+        let booted_at_ms = Clock::new().wall().0.saturating_sub(Clock::since_boot());
         let facts = EngineFacts {
+            has_live_restore: info.live_restore_enabled == Some(true),
+            started_at_ms: self.started_at_ms.max(booted_at_ms),
+            booted_at_ms,
             version: about.version.unwrap_or_default(),
             api: self.api.to_string(),
             platform: Platform {
@@ -218,6 +227,15 @@ impl Engine {
 /// The list filter that selects the objects of one cluster.
 pub(crate) fn cluster_filter(cluster_id: &str) -> HashMap<String, Vec<String>> {
     HashMap::from([("label".to_owned(), vec![format!("{}={cluster_id}", Label::ClusterId.key())])])
+}
+
+/// The start of the engine, which its API does not tell. It creates its socket then, or only the PID
+/// file beside it if systemd holds the socket.
+fn started_at_ms(socket: &Path) -> u64 {
+    let written =
+        |path: &Path| path.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok();
+    let latest = written(socket).max(written(&socket.with_extension("pid")));
+    latest.and_then(|time| u64::try_from(time.as_millis()).ok()).unwrap_or_default()
 }
 
 /// The newest version that both sides support.

@@ -10,15 +10,19 @@ use jaco_model::{Generation, InstanceId, Millis, ReplicaId, WallMs};
 use jaco_runtime_core::{ContainerFacts, Health, Label};
 use std::collections::{BTreeMap, HashMap};
 
+/// The engine's default for the `retries` of a healthcheck.
+const DEFAULT_RETRIES: u32 = 3;
+
 pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFacts {
     let slow_healthcheck = response.config.as_ref().and_then(slow_healthcheck);
     let healthcheck_limit =
         response.config.as_ref().and_then(healthcheck_limit).unwrap_or_default();
+    let retries = response.config.as_ref().and_then(healthcheck_retries);
     let labels = response.config.and_then(|config| config.labels).unwrap_or_default();
     let state = response.state.unwrap_or_default();
     let started_at_ms = state.started_at.as_deref().and_then(parse_rfc3339_ms);
     let running = state.running.unwrap_or_default();
-    let (health, health_output, failing_streak) = health_facts(state.health.as_ref());
+    let (health, health_output, failing_streak) = health_facts(state.health.as_ref(), retries);
     let networks = response.network_settings.and_then(|s| s.networks).unwrap_or_default();
     let networks: BTreeMap<String, EndpointSettings> = networks.into_iter().collect();
     let fixed = |(name, endpoint): (&String, &EndpointSettings)| {
@@ -39,6 +43,7 @@ pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFa
         healthcheck_limit,
         spec_hash: labels.get(Label::SpecHash.key()).cloned().unwrap_or_default(),
         running,
+        paused: state.paused.unwrap_or_default(),
         never_started: is_never_started(&state),
         exit_code: state.exit_code.filter(|_| !running && started_at_ms.is_some()),
         oom_killed: state.oom_killed.unwrap_or_default(),
@@ -70,8 +75,12 @@ fn millis(ns: Option<i64>) -> Option<Millis> {
 fn healthcheck_limit(config: &ContainerConfig) -> Option<Millis> {
     let check = config.healthcheck.as_ref()?;
     check.test.as_ref()?.first().filter(|kind| *kind != "NONE")?;
-    let retries = check.retries.and_then(|retries| u32::try_from(retries).ok()).filter(|n| *n > 0);
+    let retries = healthcheck_retries(config);
     Some(jaco_model::spec::check_limit(millis(check.start_period), millis(check.interval), retries))
+}
+
+fn healthcheck_retries(config: &ContainerConfig) -> Option<u32> {
+    u32::try_from(config.healthcheck.as_ref()?.retries?).ok().filter(|retries| *retries > 0)
 }
 
 /// The healthcheck of the manifest or the image, unless the engine runs it every second anyway.
@@ -99,9 +108,13 @@ fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
     })
 }
 
-fn health_facts(health: Option<&EngineHealth>) -> (Health, String, u32) {
+fn health_facts(health: Option<&EngineHealth>, retries: Option<u32>) -> (Health, String, u32) {
     let Some(health) = health else { return (Health::None, String::new(), 0) };
+    let streak = u32::try_from(health.failing_streak.unwrap_or_default()).unwrap_or_default();
     let status = match health.status {
+        Some(HealthStatusEnum::UNHEALTHY) if streak < retries.unwrap_or(DEFAULT_RETRIES) => {
+            Health::Suspended
+        }
         Some(HealthStatusEnum::STARTING) => Health::Starting,
         Some(HealthStatusEnum::HEALTHY) => Health::Healthy,
         Some(HealthStatusEnum::UNHEALTHY) => Health::Unhealthy,
@@ -109,7 +122,6 @@ fn health_facts(health: Option<&EngineHealth>) -> (Health, String, u32) {
     };
     let last = health.log.as_ref().and_then(|log| log.last());
     let output = last.and_then(|check| check.output.as_deref()).map(last_512).unwrap_or_default();
-    let streak = u32::try_from(health.failing_streak.unwrap_or_default()).unwrap_or_default();
     (status, output, streak)
 }
 
@@ -168,6 +180,7 @@ mod tests {
             instance: "shop-web-0.g3".parse().ok(),
             spec_hash: "h".to_owned(),
             running: false,
+            paused: false,
             never_started: false,
             exit_code: Some(137),
             oom_killed: true,
@@ -183,6 +196,20 @@ mod tests {
                 .into(),
         };
         assert_eq!(facts, expected);
+    }
+
+    #[test]
+    fn unhealthy_needs_enough_failed_checks() {
+        for (streak, retries, expected) in [
+            (0, None, Health::Suspended),
+            (2, None, Health::Suspended),
+            (3, None, Health::Unhealthy),
+            (1, Some(1), Health::Unhealthy),
+        ] {
+            let status = Some(HealthStatusEnum::UNHEALTHY);
+            let health = EngineHealth { status, failing_streak: Some(streak), log: None };
+            assert_eq!(health_facts(Some(&health), retries).0, expected, "{streak}");
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! processes by their cgroup. It runs only while the file exists.
 
 use crate::engine::Engine;
+use crate::processes;
 use jaco_kit::Clock;
 use jaco_model::Millis;
 use rustix::process::{Pid, Signal, kill_process};
@@ -94,7 +95,7 @@ impl Watchdog {
         let is_refused =
             |pid: &Pid| kill_process(*pid, Signal::KILL) == Err(rustix::io::Errno::PERM);
         // Without `CAP_KILL`, fall back to stopping the container through the engine.
-        if processes(container).filter(is_refused).count() > 0
+        if processes::of(container).filter(is_refused).count() > 0
             && let Ok(engine) = Engine::connect(&self.docker_host).await
         {
             // A failure is tried again at the next check.
@@ -104,34 +105,5 @@ impl Watchdog {
 
     fn list_path(&self) -> PathBuf {
         self.directory.join("leases.json")
-    }
-}
-
-fn processes(container: &str) -> impl Iterator<Item = Pid> {
-    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(move |entry| {
-        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-        let cgroups = fs::read_to_string(entry.path().join("cgroup")).ok()?;
-        is_in(&cgroups, container).then_some(pid)
-    })
-}
-
-/// Returns true if `/proc/PID/cgroup` names a container. Only a whole id counts.
-fn is_in(cgroups: &str, container: &str) -> bool {
-    container.len() == 64 && cgroups.split(['/', '-', '.', '\n']).any(|part| part == container)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_container_is_found_under_both_cgroup_drivers_and_by_its_whole_id_only() {
-        let id = "ab".repeat(32);
-        let systemd = format!("0::/system.slice/docker-{id}.scope\n");
-        assert!(is_in(&systemd, &id));
-        assert!(is_in(&format!("4:memory:/docker/{id}\n0::/\n"), &id));
-        for other in ["", "system", "docker", &"cd".repeat(32)] {
-            assert!(!is_in(&systemd, other), "{other}");
-        }
     }
 }

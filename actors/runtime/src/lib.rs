@@ -23,6 +23,7 @@ mod load_sampler;
 mod logs;
 mod networks_volumes;
 mod probe;
+mod processes;
 mod purge;
 mod saved_logs;
 mod watch;

@@ -16,6 +16,10 @@ const PING_EVERY: Duration = Duration::from_secs(2);
 /// Together with the ping interval, a hung engine is detected 10 s after its last response.
 const PING_TIMEOUT: Duration = Duration::from_secs(8);
 
+/// The container events that the core receives.
+const EVENTS: [&str; 8] =
+    ["start", "kill", "die", "oom", "pause", "unpause", "health_status", "destroy"];
+
 /// Sends an input to the core.
 pub(crate) type Deliver = Arc<dyn Fn(Input) + Send + Sync>;
 
@@ -65,7 +69,7 @@ async fn follow(engine: &Engine, cluster_id: &str, since_ms: u64, deliver: &Deli
     let mut filters = cluster_filter(cluster_id);
     filters.extend([
         ("type".to_owned(), filter(&["container"])),
-        ("event".to_owned(), filter(&["start", "kill", "die", "oom", "health_status", "destroy"])),
+        ("event".to_owned(), filter(&EVENTS)),
     ]);
     let since = format!("{}.{:03}", since_ms / 1_000, since_ms % 1_000);
     let options = EventsOptionsBuilder::new().since(&since).filters(&filters).build();
@@ -116,7 +120,11 @@ fn input_of(message: EventMessage) -> Option<Input> {
             EngineEvent::Died { exit_code: exit_code.unwrap_or_default() }
         }
         "oom" => EngineEvent::OutOfMemory,
+        // SIGHUP asks for a reload, not for a stop.
+        "kill" if attributes.get("signal").is_some_and(|signal| signal == "1") => return None,
         "kill" => EngineEvent::Signalled,
+        "pause" => EngineEvent::Paused(true),
+        "unpause" => EngineEvent::Paused(false),
         "destroy" => EngineEvent::Destroyed,
         action => match action.strip_prefix("health_status: ")? {
             "healthy" => EngineEvent::Health(Health::Healthy),
@@ -139,6 +147,7 @@ mod tests {
             ("die", Some(EngineEvent::Died { exit_code: 137 })),
             ("oom", Some(EngineEvent::OutOfMemory)),
             ("health_status: unhealthy", Some(EngineEvent::Health(Health::Unhealthy))),
+            ("unpause", Some(EngineEvent::Paused(false))),
             ("destroy", Some(EngineEvent::Destroyed)),
             ("exec_start: sh", None),
         ] {

@@ -6,7 +6,7 @@ use crate::graceful_stop::{AfterStop, GracefulStop};
 use crate::health::{Checks, HealthStatus};
 use crate::lifecycle::Context;
 use crate::plan;
-use crate::restart_policy::exit_fault;
+use crate::restart_policy::{INTERRUPTED, exit_fault, interrupted, is_own_exit};
 use crate::task::{Phase, Task};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;
@@ -33,6 +33,7 @@ impl Task {
                 Some(facts),
             ) => {
                 self.update_container(facts);
+                self.checks.set_paused(facts.paused, cx.now.mono);
                 if !facts.running {
                     let code = facts.exit_code.unwrap_or_default();
                     self.exited(code, cx.now, cx.settings);
@@ -114,6 +115,7 @@ impl Task {
         };
         self.checks = Checks::start(&self.service, now, known);
         self.update_container(facts);
+        self.checks.set_paused(facts.paused, now);
         if self.joined.is_empty()
             && let Ok((_, runs)) = cx.namespaces.hosts(self)
         {
@@ -148,6 +150,9 @@ impl Task {
     }
 
     /// Adopts a container that exited while the daemon or the engine was down.
+    ///
+    /// If the engine or the host has restarted since, the exit code says nothing: most programs exit
+    /// with 0 when they are told to stop. Such an exit is no completion and uses up no attempt.
     fn adopt_exited(
         &mut self,
         facts: &ContainerFacts,
@@ -156,30 +161,53 @@ impl Task {
         cx: &mut Context<'_>,
     ) {
         let code = facts.exit_code.unwrap_or_default();
+        let condition = self.service.restart.condition;
+        let was_stopped = cx.engine.is_some_and(|engine| engine.has_stopped(facts));
+        self.is_signalled |= was_stopped || before == InstanceState::Lost;
+        let is_unfinished =
+            code != 0 || self.is_signalled || self.is_server() || self.is_restart_due(before);
+        let restarts = condition == RestartCondition::Any
+            || (condition != RestartCondition::None && is_unfinished);
+        let is_revived = (after_outage || was_stopped) && self.was_exhausted_from_outside();
+        let is_looping =
+            self.fault.as_ref().is_some_and(is_own_exit) && !after_outage && !was_stopped;
         match before {
             InstanceState::Completed => self.phase = Phase::Ended { completed: true },
-            InstanceState::Failed => self.phase = Phase::Ended { completed: false },
+            InstanceState::Failed if !is_revived => self.phase = Phase::Ended { completed: false },
             // A restart of the daemon must not cut the back-off of a crash loop short.
-            _ if self.is_crash_looping() && !after_outage => self.exited(code, cx.now, cx.settings),
-            _ if self.restarts_after(code) => {
-                // It probably exited with the engine or the host, so restart without back-off.
+            _ if is_looping || !restarts => self.exited(code, cx.now, cx.settings),
+            _ => {
+                let fault = exit_fault(code, facts.oom_killed, self.restarts);
                 self.exit_code = Some(code);
-                self.fault = Some(exit_fault(code, facts.oom_killed, self.restarts));
+                self.fault = Some(if self.is_signalled { interrupted(fault) } else { fault });
                 self.phase = self.start_again();
             }
-            _ => self.exited(code, cx.now, cx.settings),
         }
     }
 
-    fn is_crash_looping(&self) -> bool {
-        self.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::ContainerExited)
+    /// Returns true if the instance has or declares a port. A server is not expected to complete.
+    pub(crate) fn is_server(&self) -> bool {
+        !self.listening.is_empty()
+            || !self.service.ports.is_empty()
+            || self.routed_ports().next().is_some()
     }
 
-    fn restarts_after(&self, code: i64) -> bool {
-        match self.service.restart.condition {
-            RestartCondition::Any | RestartCondition::UnlessCompleted => true,
-            RestartCondition::OnFailure => code != 0,
-            RestartCondition::None => false,
-        }
+    /// Returns true if the last exit was handled, and the instance waited for its next start.
+    pub(crate) fn is_restart_due(&self, state: InstanceState) -> bool {
+        self.fault.as_ref().is_some_and(|fault| match fault.code {
+            ErrorCode::QuorumLost => true,
+            // The engine's outage hides whether the process has ended by itself.
+            ErrorCode::DockerError => false,
+            _ => state == InstanceState::Pending,
+        })
+    }
+
+    /// Returns true if the last attempt ended with a signal or an error of the engine. The instance
+    /// gets another attempt if the engine turns out to have stopped.
+    pub(crate) fn was_exhausted_from_outside(&self) -> bool {
+        self.fault.as_ref().is_some_and(|fault| {
+            fault.code == ErrorCode::RestartExhausted
+                && (fault.detail(INTERRUPTED).is_some() || fault.detail("op").is_some())
+        })
     }
 }

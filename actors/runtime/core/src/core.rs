@@ -6,6 +6,7 @@ mod reconcile;
 
 use crate::address_allocator::AddressAllocator;
 use crate::bridge::BridgeConfig;
+use crate::engine_outage::OutageMonitor;
 use crate::lease::Lease;
 use crate::lifecycle::Context;
 use crate::networks_volumes::Resources;
@@ -46,6 +47,7 @@ pub struct RuntimeCore {
     seed: u64,
     state: Option<Arc<State>>,
     node: NodeMonitor,
+    outage: OutageMonitor,
     tasks: BTreeMap<InstanceId, Task>,
     orphans: Orphans,
     resources: Resources,
@@ -76,6 +78,7 @@ impl RuntimeCore {
     pub fn new(host: Host, settings: Settings, seed: u64) -> RuntimeCore {
         RuntimeCore {
             node: NodeMonitor::new(seed),
+            outage: OutageMonitor::default(),
             reporter: Reporter::new(seed),
             host,
             settings,
@@ -117,6 +120,7 @@ impl RuntimeCore {
             Input::EngineUp(facts) => {
                 // Events may have been missed before this connection.
                 self.forget_engine_state();
+                self.outage.had_live_restore = facts.has_live_restore;
                 self.node.engine_up(now.mono, facts);
             }
             Input::EngineDown { reason: _ } => {
@@ -131,6 +135,7 @@ impl RuntimeCore {
             },
             Input::LeaseRenewed { op, is_current } => self.lease_renewed(op, is_current),
             Input::Observed { op, result } => self.observed(now, op, result.ok()),
+            Input::ProcessesFound { op, result } => self.processes_found(now, op, result),
             Input::Pulled { op, result } => {
                 self.complete(now, op, |t, cx| t.pulled(op, result, cx))
             }
@@ -212,6 +217,7 @@ impl RuntimeCore {
             host: &self.host,
             settings: &self.settings,
             state: &state,
+            engine: self.node.engine(),
             namespaces: &namespaces,
             ops: &mut self.ops,
             resources: &mut self.resources,
@@ -238,6 +244,7 @@ impl RuntimeCore {
         self.ops.forget_engine();
         self.resources.forget();
         self.orphans.forget();
+        self.outage.forget();
         for task in self.tasks.values_mut() {
             task.mark_unknown();
         }
@@ -260,6 +267,7 @@ impl RuntimeCore {
         self.addresses.update(now.mono, held.collect());
         if let Some(state) = self.state.clone().filter(|_| self.is_member()) {
             self.node.observe(now.mono, self.input_count, &mut self.ops);
+            self.outage.search(now.mono, self.node.down_since(), &self.tasks, &mut self.ops);
             self.tasks.values_mut().for_each(|task| task.update_lease_policy(&state, self.lease));
             let needs_lease = self.tasks.values().any(|task| task.lease_term.is_some());
             self.lease.renew(now.mono, needs_lease, &mut self.ops);
@@ -326,6 +334,7 @@ impl RuntimeCore {
                 host: &self.host,
                 settings: &self.settings,
                 state,
+                engine: self.node.engine(),
                 namespaces: &namespaces,
                 ops: &mut self.ops,
                 resources: &mut self.resources,
@@ -439,6 +448,7 @@ impl Core for RuntimeCore {
             .deadlines(&self.settings)
             .chain(tasks)
             .chain(orphans)
+            .chain(self.outage.deadline())
             .chain(self.lease.deadline())
             .chain(self.reporter.deadline(&self.settings))
             .filter(|at| {

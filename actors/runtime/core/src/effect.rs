@@ -36,6 +36,20 @@ pub enum Effect {
         /// Answered by `Observed`.
         op: OpId,
     },
+    /// Ask the kernel which containers have processes. This works without the engine.
+    FindProcesses {
+        /// Answered by `ProcessesFound`.
+        op: OpId,
+        containers: BTreeSet<String>,
+    },
+    /// End a container's processes without the engine.
+    Terminate {
+        /// Answered by `Finished` once the signal is sent.
+        op: OpId,
+        container: String,
+        /// Send SIGKILL to all processes, instead of SIGTERM to the first.
+        by_force: bool,
+    },
     /// Pull an image unless it is present.
     Pull {
         /// Answered by `Pulled`.
@@ -164,6 +178,8 @@ impl Effect {
             Effect::Propose { op, .. }
             | Effect::RenewLease { op }
             | Effect::Observe { op }
+            | Effect::FindProcesses { op, .. }
+            | Effect::Terminate { op, .. }
             | Effect::Pull { op, .. }
             | Effect::EnsureNetwork { op, .. }
             | Effect::EnsureVolume { op, .. }

@@ -4,7 +4,7 @@ use crate::graceful_stop::{AfterStop, GracefulStop};
 use crate::health::Checks;
 use crate::lifecycle::{Context, engine_fault};
 use crate::operations::Subject;
-use crate::restart_policy::{RestartDecision, exit_fault};
+use crate::restart_policy::{RestartDecision, exit_fault, interrupted};
 use crate::task::{Container, Phase, Task};
 use crate::{ContainerFacts, Effect, EngineEvent, EngineFault, ExecOutcome, Health, PullFault};
 use jaco_kit_core::{Now, OpId};
@@ -134,6 +134,12 @@ impl Task {
                 .quarantine(cx.now.mono, std::mem::take(&mut self.reserved_addresses).into_iter());
             return Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono));
         }
+        if fault.op == EngineFault::CONNECT {
+            // The engine is at fault, so this is neither an attempt nor a restart.
+            self.restarts = self.restarts.saturating_sub(1);
+            self.fault = Some(engine_fault(fault));
+            return Phase::Backoff { until: self.retries.retry_at(cx.now.mono, None) };
+        }
         self.retries.start_failures += 1;
         let reported = engine_fault(fault);
         match self.decide_restart(UNKNOWN_EXIT_CODE, Duration::ZERO, reported, cx.now, cx.settings)
@@ -200,7 +206,7 @@ impl Task {
             Phase::Degraded { since, detail: Some(of) } if of == op => {
                 self.phase = Phase::Degraded { since, detail: None };
                 if let Ok(Some(facts)) = result
-                    && facts.health == Health::Unhealthy
+                    && matches!(facts.health, Health::Unhealthy | Health::Suspended)
                 {
                     self.checks.set_docker_health(
                         facts.health,
@@ -227,6 +233,7 @@ impl Task {
                 self.container.iter_mut().for_each(|container| container.oom_killed = true);
             }
             EngineEvent::Signalled => self.is_signalled = true,
+            EngineEvent::Paused(is_paused) => self.checks.set_paused(*is_paused, cx.now.mono),
             EngineEvent::Health(health) => {
                 self.checks.set_docker_health(*health, None);
                 if *health == Health::Healthy {
@@ -236,6 +243,7 @@ impl Task {
             EngineEvent::Started => {
                 // The container was started externally, for example by `docker start`.
                 if matches!(self.phase, Phase::Backoff { .. } | Phase::Ended { .. }) {
+                    self.is_signalled = false;
                     self.checks = Checks::start(&self.service, cx.now.mono, None);
                     self.phase = self.inspect(cx);
                 }
@@ -281,6 +289,7 @@ impl Task {
         self.container.iter_mut().for_each(|container| container.running = false);
         self.exit_code = Some(code);
         let fault = exit_fault(code, oom_killed, self.restarts);
+        let fault = if self.is_signalled { interrupted(fault) } else { fault };
         self.phase = match self.decide_restart(code, ready, fault, now, settings) {
             RestartDecision::RestartAfter(wait) => Phase::Backoff { until: now.mono.plus(wait) },
             RestartDecision::Completed => Phase::Ended { completed: true },

@@ -5,13 +5,16 @@ use crate::operations::{Operations, Subject};
 use crate::port_readiness::Listening;
 use crate::{Effect, Health};
 use jaco_kit_core::{Mono, OpId};
-use jaco_model::spec::{HealthcheckTest, Probe, ServiceSpec, default_start_limit};
+use jaco_model::spec::{HealthcheckTest, Probe, ProbeCheck, ServiceSpec, default_start_limit};
 use jaco_model::{ErrorCode, Fault, InstanceId, Millis};
 use std::time::Duration;
 
 /// Docker's healthcheck defaults.
 const DOCKER_INTERVAL: Millis = Millis::secs(30);
 const DOCKER_RETRIES: u32 = 3;
+
+/// Time for which a paused container with checks stays in service. Its connections queue meanwhile.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The checks of one run of a container's process.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +35,17 @@ pub(crate) struct Checks {
     early: Option<ProbeState>,
     /// The healthcheck has passed, although the engine has not reported that yet.
     passed_early: bool,
+    pause: Pause,
+}
+
+/// The state of `docker pause`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Pause {
+    #[default]
+    None,
+    /// Failed checks do not count until this time.
+    Tolerated(Mono),
+    TooLong,
 }
 
 /// The combined result of all checks.
@@ -101,6 +115,13 @@ impl Checks {
         }
     }
 
+    /// Creates the checks of a ready container whose engine is down: only the network probes.
+    pub(crate) fn without_engine(service: &ServiceSpec, now: Mono) -> Checks {
+        let mut checks = Checks::start(service, now, Some(true));
+        checks.probes.retain(|run| !matches!(run.probe.check, ProbeCheck::Exec { .. }));
+        checks
+    }
+
     /// The service's start limit. Unless the user chose it, an image's slower HEALTHCHECK extends
     /// it.
     pub(crate) fn start_limit(&self, service: &ServiceSpec) -> Millis {
@@ -131,8 +152,13 @@ impl Checks {
 
     /// Records Docker's health status and, if available, the check's output and failing streak.
     pub(crate) fn set_docker_health(&mut self, health: Health, details: Option<(&str, u32)>) {
-        self.health = health;
-        self.early.take_if(|_| health != Health::Starting);
+        let is_undecided = self.health == Health::Starting || self.health == Health::None;
+        self.health = match health {
+            Health::Suspended if is_undecided && !self.passed_early => Health::Starting,
+            Health::Suspended => Health::Healthy,
+            other => other,
+        };
+        self.early.take_if(|_| self.health != Health::Starting);
         if let Some((output, streak)) = details {
             self.set_docker_results(output, streak);
         }
@@ -144,7 +170,19 @@ impl Checks {
         self.streak = streak;
     }
 
+    pub(crate) fn set_paused(&mut self, is_paused: bool, now: Mono) {
+        let has_checks = self.health != Health::None || !self.probes.is_empty();
+        if !is_paused {
+            self.pause = Pause::None;
+        } else if self.pause == Pause::None && has_checks {
+            self.pause = Pause::Tolerated(now.plus(PAUSE_MAX));
+        }
+    }
+
     pub(crate) fn verdict(&self) -> HealthStatus {
+        if self.pause == Pause::TooLong {
+            return HealthStatus::Unhealthy;
+        }
         if self.health == Health::Unhealthy || self.probes.iter().any(|p| p.verdict == Some(false))
         {
             return HealthStatus::Unhealthy;
@@ -169,7 +207,7 @@ impl Checks {
         since: Mono,
         unhealthy_grace: Duration,
     ) -> Option<Mono> {
-        if self.health == Health::Unhealthy {
+        if self.health == Health::Unhealthy || self.pause == Pause::TooLong {
             return Some(since.plus(unhealthy_grace.max(docker_failure_time(service))));
         }
         let failing = |run: &&ProbeState| run.restarts && run.verdict == Some(false);
@@ -187,6 +225,9 @@ impl Checks {
         at: (&InstanceId, &str, &str),
     ) {
         let (id, container, address) = at;
+        if matches!(self.pause, Pause::Tolerated(until) if now >= until) {
+            self.pause = Pause::TooLong;
+        }
         for run in self.probes.iter_mut().chain(&mut self.early) {
             if run.op.is_some() || now < run.next_at {
                 continue;
@@ -203,10 +244,12 @@ impl Checks {
         }
     }
 
-    /// The time of the next probe or port poll.
+    /// The time of the next probe or port poll, or the end of a tolerated pause.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let runs = self.probes.iter().chain(&self.early).filter(|run| run.op.is_none());
+        let pause = if let Pause::Tolerated(until) = self.pause { Some(until) } else { None };
         runs.map(|run| run.next_at)
+            .chain(pause)
             .chain(self.listening.poll_at.filter(|_| self.needs_ports()))
             .chain(self.inspections.next_at.filter(|_| self.verdict() != HealthStatus::Healthy))
             .min()
@@ -232,6 +275,7 @@ impl Checks {
                     run.verdict = Some(true);
                 }
             }
+            Err(_) if self.pause != Pause::None => {}
             Err(last_error) => {
                 run.last_error = last_error;
                 run.passes = 0;
@@ -271,6 +315,7 @@ impl Checks {
         let probe = self.probes.iter().find(|run| run.verdict != Some(true) && run.failures > 0);
         let early = self.early.as_ref().filter(|run| run.failures > 0);
         match (probe, early) {
+            _ if self.pause == Pause::TooLong => Some(("healthcheck", "the container is paused")),
             _ if self.health == Health::Unhealthy => Some(("healthcheck", &self.output)),
             (Some(run), _) => Some(("probe", &run.last_error)),
             (None, Some(run)) => Some(("healthcheck", &run.last_error)),

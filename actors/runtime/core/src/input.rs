@@ -2,7 +2,7 @@
 
 use crate::{Condition, ContainerPlan, Writer};
 use jaco_kit_core::OpId;
-use jaco_model::entity::{Capacity, MeshFacts, Platform};
+use jaco_model::entity::{Capacity, InstanceStatus, MeshFacts, Platform};
 use jaco_model::spec::Probe;
 use jaco_model::{Fault, InstanceId};
 use jaco_state::State;
@@ -63,6 +63,12 @@ pub enum Input {
         op: OpId,
         /// All containers, networks and volumes of this cluster.
         result: Result<Observation, EngineFault>,
+    },
+    /// Outcome of [`crate::Effect::FindProcesses`].
+    ProcessesFound {
+        op: OpId,
+        /// `None` if the processes of the host are not visible.
+        result: Option<Processes>,
     },
     /// Outcome of [`crate::Effect::Pull`].
     Pulled {
@@ -131,6 +137,8 @@ pub enum EngineEvent {
     OutOfMemory,
     /// The engine sent its process a signal, as it does when it shuts down.
     Signalled,
+    /// It was paused (true) or resumed (false).
+    Paused(bool),
     /// Its health status changed.
     Health(Health),
     /// It was removed.
@@ -149,6 +157,9 @@ pub enum Health {
     Healthy,
     /// Too many checks failed.
     Unhealthy,
+    /// The engine says `unhealthy` although too few checks failed, as it does from a pause until the
+    /// next check that passes.
+    Suspended,
 }
 
 /// The engine's version and the capabilities of its host.
@@ -164,6 +175,31 @@ pub struct EngineFacts {
     pub volume_drivers: Vec<String>,
     /// OCI runtimes.
     pub runtimes: Vec<String>,
+    /// Containers keep running while the engine is stopped.
+    pub has_live_restore: bool,
+    /// Start of the engine, in milliseconds since the Unix epoch.
+    pub started_at_ms: u64,
+    /// Start of the host, likewise.
+    pub booted_at_ms: u64,
+}
+
+impl EngineFacts {
+    /// Returns true if a restart of the engine or the host has ended all processes since this
+    /// container was started.
+    pub(crate) fn has_stopped(&self, container: &ContainerFacts) -> bool {
+        let last = if self.has_live_restore { self.booted_at_ms } else { self.started_at_ms };
+        container.started_at_ms.is_some_and(|started| started < last)
+    }
+}
+
+/// The kernel's view of the containers while the engine does not respond.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Processes {
+    /// The requested containers that have a process.
+    pub running: BTreeSet<String>,
+    /// Nothing listens on the engine's socket. Otherwise the engine hangs, and may still execute the
+    /// requests that it has received.
+    pub is_engine_gone: bool,
 }
 
 /// A listing of this cluster's containers, networks and volumes in the engine.
@@ -204,6 +240,7 @@ pub struct ContainerFacts {
     /// The value of [`crate::Label::SpecHash`].
     pub spec_hash: String,
     pub running: bool,
+    pub paused: bool,
     /// The container mounts anonymous volumes of its replica.
     pub has_anonymous_volumes: bool,
     pub never_started: bool,
@@ -256,6 +293,9 @@ pub struct EngineFault {
 }
 
 impl EngineFault {
+    /// The `op` of a start that the engine did not answer.
+    pub const CONNECT: &str = InstanceStatus::CONNECT;
+
     /// Returns true if a requested IP address is taken (moby: `ipamapi.ErrIPAlreadyAllocated`).
     pub(crate) fn is_address_conflict(&self) -> bool {
         // A port conflict has the same text, but also mentions `bind`.

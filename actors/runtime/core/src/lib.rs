@@ -16,6 +16,7 @@ mod core;
 mod data_guard;
 mod effect;
 mod engine_events;
+mod engine_outage;
 mod failing_check;
 mod garbage_collect;
 mod graceful_stop;
@@ -46,7 +47,7 @@ pub use effect::{
 };
 pub use input::{
     ContainerFacts, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Health, Input, Observation,
-    ObservedNetwork, ObservedVolume, PullFault, PullReason,
+    ObservedNetwork, ObservedVolume, Processes, PullFault, PullReason,
 };
 pub use jaco_state::ownership::{DataMount, SHARE_LABEL, Writer};
 pub use labels::Label;

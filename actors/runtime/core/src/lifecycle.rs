@@ -10,7 +10,7 @@ use crate::operations::{Operations, Subject};
 use crate::restart_policy::RestartDecision;
 use crate::shared_namespaces::{HostStatus, NamespaceHosts};
 use crate::task::{Phase, Task};
-use crate::{Effect, EngineFault, Host, PullFault, PullReason, Settings};
+use crate::{Effect, EngineFacts, EngineFault, Host, PullFault, PullReason, Settings};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::spec::RestartCondition;
 use jaco_model::{ErrorCode, Fault, InstanceId, WallMs};
@@ -28,6 +28,8 @@ pub(crate) struct Context<'a> {
     pub(crate) host: &'a Host,
     pub(crate) settings: &'a Settings,
     pub(crate) state: &'a State,
+    /// `None` while the engine is down.
+    pub(crate) engine: Option<&'a EngineFacts>,
     pub(crate) namespaces: &'a NamespaceHosts,
     pub(crate) ops: &'a mut Operations,
     pub(crate) resources: &'a mut Resources,
@@ -324,12 +326,15 @@ impl Task {
     ) -> RestartDecision {
         // A server exits with 0 when it is signalled, even by a host shutdown that the engine does
         // not see. That must not count as completion.
-        let was_stopped = self.is_signalled || !self.listening.is_empty();
-        let mut policy = self.service.restart.clone();
-        if policy.condition == RestartCondition::UnlessCompleted && was_stopped {
-            policy.condition = RestartCondition::Any;
+        let policy = &self.service.restart;
+        let was_stopped = self.is_signalled
+            || (policy.condition == RestartCondition::UnlessCompleted
+                && !self.listening.is_empty());
+        let succeeded = code == 0 && !was_stopped;
+        let decision = self.retries.after_exit(policy, succeeded, ready, settings);
+        if matches!(decision, RestartDecision::RestartAfter(_)) {
+            self.retries.record_cause(&fault);
         }
-        let decision = self.retries.after_exit(&policy, code, ready, settings);
         self.fault = match decision {
             RestartDecision::RestartAfter(wait) => {
                 Some(fault.with("next_attempt_at", wall_time_after(now, wait)))

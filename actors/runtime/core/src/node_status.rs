@@ -11,9 +11,6 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// The condition of a node whose engine does not respond.
-const UNAVAILABLE: &str = "engine_unavailable";
-
 /// A problem of the node that is reported beside its status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
@@ -139,6 +136,16 @@ impl NodeMonitor {
         self.facts.as_ref().map_or("", |facts| facts.version.as_str())
     }
 
+    /// The engine's facts, or `None` while it is down.
+    pub(crate) fn engine(&self) -> Option<&EngineFacts> {
+        self.facts.as_ref()
+    }
+
+    /// Start of the current engine outage.
+    pub(crate) fn down_since(&self) -> Option<Mono> {
+        self.down_since
+    }
+
     /// Returns true if the engine is up and has been observed, so that operations can be issued.
     pub(crate) fn is_engine_observed(&self) -> bool {
         self.facts.is_some() && self.seen
@@ -174,6 +181,10 @@ impl NodeMonitor {
             self.retry.reset();
             self.observe_at = now.plus(settings.observe_every);
             return Some(count);
+        }
+        if !self.seen {
+            // An engine that connects but cannot list its containers is of no use either.
+            self.down_since.get_or_insert(now);
         }
         self.observe_at = now.plus(self.retry.next_delay());
         None
@@ -258,7 +269,7 @@ impl NodeMonitor {
             _ if is_unavailable => {
                 facts.engine_version.clear();
                 facts.engine_api.clear();
-                facts.conditions.push(UNAVAILABLE.to_owned());
+                facts.conditions.push(Node::ENGINE_UNAVAILABLE.to_owned());
                 return Some((node.status, facts));
             }
             None => return None,

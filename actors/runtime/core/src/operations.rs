@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 pub(crate) enum Subject {
     /// An observation of the engine.
     Observe,
+    /// A search for the processes of containers.
+    Processes,
     /// An image pull. Counts against the limit of concurrent pulls.
     Pull(InstanceId),
     /// A create, a start or the check before it. Counts against the limit of concurrent starts.
@@ -82,6 +84,7 @@ impl Operations {
         self.pending.values().any(|subject| match subject {
             Subject::Pull(of) | Subject::Launch(of) | Subject::Task(of) => of == id,
             Subject::Observe
+            | Subject::Processes
             | Subject::Network(_)
             | Subject::Volume(_)
             | Subject::Orphan(_)

@@ -10,6 +10,9 @@ use std::time::Duration;
 /// Lower bound for the restart policy's delay.
 const DELAY_MIN: Duration = Duration::from_millis(100);
 
+/// The detail of a fault that [`interrupted`] sets.
+pub(crate) const INTERRUPTED: &str = "interrupted";
+
 /// Failure counters and back-offs of one instance.
 #[derive(Clone, Debug)]
 pub(crate) struct RestartState {
@@ -19,6 +22,8 @@ pub(crate) struct RestartState {
     pub(crate) engine_backoff: Backoff,
     /// Restarts since it was last ready for the policy's window.
     attempts: u32,
+    /// The latest attempts that did not follow an exit of the process's own.
+    refundable: u32,
     /// Failed starts of the current container.
     pub(crate) start_failures: u32,
 }
@@ -56,10 +61,10 @@ impl RestartState {
             starts: Backoff::new(delay, limit.max(delay), seed),
             engine_backoff: Backoff::new(first, limit, seed.rotate_left(32)),
             attempts: 0,
+            refundable: 0,
             start_failures: 0,
         };
-        let looping = status.fault.as_ref().is_some_and(|f| f.code == ErrorCode::ContainerExited);
-        if looping {
+        if status.fault.as_ref().is_some_and(is_own_exit) {
             retries.attempts = status.restarts;
             // Nine doublings reach the limit from the usual first delay.
             for _ in 0..status.restarts.min(9) {
@@ -69,11 +74,11 @@ impl RestartState {
         retries
     }
 
-    /// Decides what follows an exit with `code`. `ready` is how long the process was ready.
+    /// Decides what follows an exit. `ready` is how long the process was ready.
     pub(crate) fn after_exit(
         &mut self,
         policy: &RestartPolicy,
-        code: i64,
+        succeeded: bool,
         ready: Duration,
         settings: &Settings,
     ) -> RestartDecision {
@@ -85,11 +90,11 @@ impl RestartState {
         }
         let should_restart = match policy.condition {
             RestartCondition::Any => true,
-            RestartCondition::OnFailure | RestartCondition::UnlessCompleted => code != 0,
+            RestartCondition::OnFailure | RestartCondition::UnlessCompleted => !succeeded,
             RestartCondition::None => false,
         };
         if !should_restart {
-            return if code == 0 { RestartDecision::Completed } else { RestartDecision::Failed };
+            return if succeeded { RestartDecision::Completed } else { RestartDecision::Failed };
         }
         if let Some(most) = policy.max_attempts.filter(|most| self.attempts >= *most) {
             return RestartDecision::Exhausted(most);
@@ -101,6 +106,17 @@ impl RestartState {
             && policy.delay.std() <= settings.retry.0;
         let delay = self.starts.next_delay();
         RestartDecision::RestartAfter(if is_single { Duration::ZERO } else { delay })
+    }
+
+    /// Records the cause of the attempt that was just counted.
+    pub(crate) fn record_cause(&mut self, fault: &Fault) {
+        self.refundable = if is_own_exit(fault) { 0 } else { self.refundable.saturating_add(1) };
+    }
+
+    /// Takes back the attempts that the engine may have caused, once it turns out to have stopped.
+    /// Until then, its signals look like a `docker kill`.
+    pub(crate) fn refund(&mut self) {
+        self.attempts = self.attempts.saturating_sub(std::mem::take(&mut self.refundable));
     }
 
     /// Returns the time to retry a failed engine operation, no sooner than `at_least` milliseconds
@@ -129,6 +145,17 @@ pub(crate) fn exit_fault(code: i64, oom_killed: bool, restarts: u32) -> Fault {
         129..=192 => fault.with("signal", code - 128),
         _ => fault,
     }
+}
+
+/// Marks the fault of an exit as caused by a signal, or by the end of the engine or the host.
+pub(crate) fn interrupted(fault: Fault) -> Fault {
+    let message = format!("{} when it was stopped by a signal, Docker or the host", fault.message);
+    Fault { message, ..fault }.with(INTERRUPTED, true)
+}
+
+/// Returns true for the fault of a process that exited by itself.
+pub(crate) fn is_own_exit(fault: &Fault) -> bool {
+    fault.code == ErrorCode::ContainerExited && fault.detail(INTERRUPTED).is_none()
 }
 
 /// Derives a seed per instance with FNV-1a, so that replicas do not retry in lockstep.

@@ -33,6 +33,9 @@ pub struct Settings {
     pub observe_every: Duration,
     /// Time without a response before the node reports `engine_unavailable`.
     pub engine_timeout: Duration,
+    /// Time without a response before replicas that no longer serve are reported as lost, and retired
+    /// ones are stopped without the engine.
+    pub engine_loss_after: Duration,
     /// Time after which a pull counts as failed and releases its permit.
     pub pull_timeout: Duration,
     /// Time during which transitions are batched into one report.
@@ -68,6 +71,7 @@ impl Default for Settings {
             max_concurrent_starts: 8,
             observe_every: Duration::from_secs(30),
             engine_timeout: Duration::from_secs(10),
+            engine_loss_after: Duration::from_secs(60),
             pull_timeout: Duration::from_secs(600),
             report_window: Duration::from_millis(100),
             report_gap: Duration::from_secs(1),

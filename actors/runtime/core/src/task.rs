@@ -1,6 +1,7 @@
 //! [`Task`]: the node-local state of one instance, and its lifecycle phases.
 
 use crate::data_guard::DataCheck;
+use crate::engine_outage::Outage;
 use crate::graceful_stop::GracefulStop;
 use crate::health::Checks;
 use crate::restart_policy::RestartState;
@@ -18,7 +19,7 @@ use std::time::Duration;
 ///
 /// | phase | reported | transitions |
 /// |---|---|---|
-/// | `Unseen` | as before | engine observed: container adopted or found missing |
+/// | `Unseen` | see `engine_outage.rs` | engine observed: container adopted or found missing |
 /// | `Idle` | pending | namespace hosts run, pull permit free → `Pulling` |
 /// | `Pulling` | pulling | image present → `Preparing`; error or timeout → `Waiting` |
 /// | `Waiting` | pending | back-off over → `Idle` |
@@ -184,6 +185,7 @@ pub(crate) struct Task {
     pub(crate) joined: Vec<(String, Option<u64>)>,
     pub(crate) checks: Checks,
     pub(crate) retries: RestartState,
+    pub(crate) outage: Outage,
     /// The current or most recent reason for not running.
     pub(crate) fault: Option<Fault>,
     /// A restart for failed checks is in progress, which counts against the restart budget.
@@ -228,6 +230,7 @@ impl Task {
             joined: Vec::new(),
             checks: Checks::default(),
             retries,
+            outage: Outage::default(),
             fault: status.fault.clone(),
             is_health_restart: false,
             restarts: status.restarts,
@@ -338,7 +341,7 @@ impl Task {
     /// The status to report.
     pub(crate) fn view(&self) -> Status {
         if let Phase::Unseen { last, .. } = &self.phase {
-            return (**last).clone();
+            return self.outage.status.as_ref().unwrap_or(last).clone();
         }
         let mut fault = self.fault.clone();
         match &self.phase {
@@ -418,7 +421,11 @@ impl Task {
         if matches!(self.phase, Phase::Unseen { .. } | Phase::Gone) {
             return;
         }
+        // The timeout of a start leads to `Backoff`.
+        let has_open_start = matches!(self.phase, Phase::Starting { .. } | Phase::Backoff { .. });
         self.phase = Phase::Unseen { last: Box::new(self.view()), after_outage: true };
+        self.outage = Outage::new(has_open_start);
+        self.retries.refund();
     }
 
     /// Skips `Unseen` for an instance placed after the engine was observed. An existing container

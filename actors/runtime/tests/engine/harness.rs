@@ -159,6 +159,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::Probed { op, .. }
         | Input::Counted { op, .. }
         | Input::PortsListed { op, .. }
+        | Input::ProcessesFound { op, .. }
         | Input::Proposed { op, .. }
         | Input::LeaseRenewed { op, .. }
         | Input::Finished { op, .. } => Some(*op),

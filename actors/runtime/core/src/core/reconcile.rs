@@ -3,7 +3,7 @@
 use super::RuntimeCore;
 use crate::restart_policy::RestartState;
 use crate::task::{Phase, Task};
-use crate::{ContainerFacts, Observation};
+use crate::{ContainerFacts, Observation, Processes};
 use jaco_kit_core::{Now, OpId};
 use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
@@ -62,6 +62,7 @@ impl RuntimeCore {
         let requested_at = self.node.observed(now.mono, op, seen.is_some(), &self.settings);
         let (Some(requested_at), Some(seen)) = (requested_at, seen) else { return };
         let Some(state) = self.state.clone().filter(|_| self.is_member()) else { return };
+        self.outage.has_observed = true;
         self.resources.observe(&seen.networks, &seen.volumes);
         let owner = |facts: &ContainerFacts| {
             let task = self.tasks.get(facts.instance.as_ref()?)?;
@@ -105,6 +106,18 @@ impl RuntimeCore {
         let orphans = orphans.iter().filter(listed).copied();
         self.orphans.add(orphans, &self.settings, self.seed);
         self.needs_gc = true;
+    }
+
+    /// Updates the tasks from the kernel's process table while the engine is down.
+    pub(super) fn processes_found(&mut self, now: Now, op: OpId, found: Option<Processes>) {
+        self.ops.complete(op);
+        let loss_at =
+            self.node.down_since().map(|since| since.plus(self.settings.engine_loss_after));
+        let is_long = loss_at.is_some_and(|at| now.mono >= at);
+        let Some(search) = self.outage.found(op, found, is_long) else { return };
+        for id in self.tasks.keys().cloned().collect::<Vec<_>>() {
+            self.with_task(now, &id, |task, cx| task.searched(&search, cx));
+        }
     }
 }
 

@@ -56,6 +56,7 @@ fn adjust(spec: &mut ServiceSpec, key: &str, value: &str) {
             spec.restart.condition = match value {
                 "no" => RestartCondition::None,
                 "on-failure" => RestartCondition::OnFailure,
+                "unset" => RestartCondition::UnlessCompleted,
                 _ => RestartCondition::Any,
             }
         }

@@ -181,6 +181,15 @@ impl Script {
         let container = world.engine.by_instance(&instance(id));
         match (verb, rest, container) {
             ("exit", [code], _) => world.exit(&instance(id), code.parse().expect("a code")),
+            ("signal", [], Some(container)) => {
+                world.emit_event(&container, EngineEvent::Signalled);
+                world.exit(&instance(id), 0);
+            }
+            ("pause" | "unpause", [], Some(container)) => {
+                let found = world.engine.containers.get_mut(&container).expect("it is there");
+                (found.facts.paused, found.facts.health) = (verb == "pause", Health::Suspended);
+                world.emit_event(&container, EngineEvent::Paused(verb == "pause"));
+            }
             ("oom", [], Some(container)) => {
                 world.emit_event(&container, EngineEvent::OutOfMemory);
                 world.exit(&instance(id), 137);
@@ -218,7 +227,9 @@ impl Script {
                 self.world.engine_down(true);
                 self.world.engine.end_all();
             }
-            ["is", version] => (*version).clone_into(&mut self.world.engine_version),
+            ["is", version] => (*version).clone_into(&mut self.world.engine_facts.version),
+            ["killed"] => self.world.engine_down(true),
+            ["live-restore"] => self.world.engine_facts.has_live_restore = true,
             other => panic!("unknown engine command {other:?}"),
         }
     }

@@ -3,11 +3,15 @@
 use jaco_model::command::{Command, InstanceReport};
 use jaco_runtime_core::{ContainerPlan, Effect};
 
-/// Formats an effect with its time. Lease renewals and port polls are omitted.
+/// Formats an effect with its time. Lease renewals and polls are omitted.
 pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
     let text = match effect {
         Effect::Observe { .. } => "observe".to_owned(),
-        Effect::RenewLease { .. } | Effect::ListPorts { .. } => return Vec::new(),
+        Effect::RenewLease { .. } | Effect::ListPorts { .. } | Effect::FindProcesses { .. } => {
+            return Vec::new();
+        }
+        Effect::Terminate { container, by_force: false, .. } => format!("SIGTERM {container}"),
+        Effect::Terminate { container, by_force: true, .. } => format!("SIGKILL {container}"),
         Effect::SetKillList(list) => {
             let line = |(id, at): (_, &jaco_kit_core::Mono)| {
                 stamped(now, &format!("watchdog kills {id} in {} ms", at.0.saturating_sub(now)))

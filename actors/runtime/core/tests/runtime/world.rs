@@ -10,8 +10,8 @@ use jaco_model::entity::{Capacity, Desired, Platform};
 use jaco_model::event::Event;
 use jaco_model::{ClusterId, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_runtime_core::{
-    Effect, EngineEvent, EngineFacts, ExecOutcome, Host, Input, PullFault, PullReason, RuntimeCore,
-    Settings,
+    Effect, EngineEvent, EngineFacts, ExecOutcome, Host, Input, Processes, PullFault, PullReason,
+    RuntimeCore, Settings,
 };
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +38,9 @@ pub(crate) struct World {
     pub(crate) state: State,
     pub(crate) engine: FakeEngine,
     pub(crate) engine_up: bool,
-    pub(crate) engine_version: String,
+    /// The engine has exited, as opposed to hanging.
+    engine_gone: bool,
+    pub(crate) engine_facts: EngineFacts,
     /// Remaining injected failures per kind of operation.
     pub(crate) failing: BTreeMap<String, u32>,
     pub(crate) pull_reason: PullReason,
@@ -75,14 +77,15 @@ fn new_core(settings: &Settings, seed: u64) -> RuntimeCore {
     RuntimeCore::new(host, settings.clone(), seed)
 }
 
-fn facts(version: &str) -> EngineFacts {
+fn facts() -> EngineFacts {
     EngineFacts {
-        version: version.to_owned(),
+        version: "20.10.24".to_owned(),
         api: "1.41".to_owned(),
         platform: Platform { os: "linux".to_owned(), arch: "amd64".to_owned() },
         capacity: Capacity { cpu_milli: 2_000, memory: 1 << 32, generic: BTreeMap::new() },
         volume_drivers: vec!["local".to_owned()],
         runtimes: vec!["runc".to_owned()],
+        ..EngineFacts::default()
     }
 }
 
@@ -96,7 +99,8 @@ impl World {
             state: State::default(),
             engine: FakeEngine::default(),
             engine_up: false,
-            engine_version: "20.10.24".to_owned(),
+            engine_gone: false,
+            engine_facts: facts(),
             failing: BTreeMap::new(),
             pull_reason: PullReason::Network,
             probes_pass: true,
@@ -297,11 +301,24 @@ impl World {
         if let Effect::RenewLease { op } = effect {
             return Some(Input::LeaseRenewed { op, is_current: !self.fails("lease") });
         }
-        if !self.engine_up {
-            return None;
-        }
         match effect {
-            Effect::Propose { .. } => None,
+            Effect::FindProcesses { op, mut containers } => {
+                let all = &self.engine.containers;
+                containers.retain(|id| all.get(id).is_some_and(|it| it.facts.running));
+                let found = Processes { running: containers, is_engine_gone: self.engine_gone };
+                Some(Input::ProcessesFound { op, result: Some(found) })
+            }
+            Effect::Terminate { op, container, by_force } => {
+                if by_force || !self.ignores_stop_signal(&container) {
+                    self.engine.end(&container, 0);
+                }
+                Some(Input::Finished { op, result: Ok(()) })
+            }
+            Effect::Probe { op, .. } => {
+                let result = self.probes_pass.then_some(()).ok_or_else(|| "refused".to_owned());
+                Some(Input::Probed { op, result })
+            }
+            _ if !self.engine_up => None,
             Effect::Observe { op } => {
                 let error = self.fails("observe").then(|| retryable_error("observe", "no answer"));
                 let result = error.map_or_else(|| Ok(self.engine.observe()), Err);
@@ -345,10 +362,6 @@ impl World {
                     .ok_or_else(|| retryable_error("read sockets", "hidepid"));
                 Some(Input::PortsListed { op, result })
             }
-            Effect::Probe { op, .. } => {
-                let result = self.probes_pass.then_some(()).ok_or_else(|| "refused".to_owned());
-                Some(Input::Probed { op, result })
-            }
             other => self.finish(other, alive),
         }
     }
@@ -357,7 +370,9 @@ impl World {
         let (mut event, mut is_late) = (None, false);
         let (op, result) = match effect {
             Effect::Start { op, container, .. } => {
-                let error = self.fails("start").then(|| retryable_error("start", "no such file"));
+                let mut failures = [("start", "no such file"), ("connect", "refused")].into_iter();
+                let error = failures.find(|(op, _)| self.fails(op));
+                let error = error.map(|(op, reason)| retryable_error(op, reason));
                 let started = match error {
                     Some(fault) => Err(fault),
                     None => self.engine.start(&container, self.now),
@@ -442,7 +457,7 @@ impl World {
 
     /// Breaks the engine connection. If the engine `dies`, operations in flight are lost.
     pub(crate) fn engine_down(&mut self, dies: bool) {
-        self.engine_up = false;
+        (self.engine_up, self.engine_gone) = (false, dies);
         if dies {
             self.queue.retain(|_, (_, scheduled)| {
                 matches!(scheduled, Scheduled::Execute(Effect::Propose { .. }))
@@ -460,7 +475,10 @@ impl World {
     pub(crate) fn connect(&mut self) {
         if !self.engine_up {
             self.engine_up = true;
-            self.deliver(Input::EngineUp(facts(&self.engine_version)));
+            if std::mem::take(&mut self.engine_gone) {
+                self.engine_facts.started_at_ms = START + self.now;
+            }
+            self.deliver(Input::EngineUp(self.engine_facts.clone()));
         }
     }
 
@@ -474,7 +492,7 @@ impl World {
         let state = Arc::new(self.state.clone());
         self.deliver(Input::StateChanged(state));
         if self.engine_up {
-            self.deliver(Input::EngineUp(facts(&self.engine_version)));
+            self.deliver(Input::EngineUp(self.engine_facts.clone()));
         }
     }
 }
