@@ -43,7 +43,9 @@ pub(crate) fn hosts(plan: &Plan, random: &mut Random) -> Vec<Host> {
     let host = |at| {
         let base = random.between(10_000, 90_000_000);
         let clock = Clock::new(base, drift(random), 0);
-        Host { is_old: at < plan.old_hosts, ..Host::new(HostId(at), clock) }
+        let mut host = Host { is_old: at < plan.old_hosts, ..Host::new(HostId(at), clock) };
+        host.engine.has_live_restore = random.chance(300);
+        host
     };
     (0..plan.hosts).map(host).collect()
 }
@@ -120,6 +122,7 @@ impl World {
         // The oldest format has no routes.
         commands.extend((!self.plan.is_old_format).then(routes));
         commands.extend((self.plan.level > 1).then(crate::client::stateful));
+        commands.extend((self.plan.level > 1).then(crate::client::batch));
         commands
     }
 

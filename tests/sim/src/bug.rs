@@ -3,6 +3,9 @@
 //! A core's bugs are implemented in that core behind the `injected-bugs` feature, the others in
 //! this crate.
 
+use crate::plan::{FAULTS, Fault, NetworkConditions, Plan};
+use crate::queue::{MILLI, SECOND};
+
 /// An injectable bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
@@ -54,6 +57,62 @@ impl Bug {
 
     pub fn from_name(name: &str) -> Option<Bug> {
         ALL.iter().find(|(_, of)| *of == name).map(|(bug, _)| *bug)
+    }
+
+    /// Narrows a plan to the faults and the cluster that expose the bug, so that a few seeds find it.
+    pub(crate) fn favour(self, plan: Plan) -> Plan {
+        let faults =
+            FAULTS.map(|(fault, weight)| weight * u64::from(self.faults().contains(&fault)));
+        let mut plan = Plan {
+            faults: faults.into(),
+            hosts: 3,
+            founders: 3,
+            is_old_format: false,
+            grows_first: false,
+            level: jaco_model::level::NEWEST,
+            old_hosts: 0,
+            chaos: 30 * SECOND,
+            fault_every: 2 * SECOND,
+            ..plan
+        };
+        match self {
+            Bug::AckBeforeFsync | Bug::MessagesEarly => {
+                // A crash must meet writes that are answered but not yet on any disk.
+                (plan.disk, plan.network) =
+                    ((60 * MILLI, 120 * MILLI), NetworkConditions::healthy());
+                (plan.chaos, plan.fault_every) = (60 * SECOND, 6 * SECOND);
+                (plan.clients, plan.has_readers, plan.think) = (5, false, (MILLI, 50 * MILLI));
+            }
+            Bug::CommitNotRaised => {
+                (plan.hosts, plan.snapshots.every_entries, plan.snapshots.trailing_entries) =
+                    (5, 10, 0);
+            }
+            Bug::LeaseReads => {
+                (plan.clients, plan.has_readers, plan.think) = (5, true, (MILLI, 50 * MILLI));
+                plan.fault_every = 3 * SECOND;
+            }
+            Bug::SkipEmptyConf | Bug::TokenTwice => plan.hosts = 7,
+            Bug::ForgetfulApply => plan.network.loss = 120,
+            Bug::UnfilteredStarts => plan.slow_kernel = 1_000,
+            // The singleton must be running when the first fault comes.
+            Bug::NoWatchdog => (plan.first_fault, plan.chaos) = (10 * SECOND, 15 * SECOND),
+            Bug::RaftIdReused | Bug::LostTables | Bug::TwoWriters => {}
+        }
+        plan
+    }
+
+    fn faults(self) -> &'static [Fault] {
+        match self {
+            Bug::AckBeforeFsync | Bug::MessagesEarly => &[Fault::CrashAll],
+            Bug::CommitNotRaised => &[Fault::Crash, Fault::Join],
+            Bug::SkipEmptyConf | Bug::TokenTwice => &[Fault::Join, Fault::Remove],
+            Bug::LeaseReads => &[Fault::Pause, Fault::Suspend],
+            Bug::RaftIdReused => &[Fault::Wipe],
+            Bug::ForgetfulApply => &[Fault::Crash],
+            Bug::UnfilteredStarts => &[Fault::Reboot],
+            Bug::LostTables | Bug::TwoWriters => &[Fault::ContainerEnds],
+            Bug::NoWatchdog => &[Fault::DaemonOutage],
+        }
     }
 
     /// Returns the name used by `--bug`.

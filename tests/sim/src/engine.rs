@@ -6,8 +6,8 @@ use crate::data_moves::data_mount;
 use crate::queue::Micros;
 use jaco_model::InstanceId;
 use jaco_runtime_core::{
-    ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, NetworkPlan,
-    Observation, ObservedNetwork, ObservedVolume, Writer,
+    ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, Health,
+    NetworkPlan, Observation, ObservedNetwork, ObservedVolume, Writer,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -28,12 +28,17 @@ struct Container {
     /// Network names, each with the requested address.
     networks: Vec<(String, Option<Ipv4Addr>)>,
     mounts: Vec<DataMount>,
+    has_healthcheck: bool,
 }
 
 /// The engine of one host.
 #[derive(Debug)]
 pub(crate) struct Engine {
     pub(crate) mode: Mode,
+    pub(crate) has_live_restore: bool,
+    /// Start of the engine and of its host, in milliseconds since the Unix epoch.
+    pub(crate) started_at_ms: u64,
+    pub(crate) booted_at_ms: u64,
     containers: BTreeMap<String, Container>,
     networks: BTreeMap<String, ObservedNetwork>,
     volumes: BTreeMap<String, BTreeMap<String, String>>,
@@ -51,6 +56,9 @@ impl Engine {
     pub(crate) fn new() -> Engine {
         Engine {
             mode: Mode::Up,
+            has_live_restore: false,
+            started_at_ms: 0,
+            booted_at_ms: 0,
             containers: BTreeMap::new(),
             networks: BTreeMap::new(),
             volumes: BTreeMap::new(),
@@ -124,13 +132,15 @@ impl Engine {
             ..ContainerFacts::default()
         };
         let mounts = plan.mounts.iter().filter_map(data_mount).collect();
-        self.containers.insert(id.clone(), Container { facts, networks, mounts });
+        let has_healthcheck = plan.spec.services[&plan.service].container.healthcheck.is_some();
+        self.containers.insert(id.clone(), Container { facts, networks, mounts, has_healthcheck });
         Ok((id, Vec::new()))
     }
 
     pub(crate) fn start(&mut self, id: &str, now: Micros) -> Outcome<Option<EngineEvent>> {
         let made = self.made;
-        let Some(Container { facts, networks, .. }) = self.containers.get_mut(id) else {
+        let Some(Container { facts, networks, has_healthcheck, .. }) = self.containers.get_mut(id)
+        else {
             return Err(transient_error("start", "no such container"));
         };
         if facts.running {
@@ -138,6 +148,7 @@ impl Engine {
         }
         facts.running = true;
         facts.never_started = false;
+        facts.health = if *has_healthcheck { Health::Healthy } else { Health::None };
         facts.exit_code = None;
         facts.started_at_ms = Some(START + now / 1_000);
         let chosen = format!("10.0.0.{}", made % 250 + 2);
@@ -154,10 +165,23 @@ impl Engine {
         if !facts.running {
             return None;
         }
-        facts.running = false;
+        (facts.running, facts.paused) = (false, false);
         facts.exit_code = Some(exit_code);
         facts.addresses.clear();
         Some(EngineEvent::Died { exit_code })
+    }
+
+    /// Pauses or resumes a container. Its health check does not run again before the simulation ends.
+    pub(crate) fn set_paused(&mut self, id: &str, is_paused: bool) -> Option<EngineEvent> {
+        let facts = &mut self.containers.get_mut(id)?.facts;
+        if !facts.running || facts.paused == is_paused {
+            return None;
+        }
+        facts.paused = is_paused;
+        if facts.health != Health::None {
+            facts.health = Health::Suspended;
+        }
+        Some(EngineEvent::Paused(is_paused))
     }
 
     pub(crate) fn remove(&mut self, id: &str) -> Outcome<Option<EngineEvent>> {
@@ -201,16 +225,36 @@ impl Engine {
         self.containers().find(|facts| facts.instance.as_ref() == Some(id))
     }
 
-    /// Ends every process, as an engine without live restore does when it stops.
-    pub(crate) fn end_all(&mut self) {
-        let ids: Vec<String> = self.containers.keys().cloned().collect();
-        for id in ids {
-            self.end(&id, 137);
+    /// The ids of the containers that have a process.
+    pub(crate) fn running(&self) -> Vec<String> {
+        self.containers().filter(|facts| facts.running).map(|facts| facts.id.clone()).collect()
+    }
+
+    /// Ends every process, and returns the ids of their containers.
+    pub(crate) fn end_all(&mut self, exit_code: i64) -> Vec<String> {
+        let ids = self.running();
+        for id in &ids {
+            self.end(id, exit_code);
         }
+        ids
+    }
+
+    /// Starts the engine, or ends its hang. Without live-restore, a start ends the processes that
+    /// outlived a killed engine.
+    pub(crate) fn resume(&mut self, now: Micros) {
+        if self.mode == Mode::Down {
+            self.started_at_ms = START + now / 1_000;
+            if !self.has_live_restore {
+                self.end_all(255);
+            }
+        }
+        self.mode = Mode::Up;
     }
 
     /// Forgets everything, as when a node leaves its cluster.
     pub(crate) fn clear(&mut self) {
-        *self = Engine { mode: self.mode, made: self.made, ..Engine::new() };
+        self.containers.clear();
+        self.networks.clear();
+        self.volumes.clear();
     }
 }

@@ -139,6 +139,8 @@ pub(crate) enum Event {
     Fault,
     /// A temporary fault of a host ends.
     Recover(HostId, Recovery),
+    /// A paused container resumes.
+    Unpause(HostId, String),
     /// The end of a planned stop.
     Stopped(Incarnation),
     /// The periodic tick that advances the phases.
@@ -194,6 +196,7 @@ impl Event {
             | Event::AcmeRequest(..)
             | Event::Fault
             | Event::Recover(..)
+            | Event::Unpause(..)
             | Event::Stopped(_)
             | Event::Tick => None,
         }

@@ -89,12 +89,16 @@ impl World {
             Fault::Remove => self.remove(host),
             Fault::EngineRestart => {
                 let time = self.random.between(500 * MILLI, 5 * SECOND);
-                self.restart_engine(host, time);
+                self.stop_engine(host, time);
             }
             Fault::EngineHang => {
                 let time = self.random.between(SECOND, 15 * SECOND);
                 self.hang_engine(host, time);
             }
+            Fault::EngineOutage => self.lose_engine(host),
+            Fault::Reboot => self.reboot(host),
+            Fault::ContainerPause => self.pause_container(host),
+            Fault::DaemonOutage => self.lose_daemon(host),
             Fault::ContainerEnds => self.end_container(host),
             Fault::FlushFirewall => self.flush_firewall(host),
             Fault::DropTunnel => self.drop_tunnel(host),
@@ -111,7 +115,19 @@ impl World {
     fn begin_outage(&mut self, victim: HostId) {
         if self.outage.is_none() && self.plan.level > 1 {
             self.outage = Some(self.singleton_hosts().first().copied().unwrap_or(victim));
-            self.chaos_ends = self.chaos_ends.max(self.now + self.random.between(12, 30) * SECOND);
+            self.prolong_chaos(12, 30);
+        }
+    }
+
+    /// Kills the daemon of the singleton's host, or else of `victim`, for longer than a lease lasts.
+    /// Its containers and the kernel's state stay.
+    fn lose_daemon(&mut self, victim: HostId) {
+        let mut members = self.hosts.iter().filter(|host| host.membership == Membership::Member);
+        if members.all(|host| host.process.is_some()) {
+            let host = self.singleton_hosts().first().copied().unwrap_or(victim);
+            self.kill(host);
+            let time = self.random.between(15, 35) * SECOND;
+            self.boot_after(host, time);
         }
     }
 
@@ -242,8 +258,7 @@ impl World {
     }
 
     fn end_container(&mut self, host: HostId) {
-        let running = self.host(host).engine.containers().filter(|facts| facts.running);
-        let running: Vec<String> = running.map(|facts| facts.id.clone()).collect();
+        let running = self.host(host).engine.running();
         let Some(id) = self.random.pick(&running) else { return };
         self.end_process(host, id, 1);
     }

@@ -2,7 +2,6 @@
 
 use crate::client::touch;
 use crate::disk::Disk;
-use crate::engine::Mode;
 use crate::event::{EngineTransition, Event, HostId};
 use crate::host::{Host, Membership, Process};
 use crate::plan::NetworkConditions;
@@ -76,13 +75,14 @@ impl World {
         self.network = self.plan.network.clone();
         let chaos = self.plan.chaos;
         self.chaos_ends = self.now + chaos;
-        self.after(SECOND, Event::Fault);
+        self.after(self.plan.first_fault, Event::Fault);
     }
 
     pub(crate) fn tick(&mut self) {
         self.after(TICK_INTERVAL, Event::Tick);
         self.run_watchdogs();
         self.move_data();
+        self.advance_one_shot();
         match self.phase {
             Phase::Setup => {
                 let all_in = self.hosts.iter().all(|host| host.membership == Membership::Member);
@@ -118,12 +118,8 @@ impl World {
                 this.paused_until = Some(now);
                 self.after(0, Event::Resume(host));
             }
-            if self.host(host).engine.mode != Mode::Up {
-                let serial = self.host(host).engine_serial;
-                self.after(
-                    0,
-                    Event::EngineTransition { host, serial, transition: EngineTransition::Up },
-                );
+            if self.dead_engine != Some(host) {
+                self.schedule_transition(host, 0, EngineTransition::Up);
             }
         }
     }
@@ -136,6 +132,10 @@ impl World {
         }
         if time > STRANDED_AFTER {
             self.rescue_stranded();
+        }
+        if let Some(host) = self.dead_engine {
+            self.phase = Phase::Heal { since, clients: time <= CLIENTS_LINGER, probed };
+            return self.await_evacuation(host, time);
         }
         self.note_membership();
         if self.now - self.stable_since.max(since) > VOTERS_MAX {
@@ -168,6 +168,24 @@ impl World {
             }
             Err(_) => {}
         }
+    }
+
+    /// Starts a dead engine once its replicas have left. The time for healing begins then.
+    fn await_evacuation(&mut self, host: HostId, time: Micros) {
+        match self.host(host).check_evacuated(&self.ledger.newest) {
+            Ok(()) => {
+                self.dead_engine = None;
+                self.schedule_transition(host, 0, EngineTransition::Up);
+                self.phase = Phase::Heal { since: self.now, clients: false, probed: false };
+            }
+            Err(what) if time > HEAL_MAX => self.violate(format!("invariant 132: {what}")),
+            Err(_) => {}
+        }
+    }
+
+    /// Lets the faults go on for at least a random number of seconds.
+    pub(crate) fn prolong_chaos(&mut self, least: u64, most: u64) {
+        self.chaos_ends = self.chaos_ends.max(self.now + self.random.between(least, most) * SECOND);
     }
 
     /// Rejoins stranded members. A member that was down while the others got new raft IDs does not

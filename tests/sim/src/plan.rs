@@ -62,10 +62,18 @@ pub(crate) enum Fault {
     Drain,
     /// The next processes on one host end as soon as they have started.
     CrashLoop,
+    /// An engine stops or hangs for longer than its replicas wait for it.
+    EngineOutage,
+    /// A host restarts with its engine.
+    Reboot,
+    /// `docker pause`.
+    ContainerPause,
+    /// kill -9 of one daemon, which stays down for longer than a lease lasts.
+    DaemonOutage,
 }
 
 /// All faults, with their weights when enabled.
-pub(crate) const FAULTS: [(Fault, u64); 25] = [
+pub(crate) const FAULTS: [(Fault, u64); 29] = [
     (Fault::Crash, 10),
     (Fault::CrashAll, 2),
     (Fault::Stop, 3),
@@ -83,7 +91,7 @@ pub(crate) const FAULTS: [(Fault, u64); 25] = [
     (Fault::Wipe, 5),
     (Fault::Join, 6),
     (Fault::Remove, 4),
-    (Fault::EngineRestart, 2),
+    (Fault::EngineRestart, 4),
     (Fault::EngineHang, 2),
     (Fault::ContainerEnds, 3),
     (Fault::FlushFirewall, 4),
@@ -91,6 +99,10 @@ pub(crate) const FAULTS: [(Fault, u64); 25] = [
     (Fault::Outage, 6),
     (Fault::Drain, 3),
     (Fault::CrashLoop, 2),
+    (Fault::EngineOutage, 4),
+    (Fault::Reboot, 3),
+    (Fault::ContainerPause, 3),
+    (Fault::DaemonOutage, 2),
 ];
 
 /// Delay, loss and duplication of messages.
@@ -143,6 +155,8 @@ pub(crate) struct Plan {
     pub(crate) grows_first: bool,
     /// Duration of the chaos phase.
     pub(crate) chaos: Micros,
+    /// Time from the start of the chaos phase to its first fault.
+    pub(crate) first_fault: Micros,
     /// Mean time between two faults.
     pub(crate) fault_every: Micros,
     /// Weights of [`FAULTS`].
@@ -161,6 +175,10 @@ pub(crate) struct Plan {
     pub(crate) drift: u64,
     /// Per mille of engine and kernel operations that fail.
     pub(crate) engine_faults: u64,
+    /// Per mille of firewall operations that are slow.
+    pub(crate) slow_kernel: u64,
+    /// Run time of the one-shot.
+    pub(crate) one_shot_ms: u64,
     /// The cluster's feature level.
     pub(crate) level: u32,
     /// Number of hosts that run the first release.
@@ -189,6 +207,7 @@ impl Plan {
             is_old_format,
             grows_first: random.chance(500),
             chaos: random.between(15, 40) * SECOND,
+            first_fault: SECOND,
             fault_every: random.between(400, 4_000) * MILLI,
             faults: FAULTS.map(|(_, weight)| if random.chance(600) { weight } else { 0 }).into(),
             network: NetworkConditions::draw(random),
@@ -208,11 +227,17 @@ impl Plan {
             tick: Duration::from_millis(100),
             drift: [0, 100, 10_000][random.weighted(&[1, 1, 1])],
             engine_faults: [0, 0, 20][random.weighted(&[1, 1, 1])],
+            slow_kernel: 100,
+            one_shot_ms: random.between(200, 12_000),
             level: 1,
             old_hosts: 0,
             runs_ahead: false,
         };
-        plan.draw_versions(random)
+        let plan = plan.draw_versions(random);
+        match bug {
+            Some(bug) => bug.favour(plan),
+            None => plan,
+        }
     }
 
     fn draw_versions(self, random: &mut Random) -> Plan {

@@ -4,7 +4,7 @@ use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
 use crate::bootstrap;
 use crate::bug::Bug;
-use crate::check::Ledger;
+use crate::check::{Ledger, OneShot};
 use crate::client::Clients;
 use crate::phase::Phase;
 use crate::plan::{NetworkConditions, Plan};
@@ -125,6 +125,8 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         phase: Phase::Setup,
         chaos_ends: 0,
         outage: None,
+        dead_engine: None,
+        one_shot: OneShot::default(),
         data_home: None,
         stable_since: 0,
         last_members: Vec::new(),

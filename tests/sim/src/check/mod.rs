@@ -3,7 +3,9 @@
 
 mod cluster_network;
 mod convergence;
+mod dead_engine;
 mod ledger;
+mod one_shot;
 mod one_writer;
 mod stateful;
 
@@ -16,6 +18,7 @@ use jaco_state::State;
 
 pub(crate) use convergence::voter_count;
 pub(crate) use ledger::Ledger;
+pub(crate) use one_shot::OneShot;
 
 /// Log entries between two full consistency checks of a daemon's state.
 const CHECK_EVERY: u64 = 100;

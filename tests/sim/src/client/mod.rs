@@ -1,5 +1,6 @@
 //! Simulated clients. Each sends one request at a time to any node and records the result.
 
+mod batch;
 pub(crate) mod history;
 pub(crate) mod linearizability;
 mod spec;
@@ -15,6 +16,7 @@ use jaco_model::command::{Command, Reply, RestartTarget};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use std::collections::BTreeMap;
 
+pub(crate) use batch::{ONE_SHOT, batch, listens};
 pub(crate) use spec::{apply, routes, service, stateful, touch, value_of};
 
 /// Deployments checked for linearizability. Only clients change their revision.

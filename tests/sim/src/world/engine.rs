@@ -3,19 +3,17 @@
 
 use super::World;
 use crate::data_moves::SLOW_STOP;
-use crate::engine::{Mode, transient_error};
-use crate::event::{EngineOp, EngineTransition, Event, HostId, Incarnation};
+use crate::engine::{Engine, Mode, transient_error};
+use crate::event::{EngineOp, Event, HostId, Incarnation};
 use crate::queue::{MILLI, Micros, SECOND};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{
-    Effect, EngineEvent, EngineFacts, ExecOutcome, Input, PullFault, PullReason,
+    Effect, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Input, Processes, PullFault,
+    PullReason,
 };
 use jaco_wiring::Delivery;
 use std::collections::BTreeMap;
-
-/// Time after which a daemon detects a hung engine.
-const PING_LIMIT: Micros = 10 * SECOND;
 
 /// The reply to an operation, and the engine event that it caused.
 struct Done {
@@ -26,10 +24,36 @@ struct Done {
 impl World {
     /// Sends an operation to the engine.
     pub(crate) fn send_engine_op(&mut self, incarnation: Incarnation, effect: Effect) {
+        if let Some(input) = self.ask_kernel(incarnation.host, &effect) {
+            let delay = self.random.between(MILLI, 20 * MILLI);
+            return self.tell_runtime(incarnation.host, delay, input);
+        }
         self.check_firewall_before_start(incarnation.host, &effect);
         let delay = self.engine_delay(&effect);
         let connection = self.host(incarnation.host).connection;
         self.after(delay, Event::Engine(Box::new(EngineOp { incarnation, connection, effect })));
+    }
+
+    /// Executes an operation that needs no engine. Returns `None` for any other.
+    fn ask_kernel(&mut self, host: HostId, effect: &Effect) -> Option<Input> {
+        match effect {
+            Effect::FindProcesses { op, containers } => {
+                let engine = &self.host(host).engine;
+                let running = engine.running().into_iter().filter(|id| containers.contains(id));
+                let found = Processes {
+                    running: running.collect(),
+                    is_engine_gone: engine.mode == Mode::Down,
+                };
+                Some(Input::ProcessesFound { op: *op, result: Some(found) })
+            }
+            Effect::Terminate { op, container, by_force } => {
+                if *by_force || self.random.chance(500) {
+                    self.end_process(host, container.clone(), 143);
+                }
+                Some(finished(*op, Ok(())))
+            }
+            _ => None,
+        }
     }
 
     fn engine_delay(&mut self, effect: &Effect) -> Micros {
@@ -66,7 +90,7 @@ impl World {
         }
     }
 
-    fn complete_engine_op(&mut self, operation: &EngineOp, is_down: bool) {
+    pub(super) fn complete_engine_op(&mut self, operation: &EngineOp, is_down: bool) {
         let host = operation.incarnation.host;
         let fails = is_down || self.random.chance(self.plan.engine_faults);
         self.check_engine_op(operation);
@@ -91,6 +115,7 @@ impl World {
         self.run_watchdogs();
         self.check_stateful();
         self.check_one_writer(host, &container);
+        self.check_one_shot_start(host, &container);
         let this = self.host_mut(host);
         if let Some(left) = this.crashes.checked_sub(1) {
             this.crashes = left;
@@ -169,10 +194,16 @@ impl World {
                 quiet(Input::Executed { op: *op, result })
             }
             Effect::CountConnections { op, .. } => quiet(Input::Counted { op: *op, result: Ok(0) }),
-            Effect::ListPorts { op, .. } => {
-                quiet(Input::PortsListed { op: *op, result: Ok([80].into()) })
+            Effect::ListPorts { op, container } => {
+                let instance = engine.inspect(container).and_then(|facts| facts.instance);
+                let listens = instance.is_none_or(|id| crate::client::listens(&id.replica));
+                let ports = listens.then_some(80).into_iter().collect();
+                quiet(Input::PortsListed { op: *op, result: Ok(ports) })
             }
             Effect::Probe { op, .. } => quiet(Input::Probed { op: *op, result: Ok(()) }),
+            Effect::Start { op, .. } if engine.mode == Mode::Down => {
+                quiet(finished(*op, Err(failed(EngineFault::CONNECT))))
+            }
             other if fails => quiet(finished(number(other), Err(failed("order")))),
             other => self.finish(host, other),
         }
@@ -234,80 +265,8 @@ impl World {
     /// Completes a connection attempt, unless the connection was lost in the meantime.
     pub(crate) fn engine_reached(&mut self, host: HostId, connection: u64) {
         if self.host(host).connection == connection {
-            self.deliver(host, Delivery::Runtime(Input::EngineUp(facts())));
-        }
-    }
-
-    /// Restarts the engine, with live-restore half of the time.
-    pub(crate) fn restart_engine(&mut self, host: HostId, time: Micros) {
-        let ends = self.random.chance(500);
-        let this = self.host_mut(host);
-        if ends {
-            this.engine.end_all();
-        }
-        this.engine.mode = Mode::Down;
-        this.engine_serial += 1;
-        this.connection += 1;
-        this.is_disconnected = true;
-        this.hung.clear();
-        let (serial, incarnation) = (this.engine_serial, this.current_incarnation());
-        let input = Input::EngineDown { reason: "connection reset".to_owned() };
-        self.after(MILLI, Event::Deliver(incarnation, Box::new(Delivery::Runtime(input))));
-        self.after(
-            time,
-            Event::EngineTransition { host, serial, transition: EngineTransition::Up },
-        );
-    }
-
-    /// Makes the engine queue operations without responding for `time`.
-    pub(crate) fn hang_engine(&mut self, host: HostId, time: Micros) {
-        let this = self.host_mut(host);
-        this.engine.mode = Mode::Hung;
-        this.engine_serial += 1;
-        let serial = this.engine_serial;
-        if time > PING_LIMIT {
-            self.after(
-                PING_LIMIT,
-                Event::EngineTransition {
-                    host,
-                    serial,
-                    transition: EngineTransition::HangDetected,
-                },
-            );
-        }
-        self.after(
-            time,
-            Event::EngineTransition { host, serial, transition: EngineTransition::Up },
-        );
-    }
-
-    pub(crate) fn transition_engine(
-        &mut self,
-        host: HostId,
-        serial: u64,
-        transition: EngineTransition,
-    ) {
-        let this = self.host_mut(host);
-        if this.engine_serial != serial {
-            return;
-        }
-        let incarnation = this.current_incarnation();
-        match transition {
-            EngineTransition::HangDetected => {
-                this.connection += 1;
-                this.is_disconnected = true;
-                let input = Input::EngineDown { reason: "no answer for 10 s".to_owned() };
-                self.after(0, Event::Deliver(incarnation, Box::new(Delivery::Runtime(input))));
-            }
-            EngineTransition::Up => {
-                this.engine.mode = Mode::Up;
-                for operation in std::mem::take(&mut this.hung) {
-                    self.complete_engine_op(&operation, false);
-                }
-                if self.host(host).is_disconnected {
-                    self.connect_engine(host);
-                }
-            }
+            let facts = facts(&self.host(host).engine);
+            self.deliver(host, Delivery::Runtime(Input::EngineUp(facts)));
         }
     }
 }
@@ -317,13 +276,15 @@ fn number(effect: &Effect) -> OpId {
     effect.op().expect("every engine effect has an operation ID")
 }
 
-fn finished(op: OpId, result: Result<(), jaco_runtime_core::EngineFault>) -> Input {
+fn finished(op: OpId, result: Result<(), EngineFault>) -> Input {
     Input::Finished { op, result }
 }
 
-/// Returns the facts that every simulated engine reports.
-pub(crate) fn facts() -> EngineFacts {
+fn facts(engine: &Engine) -> EngineFacts {
     EngineFacts {
+        has_live_restore: engine.has_live_restore,
+        started_at_ms: engine.started_at_ms,
+        booted_at_ms: engine.booted_at_ms,
         version: "20.10.24".to_owned(),
         api: "1.41".to_owned(),
         platform: Platform { os: "linux".to_owned(), arch: "amd64".to_owned() },

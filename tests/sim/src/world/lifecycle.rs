@@ -171,6 +171,7 @@ impl World {
         Settings {
             needs_isolation: !self.starts_unfiltered(),
             has_dns: true,
+            engine_loss_after: Duration::from_secs(12),
             port_wait: Duration::from_secs(1),
             retry: (Duration::from_millis(500), Duration::from_secs(10)),
             ..Settings::default()

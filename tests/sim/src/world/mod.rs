@@ -9,6 +9,7 @@ mod clocks;
 mod cores;
 mod discovery;
 mod engine;
+mod engine_faults;
 mod io;
 mod lifecycle;
 mod mesh;
@@ -19,7 +20,7 @@ pub(crate) use certificates::AcmeRequest;
 
 use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
-use crate::check::Ledger;
+use crate::check::{Ledger, OneShot};
 use crate::client::Clients;
 use crate::event::{Event, HostId, Incarnation, Recovery};
 use crate::host::{Host, Process};
@@ -56,6 +57,9 @@ pub(crate) struct World {
     pub(crate) chaos_ends: Micros,
     /// The host that is cut off until all faults end.
     pub(crate) outage: Option<HostId>,
+    /// The host whose engine stays down until its replicas have left.
+    pub(crate) dead_engine: Option<HostId>,
+    pub(crate) one_shot: OneShot,
     /// The host on which the database first ran.
     pub(crate) data_home: Option<HostId>,
     /// Time of the last change to `last_members`.
@@ -135,6 +139,7 @@ impl World {
             Event::Recover(host, Recovery::Space) => self.free_space(host),
             Event::Recover(host, Recovery::Speed) => self.host_mut(host).is_slow = false,
             Event::Recover(host, Recovery::Clock) => self.set_wall(host, 0, true),
+            Event::Unpause(host, container) => self.set_paused(host, container, false),
             Event::Stopped(incarnation) => self.stopped(incarnation),
             Event::Tick => self.tick(),
         }

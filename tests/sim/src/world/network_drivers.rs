@@ -16,9 +16,9 @@ impl World {
         if matches!(effect, Effect::Report(_)) {
             return;
         }
-        let delay = match self.random.weighted(&[90, 10]) {
-            0 => self.random.between(100, 5 * MILLI),
-            _ => self.random.between(5 * MILLI, 300 * MILLI),
+        let delay = match self.random.chance(self.plan.slow_kernel) {
+            false => self.random.between(100, 5 * MILLI),
+            true => self.random.between(5 * MILLI, 300 * MILLI),
         };
         self.after(delay, Event::Kernel(incarnation, Box::new(effect)));
     }
@@ -75,7 +75,7 @@ impl World {
     }
 
     fn loses_tables(&mut self) -> bool {
-        self.plan.bug == Some(crate::bug::Bug::LostTables) && self.random.chance(200)
+        self.plan.bug == Some(crate::bug::Bug::LostTables) && self.random.chance(500)
     }
 
     /// Handles an effect of the ingress core.

@@ -1,0 +1,85 @@
+//! Invariants 130 and 131: only a process that ran to its end has completed, and it does not run
+//! again.
+
+use crate::client::ONE_SHOT;
+use crate::clock::START;
+use crate::event::HostId;
+use crate::world::World;
+use jaco_model::entity::{Desired, InstanceState};
+use jaco_model::{InstanceId, ReplicaId};
+use jaco_runtime_core::ContainerFacts;
+use jaco_state::{State, is_up_to_date};
+use std::collections::BTreeSet;
+
+/// Log entries after a completion in which a successor may still be placed, by a pass that began
+/// before it.
+const ENTRIES_IN_FLIGHT: u64 = 20;
+
+/// The history of the one-shot.
+#[derive(Debug, Default)]
+pub(crate) struct OneShot {
+    /// The instances whose process ran to its end.
+    ended: BTreeSet<InstanceId>,
+    /// The log index since which the slot has nothing but a completed instance.
+    completed_at: Option<u64>,
+    /// The completion is older than anything that was in flight.
+    is_settled: bool,
+}
+
+impl World {
+    /// Ends the one-shot's processes that have run long enough, and checks the completions.
+    pub(crate) fn advance_one_shot(&mut self) {
+        let started_by = (START + self.now / 1_000).saturating_sub(self.plan.one_shot_ms);
+        let is_due = |facts: &&ContainerFacts| {
+            is_one_shot(facts) && facts.running && facts.started_at_ms <= Some(started_by)
+        };
+        let mut due = Vec::new();
+        for host in &self.hosts {
+            due.extend(host.engine.containers().filter(is_due).map(|it| (host.id, it.clone())));
+        }
+        for (host, facts) in due {
+            self.one_shot.ended.extend(facts.instance);
+            self.end_process(host, facts.id, 0);
+        }
+        let check = self.one_shot.record(&self.ledger.newest);
+        self.require(check);
+    }
+
+    pub(crate) fn check_one_shot_start(&mut self, host: HostId, container: &str) {
+        let facts = self.host(host).engine.inspect(container).filter(is_one_shot);
+        // A host that lags behind may start an instance that has ended long ago.
+        let is_listed = |id: &InstanceId| self.ledger.newest.instances.contains_key(id);
+        if let Some(id) = facts.and_then(|facts| facts.instance).filter(is_listed)
+            && self.one_shot.is_settled
+        {
+            self.violate(format!("invariant 131: {id} starts after the one-shot has completed"));
+        }
+    }
+}
+
+impl OneShot {
+    fn record(&mut self, state: &State) -> Result<(), String> {
+        let mut completed =
+            state.instances.values().filter(|it| it.status.state == InstanceState::Completed);
+        if let Some(instance) = completed.find(|it| !self.ended.contains(&it.id)) {
+            return Err(format!("invariant 130: {} is completed, but was stopped", instance.id));
+        }
+        let Some(replica) = state.replicas.get(&ReplicaId::from(ONE_SHOT)) else { return Ok(()) };
+        let instances: Vec<_> = state.instances_of(&replica.id).collect();
+        let is_completed = matches!(instances[..], [only] if only.status.state == InstanceState::Completed
+            && only.desired == Desired::Run
+            && is_up_to_date(state, replica, only));
+        if self.is_settled && !is_completed {
+            return Err("invariant 131: the one-shot is no longer completed".to_owned());
+        }
+        self.completed_at =
+            self.completed_at.or(Some(state.applied_index)).filter(|_| is_completed);
+        self.is_settled =
+            self.completed_at.is_some_and(|at| state.applied_index > at + ENTRIES_IN_FLIGHT);
+        Ok(())
+    }
+}
+
+fn is_one_shot(facts: &ContainerFacts) -> bool {
+    facts.instance.as_ref().is_some_and(|id| id.replica.as_str() == ONE_SHOT)
+}
