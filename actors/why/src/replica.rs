@@ -129,7 +129,12 @@ fn waiting(replica: &Replica, verdict: &Verdict) -> BrokenLink {
 
 /// Builds the link for an error that holds up a replica.
 pub(crate) fn broken_by(fault: &Fault, detail: String, replica: &ReplicaId) -> BrokenLink {
-    BrokenLink::of(fault, detail, fix_for(fault.code, replica))
+    let fix = match fault.details.values().any(|why| why.starts_with("volume_unclear")) {
+        true => "choose the node with `placement: hosts`, or remove a copy with `jaco volume rm`"
+            .to_owned(),
+        false => fix_for(fault.code, replica),
+    };
+    BrokenLink::of(fault, detail, fix)
 }
 
 /// Builds the link for a step that needs only time.

@@ -64,6 +64,12 @@ fn a_server_that_is_off_ends_every_wait(c: &Node) -> Result<()> {
     let web = json!({ "ports": ["18080:8080"], "restart": "on-failure:1" });
     let stack = Stack::new("shop", compose(web))?;
     c.ok(&["apply", &stack.path()])?;
+    c.host().run_docker(&["pause", "shop-web-0.g1"])?;
+    c.replica_until("shop-web-0", TIMEOUT, |row| row["state"] == "degraded")?;
+    says(c, &["why", "shop"], &["paused"])?;
+    c.host().run_docker(&["unpause", "shop-web-0.g1"])?;
+    c.ok(&["wait", "shop", "--for", "healthy"])?;
+
     let first = c.replica("shop-web-0")?.context("no replica")?;
     c.post(18_080, "/exit?code=3")?;
     let is_back = |row: &Value| row["state"] == "running" && row["restart_count"] == 1;

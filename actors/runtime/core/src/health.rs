@@ -36,6 +36,8 @@ pub(crate) struct Checks {
     /// The healthcheck has passed, although the engine has not reported that yet.
     passed_early: bool,
     pause: Pause,
+    /// The container is paused, whether or not it has checks.
+    is_paused: bool,
 }
 
 /// The state of `docker pause`.
@@ -172,11 +174,18 @@ impl Checks {
 
     pub(crate) fn set_paused(&mut self, is_paused: bool, now: Mono) {
         let has_checks = self.health != Health::None || !self.probes.is_empty();
+        self.is_paused = is_paused;
         if !is_paused {
             self.pause = Pause::None;
         } else if self.pause == Pause::None && has_checks {
             self.pause = Pause::Tolerated(now.plus(PAUSE_MAX));
         }
+    }
+
+    /// The fault that tells users about a pause, also while the container stays in service.
+    pub(crate) fn pause_fault(&self) -> Option<Fault> {
+        let fault = || Fault::new(ErrorCode::Unhealthy, "its container is paused");
+        self.is_paused.then(|| fault().with("hint", "run `docker unpause` on its node"))
     }
 
     pub(crate) fn verdict(&self) -> HealthStatus {

@@ -345,7 +345,8 @@ impl Task {
         }
         let mut fault = self.fault.clone();
         match &self.phase {
-            Phase::Ready { .. } | Phase::Gone => fault = None,
+            Phase::Ready { .. } => fault = self.checks.pause_fault(),
+            Phase::Gone => fault = None,
             Phase::Waiting { .. } | Phase::Backoff { .. } | Phase::Stopping(_) => {}
             // No retry is scheduled in these phases.
             _ => fault.iter_mut().for_each(|fault| _ = fault.details.remove("next_attempt_at")),

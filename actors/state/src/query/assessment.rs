@@ -4,10 +4,11 @@
 //! | the instance | verdict |
 //! |---|---|
 //! | is on a node that is down or has no engine, and had not ended | stuck |
-//! | is running | serving |
+//! | is running | serving; stuck if it is paused |
 //! | exited with code 0 | finished; failed if it is a server |
 //! | failed | failed; stuck while a replacement is due |
 //! | waits for another service | that of the other service |
+//! | waits for another container to leave its data | progressing if that one is being removed |
 //! | has reported another error, or is degraded | stuck |
 //! | is starting or stopping without an error | progressing |
 //!
@@ -19,7 +20,7 @@ use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, RolloutState};
 use jaco_model::spec::{Condition, HealthcheckTest};
-use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_model::{ErrorCode, Fault, InstanceId, ServiceName};
 
 /// Maximum number of dependencies that are followed to find the cause of a wait.
 const DEPTH_MAX: u32 = 16;
@@ -139,7 +140,11 @@ impl<'a> Assessor<'a> {
         let verdict = match status.state {
             Lost => Verdict::Stuck(reported_or(ErrorCode::NodeLost, "its state is unknown")),
             _ if instance.desired == Desired::Stop => Verdict::Progressing(None),
-            Running => Verdict::Serving,
+            // A paused container stays in the routes for a while, but answers nothing.
+            Running => match &status.fault {
+                Some(pause) => return (Degraded, Verdict::Stuck(pause.clone())),
+                None => Verdict::Serving,
+            },
             Degraded => Verdict::Stuck(reported_or(ErrorCode::Unhealthy, "its healthcheck fails")),
             Completed if !self.is_server(instance) => Verdict::Finished,
             Completed => {
@@ -211,7 +216,9 @@ impl<'a> Assessor<'a> {
         let node = self.state.nodes.get(&instance.node);
         let stays = replica.is_some_and(|it| is_up_to_date(self.state, it, instance))
             && (self.state.is_finished(instance)
-                || node.is_some_and(|it| it.status != NodeStatus::Down && it.drain.is_none()))
+                || node.is_some_and(|it| {
+                    it.status != NodeStatus::Down && it.drain.is_none() && !it.lacks_engine()
+                }))
             && instance.status.in_place_done >= instance.in_place;
         if stays { Verdict::Failed(fault) } else { Verdict::Stuck(fault) }
     }
@@ -256,8 +263,23 @@ impl<'a> Assessor<'a> {
             (ErrorCode::DependsOnUnmet, Some(other)) if self.depth < DEPTH_MAX => {
                 self.dependent(replica, ServiceName::new(other), fault)
             }
+            (ErrorCode::InUse, _) if fault.detail("by").is_some_and(|it| self.is_leaving(it)) => {
+                Verdict::Progressing(Some(fault.clone()))
+            }
             _ => Verdict::Stuck(fault.clone()),
         }
+    }
+
+    /// Returns true if the container of this name belongs to the cluster and is about to be removed.
+    fn is_leaving(self, container: &str) -> bool {
+        let Ok(id) = container.parse::<InstanceId>() else { return false };
+        // A container without an instance is an orphan, which its node removes.
+        self.state.instances.get(&id).is_none_or(|it| {
+            let replica = self.state.replicas.get(&id.replica);
+            let stays = it.desired == Desired::Run
+                && replica.is_some_and(|replica| is_up_to_date(self.state, replica, it));
+            !stays && self.loss(it).is_none()
+        })
     }
 
     /// Judges a wait for the service `other`, which makes progress only while that service does.

@@ -216,3 +216,27 @@ fn without_a_leader_only_reachable_replicas_that_need_no_majority_are_running() 
     assert_eq!(states(&[]), [Lost, Lost, Running]);
     assert_eq!(states(&["n1"]), [Lost; 3]);
 }
+
+#[test]
+fn a_paused_replica_does_not_count() {
+    let mut shop = Shop::serving();
+    let pause = Fault::new(ErrorCode::Unhealthy, "its container is paused");
+    shop.report("web", Running, |report| report.fault = Some(pause));
+    assert_eq!(shop.status(), (DeploymentStatus::Degraded, 0));
+    assert_eq!(shop.wait(WaitFor::Healthy), Ok(false));
+}
+
+#[test]
+fn a_wait_for_data_is_progress_only_while_the_other_writer_leaves() {
+    let mut shop = Shop::new(&[service("new"), service("old")]);
+    shop.report("old", Running, |_| {});
+    let is_progress = |shop: &mut Shop, writer: &str| {
+        let fault = Fault::new(ErrorCode::InUse, "another container writes").with("by", writer);
+        shop.report("new", Starting, |report| report.fault = Some(fault));
+        shop.verdict("new").obstacle().is_none()
+    };
+    assert!(!is_progress(&mut shop, "compose-db-1"));
+    assert!(!is_progress(&mut shop, "shop-old-0.g1"));
+    shop.step(Step::Retire { instance: "shop-old-0.g1".parse().expect("an instance id") });
+    assert!(is_progress(&mut shop, "shop-old-0.g1"));
+}
