@@ -123,6 +123,7 @@ impl World {
         commands.extend((!self.plan.is_old_format).then(routes));
         commands.extend((self.plan.level > 1).then(crate::client::stateful));
         commands.extend((self.plan.level > 1).then(crate::client::batch));
+        commands.extend(self.plan.has_hopeless.then(crate::hopeless::deployment));
         commands
     }
 

@@ -33,9 +33,13 @@ pub enum Bug {
     NoWatchdog,
     /// A container starts on data that another service is still leaving.
     TwoWriters,
+    /// A server that exited with code 0 counts as healthy.
+    CompletedServers,
+    /// `why` calls every replica that has not started "in progress".
+    AlwaysInProgress,
 }
 
-const ALL: [(Bug, &str); 12] = [
+const ALL: [(Bug, &str); 14] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -48,6 +52,8 @@ const ALL: [(Bug, &str); 12] = [
     (Bug::UnfilteredStarts, "unfiltered-starts"),
     (Bug::LostTables, "lost-tables"),
     (Bug::TwoWriters, "two-writers"),
+    (Bug::CompletedServers, "completed-servers"),
+    (Bug::AlwaysInProgress, "always-in-progress"),
 ];
 
 impl Bug {
@@ -96,6 +102,7 @@ impl Bug {
             Bug::UnfilteredStarts => plan.slow_kernel = 1_000,
             // The singleton must be running when the first fault comes.
             Bug::NoWatchdog => (plan.first_fault, plan.chaos) = (10 * SECOND, 15 * SECOND),
+            Bug::CompletedServers | Bug::AlwaysInProgress => plan.has_hopeless = true,
             Bug::RaftIdReused | Bug::LostTables | Bug::TwoWriters => {}
         }
         plan
@@ -111,6 +118,7 @@ impl Bug {
             Bug::ForgetfulApply => &[Fault::Crash],
             Bug::UnfilteredStarts => &[Fault::Reboot],
             Bug::LostTables | Bug::TwoWriters => &[Fault::ContainerEnds],
+            Bug::CompletedServers | Bug::AlwaysInProgress => &[Fault::ContainerEnds],
             Bug::NoWatchdog => &[Fault::DaemonOutage],
         }
     }

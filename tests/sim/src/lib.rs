@@ -26,6 +26,7 @@ mod admin;
 mod bootstrap;
 mod client;
 mod faults;
+mod hopeless;
 mod phase;
 mod plan;
 mod requests;

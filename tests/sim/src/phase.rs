@@ -83,6 +83,8 @@ impl World {
         self.run_watchdogs();
         self.move_data();
         self.advance_one_shot();
+        self.end_hopeless_processes();
+        self.check_truth();
         match self.phase {
             Phase::Setup => {
                 let all_in = self.hosts.iter().all(|host| host.membership == Membership::Member);

@@ -185,6 +185,8 @@ pub(crate) struct Plan {
     pub(crate) old_hosts: usize,
     /// Cluster time is a year ahead from the beginning, as it could be with the first release.
     pub(crate) runs_ahead: bool,
+    /// There is a deployment whose replicas never become ready.
+    pub(crate) has_hopeless: bool,
 }
 
 impl Plan {
@@ -232,8 +234,10 @@ impl Plan {
             level: 1,
             old_hosts: 0,
             runs_ahead: false,
+            has_hopeless: false,
         };
         let plan = plan.draw_versions(random);
+        let plan = Plan { has_hopeless: plan.level > 1 && random.chance(400), ..plan };
         match bug {
             Some(bug) => bug.favour(plan),
             None => plan,

@@ -4,7 +4,7 @@ use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
 use crate::bootstrap;
 use crate::bug::Bug;
-use crate::check::{Ledger, OneShot};
+use crate::check::{Doubts, Ledger, OneShot};
 use crate::client::Clients;
 use crate::phase::Phase;
 use crate::plan::{NetworkConditions, Plan};
@@ -118,6 +118,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         network: NetworkConditions::healthy(),
         cuts: BTreeSet::new(),
         ledger: Ledger::default(),
+        doubts: Doubts::default(),
         requests: Requests::default(),
         clients: Clients::new(random.fork()),
         admin: Admin::default(),
@@ -146,6 +147,8 @@ fn inject_state_bug(bug: Option<Bug>) {
         Some(Bug::TokenTwice) => Some(jaco_state::InjectedBug::ReusableJoinToken),
         Some(Bug::ForgetfulApply) => Some(jaco_state::InjectedBug::NoDeduplication),
         Some(Bug::TwoWriters) => Some(jaco_state::InjectedBug::DataAlwaysShared),
+        Some(Bug::CompletedServers) => Some(jaco_state::InjectedBug::CompletedServers),
+        Some(Bug::AlwaysInProgress) => Some(jaco_state::InjectedBug::AlwaysInProgress),
         _ => None,
     });
 }

@@ -49,6 +49,7 @@ impl World {
         }
         check_deployments(state)?;
         self.check_data_moved()?;
+        self.check_explanations()?;
         self.check_certificates(state)?;
         members.iter().try_for_each(|host| check_containers(host, state))?;
         running.iter().try_for_each(|(host, process)| cluster_network::check(host, process, state))
@@ -148,6 +149,7 @@ fn check_deployments(state: &State) -> Result<(), String> {
         let DeploymentStatusSummary { status, details, .. } = deployment_status(state, deployment);
         let is_explained = match status {
             DeploymentStatus::Active => true,
+            _ if deployment.name.as_str() == crate::hopeless::HOPELESS => !details.is_empty(),
             DeploymentStatus::Paused => !details.is_empty(),
             DeploymentStatus::Pending
             | DeploymentStatus::Degraded

@@ -8,6 +8,7 @@ mod ledger;
 mod one_shot;
 mod one_writer;
 mod stateful;
+mod truth;
 
 use crate::event::{EngineOp, HostId};
 use crate::world::World;
@@ -19,6 +20,7 @@ use jaco_state::State;
 pub(crate) use convergence::voter_count;
 pub(crate) use ledger::Ledger;
 pub(crate) use one_shot::OneShot;
+pub(crate) use truth::Doubts;
 
 /// Log entries between two full consistency checks of a daemon's state.
 const CHECK_EVERY: u64 = 100;

@@ -58,10 +58,16 @@ impl World {
 }
 
 impl OneShot {
+    /// Returns true if the instance is the one-shot's, and its process ran to its end.
+    pub(super) fn has_ended(&self, id: &InstanceId) -> bool {
+        self.ended.contains(id)
+    }
+
     fn record(&mut self, state: &State) -> Result<(), String> {
         let mut completed =
             state.instances.values().filter(|it| it.status.state == InstanceState::Completed);
-        if let Some(instance) = completed.find(|it| !self.ended.contains(&it.id)) {
+        let ends_itself = |id| self.ended.contains(id) || crate::hopeless::is_of(id, "quitting");
+        if let Some(instance) = completed.find(|it| !ends_itself(&it.id)) {
             return Err(format!("invariant 130: {} is completed, but was stopped", instance.id));
         }
         let Some(replica) = state.replicas.get(&ReplicaId::from(ONE_SHOT)) else { return Ok(()) };

@@ -3,7 +3,7 @@
 mod batch;
 pub(crate) mod history;
 pub(crate) mod linearizability;
-mod spec;
+pub(crate) mod spec;
 
 use crate::event::Event;
 use crate::phase::Phase;

@@ -163,6 +163,9 @@ impl World {
     }
 
     fn execute(&mut self, host: HostId, effect: &Effect, fails: bool) -> Done {
+        if let Some(input) = self.hopeless_reply(host, effect) {
+            return Done { input, event: None };
+        }
         let engine = &mut self.host_mut(host).engine;
         let quiet = |input| Done { input, event: None };
         let failed = |op| transient_error(op, "the engine does not answer");

@@ -160,6 +160,8 @@ impl World {
                 | Bug::ForgetfulApply
                 | Bug::UnfilteredStarts
                 | Bug::TwoWriters
+                | Bug::CompletedServers
+                | Bug::AlwaysInProgress
                 | Bug::LostTables
                 | Bug::NoWatchdog,
             )

@@ -20,7 +20,7 @@ pub(crate) use certificates::AcmeRequest;
 
 use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
-use crate::check::{Ledger, OneShot};
+use crate::check::{Doubts, Ledger, OneShot};
 use crate::client::Clients;
 use crate::event::{Event, HostId, Incarnation, Recovery};
 use crate::host::{Host, Process};
@@ -48,6 +48,7 @@ pub(crate) struct World {
     /// Blocked directions, as (from, to).
     pub(crate) cuts: BTreeSet<(HostId, HostId)>,
     pub(crate) ledger: Ledger,
+    pub(crate) doubts: Doubts,
     pub(crate) requests: Requests,
     pub(crate) clients: Clients,
     pub(crate) admin: Admin,

@@ -1,0 +1,128 @@
+//! Compares the statements of `jaco why` and `jaco wait` with the simulated engines.
+//!
+//! The state follows the engines with a delay, and cannot follow at all during a partition or while
+//! a daemon is down. So a statement is a violation only if it stays wrong for longer than the
+//! delay, in a cluster that can commit. A run does not end while a statement is in doubt.
+
+use crate::engine::Mode;
+use crate::hopeless::{CAUSES, HOPELESS, is_of};
+use crate::host::{Host, Membership};
+use crate::queue::{Micros, SECOND};
+use crate::world::World;
+use jaco_model::entity::{Instance, Replica};
+use jaco_model::view::{WaitFor, WhyQuestion, WhyView};
+use jaco_state::{Goal, assess};
+use jaco_why::{Diagnosis, Observations};
+use std::collections::BTreeMap;
+
+/// The reporting delay. An exit whose event is lost is found by the next observation (30 s). The
+/// report may then wait for the back-off of a failed one (10 s), and has 5 s to be committed.
+const DELAY_MAX: Micros = 45 * SECOND;
+
+const CHECK_EVERY: Micros = SECOND;
+
+/// Statements that were wrong or unproven at the last check.
+#[derive(Debug, Default)]
+pub(crate) struct Doubts {
+    /// Each statement, with the time since which the cluster could have corrected it.
+    since: BTreeMap<String, Micros>,
+    next_check: Micros,
+}
+
+impl World {
+    /// Invariants 140 and 141.
+    pub(crate) fn check_truth(&mut self) {
+        let now = self.now;
+        if now < self.doubts.next_check {
+            return;
+        }
+        let statements = if self.can_report() { self.doubtful_statements() } else { Vec::new() };
+        let dated = |text: String| (text.clone(), *self.doubts.since.get(&text).unwrap_or(&now));
+        let since: BTreeMap<_, _> = statements.into_iter().map(dated).collect();
+        if let Some((text, _)) = since.iter().find(|(_, since)| now - **since > DELAY_MAX) {
+            self.violate(format!("{text}, for over {} s", DELAY_MAX / SECOND));
+        }
+        self.doubts = Doubts { since, next_check: now + CHECK_EVERY };
+    }
+
+    /// Checks that nothing is in doubt, and that `why` names the cause of each hopeless replica.
+    pub(crate) fn check_explanations(&self) -> Result<(), String> {
+        if let Some(statement) = self.doubtful_statements().pop() {
+            return Err(statement);
+        }
+        let replicas = self.ledger.newest.replicas.values();
+        for replica in replicas.filter(|it| it.deployment.as_str() == HOPELESS) {
+            let view = self.why(replica);
+            let blamed = view.chain.iter().find_map(|step| step.code.as_deref());
+            let causes = CAUSES.iter().filter(|(service, _)| *service == replica.service.as_str());
+            if !causes.flat_map(|(_, codes)| *codes).any(|code| Some(code.as_str()) == blamed) {
+                return Err(format!("invariant 140: why {}: {}", replica.id, view.summary));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if no fault keeps a report from being committed. Engines may be down.
+    fn can_report(&self) -> bool {
+        let works = |host: &Host| {
+            host.running().is_some_and(|it| it.leader.is_some() && it.published.is_some())
+                && host.paused_until.is_none()
+                && host.disk.as_ref().is_some_and(|disk| !disk.is_full)
+        };
+        let mut members = self.hosts.iter().filter(|host| host.membership != Membership::Spare);
+        self.cuts.is_empty() && self.outage.is_none() && members.all(works)
+    }
+
+    fn doubtful_statements(&self) -> Vec<String> {
+        let state = &*self.ledger.newest;
+        let mut found = Vec::new();
+        for replica in state.replicas.values() {
+            let (view, instance) = (self.why(replica), assess(state, replica).instance);
+            // Each instance has its own time.
+            let name = instance.map_or_else(|| replica.id.to_string(), |it| it.id.to_string());
+            let is_off =
+                instance.is_none_or(|it| !self.serves(it) && !self.one_shot.has_ended(&it.id));
+            if view.hint.is_some_and(|hint| hint.starts_with("in progress")) {
+                found.push(format!("invariant 140: why says that {name} is in progress"));
+            } else if view.ok && is_off {
+                found.push(format!("invariant 140: why says that {name} is ok, but it is off"));
+            }
+            let (deployment, service) = (&replica.deployment, Some(&replica.service));
+            let goal = Goal { deployment, service, condition: WaitFor::Healthy };
+            if is_off && self.is_wanted(replica) && goal.is_reached(state) {
+                found.push(format!("invariant 141: a wait for health ends while {name} is off"));
+            }
+        }
+        found
+    }
+
+    /// Returns true unless the replica's service has a surplus or is being removed.
+    fn is_wanted(&self, replica: &Replica) -> bool {
+        let state = &self.ledger.newest;
+        let spec = state
+            .current(&replica.deployment)
+            .and_then(|it| it.spec.services.get(&replica.service));
+        let slots = state.replicas_of(&(replica.deployment.clone(), replica.service.clone()));
+        let wanted = state.deployments.get(&replica.deployment).zip(spec);
+        wanted.is_some_and(|(of, spec)| {
+            slots.count() <= jaco_state::wanted_count(state, of, spec) as usize
+        })
+    }
+
+    /// The truth: the instance's process runs on an engine that is up, and its check passes.
+    fn serves(&self, instance: &Instance) -> bool {
+        let Some(host) = self.host_of(&instance.node) else { return false };
+        let engine = &self.host(host).engine;
+        engine.mode == Mode::Up
+            && engine.by_instance(&instance.id).is_some_and(|facts| facts.running && !facts.paused)
+            && !is_of(&instance.id, "sick")
+    }
+
+    /// Explains a replica from the state alone, without the live facts that could correct it.
+    fn why(&self, replica: &Replica) -> WhyView {
+        let question =
+            WhyQuestion { subject: Some(replica.id.to_string()), ..WhyQuestion::default() };
+        let case = Diagnosis::new(self.ledger.newest.clone(), &question);
+        case.expect("the replica exists").explain(&Observations::default())
+    }
+}
