@@ -1,15 +1,30 @@
 //! Redacts values that look secret before a document is shown.
 
+mod arguments;
+
 use crate::node::{Entry, Node, Value};
+use arguments::{Arguments, names_credential};
+use std::collections::BTreeSet;
 
 /// The replacement for a redacted value.
 pub const REDACTED: &str = "***";
 
-/// Redacts inline secrets, passwords in URLs, and variables whose names look secret in a compose
-/// document. Returns true if anything was redacted.
+/// The keys of a map that hold secrets.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum SecretKeys {
+    None,
+    /// Labels, headers and options: see [`names_credential`].
+    Credentials,
+    /// Variables: see [`looks_secret`].
+    Variables,
+}
+
+/// Redacts inline secrets and configs, passwords in URLs and command lines, and values whose names
+/// look secret, in a compose document or an overlay. Returns true if anything was redacted.
 pub fn redact(document: &mut Node) -> bool {
-    // `|` rather than `||`, because both passes must run.
-    redact_secrets(document) | redact_values(document, false)
+    let mut contents = BTreeSet::new();
+    collect_contents(document, &mut contents);
+    redact_values(document, SecretKeys::None, &contents)
 }
 
 /// Redacts only inline secrets (`content`). Returns true if there were any.
@@ -29,39 +44,79 @@ pub fn looks_secret(name: &str) -> bool {
     ["PASS", "SECRET", "TOKEN", "KEY"].iter().any(|word| name.contains(word))
 }
 
-/// Redacts passwords in URLs and, if `are_variables`, secret `KEY: value` and `KEY=value` entries.
-fn redact_values(node: &mut Node, are_variables: bool) -> bool {
-    let is_secret = |name: &str| are_variables && looks_secret(name);
+/// Collects the inline content of secrets and configs. A config may be in any format, so no rule
+/// could find only its passwords.
+fn collect_contents(node: &Node, contents: &mut BTreeSet<String>) {
+    let Value::Map(entries) = &node.value else { return };
+    for Entry { key, value, .. } in entries {
+        match (key.as_str(), &value.value) {
+            ("secrets" | "configs", Value::Map(objects)) => {
+                let inline = objects.iter().filter_map(|it| it.value.get("content")?.text());
+                contents.extend(inline.map(str::to_owned));
+            }
+            _ => collect_contents(value, contents),
+        }
+    }
+}
+
+fn redact_values(node: &mut Node, keys: SecretKeys, contents: &BTreeSet<String>) -> bool {
+    let is_secret = |name: &str| match keys {
+        SecretKeys::None => false,
+        SecretKeys::Credentials => names_credential(name),
+        SecretKeys::Variables => looks_secret(name) || names_credential(name),
+    };
     let mut hidden = false;
     match &mut node.value {
         Value::Null => {}
         Value::Scalar { text, .. } => {
             let shown = match text.split_once('=') {
+                // In an extension field, this is the anchor that a `content` refers to.
+                _ if keys == SecretKeys::Variables && contents.contains(text) => {
+                    REDACTED.to_owned()
+                }
                 Some((name, _)) if is_secret(name) => {
                     without_passwords(&format!("{name}={REDACTED}"))
                 }
-                Some(_) | None => without_passwords(text),
+                Some(_) | None => Arguments::default().redact(&without_passwords(text)),
             };
             hidden = shown != *text;
             *text = shown;
         }
         Value::List(items) => {
-            items.iter_mut().for_each(|it| hidden |= redact_values(it, are_variables))
+            let mut arguments = Arguments::default();
+            for item in items {
+                if let Value::Scalar { text, .. } = &mut item.value {
+                    let shown = arguments.redact_item(text);
+                    hidden |= shown != *text;
+                    *text = shown;
+                }
+                hidden |= redact_values(item, keys, contents);
+            }
         }
         Value::Map(entries) => {
             for Entry { key, value, .. } in entries {
-                // Extension fields often hold the anchors that `environment` refers to.
-                let has_variables = matches!(key.as_str(), "environment" | "args")
-                    || (key.starts_with("x-") && key != "x-jaco");
-                if is_secret(key) && value.text().is_some() {
+                let is_hidden =
+                    |text: &str| is_secret(key) || key == "content" && contents.contains(text);
+                if value.text().is_some_and(is_hidden) {
                     value.value = redacted_value();
                     hidden = true;
                 }
-                hidden |= redact_values(value, are_variables || has_variables);
+                hidden |= redact_values(value, keys.max(keys_below(key)), contents);
             }
         }
     }
     hidden
+}
+
+fn keys_below(key: &str) -> SecretKeys {
+    match key {
+        "environment" | "args" => SecretKeys::Variables,
+        "labels" | "annotations" | "driver_opts" | "options" | "headers" => SecretKeys::Credentials,
+        "x-jaco" | "x-overlay" => SecretKeys::None,
+        // Extension fields often hold the anchors that `environment` refers to.
+        _ if key.starts_with("x-") => SecretKeys::Variables,
+        _ => SecretKeys::None,
+    }
 }
 
 /// Redacts the password in every `scheme://user:password@host`.
@@ -127,6 +182,41 @@ mod tests {
         for kept in ["pg://u:***@db/x", "a:1@sha256:0", "@cache http://web:80 a@b"] {
             assert!(shown.contains(kept), "{shown}");
         }
+    }
+
+    #[test]
+    fn passwords_in_configs_commands_labels_and_options_are_redacted() {
+        for (text, kept) in [
+            ("configs: {pgpass: {content: 'db:5432:*:app:hush'}, b: {file: ./b}}", "./b"),
+            ("x-conf: &c 'auth hush'\nconfigs: {redis: {content: *c}}", "redis"),
+            ("x-overlay: {configs: {page: {content: hush}}}", "page"),
+            ("command: redis-server --requirepass hush --port 1", "--requirepass *** --port 1"),
+            ("command: [run, --db-password, 'a hush', --password-file, /p]", "/p"),
+            ("command: sh -c \"run --token='a hush' --api-key 'b hush' -v\"", "-v"),
+            ("test: [CMD, mysqladmin, ping, -phush]", "ping"),
+            ("test: [CMD-SHELL, 'redis-cli -p 1 -a hush ping']", "-p 1 -a *** ping"),
+            ("environment: {DSN: 'host=db password=hush port=1'}", "port=1"),
+            ("environment: ['URL=jdbc:pg://db/x?user=u&password=hush']", "user=u"),
+            ("driver_opts: {o: 'username=u,password=hush'}", "username=u"),
+            ("logging: {options: {splunk-token: hush, max-size: 1m}}", "1m"),
+            ("labels: ['t.basicauth.users=u:hush', t.passhostheader=true]", "=true"),
+            ("headers: {request: {set: {Authorization: Bearer hush, X-A: b}}}", "X-A: b"),
+        ] {
+            let mut document = parse_document(text, "compose.yaml").unwrap();
+            assert!(redact(&mut document), "{text}");
+            let shown = emit(&document);
+            assert!(!shown.contains("hush") && shown.contains(kept), "{shown}");
+            // `diff` compares a side that the daemon has redacted with one that it redacts itself.
+            redact(&mut document);
+            assert_eq!(emit(&document), shown);
+        }
+    }
+
+    #[test]
+    fn references_to_secrets_are_kept() {
+        let text = "services: {web: {secrets: [token, {source: password}], command: run -p 80}}\n\
+                    x-jaco: {routes: [{basic_auth: users, tls: {secret: cert}}]}";
+        assert!(!redact(&mut parse_document(text, "compose.yaml").unwrap()));
     }
 
     #[test]

@@ -38,6 +38,9 @@ pub(crate) struct Config {
     /// derive routes from labels for Traefik, Caddy and nginx-proxy
     #[argh(switch)]
     routes_from_labels: bool,
+    /// show inline configs and values that look secret
+    #[argh(switch)]
+    reveal: bool,
     /// print only the names of the services
     #[argh(switch)]
     services: bool,
@@ -103,7 +106,9 @@ fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
     if let Some(overlay) = loaded.overlay {
         document.set(&["x-overlay"], overlay.value);
     }
-    jaco_manifest::redact(&mut document);
+    if !verb.reveal {
+        jaco_manifest::redact(&mut document);
+    }
     match globals.output {
         Format::Json => print(&format!("{}\n", json(&jaco_manifest::to_json(&document)))),
         Format::Table | Format::Yaml => print(&jaco_manifest::emit(&document)),

@@ -135,6 +135,11 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
     // The server masks its side, so unmasked local secrets would show up as differences.
     if !verb.reveal {
         jaco_manifest::redact(&mut checked.loaded.compose);
+        if let Some(overlay) = &mut checked.loaded.overlay
+            && jaco_manifest::redact(overlay)
+        {
+            checked.documents.jaco = jaco_manifest::emit(overlay);
+        }
     }
     let to = Side {
         deployment: name,
