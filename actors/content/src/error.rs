@@ -2,6 +2,7 @@
 
 use jaco_model::{ContentId, ErrorCode, Fault};
 use std::io;
+use std::path::PathBuf;
 
 /// Content cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
@@ -11,6 +12,9 @@ pub enum Error {
     /// This node lacks the data key, or the newest one.
     #[error("this node has not received the data key; a member that has it must be up")]
     NoKey,
+    /// The seal key's file does not open the data keys.
+    #[error("{} {problem}, so this node cannot decrypt secrets, configs, files and images", path.display())]
+    SealKey { path: PathBuf, problem: String },
     /// The content is neither on this node nor on a reachable peer.
     #[error("no node that answers has content {0}")]
     Missing(ContentId),
@@ -28,6 +32,12 @@ impl From<Error> for Fault {
     fn from(error: Error) -> Fault {
         let code = match &error {
             Error::Cluster(fault) => return fault.clone(),
+            Error::SealKey { path, .. } => {
+                let hint = "put the file back, or start a member that has its own; `jaco cluster \
+                            reset-keys` gives the content up";
+                let fault = Fault::new(ErrorCode::StorageFailed, error.to_string());
+                return fault.with("path", path.display()).with("hint", hint);
+            }
             Error::Io(error) if error.kind() == io::ErrorKind::StorageFull => ErrorCode::StorageLow,
             Error::Io(_) | Error::NoKey => ErrorCode::StorageFailed,
             Error::Missing(_) => ErrorCode::NotFound,

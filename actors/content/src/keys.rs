@@ -30,17 +30,24 @@ pub(crate) struct SealKey {
 }
 
 impl SealKey {
-    /// Reads the key's file, which is made if it is missing.
-    pub(crate) fn open(path: &Path) -> io::Result<SealKey> {
-        if !path.try_exists()? {
-            write_durably(path, &Entropy.bytes::<32>()?)?;
-        }
-        let damaged = |_| {
-            io::Error::other(format!("{} is damaged; without it a new key is made", path.display()))
-        };
-        let seed = Key::try_from(std::fs::read(path)?).map_err(damaged)?;
+    /// Reads the key's file. The error has the kind `InvalidData` if the file holds no key.
+    pub(crate) fn read(path: &Path) -> io::Result<SealKey> {
+        let seed = Key::try_from(std::fs::read(path)?).map_err(|_| io::ErrorKind::InvalidData)?;
         let (private, public) = X25519HkdfSha256::derive_keypair(&seed);
         Ok(SealKey { private, public: hex::encode(public.to_bytes()) })
+    }
+
+    /// Reads the key's file, or makes a new key if there is none. A damaged file is kept beside it.
+    pub(crate) fn read_or_create(path: &Path) -> io::Result<SealKey> {
+        match SealKey::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                std::fs::rename(path, path.with_added_extension("damaged"))?;
+            }
+            found => return found,
+        }
+        write_durably(path, &Entropy.bytes::<32>()?)?;
+        SealKey::read(path)
     }
 
     /// Decrypts what [`DataKeys::wrap`] made for this key.
@@ -81,9 +88,11 @@ pub(crate) enum DecryptError {
 }
 
 impl DataKeys {
-    pub(crate) fn generate(cluster: &ClusterId) -> io::Result<DataKeys> {
-        DataKeys { cluster: cluster.clone(), naming: Entropy.bytes()?, sealing: Vec::new() }
-            .rotated()
+    /// Makes keys of this generation, from 1. After a reset, files under the lost keys thereby count
+    /// as damaged instead of too new, and are removed.
+    pub(crate) fn generate(cluster: &ClusterId, generation: u32) -> io::Result<DataKeys> {
+        let sealing = (0..generation).map(|_| Entropy.bytes()).collect::<io::Result<_>>()?;
+        Ok(DataKeys { cluster: cluster.clone(), naming: Entropy.bytes()?, sealing })
     }
 
     pub(crate) fn rotated(mut self) -> io::Result<DataKeys> {
@@ -180,7 +189,7 @@ mod tests {
 
     #[test]
     fn sealed_bytes_open_only_unchanged_under_their_name_in_their_cluster() {
-        let keys = DataKeys::generate(&"one".into()).unwrap();
+        let keys = DataKeys::generate(&"one".into(), 1).unwrap();
         let sealed = keys.seal("chunks/a", b"hush").unwrap();
         let newer = keys.clone().rotated().unwrap();
         assert_eq!(newer.open("chunks/a", &sealed).unwrap(), b"hush");
@@ -208,7 +217,7 @@ mod tests {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/format-1.txt");
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("key"), [7; 32]).unwrap();
-        let seal_key = SealKey::open(&directory.path().join("key")).unwrap();
+        let seal_key = SealKey::read(&directory.path().join("key")).unwrap();
         let text = std::fs::read_to_string(path).unwrap();
         let [wrapped, name, sealed] = text.lines().collect::<Vec<_>>()[..] else {
             panic!("{text}")
@@ -217,7 +226,7 @@ mod tests {
         assert_eq!(keys.hasher().update(b"hush").finalize().to_string(), name);
         assert_eq!(keys.open("chunks/a", &hex::decode(sealed).unwrap()).unwrap(), b"hush");
         assert!(
-            SealKey::open(&directory.path().join("other"))
+            SealKey::read_or_create(&directory.path().join("other"))
                 .unwrap()
                 .unwrap(&"one".into(), wrapped)
                 .is_none()

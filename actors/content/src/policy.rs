@@ -1,11 +1,13 @@
 //! The decisions of the content store, as pure functions of the replicated state.
 
 use jaco_model::entity::{Keyring, NodeStatus};
+use jaco_model::spec::FileSource;
 use jaco_model::{ContentId, NodeId};
 use jaco_state::State;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Nodes that keep each content. Five voters survive the loss of two, and so must their secrets.
+/// Nodes that keep each project file and image. Five voters survive the loss of two.
 const COPIES: usize = 3;
 /// The disk use in percent from which garbage goes early.
 const DISK_HIGH: u64 = 85;
@@ -24,10 +26,19 @@ pub(crate) fn ranking<'a>(state: &'a State, id: &ContentId) -> Vec<&'a NodeId> {
     nodes
 }
 
-/// The content that a node has to keep.
+/// The content that a node has to keep. Every node keeps the secrets, configs and credentials: they
+/// are small, and often exist nowhere else.
 pub(crate) fn assigned_content<'a>(state: &'a State, me: &NodeId) -> Vec<&'a ContentId> {
-    let is_mine =
-        |id: &&ContentId| ranking(state, id).into_iter().take(COPIES).any(|node| node == me);
+    let files = state.revisions.values().flat_map(|record| record.spec.files());
+    let mounted = files.filter(|it| matches!(it.source, FileSource::Object(_)));
+    let everywhere: BTreeSet<_> = mounted
+        .map(|it| &it.content)
+        .chain(state.objects.values().map(|it| &it.content))
+        .chain(state.credentials.values().map(|it| &it.content))
+        .collect();
+    let is_mine = |id: &&ContentId| {
+        everywhere.contains(id) || ranking(state, id).into_iter().take(COPIES).any(|it| it == me)
+    };
     state.live_content().into_iter().filter(is_mine).collect()
 }
 
@@ -37,11 +48,19 @@ pub(crate) fn garbage_age(disk_percent: u64) -> Duration {
     Duration::from_secs(if disk_percent >= DISK_HIGH { 3_600 } else { 7 * 86_400 })
 }
 
+/// The members whose entry in the keyring has the data keys.
+pub(crate) fn key_holders(state: &State) -> impl Iterator<Item = &NodeId> {
+    let entries = state.keyring().into_iter().flat_map(|keyring| &keyring.members);
+    entries
+        .filter(|(node, it)| it.wrapped.is_some() && state.nodes.contains_key(*node))
+        .map(|(node, _)| node)
+}
+
 /// The next thing that a member does for the keyring.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum KeyStep {
     Enrol,
-    /// No member has keys.
+    /// The cluster has never had keys.
     Generate,
     /// A node that knows the keys was removed.
     Rotate,
@@ -59,7 +78,7 @@ pub(crate) fn key_step(
     let has_keys = |node: &&NodeId| members.get(*node).is_some_and(|it| it.wrapped.is_some());
     if members.get(me).is_none_or(|own| own.public_key != public_key) {
         Some(KeyStep::Enrol)
-    } else if !state.nodes.keys().any(|node| has_keys(&node)) {
+    } else if keyring.generation == 0 {
         Some(KeyStep::Generate)
     } else if live_nodes(state).find(has_keys) != Some(me) {
         // One member acts for all.

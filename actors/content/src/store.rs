@@ -2,7 +2,7 @@
 
 use crate::disk::Disk;
 use crate::error::{Result, blocking};
-use crate::keys::SealKey;
+use crate::keyring::Opened;
 use crate::policy::garbage_age;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
@@ -14,7 +14,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, OnceCell, watch};
+use tokio::sync::{Mutex, watch};
 
 /// The store's access to the replicated state and to its peers.
 pub trait Cluster: Send + Sync + 'static {
@@ -41,9 +41,7 @@ pub struct Store {
     pub(crate) cluster: Box<dyn Cluster>,
     pub(crate) data_dir: PathBuf,
     pub(crate) run_dir: PathBuf,
-    pub(crate) seal_key: OnceCell<SealKey>,
-    /// The wrapped keys that were last unwrapped, and the result.
-    pub(crate) opened: Mutex<Option<(String, Arc<Disk>)>>,
+    pub(crate) opened: Mutex<Option<Opened>>,
     /// Held while a change of the keyring is under way.
     pub(crate) updating_keyring: Mutex<()>,
     /// Held while a chunk is downloaded, so that ten replicas fetch it once.
@@ -60,7 +58,6 @@ impl Store {
             cluster: Box::new(cluster),
             data_dir: data_dir.to_owned(),
             run_dir: run_dir.to_owned(),
-            seal_key: OnceCell::new(),
             opened: Mutex::default(),
             updating_keyring: Mutex::default(),
             downloading: Mutex::default(),

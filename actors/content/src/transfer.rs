@@ -17,6 +17,7 @@ const PIECE: usize = 256 << 10;
 const BATCH: usize = 16;
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 const KEEP_TIMEOUT: Duration = Duration::from_secs(60);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const YES: [u8; 1] = [1];
 
 #[derive(Serialize, Deserialize)]
@@ -36,7 +37,13 @@ impl Store {
     /// Handles a peer's request.
     pub async fn serve(&self, request: &[u8]) -> Result<Vec<u8>> {
         match serde_json::from_slice(request).map_err(io::Error::other)? {
-            Request::Has(id) => Ok(vec![self.has(&id).await?.into()]),
+            Request::Has(id) => {
+                // No waiting for the keys: the caller may ask because it has lost its own.
+                if self.open(&self.state()).await.is_none() {
+                    return Err(self.key_error().await.unwrap_or(Error::NoKey));
+                }
+                Ok(vec![self.has(&id).await?.into()])
+            }
             Request::Keep(id) => Ok(vec![self.fetch_some(&id, BATCH).await?.into()]),
             Request::ReportWrites => self.report_writes().await.map(|()| Vec::new()),
             Request::Read { area, id, offset } => {
@@ -202,6 +209,15 @@ impl Store {
     pub async fn has(&self, id: &ContentId) -> Result<bool> {
         let id = id.clone();
         self.on_disk(move |disk| Ok(disk.touch(Area::Indexes, &id) && disk.is_complete(&id))).await
+    }
+
+    /// Succeeds if a peer opens the data keys, which it needs to look up any content.
+    pub(crate) async fn probe_keys(&self, node: &NodeId) -> Result<()> {
+        let request = Request::Has(ContentId::new(""));
+        let reply = tokio::time::timeout(PROBE_TIMEOUT, self.call_peer(node, &request)).await;
+        reply
+            .map_err(|_| Error::Cluster(Fault::new(ErrorCode::NodeUnreachable, "timed out")))?
+            .map(drop)
     }
 
     pub(crate) async fn call_peer(&self, node: &NodeId, request: &Request) -> Result<Vec<u8>> {
