@@ -10,18 +10,18 @@ use crate::daemon::{inventory, why};
 use jaco_acme::Resolvers;
 use jaco_api::{
     Admission, Backend, BoxFuture, Inventory, InventoryRequest, LogQuery, LogStream, Membership,
-    PeerReachability, Requester,
+    PeerReachability,
 };
 use jaco_content::Store;
 use jaco_images::Images;
 use jaco_kit::Clock;
-use jaco_model::command::{ApplyDeployment, Envelope, Reply};
+use jaco_model::command::{ApplyDeployment, Command, Envelope, Reply};
 use jaco_model::entity::Instance;
 use jaco_model::view::{
     InitView, JoinRequest, JoinTokenView, JoinView, PlanView, SettingsView, VersionView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeId, NodeName, RequestId, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_runtime::DriverHandle;
 use jaco_state::State;
@@ -39,8 +39,8 @@ pub(crate) enum Request {
     Init(Option<String>, oneshot::Sender<Result<InitView, Fault>>),
     /// Wait until all acknowledged writes are applied (a consistent read).
     Read(oneshot::Sender<Result<u64, Fault>>),
-    /// Issue a join token with the given lifetime.
-    IssueToken(Requester, Duration, oneshot::Sender<Result<JoinTokenView, Fault>>),
+    /// Derive a join token with the given lifetime from a seed.
+    JoinToken(RequestId, Duration, oneshot::Sender<Result<(JoinTokenView, Command), Fault>>),
     /// Join a cluster, or with `None` rejoin this node's cluster.
     Join(Option<JoinRequest>, oneshot::Sender<Result<JoinView, Fault>>),
     /// A join or rejoin has finished; start the member if it succeeded.
@@ -163,12 +163,12 @@ impl Backend for DaemonBackend {
         send_request(&self.requests, |reply_tx| Request::Join(None, reply_tx))
     }
 
-    fn issue_join_token(
+    fn join_token(
         &self,
-        asker: Requester,
+        seed: RequestId,
         ttl: Duration,
-    ) -> BoxFuture<Result<JoinTokenView, Fault>> {
-        send_request(&self.requests, |reply_tx| Request::IssueToken(asker, ttl, reply_tx))
+    ) -> BoxFuture<Result<(JoinTokenView, Command), Fault>> {
+        send_request(&self.requests, |reply_tx| Request::JoinToken(seed, ttl, reply_tx))
     }
 
     fn read(&self) -> BoxFuture<Result<u64, Fault>> {

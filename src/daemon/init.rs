@@ -82,6 +82,7 @@ pub(crate) fn create_cluster(
         at: now,
         identity: Identity::from("bootstrap"),
         os_user: None,
+        receipt: None,
         command,
     };
     let file = first_snapshot(&marker, &envelope)?;

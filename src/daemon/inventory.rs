@@ -3,10 +3,11 @@
 use crate::daemon::hub::StatusChannels;
 use crate::daemon::membership::internal;
 use futures_util::future::{join_all, try_join};
-use jaco_api::{BoxFuture, Inventory, InventoryRequest};
+use jaco_api::{BoxFuture, ComposeVolume, Inventory, InventoryRequest};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_netmesh_core::InUse;
 use jaco_runtime::{Engine, PathContent, engine_unavailable, path_content};
+use jaco_runtime_core::ObservedVolume;
 use jaco_wire::peer::Method;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,6 +37,13 @@ pub(crate) async fn local(
             .map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
         found.volumes.extend(in_use.map(|in_use| (name, in_use)));
     }
+    if !request.compose_keys.is_empty() {
+        let listed = engine.as_ref().ok_or_else(engine_unavailable)?.foreign_volumes().await;
+        let listed = listed.map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
+        found
+            .compose_volumes
+            .extend(listed.iter().filter_map(|it| of_compose(it, &request.compose_keys)));
+    }
     let lookups = request.paths.iter().map(|path| path_content(engine.as_ref(), path));
     for (path, content) in request.paths.iter().zip(join_all(lookups).await) {
         found.paths.extend(content.map(|it| (path.clone(), it != PathContent::Missing)));
@@ -52,6 +60,18 @@ pub(crate) async fn local(
         (found.writers, found.real_paths) = (writers, Some(real_paths));
     }
     Ok(found)
+}
+
+/// Matches a volume with a compose key, by compose's labels or else by the name `<project>_<key>`.
+fn of_compose(volume: &ObservedVolume, keys: &BTreeSet<String>) -> Option<ComposeVolume> {
+    let label = |name| volume.labels.get(&format!("com.docker.compose.{name}"));
+    let (project, key) = match label("project").zip(label("volume")) {
+        Some((project, key)) => (project.as_str(), keys.get(key)?),
+        None => keys
+            .iter()
+            .find_map(|key| Some((volume.name.strip_suffix(&format!("_{key}"))?, key)))?,
+    };
+    Some(ComposeVolume { name: volume.name.clone(), project: project.to_owned(), key: key.clone() })
 }
 
 /// Returns the prefixes that this host uses outside JACO. It blocks.

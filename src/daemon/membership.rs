@@ -139,7 +139,14 @@ pub(crate) async fn propose_as_leader(hub: &Hub, command: Command) -> Result<Rep
 pub(crate) fn system_envelope(command: Command) -> Result<Envelope, Fault> {
     let (request_id, at) =
         (RequestId(Entropy.id().map_err(random_error)?), WallMs(jaco_kit::Clock::new().wall().0));
-    Ok(Envelope { request_id, at, identity: Identity::from("system"), os_user: None, command })
+    Ok(Envelope {
+        request_id,
+        at,
+        identity: Identity::from("system"),
+        os_user: None,
+        receipt: None,
+        command,
+    })
 }
 
 /// Rejects an unknown token. Unauthenticated callers reach this point, so it must run before
@@ -310,13 +317,14 @@ pub(crate) async fn rejoin(hub: &Hub, node: NodeId, payload: Vec<u8>) -> Result<
         .map_err(internal)
 }
 
-/// Issues a join token. The cluster stores only the hash of its secret.
-pub(crate) async fn issue_token(
+/// Derives a join token from `seed` and the CA's key, so that any member can repeat it for a retry.
+/// Returns it with the command that makes it valid.
+pub(crate) fn join_token(
     hub: &Hub,
-    asker: jaco_api::Requester,
+    seed: RequestId,
     ttl: Duration,
     addresses: Option<&Addresses>,
-) -> Result<JoinTokenView, Fault> {
+) -> Result<(JoinTokenView, Command), Fault> {
     let state = hub.state();
     let (_, _, cluster_ca) = cluster_ca(&state)?;
     let Some(addresses) = addresses else {
@@ -324,31 +332,25 @@ pub(crate) async fn issue_token(
         return Err(Fault::new(ErrorCode::Unsupported, message).with("feature", "join"));
     };
     let digest = pki::spki_digest(&cluster_ca.cert_pem).map_err(internal)?;
-    let token = JoinToken::create(digest).map_err(internal)?;
+    let mut token = JoinToken { digest, secret: [0; 16] };
+    let mut secret = blake3::Hasher::new_derive_key("jaco join token 1");
+    secret.update(cluster_ca.key_pem.as_bytes()).update(&seed.0.to_be_bytes());
+    secret.finalize_xof().fill(&mut token.secret);
     let at = WallMs(hub.cluster_now().wall.0);
     let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
     let expires_at = WallMs(at.0.saturating_add(ttl_ms));
-    let secret_hash = token.secret_hash();
-    let envelope = Envelope {
-        // A retry generates a new secret, so it must not be deduplicated.
-        request_id: RequestId(Entropy.id().map_err(random_error)?),
-        at,
-        identity: asker.identity,
-        os_user: asker.os_user,
-        command: Command::IssueJoinToken { secret_hash, expires_at },
-    };
-    hub.propose(&envelope).await?;
     let peer = addresses.public_api.clone();
     let others = state.nodes.values().map(|node| node.facts.api_address.clone());
     let alternatives = others.filter(|other| !other.is_empty() && *other != peer).collect();
-    Ok(JoinTokenView {
+    let view = JoinTokenView {
         command: format!("sudo jaco node join --peer={peer} --token={token}"),
         token: token.to_string(),
         peer,
         alternatives,
         expires_at: expires_at.to_string(),
         ca_pem: cluster_ca.cert_pem,
-    })
+    };
+    Ok((view, Command::IssueJoinToken { secret_hash: token.secret_hash(), expires_at }))
 }
 
 /// Creates the cluster CA for a cluster initialised without one, and signs this node's certificate.

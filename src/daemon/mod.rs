@@ -25,6 +25,7 @@ mod peer_server;
 mod persist;
 #[cfg(test)]
 mod releases;
+mod returned_data;
 mod sd_notify;
 mod serve;
 mod single_node_recovery;

@@ -113,8 +113,8 @@ async fn serve(
     let channels = StatusChannels::default();
     let engine = Arc::new(OnceLock::new());
     let content = super::content::start(&config, &channels, &requests, engine.clone());
-    let stop = options.stop.take();
-    let ready = options.ready.take();
+    actix::spawn(super::returned_data::run(channels.clone(), requests.clone(), engine.clone()));
+    let (stop, ready) = (options.stop.take(), options.ready.take());
     let backend = DaemonBackend::new(
         requests.clone(),
         channels.clone(),

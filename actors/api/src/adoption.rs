@@ -1,11 +1,15 @@
-//! Decides which existing Docker volumes the volumes of a project take over.
+//! The caller's choice for existing data: which Docker volumes a project takes over, and which data
+//! of removed nodes it gives up.
 
-use crate::backend::Inventory;
-use jaco_model::entity::Node;
-use jaco_model::spec::DeploymentSpec;
-use jaco_model::view::{ProjectFiles, VolumeChoice};
-use jaco_model::{ErrorCode, Fault, name};
-use jaco_state::State;
+use crate::backend::{ComposeVolume, Inventory, InventoryRequest};
+use crate::context::Api;
+use crate::request::RequestContext;
+use jaco_model::command::Command;
+use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::spec::{DeploymentSpec, VolumeSpec};
+use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, name};
+use jaco_state::{LostData, State, host_of};
 use std::collections::BTreeMap;
 
 /// Carries earlier adoptions over. Returns the new volumes, each with the names under which its
@@ -32,7 +36,9 @@ pub(crate) fn new_volumes(
             .collect();
         let before = current.and_then(|it| it.spec.volumes.get(key));
         let is_held = |name: &&String| {
-            state.volumes_named(name).any(|it| it.deployment == spec.name && it.key == *key)
+            let is_declined = project.volumes == Some(VolumeChoice::New) && **name != volume.name;
+            !is_declined
+                && state.volumes_named(name).any(|it| it.deployment == spec.name && it.key == *key)
         };
         if let Some(before) = before
             .filter(|it| names.contains(&it.name) || is_derived && !it.adopted_from.is_empty())
@@ -55,12 +61,13 @@ pub(crate) fn adopt_volumes(
 ) -> Result<(), Fault> {
     let mut offers = Vec::new();
     for (key, volume) in &mut spec.volumes {
-        let mut names = candidates.get(key).into_iter().flatten();
-        let Some(name) =
-            names.find(|name| found.iter().any(|(_, it)| it.volumes.contains_key(*name)))
-        else {
-            continue;
-        };
+        let names = candidates.get(key).into_iter().flatten();
+        let existing =
+            names.filter(|name| found.iter().any(|(_, it)| it.volumes.contains_key(*name)));
+        // The flag asks for compose's volume, even if an earlier apply has left one of ours.
+        let is_second_choice =
+            |name: &&String| choice == Some(VolumeChoice::Adopt) && **name == volume.name;
+        let Some(name) = existing.min_by_key(is_second_choice) else { continue };
         let holders = || found.iter().filter_map(|(node, it)| Some((node, *it.volumes.get(name)?)));
         // A volume named in the file is adopted without confirmation, as Docker does.
         match (choice, holders().find(|(_, in_use)| *in_use)) {
@@ -95,4 +102,122 @@ pub(crate) fn adopt_volumes(
         "hint",
         "--adopt-volumes takes it over; --new-volumes starts empty and leaves it alone",
     ))
+}
+
+/// Rejects `--adopt-volumes` if no volume of `spec` is adopted, by this apply or an earlier one.
+pub(crate) async fn check_matched(
+    api: &Api,
+    state: &State,
+    spec: &DeploymentSpec,
+    project: &ProjectFiles,
+) -> Result<(), Fault> {
+    let has_data = |(key, volume): (&String, &VolumeSpec)| {
+        let is_known = || state.volumes_named(&volume.name).next().is_some();
+        volume.name != name::volume_name(&spec.name, key)
+            && (volume.external || !volume.adopted_from.is_empty() || is_known())
+    };
+    if project.volumes != Some(VolumeChoice::Adopt) || spec.volumes.iter().any(has_data) {
+        return Ok(());
+    }
+    let compose_keys = spec.volumes.keys().cloned().collect();
+    let request = InventoryRequest { compose_keys, ..InventoryRequest::default() };
+    let search = async |node: &Node| match node.status {
+        NodeStatus::Down => None,
+        _ => Some(api.backend.inventory(&node.id, &request).await.ok()?.compose_volumes),
+    };
+    let nodes = || state.nodes.values().map(AsRef::<Node>::as_ref);
+    let found = futures_util::future::join_all(nodes().map(search)).await;
+    let has_own = state.volumes.values().any(|it| it.deployment == spec.name && !it.removing);
+    let found: Vec<_> = nodes().map(|node| node.name.as_str()).zip(found).collect();
+    Err(nothing_to_adopt(&spec.name, has_own, &found))
+}
+
+/// Lists the volumes with the project's keys on each host; `None` for a host that did not respond.
+fn nothing_to_adopt(
+    deployment: &DeploymentName,
+    has_own: bool,
+    found: &[(&str, Option<Vec<ComposeVolume>>)],
+) -> Fault {
+    let volumes =
+        || found.iter().flat_map(|(host, all)| all.iter().flatten().map(move |it| (host, it)));
+    let mut message = format!("--adopt-volumes found no volume to take over for \"{deployment}\"");
+    let listed: Vec<_> = volumes().map(|(host, it)| format!("{} on {host}", it.name)).collect();
+    if !listed.is_empty() {
+        message += &format!("; volumes with the same keys: {}", listed.join(", "));
+    }
+    let silent: Vec<_> =
+        found.iter().filter(|(_, it)| it.is_none()).map(|(host, _)| *host).collect();
+    if !silent.is_empty() {
+        message += &format!("; not searched: {}", silent.join(", "));
+    }
+    let hint = match volumes().next() {
+        None => "apply without the flag to start with empty volumes".to_owned(),
+        Some((_, ComposeVolume { name, key, .. })) if has_own => format!(
+            "{deployment} has volumes of its own already; to switch, write `name: {name}` under \
+             volumes.{key}"
+        ),
+        Some((_, ComposeVolume { name, project, key })) => format!(
+            "apply with `--name {project} --adopt-volumes`, or write `name: {name}` under \
+             volumes.{key}"
+        ),
+    };
+    Fault::new(ErrorCode::NotFound, message).with("kind", "volume").with("hint", hint)
+}
+
+/// Volumes and host paths, each with the removed node that had it.
+pub(crate) type GivenUp = Vec<(String, NodeId)>;
+
+/// Returns the data of removed nodes that the caller's choice gives up, and warns of each.
+pub(crate) fn given_up(
+    state: &State,
+    deployment: &DeploymentName,
+    choice: Option<VolumeChoice>,
+    warnings: &mut Vec<Warning>,
+) -> GivenUp {
+    let is_given_up = |lost: &LostData| match choice {
+        Some(VolumeChoice::New) => true,
+        Some(VolumeChoice::Rebind) => state.current(deployment).is_some_and(|current| {
+            current.spec.bound_paths().values().any(|at| lost.name.starts_with(&at.directory))
+        }),
+        Some(VolumeChoice::Adopt) | None => false,
+    };
+    let lost = choice.into_iter().flat_map(|_| state.lost_data());
+    let lost = lost.filter(|it| it.deployment == *deployment && is_given_up(it));
+    let given_up: GivenUp = lost.map(|it| (it.name, it.node)).collect();
+    warnings.extend(given_up.iter().map(|(name, node)| {
+        let message = format!("{name} of the removed node {} is given up", host_of(state, node));
+        Fault::new(ErrorCode::VolumeWaiting, message).with("volume", name)
+    }));
+    given_up
+}
+
+/// Removes the records of data that an apply has given up.
+pub(crate) async fn give_up(
+    api: &Api,
+    request: &RequestContext,
+    given_up: GivenUp,
+) -> Result<(), Fault> {
+    for (name, node) in given_up {
+        match api.propose_extra(request, Command::RemoveVolume { name, node: Some(node) }).await {
+            Err(fault) if fault.code != ErrorCode::NotFound => return Err(fault),
+            Ok(()) | Err(_) => {}
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flag_that_matches_nothing_lists_what_it_could_take() {
+        let (name, project, key) = ("prod_db".to_owned(), "prod".to_owned(), "db".to_owned());
+        let found = [("a", Some(vec![ComposeVolume { name, project, key }])), ("b", None)];
+        let fault = nothing_to_adopt(&"shop".into(), false, &found);
+        assert!(fault.message.ends_with("keys: prod_db on a; not searched: b"), "{fault}");
+        assert!(fault.details["hint"].contains("`--name prod --adopt-volumes`"), "{fault:?}");
+        let fault = nothing_to_adopt(&"shop".into(), true, &found);
+        assert!(fault.details["hint"].ends_with("`name: prod_db` under volumes.db"), "{fault:?}");
+    }
 }

@@ -6,7 +6,7 @@ use crate::deployments::applied;
 use crate::pins::Pins;
 use crate::request::{RequestContext, parse_body};
 use crate::response::{ApiError, ApiResult};
-use crate::{Membership, existing_data, files, project};
+use crate::{Membership, adoption, existing_data, files, project};
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data};
 use jaco_manifest::node::{FileId, Node};
@@ -31,10 +31,38 @@ pub(crate) async fn apply(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     let wanted: ApplyRequest = parse_body(&bytes)?;
-    let started = api.backend.now();
+    let (started, request) = (api.backend.now(), request.with_body(&without_credentials(&wanted)));
+    let deployment = DeploymentName::new(&wanted.documents.name);
+    let (reply, (warnings, given_up)) = api.write(&request, stage(&api, &request, wanted)).await?;
+    adoption::give_up(&api, &request, given_up).await?;
+    Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, warnings, started)?))
+}
+
+/// Returns the request without passwords and inline secrets. Their digest would confirm a guess.
+fn without_credentials(wanted: &ApplyRequest) -> ApplyRequest {
+    let mut wanted = wanted.clone();
+    let DocumentsRequest { compose, project, .. } = &mut wanted.documents;
+    project.iter_mut().for_each(|project| project.logins.clear());
+    if compose.contains("secrets")
+        && let Ok(mut document) = jaco_manifest::parse_document(compose, "")
+        && jaco_manifest::redact_secrets(&mut document)
+    {
+        *compose = jaco_manifest::emit(&document);
+    }
+    wanted
+}
+
+/// Stores the files and images of an apply. Returns its command, its warnings, and the data of
+/// removed nodes that it gives up.
+async fn stage(
+    api: &Api,
+    request: &RequestContext,
+    wanted: ApplyRequest,
+) -> ApiResult<(Command, (Vec<Warning>, adoption::GivenUp))> {
+    let choice = wanted.documents.project.as_ref().and_then(|project| project.volumes);
     api.require_majority().await?;
     let Prepared { state, mut command, pins, mut warnings, bound_files, writers } =
-        prepare(&api, wanted.documents, wanted.resolve_image).await?;
+        prepare(api, wanted.documents, wanted.resolve_image).await?;
     warnings.extend(writers.admit(wanted.share_data)?);
     command.discard_writes = wanted.discard_writes && state.feature_level() >= level::WRITTEN_FILES;
     warnings.extend(files::warnings(&state, &command.spec, command.discard_writes));
@@ -51,19 +79,23 @@ pub(crate) async fn apply(
     for content in command.spec.files().map(|file| &file.content).collect::<BTreeSet<_>>() {
         api.backend.content()?.replicate(content).await?;
     }
-    warnings.extend(pins.share(&api, &request, &command.spec).await?);
-    let deployment = command.spec.name.clone();
+    warnings.extend(pins.share(api, request, &command.spec).await?);
     // The caller may have given up on a long transfer and applied something else meanwhile.
-    if !api.state()?.images.ptr_eq(&state.images) {
-        command
-            .expected_revision
-            .get_or_insert(state.current(&deployment).map_or(Revision(0), |it| it.number));
+    let (latest, name) = (api.state()?, &command.spec.name);
+    let revision = |state: &State| state.current(name).map_or(Revision(0), |it| it.number);
+    let (before, now) = (revision(&state), revision(&latest));
+    if now != before && command.expected_revision.is_none() && !latest.images.ptr_eq(&state.images)
+    {
+        let message =
+            format!("deployment \"{name}\" is at revision {now}, not {before}: it was changed");
+        let fault = Fault::new(ErrorCode::RevisionConflict, message).with("deployment", name);
+        return Err(fault.with("revision", now).with("expected", before).into());
     }
     if !bound_files.is_empty() {
-        api.backend.content()?.add_bound_files(deployment.clone(), bound_files).await?;
+        api.backend.content()?.add_bound_files(name.clone(), bound_files).await?;
     }
-    let reply = api.propose(&request, Command::Apply(Box::new(command))).await?;
-    Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, warnings, started)?))
+    let given_up = adoption::given_up(&state, name, choice, &mut warnings);
+    Ok((Command::Apply(Box::new(command)), (warnings, given_up)))
 }
 
 /// An apply that is ready to be proposed or previewed.
@@ -109,6 +141,7 @@ async fn prepare(
     let mut bound_files = project::bound_files(&spec, &project);
     bound_files.retain(|path| home.is_some() && !bound_before.contains(path));
     warnings.extend(existing_data::apply_to_spec(api, &state, &mut spec, &project, home).await?);
+    adoption::check_matched(api, &state, &spec, &project).await?;
     let writers = Writers::find(api, &state, &spec, &project.directory).await?;
     let pins =
         Pins::resolve(api, &state, &spec, resolve, project.clone()).await.map_err(|fault| {

@@ -2,13 +2,13 @@
 
 use crate::admission::Admission;
 use futures_util::Stream;
-use jaco_model::command::{ApplyDeployment, Envelope, Reply};
+use jaco_model::command::{ApplyDeployment, Command, Envelope, Reply};
 use jaco_model::entity::{Instance, Ipam};
 use jaco_model::view::{
     InitView, JoinRequest, JoinTokenView, JoinView, LogLine, PlanView, SettingsView, VersionView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{Fault, Identity, NodeId, NodeName, WallMs};
+use jaco_model::{Fault, NodeId, NodeName, RequestId, WallMs};
 use jaco_state::State;
 use jaco_state::ownership::Writer;
 use serde::{Deserialize, Serialize};
@@ -64,14 +64,6 @@ pub struct PeerReachability {
     pub paths: BTreeMap<NodeId, &'static str>,
 }
 
-/// The originator of a command, for the audit log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Requester {
-    pub identity: Identity,
-    /// The local user.
-    pub os_user: Option<String>,
-}
-
 /// Volumes, paths and networks to look for on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -86,6 +78,8 @@ pub struct InventoryRequest {
     pub writers_beside: Option<String>,
     /// The current and the proposed address pool.
     pub pool_growth: Option<(Ipam, Ipam)>,
+    /// Keys of volumes in a compose file, to be found under any project's name.
+    pub compose_keys: BTreeSet<String>,
 }
 
 /// A node's response to an [`InventoryRequest`].
@@ -103,11 +97,22 @@ pub struct Inventory {
     pub writers: Vec<Writer>,
     /// A network that the proposed pool would hide, such as `10.70.0.0/16 on eth1`.
     pub pool_conflict: Option<String>,
+    /// The volumes with one of the requested compose keys.
+    pub compose_volumes: Vec<ComposeVolume>,
+}
+
+/// A volume of a docker compose project.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ComposeVolume {
+    /// Name in the engine.
+    pub name: String,
+    pub project: String,
+    pub key: String,
 }
 
 impl Inventory {
     /// Returns true if the path exists and is not an empty directory.
-    pub(crate) fn has_content(&self, path: &str) -> bool {
+    pub fn has_content(&self, path: &str) -> bool {
         self.paths.get(path) == Some(&true) && !self.empty_paths.contains(path)
     }
 }
@@ -134,11 +139,13 @@ pub trait Backend: Send + Sync + 'static {
     /// Joins again with an empty log, keeping this node's identity.
     fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>>;
 
-    fn issue_join_token(
+    /// Returns a join token and the command that makes it valid. Its secret depends only on `seed`
+    /// and the cluster's CA.
+    fn join_token(
         &self,
-        requester: Requester,
+        seed: RequestId,
         ttl: Duration,
-    ) -> BoxFuture<Result<JoinTokenView, Fault>>;
+    ) -> BoxFuture<Result<(JoinTokenView, Command), Fault>>;
 
     /// Waits until the local state includes every write acknowledged before the call, which makes
     /// the next read linearizable. Returns the log index.

@@ -30,28 +30,42 @@ pub(crate) async fn inspect(api: Data<Api>) -> ApiResult<HttpResponse> {
     let Admission { bind_paths: free_bind_paths, requires_label, .. } = api.backend.admission();
     let contacts = api.backend.peer_reachability();
     let features = features(&state, api.backend.raises_level());
+    let key_error = api.backend.content()?.key_error().await.map(Into::into);
     let view = cluster_view(&state, leader.as_ref(), &contacts);
     let (features, warnings) = (Some(features), api.missing_leader().into_iter().collect());
-    let view = ClusterView { free_bind_paths, requires_label, features, warnings, ..view };
+    let view =
+        ClusterView { free_bind_paths, requires_label, features, warnings, key_error, ..view };
     Ok(HttpResponse::Ok().json(view))
 }
 
 /// `POST /v1/cluster/init`
-pub(crate) async fn init(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
+pub(crate) async fn init(
+    api: Data<Api>,
+    context: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
     let request: jaco_model::view::InitRequest = parse_body(&bytes)?;
-    let view = api.backend.init(request.name).await?;
-    Ok(HttpResponse::Ok().json(view))
+    let context = context.with_body(&request);
+    let init = async { api.backend.init(request.name).await };
+    Ok(HttpResponse::Ok().json(api.change_membership(&context, init).await?))
 }
 
 /// `POST /v1/cluster/join`
-pub(crate) async fn join(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
+pub(crate) async fn join(
+    api: Data<Api>,
+    context: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
     let request: JoinRequest = parse_body(&bytes)?;
-    Ok(HttpResponse::Ok().json(api.backend.join(request).await?))
+    let context = context.with_body(&request);
+    let join = async { api.backend.join(request).await };
+    Ok(HttpResponse::Ok().json(api.change_membership(&context, join).await?))
 }
 
 /// `POST /v1/cluster/rejoin`
-pub(crate) async fn rejoin(api: Data<Api>) -> ApiResult<HttpResponse> {
-    Ok(HttpResponse::Ok().json(api.backend.rejoin().await?))
+pub(crate) async fn rejoin(api: Data<Api>, context: RequestContext) -> ApiResult<HttpResponse> {
+    let rejoin = async { api.backend.rejoin().await };
+    Ok(HttpResponse::Ok().json(api.change_membership(&context, rejoin).await?))
 }
 
 /// `POST /v1/cluster/features`
@@ -59,9 +73,8 @@ pub(crate) async fn raise_level(
     api: Data<Api>,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    api.state()?;
     let level = level::NEWEST;
-    api.propose(&request, Command::RaiseFeatureLevel { level }).await?;
+    api.write(&request, async { Ok((Command::RaiseFeatureLevel { level }, ())) }).await?;
     Ok(HttpResponse::Ok().json(RaisedView { level }))
 }
 
@@ -80,6 +93,7 @@ fn cluster_view(
         initialized: true,
         leader: leader.map(|node| jaco_state::host_of(state, node)),
         raft_index: state.applied_index,
+        key_error: None,
         nodes: nodes::rows(state, contacts),
         cluster_id: state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string()),
         name: state.cluster.as_ref().map(|cluster| cluster.name.clone()),

@@ -3,9 +3,10 @@
 use crate::backend::{Backend, Membership};
 use crate::caller::Caller;
 use crate::certificate_cache::CertificateCache;
+use crate::idempotency::LastMembershipChange;
 use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult};
-use jaco_model::command::{Command, Envelope, Reply, ResourceChange};
+use jaco_model::command::{Command, Envelope};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use std::sync::Arc;
@@ -14,11 +15,16 @@ use std::sync::Arc;
 pub(crate) struct Api {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) certificate_cache: CertificateCache,
+    pub(crate) last_membership_change: LastMembershipChange,
 }
 
 impl Api {
     pub(crate) fn new(backend: Arc<dyn Backend>) -> Api {
-        Api { backend, certificate_cache: CertificateCache::default() }
+        Api {
+            backend,
+            certificate_cache: CertificateCache::default(),
+            last_membership_change: LastMembershipChange::default(),
+        }
     }
 
     /// Returns the local copy of the replicated state. Fails unless this daemon is a member.
@@ -81,29 +87,26 @@ impl Api {
         }
     }
 
-    /// Proposes a command on behalf of the caller.
-    pub(crate) async fn propose(
+    /// Proposes an additional command of a request, which must be safe to repeat. The main command
+    /// goes through [`Api::write`].
+    pub(crate) async fn propose_extra(
         &self,
         request: &RequestContext,
         command: Command,
-    ) -> ApiResult<Reply> {
-        let envelope = Envelope {
+    ) -> Result<(), Fault> {
+        let request = RequestContext::new(request.caller.clone())?;
+        self.backend.propose(self.envelope(&request, command)).await.map(drop)
+    }
+
+    pub(crate) fn envelope(&self, request: &RequestContext, command: Command) -> Envelope {
+        Envelope {
             request_id: request.id,
             at: self.backend.now(),
             identity: Caller::identity(),
             os_user: request.caller.os_user.clone(),
+            receipt: None,
             command,
-        };
-        Ok(self.backend.propose(envelope).await?)
-    }
-
-    /// Proposes a resource change on behalf of the caller.
-    pub(crate) async fn change_resource(
-        &self,
-        request: &RequestContext,
-        change: ResourceChange,
-    ) -> ApiResult<()> {
-        self.propose(request, Command::ChangeResource { change }).await.map(drop)
+        }
     }
 }
 

@@ -6,10 +6,11 @@ use crate::context::Api;
 use crate::request::{RequestContext, parse_body};
 use crate::response::{ApiResult, rfc3339, unexpected_reply};
 use crate::target::find_deployment;
+use crate::volumes;
 use actix_web::HttpResponse;
 use actix_web::web::{Bytes, Data, Path, Query};
 use jaco_model::command::{Command, Reply, Rollback};
-use jaco_model::entity::{Deployment, RevisionRecord};
+use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionRecord};
 use jaco_model::spec::{PlacementPolicy, REPLICAS_MAX, ServiceMode};
 use jaco_model::view::{
     AppliedView, DeletedView, DeploymentSummary, DeploymentView, RevisionView, RollbackRequest,
@@ -61,8 +62,8 @@ pub(crate) async fn inspect(
     let number = query.revision.map_or(deployment.revision, Revision);
     let record =
         state.revision(&name, number).ok_or_else(|| no_revision(&state, deployment, number))?;
-    let (compose_yaml, env_masked) = redact(&record.documents.compose, query.reveal);
-    let (jaco_yaml, _) = redact(&record.documents.jaco, query.reveal);
+    let (compose_yaml, compose_masked) = redact(&record.documents.compose, query.reveal);
+    let (jaco_yaml, jaco_masked) = redact(&record.documents.jaco, query.reveal);
     Ok(HttpResponse::Ok().json(DeploymentView {
         name: name.to_string(),
         revision: number.0,
@@ -73,7 +74,7 @@ pub(crate) async fn inspect(
         services: services(&state, deployment, record),
         jaco_yaml,
         compose_yaml,
-        env_masked,
+        env_masked: compose_masked || jaco_masked,
         files: crate::files::mounted(&state, &record.spec),
         origin_directory: deployment.origin.directory.clone(),
         origin_user: deployment.origin.user.clone(),
@@ -86,7 +87,7 @@ pub(crate) async fn history(api: Data<Api>, name: Path<String>) -> ApiResult<Htt
     let state = api.state()?;
     let name = find_deployment(&state, &name)?;
     let kept = state.revisions.iter().filter(|((deployment, _), _)| *deployment == name);
-    let mut views: Vec<RevisionView> = kept.map(|(_, record)| revision(record)).collect();
+    let mut views: Vec<RevisionView> = kept.map(|(_, record)| revision(&state, record)).collect();
     views.reverse();
     Ok(HttpResponse::Ok().json(views))
 }
@@ -100,19 +101,37 @@ pub(crate) async fn rollback(
 ) -> ApiResult<HttpResponse> {
     let params: RollbackRequest = parse_body(&bytes)?;
     let started = api.backend.now();
-    let state = api.state()?;
-    let deployment = find_deployment(&state, &name)?;
-    crate::files::collect_writes(&api, Some(&deployment)).await;
-    let command = Command::Rollback(Rollback {
-        deployment: deployment.clone(),
-        to: params.to.map(Revision),
-        cause: None,
-        discard_writes: params.discard_writes
-            && state.feature_level() >= jaco_model::level::WRITTEN_FILES,
-        expected_revision: params.expect_revision.map(Revision),
-    });
-    let reply = api.propose(&request, command).await?;
-    Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, Vec::new(), started)?))
+    let prepare = async {
+        let state = api.state()?;
+        let deployment = find_deployment(&state, &name)?;
+        crate::files::collect_writes(&api, Some(&deployment)).await;
+        let command = Command::Rollback(Rollback {
+            deployment: deployment.clone(),
+            to: params.to.map(Revision),
+            cause: None,
+            discard_writes: params.discard_writes
+                && state.feature_level() >= jaco_model::level::WRITTEN_FILES,
+            expected_revision: params.expect_revision.map(Revision),
+        });
+        let warnings = restored_versions(&api.preview(&command)?, &deployment);
+        Ok((command, (deployment, warnings)))
+    };
+    let (reply, (deployment, warnings)) = api.write(&request.with_body(&params), prepare).await?;
+    Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, warnings, started)?))
+}
+
+/// Warns of each external secret and config that the current revision has taken back to an earlier
+/// version.
+pub(crate) fn restored_versions(state: &State, deployment: &DeploymentName) -> Vec<Warning> {
+    let earlier = state.current(deployment).map(|it| state.earlier_versions(it));
+    let warning = |earlier: String| {
+        let message = format!("the rollback restores {earlier}");
+        Fault::new(ErrorCode::ValidationFailed, message).with("reason", "earlier_version").with(
+            "hint",
+            "the next apply mounts the newest; `rotate --revoke` keeps earlier versions from returning",
+        )
+    };
+    earlier.into_iter().flatten().map(warning).collect()
 }
 
 /// `POST /v1/deployments/{name}/scale`
@@ -123,26 +142,26 @@ pub(crate) async fn scale(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     let params: ScaleRequest = parse_body(&bytes)?;
-    let state = api.state()?;
-    let deployment = find_deployment(&state, &name)?;
-    // Checked here, because all versions must apply a log entry in the same way.
-    if let Some((service, replicas)) = params.services.iter().find(|(_, n)| **n > REPLICAS_MAX) {
-        let message = format!("replicas must be between 0 and {REPLICAS_MAX}, got {replicas}");
-        let fault = Fault::new(ErrorCode::ValidationFailed, message).with("service", service);
-        return Err(fault.with("field", "replicas").with("reason", "range").into());
-    }
-    let services = params.services.into_iter();
-    let command = Command::Scale {
-        deployment: deployment.clone(),
-        services: services.map(|(name, n)| (ServiceName::new(name), n)).collect(),
+    let prepare = async {
+        let deployment = find_deployment(&*api.state()?, &name)?;
+        // Checked here, because all versions must apply a log entry in the same way.
+        if let Some((service, replicas)) = params.services.iter().find(|(_, n)| **n > REPLICAS_MAX)
+        {
+            let message = format!("replicas must be between 0 and {REPLICAS_MAX}, got {replicas}");
+            let fault = Fault::new(ErrorCode::ValidationFailed, message).with("service", service);
+            return Err(fault.with("field", "replicas").with("reason", "range").into());
+        }
+        let services = params.services.iter().map(|(name, n)| (ServiceName::new(name), *n));
+        Ok((Command::Scale { deployment, services: services.collect() }, ()))
     };
-    let Reply::Scaled { services } = api.propose(&request, command).await? else {
+    let (reply, ()) = api.write(&request.with_body(&params), prepare).await?;
+    let Reply::Scaled { services } = reply else {
         return Err(unexpected_reply());
     };
     let services = services.into_iter();
     let services =
         services.map(|(name, (from, to))| ScaledService { name: name.to_string(), from, to });
-    let view = ScaledView { deployment: deployment.to_string(), services: services.collect() };
+    let view = ScaledView { deployment: name.into_inner(), services: services.collect() };
     Ok(HttpResponse::Ok().json(view))
 }
 
@@ -160,18 +179,26 @@ pub(crate) async fn delete(
     query: Query<DeleteQuery>,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let deployment = find_deployment(&state, &name)?;
-    let held = state.volumes.values().filter(|volume| volume.deployment == deployment);
-    let volumes: Vec<String> = match query.volumes {
-        true => held.map(|volume| volume.name.clone()).collect(),
-        false => Vec::new(),
+    let prepare = async {
+        let state = api.state()?;
+        // A retry without a receipt is recognised by its command, even if the deployment is gone.
+        let deployment = match state.requests.contains_key(&request.id) {
+            true => DeploymentName::new(name.as_str()),
+            false => find_deployment(&state, &name)?,
+        };
+        let held = state.volumes.values().filter(|it| query.volumes && it.deployment == deployment);
+        let (kept, removed): (Vec<_>, Vec<_>) =
+            held.map(|it| volumes::view(&state, it)).partition(|it| it.adopted);
+        let view = DeletedView {
+            deployment: deployment.to_string(),
+            deleted: true,
+            volumes_removed: removed.into_iter().map(|it| it.name).collect(),
+            volumes_kept: kept,
+        };
+        Ok((Command::Delete { deployment, volumes: query.volumes }, view))
     };
-    let command = Command::Delete { deployment: deployment.clone(), volumes: query.volumes };
-    api.propose(&request, command).await?;
-    let deployment = deployment.to_string();
-    let response = DeletedView { deployment, deleted: true, volumes_removed: volumes };
-    Ok(HttpResponse::Accepted().json(response))
+    let (_, view) = api.write(&request, prepare).await?;
+    Ok(HttpResponse::Accepted().json(view))
 }
 
 /// Builds the response of `apply` and `rollback`.
@@ -273,7 +300,7 @@ fn services(
     services.collect()
 }
 
-fn revision(record: &RevisionRecord) -> RevisionView {
+fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
     let pins = record.images.iter();
     let digests: BTreeMap<String, String> =
         pins.map(|(name, pin)| (name.to_string(), pin.digest.clone())).collect();
@@ -281,6 +308,7 @@ fn revision(record: &RevisionRecord) -> RevisionView {
         revision: record.number.0,
         applied_at: rfc3339(record.applied_at),
         identity: record.identity.to_string(),
+        os_user: record.os_user.clone().or_else(|| audited_user(state, record)),
         state: record.status.as_str().to_owned(),
         status: record.status.as_str().to_owned(),
         restored_from: record.restored_from.map(|revision| revision.0),
@@ -288,5 +316,19 @@ fn revision(record: &RevisionRecord) -> RevisionView {
         digests: digests.clone(),
         images: digests,
         summary: record.summary.clone(),
+        earlier_versions: Vec::from_iter(state.earlier_versions(record)),
     }
+}
+
+/// Looks up the user of a revision that was created below feature level 6.
+fn audited_user(state: &State, record: &RevisionRecord) -> Option<String> {
+    let is_cause = |event: &&AuditEvent| match event.kind {
+        AuditType::Apply | AuditType::Rollback => {
+            event.payload.get("deployment").is_some_and(|it| it == record.spec.name.as_str())
+        }
+        AuditType::SecretWrite | AuditType::ConfigWrite => true,
+        _ => false,
+    };
+    let events = state.audit().filter(|it| it.ts == record.applied_at);
+    events.filter(is_cause).find_map(|event| event.payload.get("os_user").cloned())
 }

@@ -35,17 +35,27 @@ pub(crate) async fn push(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     api.require_member()?;
-    let (images, mut rows) = (api.backend.images()?, Vec::new());
-    let stored = match parse_body(&bytes)? {
-        PushRequest::Engine { reference, id } => {
-            vec![images.push(&reference, id.as_deref()).await?]
+    let params: PushRequest = parse_body(&bytes)?;
+    let request = request.with_body(&params);
+    let prepare = async {
+        let (images, mut rows) = (api.backend.images()?, Vec::new());
+        let stored = match params {
+            PushRequest::Engine { reference, id } => {
+                vec![images.push(&reference, id.as_deref()).await?]
+            }
+            PushRequest::Archive(content) => images.load(content).await?,
+        };
+        // An archive may hold several images. The last command completes the request.
+        let mut last = None;
+        for image in stored {
+            rows.extend(views(&api, &image).await?);
+            if let Some(earlier) = last.replace(ResourceChange::StoreImage(image)) {
+                api.propose_extra(&request, earlier.into()).await?;
+            }
         }
-        PushRequest::Archive(content) => images.load(content).await?,
+        Ok((last.unwrap_or(ResourceChange::RemoveImages(Vec::new())).into(), rows))
     };
-    for image in stored {
-        rows.extend(views(&api, &image).await?);
-        api.change_resource(&request.with_new_id()?, ResourceChange::StoreImage(image)).await?;
-    }
+    let (_, rows) = api.write(&request, prepare).await?;
     Ok(HttpResponse::Ok().json(rows))
 }
 
@@ -55,14 +65,19 @@ pub(crate) async fn remove(
     name: Path<String>,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let Some(image) = state.image_by_reference(&name) else {
-        let fault = Fault::new(ErrorCode::NotFound, format!("the cluster stores no image {name}"));
-        return Err(fault.with("kind", "image").with("name", name).into());
+    let (state, name) = (api.state()?, name.into_inner());
+    let prepare = async {
+        let Some(image) = state.image_by_reference(&name) else {
+            let fault =
+                Fault::new(ErrorCode::NotFound, format!("the cluster stores no image {name}"));
+            return Err(fault.with("kind", "image").with("name", &name).into());
+        };
+        let command = ResourceChange::RemoveImageName(name.clone()).into();
+        let is_gone = !api.preview(&command)?.images.contains_key(&image.digest);
+        Ok((command, pruned(&state, Vec::from_iter(is_gone.then(|| image.digest.clone())))))
     };
-    api.change_resource(&request, ResourceChange::RemoveImageName(name.into_inner())).await?;
-    let is_gone = !api.state()?.images.contains_key(&image.digest);
-    answer(&api, &state, Vec::from_iter(is_gone.then(|| image.digest.clone())), true).await
+    let (_, view) = api.write(&request, prepare).await?;
+    release(&api, &state, view).await
 }
 
 /// `POST /v1/images/prune`
@@ -71,27 +86,27 @@ pub(crate) async fn prune(
     request: RequestContext,
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let PruneRequest { all_unused, before, dry_run } = parse_body(&bytes)?;
-    let unused = state.unused_images(WallMs(before.unwrap_or(u64::MAX)), all_unused);
-    if !dry_run {
-        api.change_resource(&request, ResourceChange::RemoveImages(unused.clone())).await?;
+    let (state, params) = (api.state()?, parse_body::<PruneRequest>(&bytes)?);
+    let unused = state.unused_images(WallMs(params.before.unwrap_or(u64::MAX)), params.all_unused);
+    let view = pruned(&state, unused.clone());
+    if params.dry_run {
+        return Ok(HttpResponse::Ok().json(view));
     }
-    answer(&api, &state, unused, !dry_run).await
+    let prepare = async { Ok((ResourceChange::RemoveImages(unused).into(), view)) };
+    let (_, view) = api.write(&request.with_body(&params), prepare).await?;
+    release(&api, &state, view).await
 }
 
-async fn answer(
-    api: &Api,
-    before: &State,
-    removed: Vec<String>,
-    release: bool,
-) -> ApiResult<HttpResponse> {
-    let images = || removed.iter().filter_map(|digest| before.images.get(digest));
-    if release {
-        api.backend.images()?.release(images().map(|it| it.content.clone()).collect()).await;
-    }
-    Ok(HttpResponse::Ok()
-        .json(PrunedView { freed_bytes: images().map(|it| it.size).sum(), removed }))
+fn pruned(before: &State, removed: Vec<String>) -> PrunedView {
+    let images = removed.iter().filter_map(|digest| before.images.get(digest));
+    PrunedView { freed_bytes: images.map(|it| it.size).sum(), removed }
+}
+
+/// Lets the nodes free the space of removed images soon, and responds.
+async fn release(api: &Api, before: &State, view: PrunedView) -> ApiResult<HttpResponse> {
+    let images = view.removed.iter().filter_map(|digest| before.images.get(digest));
+    api.backend.images()?.release(images.map(|it| it.content.clone()).collect()).await;
+    Ok(HttpResponse::Ok().json(view))
 }
 
 async fn views(api: &Api, image: &StoredImage) -> ApiResult<Vec<ImageView>> {

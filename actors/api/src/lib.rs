@@ -29,12 +29,14 @@ mod existing_data;
 mod files;
 mod hangup;
 mod health;
+mod idempotency;
 mod images;
 mod ingress_routes;
 #[cfg(test)]
 #[path = "../../../tests/interface/mod.rs"]
 mod interface;
 mod join_api;
+mod keys;
 mod logs;
 mod metrics;
 mod networks;
@@ -61,8 +63,8 @@ mod why;
 
 pub use admission::{Admission, resolved as real_path};
 pub use backend::{
-    Backend, BoxFuture, Inventory, InventoryRequest, LogQuery, LogStream, Membership,
-    PeerReachability, Requester,
+    Backend, BoxFuture, ComposeVolume, Inventory, InventoryRequest, LogQuery, LogStream,
+    Membership, PeerReachability,
 };
 pub use caller::Caller;
 pub use certificates::custom_certificate_expiry;

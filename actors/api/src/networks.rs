@@ -52,9 +52,13 @@ pub(crate) async fn create(
 ) -> ApiResult<HttpResponse> {
     api.require_member()?;
     let network: ClusterNetwork = parse_body(&bytes)?;
-    let name = network.name.clone();
-    api.change_resource(&request, ResourceChange::CreateNetwork(network)).await?;
-    Ok(HttpResponse::Ok().json(views(&*api.state()?).find(|it| it.name == name)))
+    let prepare = async {
+        let command = ResourceChange::CreateNetwork(network.clone()).into();
+        let view = views(&api.preview(&command)?).find(|it| it.name == network.name);
+        Ok((command, view))
+    };
+    let (_, view) = api.write(&request.with_body(&network), prepare).await?;
+    Ok(HttpResponse::Ok().json(view))
 }
 
 /// `DELETE /v1/cluster/networks/{name}`
@@ -63,9 +67,9 @@ pub(crate) async fn remove(
     name: Path<String>,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    api.require_member()?;
     let name = name.into_inner();
-    api.change_resource(&request, ResourceChange::RemoveNetwork(name.clone())).await?;
+    let change = ResourceChange::RemoveNetwork(name.clone());
+    api.write(&request, async { Ok((change.into(), ())) }).await?;
     Ok(HttpResponse::Ok().json(RemovedView { name }))
 }
 

@@ -1,9 +1,8 @@
 //! Handlers for `/v1/nodes`: list, join tokens, remove, cordon, drain and labels.
 
-use crate::backend::{PeerReachability, Requester};
-use crate::caller::Caller;
+use crate::backend::PeerReachability;
 use crate::context::Api;
-use crate::request::{RequestContext, parse_body};
+use crate::request::{RequestContext, parse_body, random_id};
 use crate::response::{ApiResult, rfc3339};
 use crate::target::suggest;
 use actix_web::HttpResponse;
@@ -11,10 +10,10 @@ use actix_web::web::{Bytes, Data, Path};
 use jaco_model::command::{Command, NodeAction};
 use jaco_model::entity::{Drain, Leaving, Node};
 use jaco_model::view::{
-    CapacityView, DrainNodeRequest, JoinTokenRequest, LabelNodeRequest, MeshNodeView, NodeView,
-    NodesView, RemoveNodeRequest, RemovedNodeView,
+    CapacityView, DrainNodeRequest, JoinTokenRequest, JoinTokenView, LabelNodeRequest,
+    MeshNodeView, NodeView, NodesView, RemoveNodeRequest, RemovedNodeView,
 };
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,9 +43,19 @@ pub(crate) async fn issue_join_token(
         let fault = Fault::new(ErrorCode::ValidationFailed, message);
         return Err(fault.with("field", "ttl").with("reason", "range").into());
     }
-    let requester =
-        Requester { identity: Caller::identity(), os_user: request.caller.os_user.clone() };
-    Ok(HttpResponse::Ok().json(api.backend.issue_join_token(requester, ttl).await?))
+    // Without a receipt, a retry cannot find the first token, and gets a new one.
+    let request = match api.state()?.feature_level() >= level::RECEIPTS {
+        true => request.with_body(&params),
+        false => RequestContext::new(request.caller)?,
+    };
+    let prepare = async {
+        let seed = random_id()?;
+        let (view, command) = api.backend.join_token(seed, ttl).await?;
+        Ok((command, (seed, view.expires_at)))
+    };
+    let (_, (seed, expires_at)) = api.write(&request, prepare).await?;
+    let (view, _) = api.backend.join_token(seed, ttl).await?;
+    Ok(HttpResponse::Ok().json(JoinTokenView { expires_at, ..view }))
 }
 
 /// `POST /v1/nodes/{name}/remove`; the removal continues after the response.
@@ -57,15 +66,17 @@ pub(crate) async fn remove(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     let params: RemoveNodeRequest = parse_body(&bytes)?;
-    let state = api.state()?;
-    let node = find_node(&state, &name)?.id.clone();
-    let leaving = if params.force { Leaving::Force } else { Leaving::Drain };
-    if !params.force {
-        crate::files::collect_writes(&api, None).await;
-        // The node may hold the only copy of some content.
-        api.backend.content()?.evacuate(&node).await?;
-    }
-    api.propose(&request, Command::RemoveNode { node, leaving }).await?;
+    let prepare = async {
+        let node = find_node(&*api.state()?, &name)?.id.clone();
+        let leaving = if params.force { Leaving::Force } else { Leaving::Drain };
+        if !params.force {
+            crate::files::collect_writes(&api, None).await;
+            // The node may hold the only copy of some content.
+            api.backend.content()?.evacuate(&node).await?;
+        }
+        Ok((Command::RemoveNode { node, leaving }, ()))
+    };
+    api.write(&request.with_body(&params), prepare).await?;
     let host = name.into_inner();
     let response = RemovedNodeView { host: host.clone(), hostname: host, removed: false };
     Ok(HttpResponse::Accepted().json(response))
@@ -77,7 +88,7 @@ pub(crate) async fn cordon(
     name: Path<String>,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    manage(&api, &name, &request, NodeAction::Cordon).await
+    manage(&api, &name, request, NodeAction::Cordon).await
 }
 
 /// `POST /v1/nodes/{name}/uncordon`
@@ -86,7 +97,7 @@ pub(crate) async fn uncordon(
     name: Path<String>,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    manage(&api, &name, &request, NodeAction::Uncordon).await
+    manage(&api, &name, request, NodeAction::Uncordon).await
 }
 
 /// `POST /v1/nodes/{name}/drain`; the replicas move after the response.
@@ -99,7 +110,7 @@ pub(crate) async fn drain(
     let params: DrainNodeRequest = parse_body(&bytes)?;
     let drain = if params.force { Drain::Stop } else { Drain::Move };
     crate::files::collect_writes(&api, None).await;
-    manage(&api, &name, &request, NodeAction::Drain { drain }).await
+    manage(&api, &name, request, NodeAction::Drain { drain }).await
 }
 
 /// `POST /v1/nodes/{name}/labels`
@@ -110,25 +121,28 @@ pub(crate) async fn label(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     let LabelNodeRequest { set, remove } = parse_body(&bytes)?;
-    manage(&api, &name, &request, NodeAction::Label { set, remove }).await
+    manage(&api, &name, request, NodeAction::Label { set, remove }).await
 }
 
 /// Proposes `action` and responds with the updated node.
 async fn manage(
     api: &Api,
     name: &str,
-    request: &RequestContext,
+    request: RequestContext,
     action: NodeAction,
 ) -> ApiResult<HttpResponse> {
-    let node = find_node(&*api.state()?, name)?.id.clone();
-    api.propose(request, Command::ManageNode { node, action }).await?;
-    let state = api.read(true).await?;
-    let members = rows(&state, &api.backend.peer_reachability());
-    let member = members.into_iter().find(|member| member.hostname == name);
+    let request = request.with_body(&action);
+    let prepare = async {
+        let node = find_node(&*api.state()?, name)?.id.clone();
+        let command = Command::ManageNode { node, action };
+        let after = api.preview(&command)?;
+        Ok((command, row(&after, find_node(&after, name)?, &api.backend.peer_reachability())))
+    };
+    let (_, member) = api.write(&request, prepare).await?;
     Ok(HttpResponse::Ok().json(member))
 }
 
-fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node> {
+pub(crate) fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node> {
     if let Some(node) = state.nodes.values().find(|node| node.name.as_str() == name) {
         return Ok(node);
     }

@@ -102,17 +102,12 @@ impl Pins {
                 if api.state()?.credentials.get(&new.key).is_none_or(|old| {
                     (&old.username, &old.content) != (&new.username, &new.content)
                 }) {
-                    api.change_resource(
-                        &request.with_new_id()?,
-                        ResourceChange::StoreCredential(new),
-                    )
-                    .await?;
+                    api.propose_extra(request, ResourceChange::StoreCredential(new).into()).await?;
                 }
             }
             match images.keep_available(&found, &spec.services[name], &self.caller).await {
                 Ok(Some(image)) => {
-                    api.change_resource(&request.with_new_id()?, ResourceChange::StoreImage(image))
-                        .await?
+                    api.propose_extra(request, ResourceChange::StoreImage(image).into()).await?
                 }
                 Ok(None) => {}
                 Err(fault)

@@ -47,15 +47,21 @@ pub(crate) async fn login(
     if login.username.is_empty() || login.secret.reveal().is_empty() || bytes.len() > LOGIN_MAX {
         return invalid("a credential needs a user and a password, together at most 64 KiB");
     }
-    if !query.no_verify {
-        images.verify(&login).await.map_err(|fault| {
-            fault.with("hint", "nothing was stored; --no-verify stores it without checking it")
-        })?;
-    }
-    let credential =
-        Credential { updated_at: api.backend.now(), ..images.seal(&login, None).await? };
-    api.change_resource(&request, ResourceChange::StoreCredential(credential.clone())).await?;
-    Ok(HttpResponse::Ok().json(view(&credential)))
+    // A digest of the password would confirm a guess.
+    let request = request.with_body(&(&login.registry, &login.username));
+    let prepare = async {
+        if !query.no_verify {
+            images.verify(&login).await.map_err(|fault| {
+                fault.with("hint", "nothing was stored; --no-verify stores it without checking it")
+            })?;
+        }
+        let credential =
+            Credential { updated_at: api.backend.now(), ..images.seal(&login, None).await? };
+        let view = view(&credential);
+        Ok((ResourceChange::StoreCredential(credential).into(), view))
+    };
+    let (_, view) = api.write(&request, prepare).await?;
+    Ok(HttpResponse::Ok().json(view))
 }
 
 /// `POST /v1/registries/logout`
@@ -67,11 +73,8 @@ pub(crate) async fn logout(
     api.require_member()?;
     let key: CredentialKey = parse_body(&bytes)?;
     let name = registry_key(&key.registry);
-    api.change_resource(
-        &request,
-        ResourceChange::RemoveCredential(CredentialKey { registry: name.clone(), ..key }),
-    )
-    .await?;
+    let change = ResourceChange::RemoveCredential(CredentialKey { registry: name.clone(), ..key });
+    api.write(&request.with_body(&change), async { Ok((change.into(), ())) }).await?;
     Ok(HttpResponse::Ok().json(RemovedView { name }))
 }
 

@@ -79,11 +79,14 @@ pub(crate) async fn restart(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     let params: RestartRequest = parse_body(&bytes)?;
-    let state = api.state()?;
-    let target = Target::parse(&state, &params.target)?;
-    let deployment = target.deployment(&state).map(|name| name.to_string()).unwrap_or_default();
-    let command = Command::Restart { target: target.restart(), in_place: params.in_place };
-    let Reply::Restarted { instances } = api.propose(&request, command).await? else {
+    let prepare = async {
+        let state = api.state()?;
+        let target = Target::parse(&state, &params.target)?;
+        let deployment = target.deployment(&state).map(|name| name.to_string()).unwrap_or_default();
+        Ok((Command::Restart { target: target.restart(), in_place: params.in_place }, deployment))
+    };
+    let (reply, deployment) = api.write(&request.with_body(&params), prepare).await?;
+    let Reply::Restarted { instances } = reply else {
         return Err(unexpected_reply());
     };
     let restarted = instances.iter().map(ToString::to_string).collect();

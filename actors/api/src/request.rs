@@ -3,10 +3,12 @@
 use crate::caller::Caller;
 use crate::response::{ApiError, ApiResult, bad_body};
 use actix_web::dev::Payload;
+use actix_web::http::header::HeaderValue;
 use actix_web::web::Bytes;
 use actix_web::{FromRequest, HttpRequest};
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault, RequestId};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::future::{Ready, ready};
 
@@ -16,12 +18,22 @@ pub(crate) struct RequestContext {
     pub(crate) caller: Caller,
     /// From the `Idempotency-Key` header; random without one.
     pub(crate) id: RequestId,
+    /// Tells a retry from another request with the same key; `None` without a key.
+    pub(crate) digest: Option<String>,
 }
 
 impl RequestContext {
-    /// The same caller with a fresh id, for an additional command that is safe to repeat.
-    pub(crate) fn with_new_id(&self) -> ApiResult<RequestContext> {
-        Ok(RequestContext { caller: self.caller.clone(), id: random_id()? })
+    /// Creates the context of a request that has no key.
+    pub(crate) fn new(caller: Caller) -> Result<RequestContext, Fault> {
+        Ok(RequestContext { caller, id: random_id()?, digest: None })
+    }
+
+    /// Adds the parsed body to the digest, which covers method, path and query. The digest is stored
+    /// in the state, so `body` must not hold a secret that the state lacks.
+    #[must_use]
+    pub(crate) fn with_body(self, body: &impl Serialize) -> RequestContext {
+        let digest = self.digest.map(|digest| digest_of(&(digest, body)));
+        RequestContext { digest, ..self }
     }
 }
 
@@ -31,8 +43,22 @@ impl FromRequest for RequestContext {
 
     fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
         let caller = request.conn_data::<Caller>().cloned().unwrap_or_default();
-        ready(request_id(request).map(|id| RequestContext { caller, id }))
+        let target = (request.method().as_str(), request.path(), request.query_string());
+        let context = match request.headers().get("Idempotency-Key") {
+            Some(key) => parse_key(key).map(|id| RequestContext {
+                caller,
+                id,
+                digest: Some(digest_of(&target)),
+            }),
+            None => RequestContext::new(caller),
+        };
+        ready(context.map_err(ApiError::from))
     }
+}
+
+fn digest_of(value: &impl Serialize) -> String {
+    // Serialisation cannot fail, because the value was parsed from text.
+    blake3::hash(&serde_json::to_vec(value).unwrap_or_default()).to_string()
 }
 
 /// Reads a JSON body; an empty one counts as `{}`.
@@ -41,7 +67,7 @@ pub(crate) fn parse_body<T: DeserializeOwned>(bytes: &Bytes) -> ApiResult<T> {
     serde_json::from_slice(text).map_err(|error| bad_body(&error))
 }
 
-fn random_id() -> ApiResult<RequestId> {
+pub(crate) fn random_id() -> Result<RequestId, Fault> {
     let drawn = Entropy.id().map_err(|error| {
         Fault::new(
             ErrorCode::Internal,
@@ -52,13 +78,10 @@ fn random_id() -> ApiResult<RequestId> {
 }
 
 /// The client's idempotency key: 32 hex digits.
-fn request_id(request: &HttpRequest) -> ApiResult<RequestId> {
-    let Some(key) = request.headers().get("Idempotency-Key") else {
-        return random_id();
-    };
+fn parse_key(key: &HeaderValue) -> Result<RequestId, Fault> {
     let parsed = key.to_str().ok().filter(|key| key.len() == 32).and_then(|key| key.parse().ok());
     parsed.ok_or_else(|| {
         let message = "the Idempotency-Key header is not 32 hex digits";
-        Fault::new(ErrorCode::ValidationFailed, message).with("field", "Idempotency-Key").into()
+        Fault::new(ErrorCode::ValidationFailed, message).with("field", "Idempotency-Key")
     })
 }

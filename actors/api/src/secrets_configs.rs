@@ -6,14 +6,12 @@ use crate::response::{ApiError, ApiResult, bad_body};
 use actix_web::dev::Payload;
 use actix_web::web::{Bytes, Data, Query};
 use actix_web::{FromRequest, HttpRequest, HttpResponse};
-use jaco_model::command::ResourceChange;
-use jaco_model::entity::{Object, ObjectKey};
+use jaco_model::command::{Reply, ResourceChange};
+use jaco_model::entity::{Object, ObjectKey, ObjectUser};
 use jaco_model::spec::{OBJECT_MAX, ObjectKind};
 use jaco_model::view::{ObjectRequest, ObjectView, RemovedView};
-use jaco_model::{DeploymentName, ErrorCode, Fault};
-use jaco_state::State;
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault};
 use serde::Deserialize;
-use std::collections::BTreeMap;
 use std::future::{Ready, ready};
 
 /// Query of all endpoints in this file.
@@ -56,13 +54,15 @@ pub(crate) async fn list(
     let listed = state.objects.values().filter(|it| {
         it.key.kind == key.kind && (key.deployment.is_none() || it.key.deployment == key.deployment)
     });
-    Ok(HttpResponse::Ok().json(listed.map(|it| view(&state, it)).collect::<Vec<_>>()))
+    let views = listed.map(|it| view(it, &state.object_users(it)));
+    Ok(HttpResponse::Ok().json(views.collect::<Vec<_>>()))
 }
 
 /// `GET /v1/secrets/{name}`, `GET /v1/configs/{name}`
 pub(crate) async fn inspect(api: Data<Api>, named: ObjectRef) -> ApiResult<HttpResponse> {
     let state = api.state()?;
-    Ok(HttpResponse::Ok().json(view(&state, state.object(&named.key)?)))
+    let object = state.object(&named.key)?;
+    Ok(HttpResponse::Ok().json(view(object, &state.object_users(object))))
 }
 
 /// `GET /v1/configs/{name}/value`
@@ -79,10 +79,12 @@ pub(crate) async fn create(
     request: RequestContext,
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
-    let ObjectRequest { content, labels, .. } = accept(&api, &bytes).await?;
-    let change = ResourceChange::CreateObject { key: named.key.clone(), content, labels };
-    api.change_resource(&request, change).await?;
-    inspect(api, named).await
+    let params: ObjectRequest = parse_body(&bytes)?;
+    let request = request.with_body(&params);
+    let ObjectRequest { content, labels, .. } = params;
+    let change =
+        ResourceChange::CreateObject { key: named.key.clone(), content: content.clone(), labels };
+    store(api, named, &request, &content, change).await
 }
 
 /// `POST /v1/secrets/{name}/rotate`, `POST /v1/configs/{name}/rotate`
@@ -92,10 +94,18 @@ pub(crate) async fn rotate(
     request: RequestContext,
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
-    let ObjectRequest { content, no_roll, .. } = accept(&api, &bytes).await?;
-    let change = ResourceChange::RotateObject { key: named.key.clone(), content, roll: !no_roll };
-    api.change_resource(&request, change).await?;
-    inspect(api, named).await
+    let params: ObjectRequest = parse_body(&bytes)?;
+    let request = request.with_body(&params);
+    let ObjectRequest { content, no_roll, revoke, .. } = params;
+    if revoke && no_roll {
+        let message =
+            "a revoked version cannot stay in use: `revoke` and `no_roll` exclude each other";
+        let fault = Fault::new(ErrorCode::ValidationFailed, message);
+        return Err(fault.with("field", "revoke").with("reason", "conflict").into());
+    }
+    let (key, roll) = (named.key.clone(), !no_roll);
+    let change = ResourceChange::RotateObject { key, content: content.clone(), roll, revoke };
+    store(api, named, &request, &content, change).await
 }
 
 /// `DELETE /v1/secrets/{name}`, `DELETE /v1/configs/{name}`
@@ -104,18 +114,33 @@ pub(crate) async fn remove(
     ObjectRef { key, force }: ObjectRef,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    api.require_member()?;
     let name = key.name.clone();
-    api.change_resource(&request, ResourceChange::RemoveObject { key, force }).await?;
+    let change = ResourceChange::RemoveObject { key, force };
+    api.write(&request, async { Ok((change.into(), ())) }).await?;
     Ok(HttpResponse::Ok().json(RemovedView { name }))
 }
 
-/// Parses a request, checks the size of its value, and replicates the value to a second node.
-async fn accept(api: &Api, bytes: &Bytes) -> ApiResult<ObjectRequest> {
-    api.require_member()?;
-    let (request, store) = (parse_body::<ObjectRequest>(bytes)?, api.backend.content()?);
+/// Proposes a change that gives an object this `content`, and responds with the object.
+async fn store(
+    api: Data<Api>,
+    named: ObjectRef,
+    request: &RequestContext,
+    content: &ContentId,
+    change: ResourceChange,
+) -> ApiResult<HttpResponse> {
+    let prepare = async { accept(&api, content).await.map(|()| (change.into(), ())) };
+    match api.write(request, prepare).await? {
+        (Reply::Stored { object, users }, ()) => Ok(HttpResponse::Ok().json(view(&object, &users))),
+        // Below feature level 6, the reply is empty.
+        _ => inspect(api, named).await,
+    }
+}
+
+/// Checks the size of a value, and replicates it to a second node.
+async fn accept(api: &Api, content: &ContentId) -> ApiResult<()> {
+    let store = api.backend.content()?;
     // Read one byte past the limit to detect an oversized value.
-    let size = store.read(request.content.clone(), OBJECT_MAX + 1).await?.len();
+    let size = store.read(content.clone(), OBJECT_MAX + 1).await?.len();
     if !(1..=OBJECT_MAX).contains(&size) {
         return Err(Fault::new(
             ErrorCode::LimitExceeded,
@@ -125,15 +150,11 @@ async fn accept(api: &Api, bytes: &Bytes) -> ApiResult<ObjectRequest> {
         .into());
     }
     api.require_majority().await?;
-    store.replicate(&request.content).await?;
-    Ok(request)
+    Ok(store.replicate(content).await?)
 }
 
-fn view(state: &State, object: &Object) -> ObjectView {
-    let revisions: BTreeMap<_, _> = state
-        .current_users(&object.key)
-        .map(|it| (it.spec.name.to_string(), it.number.0))
-        .collect();
+fn view(object: &Object, users: &[ObjectUser]) -> ObjectView {
+    let named = || users.iter().map(|user| (user.deployment.to_string(), user));
     ObjectView {
         name: object.key.name.clone(),
         deployment: object.key.deployment.as_ref().map(ToString::to_string),
@@ -141,7 +162,10 @@ fn view(state: &State, object: &Object) -> ObjectView {
         created_at: object.created_at.to_string(),
         updated_at: object.updated_at.to_string(),
         labels: object.labels.clone(),
-        used_by: revisions.keys().cloned().collect(),
-        revisions,
+        used_by: named().map(|(name, _)| name).collect(),
+        revisions: named().map(|(name, user)| (name, user.revision.0)).collect(),
+        versions_in_use: named()
+            .map(|(name, user)| (name, Vec::from_iter(user.versions.clone())))
+            .collect(),
     }
 }

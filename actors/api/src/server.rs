@@ -7,7 +7,7 @@ use crate::hangup::{ClientSocket, end_with_client};
 use crate::response::unknown_endpoint;
 use crate::{
     apply, audit, certificates, cluster, content, deployments, health, images, ingress_routes,
-    logs, metrics, networks, nodes, openapi, registries, replicas, secrets_configs, settings,
+    keys, logs, metrics, networks, nodes, openapi, registries, replicas, secrets_configs, settings,
     status, volumes, wait, why,
 };
 use actix_web::dev::{Extensions, Server};
@@ -103,6 +103,7 @@ fn routes(config: &mut web::ServiceConfig) {
         .route("/v1/cluster", get().to(cluster::inspect))
         .route("/v1/cluster/init", post().to(cluster::init))
         .route("/v1/cluster/features", post().to(cluster::raise_level))
+        .route("/v1/cluster/keys/reset", post().to(keys::reset))
         .route("/v1/cluster/settings", get().to(settings::settings))
         .route("/v1/cluster/settings", post().to(settings::change))
         .route("/v1/cluster/join", post().to(cluster::join))
@@ -130,6 +131,7 @@ fn routes(config: &mut web::ServiceConfig) {
         .route("/v1/nodes/{name}/labels", post().to(nodes::label))
         .route("/v1/volumes", get().to(volumes::list))
         .route("/v1/volumes/{name}", delete().to(volumes::remove))
+        .route("/v1/volumes/{name}/adopt", post().to(volumes::adopt))
         .route("/v1/routes", get().to(ingress_routes::list))
         .route("/v1/routes/{domain}", get().to(ingress_routes::inspect))
         .route("/v1/certificates", get().to(certificates::list))

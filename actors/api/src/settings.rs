@@ -25,20 +25,25 @@ pub(crate) async fn change(
     request: RequestContext,
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
-    let ChangeSettingsRequest { set, remove } = parse_body(&bytes)?;
-    api.state()?;
+    let params: ChangeSettingsRequest = parse_body(&bytes)?;
+    let (_, view) = api.write(&request.with_body(&params), prepare(&api, params)).await?;
+    Ok(HttpResponse::Ok().json(view))
+}
+
+async fn prepare(api: &Api, params: ChangeSettingsRequest) -> ApiResult<(Command, SettingsView)> {
+    let ChangeSettingsRequest { set, remove } = params;
     let removed = remove.iter().map(|key| (key, None));
     for (key, value) in set.iter().map(|(key, value)| (key, Some(value.as_str()))).chain(removed) {
         match key.as_str() {
-            Ipam::POOL_SETTING => check_pool(&api, value).await?,
+            Ipam::POOL_SETTING => check_pool(api, value).await?,
             _ => api.backend.check_setting(key, value)?,
         }
     }
     let requested: Vec<String> = set.keys().chain(&remove).cloned().collect();
-    api.propose(&request, Command::ChangeSettings { set, remove }).await?;
-    let mut view = show(&api, &*api.read(true).await?)?;
+    let command = Command::ChangeSettings { set, remove };
+    let mut view = show(api, &api.preview(&command)?)?;
     view.settings.retain(|key, _| requested.contains(key));
-    Ok(HttpResponse::Ok().json(view))
+    Ok((command, view))
 }
 
 /// Rejects a pool that conflicts with a network of any node that is not down. Growth cannot be

@@ -1,15 +1,13 @@
 //! A stub [`Backend`] for tests of routing and error responses.
 
-use crate::backend::{
-    Backend, BoxFuture, LogQuery, LogStream, Membership, PeerReachability, Requester,
-};
-use jaco_model::command::{ApplyDeployment, Envelope, Reply};
+use crate::backend::{Backend, BoxFuture, LogQuery, LogStream, Membership, PeerReachability};
+use jaco_model::command::{ApplyDeployment, Command, Envelope, Reply};
 use jaco_model::entity::Instance;
 use jaco_model::view::{
     InitView, JoinRequest, JoinTokenView, JoinView, PlanView, SettingsView, VersionView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{ErrorCode, Fault, NodeName, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeName, RequestId, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,11 +60,11 @@ impl Backend for UninitializedBackend {
         rejected()
     }
 
-    fn issue_join_token(
+    fn join_token(
         &self,
-        _: Requester,
+        _: RequestId,
         _: Duration,
-    ) -> BoxFuture<Result<JoinTokenView, Fault>> {
+    ) -> BoxFuture<Result<(JoinTokenView, Command), Fault>> {
         rejected()
     }
 

@@ -1,33 +1,24 @@
 //! Handlers for `/v1/volumes`.
+//!
+//! A host path of a removed node counts as a volume while a replica waits for it.
 
+use crate::backend::InventoryRequest;
 use crate::context::Api;
-use crate::request::RequestContext;
+use crate::nodes::find_node;
+use crate::request::{RequestContext, parse_body};
 use crate::response::ApiResult;
 use actix_web::HttpResponse;
-use actix_web::web::{Data, Path, Query};
+use actix_web::web::{Bytes, Data, Path, Query};
 use jaco_model::command::Command;
-use jaco_model::entity::Instance;
-use jaco_model::view::{RemovedVolumeView, VolumeView};
+use jaco_model::entity::{Instance, Node, Volume};
+use jaco_model::view::{AdoptVolumeRequest, RemovedVolumeView, VolumeView};
 use jaco_model::{ErrorCode, Fault, NodeId};
-use jaco_state::State;
+use jaco_state::{LostData, State, host_of};
 use serde::Deserialize;
 
 /// `GET /v1/volumes`
 pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let volumes = state.volumes.values().map(|volume| {
-        let users = state.instances_on(&volume.node).filter(|i| mounts(&state, i, &volume.key));
-        let users = users.filter(|instance| instance.deployment == volume.deployment);
-        let users = users.map(AsRef::as_ref).chain(state.users_of_file(volume));
-        VolumeView {
-            name: volume.name.clone(),
-            deployment: volume.deployment.to_string(),
-            host: jaco_state::host_of(&state, &volume.node),
-            driver: volume.driver.clone(),
-            in_use_by: users.map(|instance| instance.id.to_string()).collect(),
-        }
-    });
-    Ok(HttpResponse::Ok().json(volumes.collect::<Vec<_>>()))
+    Ok(HttpResponse::Ok().json(Vec::from_iter(all(&*api.state()?).map(|(_, view)| view))))
 }
 
 /// Query of `DELETE /v1/volumes/{name}`.
@@ -45,35 +36,137 @@ pub(crate) async fn remove(
     query: Query<VolumeQuery>,
     request: RequestContext,
 ) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let name = name.into_inner();
-    let holders: Vec<&NodeId> = state.volumes_named(&name).map(|volume| &volume.node).collect();
-    let node = match &query.node {
-        Some(host) => Some(holder(&state, &holders, &name, host)?),
-        None => None,
+    let prepare = async {
+        let state = api.state()?;
+        let (node, view) = select(all(&state), &name, query.node.as_deref(), "node")?;
+        let VolumeView { name, host, adopted, lost, .. } = view;
+        let command = Command::RemoveVolume { name: name.clone(), node: Some(node) };
+        Ok((command, RemovedVolumeView { name, host, data_kept: adopted || lost }))
     };
-    let held_by = node.as_ref().or(holders.first().copied());
-    let host = held_by.map(|node| jaco_state::host_of(&state, node)).unwrap_or_default();
-    api.propose(&request, Command::RemoveVolume { name: name.clone(), node }).await?;
-    Ok(HttpResponse::Accepted().json(RemovedVolumeView { name, host }))
+    let (_, view) = api.write(&request, prepare).await?;
+    Ok(HttpResponse::Accepted().json(view))
+}
+
+/// `POST /v1/volumes/{name}/adopt`
+pub(crate) async fn adopt(
+    api: Data<Api>,
+    name: Path<String>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
+    let params: AdoptVolumeRequest = parse_body(&bytes)?;
+    let prepare = async {
+        let state = api.state()?;
+        let to = find_node(&state, &params.node)?;
+        let (from, view) = select_lost(&state, &name, params.from.as_deref())?;
+        check_present(&api, to, &view).await?;
+        let command = Command::AdoptVolume { name: view.name.clone(), from, to: to.id.clone() };
+        let after = api.preview(&command)?;
+        let record = after.volumes.get(&(view.name.clone(), to.id.clone()));
+        let adopted = record.is_some_and(|it| after.is_adopted(it));
+        Ok((command, VolumeView { host: to.name.to_string(), lost: false, adopted, ..view }))
+    };
+    let (_, view) = api.write(&request.with_body(&params), prepare).await?;
+    Ok(HttpResponse::Ok().json(view))
+}
+
+/// Rejects a node without the data, on which the replica would start empty. A path that the node
+/// cannot see is taken on the caller's word.
+async fn check_present(api: &Api, node: &Node, view: &VolumeView) -> Result<(), Fault> {
+    let (name, mut request) = (&view.name, InventoryRequest::default());
+    let is_path = view.driver == PATH_DRIVER;
+    if is_path { &mut request.paths } else { &mut request.volumes }.insert(name.clone());
+    let found = api.backend.inventory(&node.id, &request).await?;
+    if found.volumes.contains_key(name) || is_path && found.paths.get(name) != Some(&false) {
+        return Ok(());
+    }
+    let fault = Fault::new(ErrorCode::NotFound, format!("{} does not have {name}", node.name));
+    let hint = "copy the data there first, under the same name; `jaco volume rm` starts empty";
+    Err(fault.with("kind", "volume").with("name", name).with("hint", hint))
+}
+
+/// The driver that is shown for a host path.
+const PATH_DRIVER: &str = "bind";
+
+/// Describes each volume and lost host path, with the id of its node.
+fn all(state: &State) -> impl Iterator<Item = (NodeId, VolumeView)> {
+    let volumes = state.volumes.values().map(|it| (it.node.clone(), view(state, it)));
+    let paths = state.lost_data().into_iter().filter(LostData::is_path).map(|lost| {
+        let view = VolumeView {
+            name: lost.name,
+            deployment: lost.deployment.to_string(),
+            host: host_of(state, &lost.node),
+            driver: PATH_DRIVER.to_owned(),
+            lost: true,
+            ..VolumeView::default()
+        };
+        (lost.node, view)
+    });
+    volumes.chain(paths)
+}
+
+pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {
+    let users = state.instances_on(&volume.node).filter(|i| mounts(state, i, &volume.key));
+    let users = users.filter(|instance| instance.deployment == volume.deployment);
+    let users = users.map(AsRef::as_ref).chain(state.users_of_file(volume));
+    VolumeView {
+        name: volume.name.clone(),
+        deployment: volume.deployment.to_string(),
+        host: host_of(state, &volume.node),
+        driver: volume.driver.clone(),
+        in_use_by: users.map(|instance| instance.id.to_string()).collect(),
+        adopted: state.is_adopted(volume),
+        lost: !state.nodes.contains_key(&volume.node),
+    }
 }
 
 /// Returns true if the instance mounts the named volume with this compose key.
 fn mounts(state: &State, instance: &Instance, key: &str) -> bool {
-    use jaco_model::spec::MountKind;
-    let spec = state.spec_of(instance);
-    spec.is_some_and(|spec| {
-        let mut mounts = spec.container.mounts.iter();
-        mounts.any(|m| matches!(&m.kind, MountKind::Volume { volume, .. } if volume == key))
+    state.spec_of(instance).is_some_and(|spec| spec.mounted_volumes().any(|it| it == key))
+}
+
+fn select_lost(
+    state: &State,
+    name: &str,
+    host: Option<&str>,
+) -> Result<(NodeId, VolumeView), Fault> {
+    let lost = all(state).filter(|(_, view)| view.lost);
+    select(lost, name, host, "from").map_err(|fault| match fault.code {
+        ErrorCode::NotFound => Fault {
+            message: format!("{} on a removed node", fault.message),
+            ..fault.with("hint", "a node that is gone for good: jaco node remove --force HOST")
+        },
+        _ => fault,
     })
 }
 
-fn holder(state: &State, holders: &[&NodeId], volume: &str, host: &str) -> ApiResult<NodeId> {
-    let named = holders.iter().find(|node| jaco_state::host_of(state, node) == host);
-    let Some(named) = named else {
-        let message = format!("{host} has no volume \"{volume}\"");
-        let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "volume");
-        return Err(fault.with("name", volume).into());
-    };
-    Ok((*named).clone())
+/// Selects the one volume of this name, on `host` if given. `field` is the request's name for `host`.
+fn select(
+    volumes: impl Iterator<Item = (NodeId, VolumeView)>,
+    name: &str,
+    host: Option<&str>,
+    field: &str,
+) -> Result<(NodeId, VolumeView), Fault> {
+    let named =
+        volumes.filter(|(_, it)| it.name == name && host.is_none_or(|host| it.host == host));
+    let mut named: Vec<_> = named.collect();
+    // A host that has returned can have a record under each of its ids. The old one goes first.
+    named.sort_by(|(_, a), (_, b)| (&a.host, b.lost).cmp(&(&b.host, a.lost)));
+    named.dedup_by(|(_, a), (_, b)| a.host == b.host);
+    if named.len() > 1 {
+        let hosts = Vec::from_iter(named.iter().map(|(_, it)| it.host.as_str())).join(", ");
+        let message = format!("volume \"{name}\" is on {hosts}; say which one is meant");
+        let fault = Fault::new(ErrorCode::ValidationFailed, message).with("field", field);
+        return Err(fault
+            .with("reason", "required")
+            .with("hosts", hosts)
+            .with("hint", format!("--{field} HOST")));
+    }
+    named.pop().ok_or_else(|| {
+        let message = match host {
+            Some(host) => format!("{host} has no volume \"{name}\""),
+            None => format!("there is no volume \"{name}\""),
+        };
+        Fault::new(ErrorCode::NotFound, message).with("kind", "volume").with("name", name)
+    })
 }

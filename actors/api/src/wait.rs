@@ -222,10 +222,13 @@ impl Watcher {
     fn superseded(&mut self, state: &State, deployment: &Deployment) -> Option<Fault> {
         let record = state.revision(&self.name, self.revision);
         if record.is_some_and(|record| record.status == RevisionStatus::RolledBack) {
-            let message = format!(
+            let mut message = format!(
                 "revision {} failed; its predecessor runs again as revision {}",
                 self.revision, deployment.revision
             );
+            for warning in crate::deployments::restored_versions(state, &self.name) {
+                message += &format!("; {}", warning.message);
+            }
             let fault = Fault::new(ErrorCode::RolledBack, message)
                 .with("failed_revision", self.revision)
                 .with("revision", deployment.revision);

@@ -14,12 +14,14 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 struct World {
     root: tempfile::TempDir,
     state: watch::Sender<Arc<State>>,
     /// The members that answer.
     stores: Mutex<BTreeMap<NodeId, Arc<Store>>>,
+    tasks: Mutex<BTreeMap<NodeId, JoinHandle<()>>>,
     transferred: AtomicUsize,
 }
 
@@ -72,6 +74,7 @@ impl World {
             root: tempfile::tempdir().unwrap(),
             state: watch::Sender::default(),
             stores: Mutex::default(),
+            tasks: Mutex::default(),
             transferred: AtomicUsize::new(0),
         });
         let init = InitCluster {
@@ -99,6 +102,7 @@ impl World {
             at: WallMs(1),
             identity: "system".into(),
             os_user: None,
+            receipt: None,
             command,
         };
         self.change(|state| result = jaco_state::apply(state, index, &envelope).result.map(drop));
@@ -111,7 +115,18 @@ impl World {
             Arc::new(Store::new(Link(name.into(), Arc::downgrade(self)), &directory, &directory));
         self.stores.lock().unwrap().insert(name.into(), store.clone());
         self.change(|state| _ = state.nodes.insert(name.into(), Arc::new(node(name))));
-        tokio::spawn(async move { store.run().await });
+        let task = tokio::spawn(async move { store.run().await });
+        self.tasks.lock().unwrap().insert(name.into(), task).inspect(JoinHandle::abort);
+    }
+
+    /// Replaces a member's store by one that has only its files.
+    fn restart(self: &Arc<World>, name: &str) -> Arc<Store> {
+        self.join(name);
+        self.store(name)
+    }
+
+    fn seal_key(&self, name: &str) -> PathBuf {
+        self.root.path().join(name).join("keys/seal.key")
     }
 
     fn lose(&self, name: &str) {
@@ -307,4 +322,69 @@ async fn a_written_file_is_reported_and_kept_until_it_is_given_up() {
     assert_eq!(std::fs::read_to_string(unpack().await).unwrap(), "old");
     assert!(store.state().volumes.is_empty());
     assert_eq!(entries(&root.join("a/changed-files")).unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_seal_key_that_opens_nothing_is_reported_and_putting_it_back_heals() {
+    let world = World::new(&["a"]);
+    let id = world.upload("a", b"hush").await;
+    let (path, keyring) = (world.seal_key("a"), world.state.borrow().keyrings.clone());
+    let key = std::fs::read(&path).unwrap();
+    for (bytes, problem) in [
+        (None, "is missing"),
+        (Some(&key[..0]), "is damaged"),
+        (Some(&key[..31]), "is damaged"),
+        (Some(&[7; 32][..]), "holds another key"),
+    ] {
+        bytes.map_or_else(|| std::fs::remove_file(&path), |it| std::fs::write(&path, it)).unwrap();
+        let store = world.restart("a");
+        let error = store.read(id.clone(), 99).await.unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{} {problem}", path.display())), "{error}");
+        assert_eq!(std::fs::read(&path).ok().as_deref(), bytes, "the file is left alone");
+        assert_eq!(world.state.borrow().keyrings, keyring);
+        std::fs::write(&path, &key).unwrap();
+        assert_eq!(store.read(id.clone(), 99).await.unwrap(), b"hush");
+    }
+}
+
+#[tokio::test]
+async fn a_new_seal_key_is_enrolled_only_while_another_member_opens_the_data_keys() {
+    let world = World::new(&["a", "b"]);
+    let id = world.upload("a", b"hush").await;
+    let key = std::fs::read(world.seal_key("b")).unwrap();
+    let stores = ["a", "b"].map(|name| {
+        std::fs::write(world.seal_key(name), "").unwrap();
+        world.restart(name)
+    });
+    for store in &stores {
+        assert!(matches!(store.read(id.clone(), 99).await, Err(Error::SealKey { .. })));
+    }
+    std::fs::write(world.seal_key("b"), key).unwrap();
+    assert!(stores[0].reset_keys().await.is_err(), "b has the keys");
+    assert_eq!(stores[0].read(id.clone(), 99).await.unwrap(), b"hush");
+    assert_eq!(world.state.borrow().keyring().unwrap().generation, 1);
+}
+
+#[tokio::test]
+async fn keys_are_reset_only_when_no_member_can_have_them() {
+    let world = World::new(&["a", "b"]);
+    let id = world.upload("a", b"hush").await;
+    std::fs::remove_file(world.seal_key("a")).unwrap();
+    world.lose("b");
+    let store = world.restart("a");
+    assert!(store.reset_keys().await.unwrap_err().to_string().contains("b may have the data keys"));
+    std::fs::remove_file(world.seal_key("b")).unwrap();
+    world.restart("b");
+    store.reset_keys().await.unwrap();
+    assert!(matches!(store.read(id, 99).await, Err(Error::Missing(_))));
+    let id = world.upload("a", b"new").await;
+    assert_eq!(world.store("b").read(id, 99).await.unwrap(), b"new");
+}
+
+#[tokio::test]
+async fn every_node_keeps_a_secret() {
+    let world = World::new(&["a", "b", "c", "d", "e"]);
+    let id = world.upload("a", b"hush").await;
+    world.refer_to(&id);
+    eventually(|| world.holders(&id).len() == 5).await;
 }

@@ -112,6 +112,15 @@ impl Engine {
         Ok(Some(!users.map_err(|error| fault("list", &error))?.is_empty()))
     }
 
+    /// Lists the volumes that no JACO cluster has created.
+    pub async fn foreign_volumes(&self) -> Result<Vec<ObservedVolume>, EngineFault> {
+        let options = ListVolumesOptionsBuilder::new().build();
+        let listed = self.query_client().list_volumes(Some(options)).await;
+        let listed = listed.map_err(|error| fault("list volumes", &error))?.volumes;
+        let all = listed.into_iter().flatten().map(observed_volume);
+        Ok(all.filter(|it| !it.labels.contains_key(Label::ClusterId.key())).collect())
+    }
+
     /// Removes a volume and its data.
     pub(crate) async fn remove_volume(&self, name: &str) -> Result<(), EngineFault> {
         let removed = self.command_client().remove_volume(name, None::<RemoveVolumeOptions>).await;

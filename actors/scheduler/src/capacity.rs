@@ -79,10 +79,19 @@ impl<'a> ClusterCapacity<'a> {
             free_memory: Vec::new(),
         };
         for volume in state.volumes.values().filter(|volume| !volume.removing) {
-            let index = cluster.index_of(&volume.node);
+            // Below feature level 6, a host that has returned has a second record of its volume.
+            let returned = || {
+                let node = state.returned_node(&volume.node)?;
+                state.volumes.get(&(volume.name.clone(), node.id.clone()))?;
+                cluster.index_of(&node.id)
+            };
+            let index = cluster.index_of(&volume.node).or_else(returned);
             let copies = cluster.copies.entry(volume.name.clone()).or_default();
             match index {
-                Some(index) => drop(copies.on.insert(index, volume.slot.as_ref())),
+                Some(index) => {
+                    let owner = copies.on.entry(index).or_default();
+                    *owner = owner.or(volume.slot.as_ref());
+                }
                 None => copies.lost.push(volume),
             }
         }

@@ -55,6 +55,7 @@ mod volume_affinity;
 mod written_files;
 
 // Health, timers and load.
+mod lost_data;
 mod node_load;
 mod rollout_health;
 mod timers;

@@ -92,6 +92,7 @@ impl DryRun {
             at: WallMs(timestamp.saturating_add(1)),
             identity: Identity::new("system"),
             os_user: None,
+            receipt: None,
             command,
         };
         jaco_state::apply(&mut self.state, index, &envelope).result.map(|_| ())

@@ -3,6 +3,7 @@
 use crate::capacity::NodeIndex;
 use crate::data_handover::local_folders;
 use crate::dependencies;
+use crate::lost_data;
 use crate::pass::Pass;
 use crate::requirements::ReplicaDemand;
 use crate::select_node::NodeSelector;
@@ -114,7 +115,10 @@ impl<'a> Service<'a> {
                     }
                 }
                 let last = slot.lost.last().copied().or_else(|| slot.last_ended());
-                let last = last.and_then(|last| cluster.index_of(&last.node));
+                let last = last.and_then(|last| {
+                    let heir = || cluster.index_of(lost_data::heir(state, slot, &last.node)?);
+                    cluster.index_of(&last.node).or_else(heir)
+                });
                 if let Some(node) = last {
                     selector.record_last_node(&slot.slot, node);
                 }
@@ -135,6 +139,7 @@ impl<'a> Pass<'a> {
         let mut service = Service::from_state(self, deployment, record, spec);
         self.scale_slots(&mut service);
         self.handle_node_loss(&mut service);
+        self.hold_for_lost_paths(&mut service);
         self.reconcile_rollout(&mut service);
         self.release_data(&mut service);
         self.fill_slots(&mut service);

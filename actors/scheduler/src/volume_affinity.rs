@@ -11,7 +11,7 @@
 //! | none, but its data links it to other services | on their node |
 //! | none, but it has anonymous volumes | on its last node, unless down, drained or excluded |
 //! | one on a node down for longer than `recreate` | anywhere, with a new volume |
-//! | its own was on a removed node | nowhere, until `jaco volume rm` |
+//! | its own was on a removed node | nowhere, until it is adopted or given up |
 //!
 //! A replica with several volumes and directories needs a node that has all of them.
 //!
@@ -19,6 +19,7 @@
 
 use crate::capacity::{ClusterCapacity, NodeIndex, VolumeCopies};
 use crate::filter::{self, Reason};
+use crate::lost_data;
 use crate::select_node::{NodeSelector, PlacementRequest};
 use jaco_model::WallMs;
 use jaco_model::entity::{Node, NodeStatus, Volume};
@@ -113,12 +114,7 @@ fn of_volume<'a>(
             let detail = format!("{name} is on {}", hosts(cluster, &nodes));
             (nodes, "volume_elsewhere", detail)
         }
-        DataLocation::Lost => {
-            let detail = format!(
-                "{name} was on a removed node; run `jaco volume rm` to start with an empty one"
-            );
-            (BTreeSet::new(), "volume_lost", detail)
-        }
+        DataLocation::Lost => (BTreeSet::new(), "volume_lost", lost_data::advice(&name)),
         DataLocation::Ambiguous => {
             ambiguous.extend(copies.on.keys());
             let all = hosts(cluster, &ambiguous);

@@ -82,6 +82,11 @@ impl Script {
                 };
                 Command::Restart { target, in_place: false }
             }),
+            "volume" if words[0] == "adopt" => {
+                let (from, to) =
+                    (self.world.removed_node_id(words[2]), self.world.node_id(words[3]));
+                self.send(|_| Command::AdoptVolume { name: words[1].to_owned(), from, to })
+            }
             "volume" => {
                 let name = words[1].to_owned();
                 let node = words.get(2).map(|host| self.world.removed_node_id(host));
@@ -154,6 +159,10 @@ impl Script {
                     let node = self.world.node_id(words[0]);
                     let command = Command::RemoveNode { node, leaving: Leaving::Drain };
                     return self.send(|_| command);
+                }
+                "joins" => {
+                    self.world.join_again(words[0]);
+                    continue;
                 }
                 "removed" => {
                     self.world.remove_node(words[0]);

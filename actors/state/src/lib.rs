@@ -26,7 +26,6 @@ pub use apply::{Applied, apply, apply_members};
 pub use free_blocks::FreeBlocks;
 pub use injected_bugs::{InjectedBug, inject_bug};
 pub use invariants::Violation;
-pub use query::Preference;
 pub use query::{
     AcmeBudget, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentRoute,
     DeploymentStatus, DeploymentStatusSummary, DesiredCertificate, LimitScope, LocalAddresses,
@@ -38,6 +37,7 @@ pub use query::{
     shown_instance, shown_state, target_hash, ticket_secret, token_expires_at, wanted_count,
 };
 pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
+pub use query::{LostData, Preference};
 pub use record::{AuditLine, RequestRecord};
 pub use snapshot::{Section, SnapshotError};
 pub use state::{ServiceKey, State};

@@ -1,8 +1,8 @@
 //! Records about applied commands: results for deduplication, and audit log entries.
 
-use jaco_model::command::Reply;
+use jaco_model::command::{Receipt, Reply};
 use jaco_model::entity::AuditEvent;
-use jaco_model::{Fault, RequestId, WallMs};
+use jaco_model::{ErrorCode, Fault, Millis, RequestId, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// The stored result of a user command, which is returned for retries with the same id.
@@ -12,6 +12,8 @@ pub struct RequestRecord {
     pub id: RequestId,
     /// BLAKE3 of the command in hex, to detect reuse of the id for another command.
     pub digest: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<Receipt>,
     pub result: Result<Reply, Fault>,
     /// Log index at which the command was applied.
     pub index: u64,
@@ -20,6 +22,20 @@ pub struct RequestRecord {
 }
 
 impl RequestRecord {
+    /// Retention of a result, in cluster time.
+    pub(crate) const WINDOW: Millis = Millis::secs(600);
+
+    /// Returns true if a retry at cluster time `now` still gets this result.
+    pub fn is_kept(&self, now: WallMs) -> bool {
+        now.0.saturating_sub(RequestRecord::WINDOW.0) <= self.at.0
+    }
+
+    /// Returns the error for an id that is used again for something else.
+    pub fn conflict() -> Fault {
+        let message = "this request id was used for another command; send a new one";
+        Fault::new(ErrorCode::RequestIdConflict, message)
+    }
+
     /// Returns true for a successful apply or rollback.
     pub(crate) fn is_apply(&self) -> bool {
         matches!(self.result, Ok(Reply::Revised { .. }))

@@ -336,8 +336,9 @@ pub(crate) fn fix_for(code: ErrorCode, replica: &ReplicaId) -> String {
             "lower reservations, change the constraint, or add a node".to_owned()
         }
         ErrorCode::VolumeWaiting => {
-            "bring the node back, with `jaco node uncordon` if it is drained; or discard the data \
-             with `jaco volume rm`"
+            "bring the node back, with `jaco node uncordon` if it is drained or `jaco node join` if \
+             it was removed; `jaco volume adopt` takes a copy on another node in place of a removed \
+             one; `jaco volume rm` discards the data"
                 .to_owned()
         }
         ErrorCode::CannotSatisfyHostPlacement => {

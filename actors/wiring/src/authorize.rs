@@ -20,6 +20,10 @@ pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
         | Command::ReportNode { node, .. }
         | Command::ChangeKeyring { node, .. }
         | Command::Witness { node, .. } => is_system && node == from,
+        // A node that has joined again adopts its own data.
+        Command::AdoptVolume { to, .. } => {
+            envelope.identity.as_str() == LOCAL || is_system && to == from
+        }
         Command::Apply(_)
         | Command::Rollback(_)
         | Command::Delete { .. }
@@ -61,7 +65,14 @@ mod tests {
 
     fn envelope(identity: &str, command: Command) -> Envelope {
         let (request_id, at) = (RequestId(1), WallMs(1));
-        Envelope { request_id, at, identity: Identity::from(identity), os_user: None, command }
+        Envelope {
+            request_id,
+            at,
+            identity: Identity::from(identity),
+            os_user: None,
+            receipt: None,
+            command,
+        }
     }
 
     fn report(node: &str) -> Command {
@@ -77,7 +88,15 @@ mod tests {
         let from = NodeId::from("n1");
         let remove = Command::RemoveNode { node: NodeId::from("n2"), leaving: Leaving::Force };
         let decide = Command::Schedule { based_on: 0, steps: Vec::new() };
+        let adopt = |to: &str| Command::AdoptVolume {
+            name: "data".to_owned(),
+            from: NodeId::from("n0"),
+            to: NodeId::from(to),
+        };
         for (allowed, identity, command) in [
+            (true, "system", adopt("n1")),
+            (false, "system", adopt("n2")),
+            (true, "local", adopt("n2")),
             (true, "system", report("n1")),
             (false, "system", report("n2")),
             (false, "local", report("n1")),

@@ -1,6 +1,6 @@
 //! Encodes commands as log entries and decodes them.
 
-use jaco_model::command::{Command, Envelope};
+use jaco_model::command::{Command, Envelope, Receipt};
 use jaco_model::{Identity, RequestId, WallMs};
 use jaco_wire::{EntryHeader, decode_entry, encode_entry};
 use serde::{Deserialize, Serialize};
@@ -11,6 +11,8 @@ use std::borrow::Cow;
 struct Body<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     os_user: Option<Cow<'a, str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    receipt: Option<Cow<'a, Receipt>>,
     command: Cow<'a, Command>,
 }
 
@@ -40,6 +42,7 @@ pub(crate) fn encode_at(
     };
     let body = Body {
         os_user: envelope.os_user.as_deref().map(Cow::Borrowed),
+        receipt: envelope.receipt.as_ref().map(Cow::Borrowed),
         command: Cow::Borrowed(&envelope.command),
     };
     encode_entry(&header, &body, level)
@@ -56,6 +59,7 @@ pub fn decode(bytes: &[u8]) -> Result<Envelope, jaco_wire::Error> {
         at: WallMs(header.at_ms),
         identity: Identity::new(header.identity),
         os_user: body.os_user.map(Cow::into_owned),
+        receipt: body.receipt.map(Cow::into_owned),
         command: body.command.into_owned(),
     })
 }
@@ -72,6 +76,7 @@ mod tests {
             at: WallMs(1_795_424_959_999),
             identity: Identity::from("local"),
             os_user: Some("1000 (anna)".to_owned()),
+            receipt: Some(Receipt { digest: "ab".to_owned(), response: "[]".to_owned() }),
             command: Command::Delete { deployment: DeploymentName::from("shop"), volumes: true },
         };
         assert_eq!(decode(&encode(&envelope, 1).unwrap()).unwrap(), envelope);

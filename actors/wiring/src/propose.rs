@@ -78,6 +78,7 @@ impl EffectRouter {
             at: WallMs(0),
             identity: Identity::from(authorize::SYSTEM),
             os_user: None,
+            receipt: None,
             command,
         };
         self.propose(now, origin, &envelope)

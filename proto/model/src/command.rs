@@ -15,7 +15,7 @@ pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 
 use crate::entity::{
     AuditType, ClusterCaPem, Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts,
-    NodeStatus, Origin, RevisionStatus, Rollout, Scope, Slot,
+    NodeStatus, Object, ObjectUser, Origin, RevisionStatus, Rollout, Scope, Slot,
 };
 use crate::spec::DeploymentSpec;
 use crate::{
@@ -37,7 +37,20 @@ pub struct Envelope {
     /// Name and id of the local user, for commands over the unix socket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub os_user: Option<String>,
+    /// Identifies the API request behind the command. Stored from feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<Receipt>,
     pub command: Command,
+}
+
+/// The record of an API request that is stored with its result, so that any node can answer a retry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receipt {
+    /// Digest of the request as it was sent. The command cannot identify a retry, because it also
+    /// depends on the state that the first attempt has changed.
+    pub digest: String,
+    /// The part of the response that was known before the command, as JSON.
+    pub response: String,
 }
 
 /// A change to the replicated state, proposed by a user, the leader or a node.
@@ -125,10 +138,18 @@ pub enum Command {
     ManageNode { node: NodeId, action: NodeAction },
     /// Removes an unused volume. Requires feature level 2.
     RemoveVolume {
-        /// Name of the volume in the engine.
+        /// Name of the volume in the engine, or a host path of a removed node.
         name: String,
         /// Restricts the removal to this node, which need not be a member any longer.
         node: Option<NodeId>,
+    },
+    /// Passes the record of a volume or host path from a removed node to a member that has the
+    /// data. Requires feature level 6.
+    AdoptVolume {
+        /// Name of the volume in the engine, or an absolute path.
+        name: String,
+        from: NodeId,
+        to: NodeId,
     },
     /// Changes cluster-wide settings. Requires feature level 3.
     ChangeSettings {
@@ -204,6 +225,7 @@ impl Command {
             Command::Acme(_) => "acme",
             Command::ManageNode { .. } => "manage_node",
             Command::RemoveVolume { .. } => "remove_volume",
+            Command::AdoptVolume { .. } => "adopt_volume",
             Command::ChangeSettings { .. } => "change_settings",
             Command::ChangeResource { .. } => "change_resource",
             Command::ChangeKeyring { .. } => "change_keyring",
@@ -388,4 +410,6 @@ pub enum Reply {
         /// The instances that will be replaced or restarted.
         instances: Vec<InstanceId>,
     },
+    /// Reply to the creation and rotation of a secret or config, from feature level 6.
+    Stored { object: Box<Object>, users: Vec<ObjectUser> },
 }

@@ -36,7 +36,7 @@ pub use node::{
     Capacity, ClusterCaPem, ClusterMeta, Drain, FlapDamping, JoinToken, JoinTokenUse, Leaving,
     Node, NodeFacts, NodeStatus, Platform, Tombstone,
 };
-pub use resource::{ClusterNetwork, Object, ObjectKey};
+pub use resource::{ClusterNetwork, Object, ObjectKey, ObjectUser};
 pub use revision::{
     Deployment, Documents, Origin, RevisionRecord, RevisionStatus, ScaleOverride, Volume,
 };

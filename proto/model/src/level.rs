@@ -13,7 +13,7 @@
 //! | 5 | 0.5.0 | images built for several architectures; client addresses through userspace tunnels; growing the pool; all stored times follow a clock that is set back; facts cannot replace an audit event's host |
 //! | 6 | 0.6.0 | the features whose constant below is 6 |
 
-use crate::command::{Command, NodeEvent};
+use crate::command::{Command, NodeEvent, ResourceChange};
 use crate::entity::Ipam;
 use crate::spec::{DnsMethod, RouteTimeouts};
 
@@ -83,6 +83,19 @@ pub const LASTING_COMPLETION: u32 = 6;
 /// A slot can be removed with the retired instances that it has on down nodes.
 pub const LEFTOVERS: u32 = 6;
 
+/// Volumes and host paths of a removed node are remembered until they are adopted or given up.
+/// Enables [`Command::AdoptVolume`] and [`crate::entity::Volume::adopted`].
+pub const LOST_DATA: u32 = 6;
+
+/// Secrets and configs remember their earlier versions, and a rotation can revoke them.
+pub const OBJECT_VERSIONS: u32 = 6;
+
+/// Enables [`crate::command::Receipt`].
+pub const RECEIPTS: u32 = 6;
+
+/// Revisions record the local user who created them.
+pub const REVISION_USERS: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 6] = [
     ((0, 1, 0), 1),
@@ -120,6 +133,10 @@ pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
         }
         Command::ManageNode { .. } => return Some(("cordoning, draining or labelling a node", 2)),
         Command::RemoveVolume { .. } => return Some(("removing a volume", 2)),
+        Command::AdoptVolume { .. } => return Some(("adopting a volume", LOST_DATA)),
+        Command::ChangeResource { change: ResourceChange::RotateObject { revoke: true, .. } } => {
+            return Some(("revoking earlier versions", OBJECT_VERSIONS));
+        }
         Command::ChangeSettings { set, .. } if set.contains_key(Ipam::POOL_SETTING) => {
             return Some(("growing the address pool", POOL_GROWTH));
         }

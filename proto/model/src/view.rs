@@ -35,12 +35,14 @@ pub use node::{
 };
 pub use resource::{
     ClusterNetworkView, ContentRequest, ContentView, MountedFileView, ObjectRequest, ObjectView,
-    PathKind, ProjectFiles, RemovedView, VolumeChoice, WrittenFileRow,
+    PathKind, ProjectFiles, RemovedView, ResetKeysRequest, ResetKeysView, VolumeChoice,
+    WrittenFileRow,
 };
 pub use status::{
-    DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogLine, NetworkView,
-    PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView, RouteEntry, RouteRow,
-    RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow, VolumeView,
+    AdoptVolumeRequest, DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogLine,
+    NetworkView, PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView,
+    RouteEntry, RouteRow, RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow,
+    VolumeView,
 };
 pub use why::{WhyQuestion, WhyStep, WhyView};
 

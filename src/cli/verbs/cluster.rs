@@ -1,5 +1,6 @@
 //! `jaco cluster`: initialisation, status and feature level.
 
+mod reset_keys;
 mod settings;
 
 use crate::cli::client::{Call, Client};
@@ -25,6 +26,7 @@ enum Verb {
     Get(Get),
     Set(Set),
     Feature(Feature),
+    ResetKeys(reset_keys::ResetKeys),
 }
 
 /// manage the feature level after an upgrade
@@ -70,6 +72,7 @@ pub(crate) fn run(globals: &Globals, verb: Cluster) -> Outcome {
         Verb::Get(get) => settings::get(globals, get),
         Verb::Set(set) => settings::set(globals, set),
         Verb::Feature(Feature { verb: FeatureVerb::Raise(Raise {}) }) => raise(globals),
+        Verb::ResetKeys(verb) => reset_keys::run(globals, &verb),
     }
 }
 
@@ -142,6 +145,10 @@ fn text(view: &ClusterView) -> String {
     );
     for node in &view.nodes {
         text.push_str(&format!("- {}\n", line(node)));
+    }
+    if let Some(fault) = &view.key_error {
+        let hint = fault.detail("hint").unwrap_or_default();
+        text.push_str(&format!("Error: {} ({hint})\n", fault.message));
     }
     let voters: Vec<_> = view.nodes.iter().filter(|node| node.suffrage == "voter").collect();
     // A two-node cluster has a single voter, so it cannot survive the loss of that node.

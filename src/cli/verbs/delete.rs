@@ -6,7 +6,7 @@ use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::prompt::{ask_yes_no, has_terminal};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{DeletedView, WaitFor};
+use jaco_model::view::{DeletedView, VolumeView, WaitFor};
 
 /// remove deployments; their volumes are kept unless --volumes is given
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -15,7 +15,7 @@ pub(crate) struct Delete {
     /// deployments to remove
     #[argh(positional, arg_name = "DEPLOYMENT")]
     deployments: Vec<String>,
-    /// remove their volumes and data as well
+    /// remove their volumes and data as well, except adopted volumes
     #[argh(switch)]
     volumes: bool,
     /// return once the change is committed, without waiting
@@ -44,7 +44,14 @@ pub(crate) fn run(globals: &Globals, verb: &Delete) -> Outcome {
         }
         response.deleted = !verb.detach;
         let done = if verb.detach { "Deleting" } else { "Deleted" };
-        show(globals, &response, || format!("{done} deployment: {name}\n"));
+        show(globals, &response, || {
+            let kept = response.volumes_kept.iter().map(|VolumeView { name, host, .. }| {
+                format!(
+                    "Kept adopted volume {name} on {host}; `docker volume rm` there deletes it\n"
+                )
+            });
+            format!("{done} deployment: {name}\n") + &kept.collect::<String>()
+        });
     }
     Ok(0)
 }

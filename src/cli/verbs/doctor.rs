@@ -139,6 +139,9 @@ fn daemon(globals: &Globals) -> Vec<Check> {
         (None, Some(leader)) => Check::ok("leader", leader.clone()),
         (None, None) => Check::fail("leader", "there is no leader", retry),
     });
+    checks.extend(view.key_error.iter().map(|fault| {
+        Check::fail("keys", &fault.message, fault.detail("hint").unwrap_or_default())
+    }));
     checks.extend(view.nodes.iter().map(engine));
     checks.extend(view.nodes.iter().filter_map(ports));
     checks.extend(host::boot());

@@ -136,7 +136,7 @@ fn replicas(globals: &Globals, client: &Client, verb: Replicas) -> Outcome {
 pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
     let rows: Vec<VolumeView> = client.call(&Call::get("/v1/volumes"))?;
     show(globals, &rows, || {
-        let mut table = Table::new(&["VOLUME", "DEPLOYMENT", "NODE", "DRIVER", "IN_USE"]);
+        let mut table = Table::new(&["VOLUME", "DEPLOYMENT", "NODE", "DRIVER", "IN_USE", "NOTE"]);
         for row in &rows {
             table.row([
                 row.name.clone(),
@@ -144,6 +144,11 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
                 row.host.clone(),
                 row.driver.clone(),
                 row.in_use_by.join(", "),
+                match (row.lost, row.adopted) {
+                    (true, _) => "node removed".to_owned(),
+                    (false, true) => "adopted".to_owned(),
+                    (false, false) => String::new(),
+                },
             ]);
         }
         table.fit(globals.width())

@@ -152,6 +152,8 @@ fn list_commands(list: &mut List) {
 
 fn list_resources_and_hosts(list: &mut List) {
     list.read("volume ls", Fill::make::<Vec<VolumeView>>);
+    list.read("volume adopt", Fill::make::<VolumeView>);
+    list.read("cluster reset-keys", Fill::make::<ResetKeysView>);
     list.read("volume rm", Fill::make::<RemovedVolumeView>);
     list.read("network create", Fill::make::<ClusterNetworkView>);
     list.read("network ls", Fill::make::<Vec<ClusterNetworkView>>);
@@ -197,6 +199,8 @@ fn list_calls(list: &mut List) {
     list.read("POST /v1/plan body", Fill::make::<PlanRequest>);
     list.read("POST /v1/deployments/{name}/rollback body", Fill::make::<RollbackRequest>);
     list.read("POST /v1/deployments/{name}/scale body", Fill::make::<ScaleRequest>);
+    list.read("POST /v1/volumes/{name}/adopt body", Fill::make::<AdoptVolumeRequest>);
+    list.read("POST /v1/cluster/keys/reset body", Fill::make::<ResetKeysRequest>);
     list.read("POST /v1/restart body", Fill::make::<RestartRequest>);
     list.read("GET /v1/audit", Fill::make::<Vec<AuditEvent>>);
     let wait = "GET /v1/deployments/{name}/wait";

@@ -1,7 +1,7 @@
 //! `jaco rollback`: applies an earlier revision as a new one.
 
 use crate::cli::client::{Call, Client, escape};
-use crate::cli::output::show;
+use crate::cli::output::{notice, show};
 use crate::cli::progress::parse_timeout;
 use crate::cli::verbs::apply::finish;
 use crate::cli::{Failure, Globals, Outcome};
@@ -45,6 +45,10 @@ pub(crate) fn run(globals: &Globals, verb: &Rollback) -> Outcome {
     let restored = applied.restored_revision.unwrap_or_default();
     let headline =
         format!("Rolled back to revision: {restored} (now revision {})", applied.revision);
+    for warning in &applied.warnings {
+        let hint = warning.detail("hint").map(|hint| format!(" ({hint})")).unwrap_or_default();
+        notice(globals, &format!("warning: {}{hint}", warning.message));
+    }
     finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
 }
 
@@ -65,9 +69,11 @@ fn preview(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
         let message = format!("deployment \"{}\" has no such revision", verb.deployment);
         return Err(Failure::from(jaco_model::Fault::new(code, message)));
     };
-    let RevisionView { revision, applied_at, summary, .. } = wanted;
+    let RevisionView { revision, applied_at, summary, earlier_versions, .. } = wanted;
     show(globals, wanted, || {
+        let earlier = earlier_versions.iter().map(|it| format!("Would restore {it}\n"));
         format!("Would roll back to revision: {revision} ({summary}, applied {applied_at})\n")
+            + &earlier.collect::<String>()
     });
     Ok(0)
 }

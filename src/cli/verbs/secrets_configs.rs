@@ -8,10 +8,11 @@ use crate::cli::prompt::{confirm_removal, read_hidden};
 use crate::cli::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_manifest::Files;
+use jaco_model::entity::Object;
 use jaco_model::spec::ObjectKind;
 use jaco_model::view::{ObjectRequest, ObjectView, RemovedView, WaitFor};
 use jaco_model::{ContentId, ErrorCode, Fault};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
@@ -88,6 +89,9 @@ pub(super) struct Rotate {
     /// keep the running replicas until the next apply
     #[argh(switch)]
     no_roll: bool,
+    /// give retained revisions the new value too, so that no rollback restores an old one
+    #[argh(switch)]
+    revoke: bool,
     /// return once the change is committed, without waiting
     #[argh(switch, short = 'd')]
     detach: bool,
@@ -122,7 +126,8 @@ impl<'a> Objects<'a> {
 
     pub(super) fn create(&self, verb: &Create) -> Outcome {
         let content = self.upload(verb.file.as_deref(), verb.from_env.as_deref())?;
-        let request = ObjectRequest { content, labels: labels(&verb.label), no_roll: false };
+        let request =
+            ObjectRequest { content, labels: labels(&verb.label), no_roll: false, revoke: false };
         let created: ObjectView = self.client.call(
             &Call::post(self.path(&verb.name, ""), &request)
                 .with_some("deployment", verb.deployment.as_ref()),
@@ -136,7 +141,7 @@ impl<'a> Objects<'a> {
             &Call::get(format!("/v1/{}s", self.kind))
                 .with_some("deployment", verb.deployment.as_ref()),
         )?;
-        let mut table = Table::new(&["NAME", "SCOPE", "VERSION", "UPDATED", "USED_BY"]);
+        let mut table = Table::new(&["NAME", "SCOPE", "VERSION", "UPDATED", "USED_BY", "IN_USE"]);
         for row in rows.clone() {
             let scope = row.deployment.unwrap_or_else(|| "cluster".to_owned());
             table.row([
@@ -145,6 +150,7 @@ impl<'a> Objects<'a> {
                 row.version.to_string(),
                 row.updated_at,
                 row.used_by.join(","),
+                versions(&row.versions_in_use),
             ]);
         }
         show(self.globals, &rows, || table.fit(self.globals.width()));
@@ -172,7 +178,12 @@ impl<'a> Objects<'a> {
 
     pub(super) fn rotate(&self, verb: &Rotate) -> Outcome {
         let content = self.upload(verb.file.as_deref(), verb.from_env.as_deref())?;
-        let request = ObjectRequest { content, labels: BTreeMap::new(), no_roll: verb.no_roll };
+        let request = ObjectRequest {
+            content,
+            labels: BTreeMap::new(),
+            no_roll: verb.no_roll,
+            revoke: verb.revoke,
+        };
         let view: ObjectView = self.client.call(
             &Call::post(self.path(&verb.name, "/rotate"), &request)
                 .with_some("deployment", verb.deployment.as_ref()),
@@ -231,6 +242,16 @@ impl<'a> Objects<'a> {
         };
         upload::content(&self.client, value.map_err(read_error)?.as_slice())
     }
+}
+
+/// Lists the versions that are in use, such as `1,2`.
+fn versions(by_deployment: &BTreeMap<String, Vec<u32>>) -> String {
+    let all: BTreeSet<u32> = by_deployment.values().flatten().copied().collect();
+    let text = |version| match version {
+        Object::UNKNOWN_VERSION => "earlier".to_owned(),
+        _ => version.to_string(),
+    };
+    Vec::from_iter(all.into_iter().map(text)).join(",")
 }
 
 /// Parses `--label` flags. A label without `=` has an empty value.

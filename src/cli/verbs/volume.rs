@@ -1,4 +1,4 @@
-//! `jaco volume`: lists and removes named volumes.
+//! `jaco volume`: lists, adopts and removes named volumes.
 
 use crate::cli::client::{Call, Client, escape};
 use crate::cli::output::show;
@@ -6,9 +6,9 @@ use crate::cli::prompt::confirm_removal;
 use crate::cli::verbs::get;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::RemovedVolumeView;
+use jaco_model::view::{AdoptVolumeRequest, RemovedVolumeView, VolumeView};
 
-/// list named volumes and remove unused ones
+/// list named volumes, adopt those of removed nodes, and remove unused ones
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "volume")]
 pub(crate) struct Volume {
@@ -20,6 +20,7 @@ pub(crate) struct Volume {
 #[argh(subcommand)]
 enum Verb {
     Ls(Ls),
+    Adopt(Adopt),
     Rm(Rm),
 }
 
@@ -28,7 +29,22 @@ enum Verb {
 #[argh(subcommand, name = "ls")]
 struct Ls {}
 
-/// remove a volume and its data, or forget a volume of a removed node
+/// let replicas that wait for data of a removed node use a copy on another node
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "adopt")]
+struct Adopt {
+    /// name or host path, as `volume ls` shows it
+    #[argh(positional, arg_name = "VOLUME")]
+    name: String,
+    /// the node that has the data now
+    #[argh(option)]
+    node: String,
+    /// the removed node, if several had this volume
+    #[argh(option)]
+    from: Option<String>,
+}
+
+/// remove a volume and its data, or forget one that is adopted or on a removed node
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "rm")]
 struct Rm {
@@ -43,8 +59,17 @@ struct Rm {
 pub(crate) fn run(globals: &Globals, verb: &Volume) -> Outcome {
     match &verb.verb {
         Verb::Ls(Ls {}) => get::volumes(globals, &Client::new(globals)?),
+        Verb::Adopt(verb) => adopt(globals, verb),
         Verb::Rm(verb) => remove(globals, verb),
     }
+}
+
+fn adopt(globals: &Globals, verb: &Adopt) -> Outcome {
+    let request = AdoptVolumeRequest { node: verb.node.clone(), from: verb.from.clone() };
+    let call = Call::post(format!("/v1/volumes/{}/adopt", escape(&verb.name)), &request);
+    let view: VolumeView = Client::new(globals)?.call(&call)?;
+    show(globals, &view, || format!("Adopted volume {} on {}\n", view.name, view.host));
+    Ok(0)
 }
 
 fn remove(globals: &Globals, verb: &Rm) -> Outcome {
@@ -52,6 +77,8 @@ fn remove(globals: &Globals, verb: &Rm) -> Outcome {
     let client = Client::new(globals)?;
     let call = Call::delete(format!("/v1/volumes/{}", escape(&verb.name)));
     let removed: RemovedVolumeView = client.call(&call.with_some("node", verb.node.as_ref()))?;
-    show(globals, &removed, || format!("Removed volume {} of {}\n", removed.name, removed.host));
+    let RemovedVolumeView { name, host, data_kept } = &removed;
+    let note = if *data_kept { " from the cluster; its data stays on that host" } else { "" };
+    show(globals, &removed, || format!("Removed volume {name} of {host}{note}\n"));
     Ok(0)
 }

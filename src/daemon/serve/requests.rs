@@ -88,19 +88,13 @@ impl Daemon {
                 Ok(hub) => hub.read(false, reply_tx),
                 Err(fault) => drop(reply_tx.send(Err(fault))),
             },
-            Request::IssueToken(asker, ttl, reply_tx) => match self.hub() {
-                Ok(hub) => {
-                    let peer_server =
-                        self.member.as_ref().and_then(|member| member.peer_server.as_ref());
-                    let addresses = peer_server.map(|peer_server| peer_server.addresses.clone());
-                    actix::spawn(async move {
-                        let token =
-                            membership::issue_token(&hub, asker, ttl, addresses.as_ref()).await;
-                        let _ = reply_tx.send(token);
-                    });
-                }
-                Err(fault) => drop(reply_tx.send(Err(fault))),
-            },
+            Request::JoinToken(seed, ttl, reply_tx) => {
+                let peer_server = self.member.as_ref().and_then(|it| it.peer_server.as_ref());
+                let addresses = peer_server.map(|peer_server| &peer_server.addresses);
+                let token =
+                    self.hub().and_then(|hub| membership::join_token(&hub, seed, ttl, addresses));
+                drop(reply_tx.send(token));
+            }
             Request::CollectFacts(look, reply_tx) => match self.hub() {
                 Ok(hub) => {
                     let facts = hub.collect_facts(*look);

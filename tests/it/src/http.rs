@@ -15,31 +15,32 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An API response.
 #[derive(Debug, Clone)]
-pub(crate) struct Response {
-    pub(crate) status: u16,
+pub struct Response {
+    pub status: u16,
     /// The body; null when it is empty.
-    pub(crate) body: Value,
+    pub body: Value,
 }
 
 impl Response {
     /// Returns the error code, or an empty string.
-    pub(crate) fn code(&self) -> &str {
+    #[must_use]
+    pub fn code(&self) -> &str {
         self.body["error"]["code"].as_str().unwrap_or_default()
     }
 }
 
 /// An API request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Request<'a> {
-    pub(crate) method: &'a str,
-    pub(crate) path: &'a str,
+pub struct Request<'a> {
+    pub method: &'a str,
+    pub path: &'a str,
     /// Idempotency key.
-    pub(crate) key: Option<u128>,
-    pub(crate) body: &'a str,
+    pub key: Option<u128>,
+    pub body: &'a str,
 }
 
 /// Sends one request. Fails if the daemon is down or exits before it responds.
-pub(crate) fn call(socket: &Path, call: Request<'_>) -> Result<Response> {
+pub fn call(socket: &Path, call: Request<'_>) -> Result<Response> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let Request { method, path, key, body } = call;

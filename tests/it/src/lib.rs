@@ -10,7 +10,7 @@ mod cluster;
 mod container;
 pub mod dns_watch;
 pub mod flows;
-mod http;
+pub mod http;
 pub mod image_builds;
 mod image_files;
 mod json_checks;

@@ -70,6 +70,7 @@ impl World {
                 at,
                 identity: Identity::from("bootstrap"),
                 os_user: None,
+                receipt: None,
                 command,
             };
             let applied = jaco_state::apply(&mut state, index, &envelope);

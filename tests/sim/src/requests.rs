@@ -173,6 +173,7 @@ impl World {
             at: WallMs(now.wall.0),
             identity: Identity::from(if is_ours { "system" } else { "local" }),
             os_user: None,
+            receipt: None,
             command,
         };
         let Some(process) = self.process_mut(host) else { return };

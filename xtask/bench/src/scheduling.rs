@@ -203,6 +203,7 @@ impl Cluster {
             at: WallMs(self.now().wall.0),
             identity: Identity::new("local"),
             os_user: None,
+            receipt: None,
             command,
         };
         let applied = jaco_state::apply(&mut self.state, index, &envelope);

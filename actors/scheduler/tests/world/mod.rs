@@ -95,6 +95,12 @@ impl World {
         self.send(Command::ForgetNode { node }).unwrap();
     }
 
+    /// Adds a removed node's host under a new id.
+    pub(crate) fn join_again(&mut self, name: &str) {
+        let id = NodeId::new(format!("{}-again", self.removed_node_id(name)));
+        self.put_node(Node { id, name: name.into(), raft_id: 1_000, ..node(0) });
+    }
+
     pub(crate) fn node_id(&self, name: &str) -> NodeId {
         let node = self.state.nodes.values().find(|node| node.name.as_str() == name);
         node.unwrap_or_else(|| panic!("no node {name}")).id.clone()

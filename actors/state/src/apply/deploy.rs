@@ -38,6 +38,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply,
             replaced: RevisionStatus::Superseded,
         },
     );
+    volume::mark_adopted(tx, name);
     let facts = [("deployment", name.to_string()), ("revision", revision.to_string())];
     tx.audit(AuditType::Apply, &facts);
     audit_privileged(tx, request, revision);
@@ -235,6 +236,7 @@ pub(super) fn delete(
         AuditType::Delete,
         &[("deployment", name.to_string()), ("volumes", volumes.to_string())],
     );
+    volume::mark_adopted(tx, name);
     release_volumes(tx, name);
     Ok(Reply::Done)
 }

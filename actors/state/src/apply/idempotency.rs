@@ -6,10 +6,8 @@
 use super::Tx;
 use crate::RequestRecord;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::{ErrorCode, Fault, Millis, RequestId};
+use jaco_model::{Fault, level};
 
-/// Retention of a result, in cluster time.
-const WINDOW: Millis = Millis::secs(600);
 /// Maximum number of stored results.
 const RECORDS_KEPT: usize = 65_536;
 
@@ -36,21 +34,26 @@ pub(super) fn lookup(tx: &mut Tx<'_>, envelope: &Envelope) -> DedupLookup {
     let Some(record) = tx.state.requests.get(&envelope.request_id) else {
         return DedupLookup::New { digest };
     };
-    if record.digest == digest {
-        return DedupLookup::Duplicate(record.result.clone());
-    }
-    let message = "this request id was used for another command; send a new one";
-    DedupLookup::Duplicate(Err(Fault::new(ErrorCode::RequestIdConflict, message)))
+    let is_retry = match (&record.receipt, &envelope.receipt) {
+        (Some(first), Some(again)) => first.digest == again.digest,
+        _ => record.digest == digest,
+    };
+    DedupLookup::Duplicate(if is_retry {
+        record.result.clone()
+    } else {
+        Err(RequestRecord::conflict())
+    })
 }
 
 pub(super) fn store_result(
     tx: &mut Tx<'_>,
-    id: RequestId,
+    envelope: &Envelope,
     digest: String,
     result: &Result<Reply, Fault>,
 ) {
-    let (index, at) = (tx.index, tx.now);
-    tx.state.put(RequestRecord { id, digest, result: result.clone(), index, at });
+    let (id, index, at) = (envelope.request_id, tx.index, tx.now);
+    let receipt = envelope.receipt.clone().filter(|_| tx.state.feature_level() >= level::RECEIPTS);
+    tx.state.put(RequestRecord { id, digest, receipt, result: result.clone(), index, at });
     while tx.state.requests.len() > RECORDS_KEPT && evict_oldest(tx) {}
 }
 
@@ -66,6 +69,7 @@ fn is_tracked(command: &Command) -> bool {
         | Command::RemoveNode { .. }
         | Command::ManageNode { .. }
         | Command::RemoveVolume { .. }
+        | Command::AdoptVolume { .. }
         | Command::ChangeSettings { .. }
         | Command::ChangeResource { .. }
         | Command::RaiseFeatureLevel { .. } => true,
@@ -88,7 +92,7 @@ fn is_tracked(command: &Command) -> bool {
 }
 
 fn expire(tx: &mut Tx<'_>) {
-    let kept_since = tx.now.0.saturating_sub(WINDOW.0);
+    let kept_since = tx.now.0.saturating_sub(RequestRecord::WINDOW.0);
     while tx.state.requests_by_age.get_min().is_some_and(|(at, _)| at.0 < kept_since) {
         if !evict_oldest(tx) {
             return;

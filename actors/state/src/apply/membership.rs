@@ -10,7 +10,7 @@
 
 use super::node::{invalid, unknown_node};
 use super::report::end_instance;
-use super::{Tx, address, restart, volume};
+use super::{Tx, address, lost_data, restart, volume};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::command::{JoinNode, Reply};
 use jaco_model::entity::{
@@ -315,6 +315,7 @@ pub(super) fn forget(tx: &mut Tx<'_>, id: &NodeId) -> Result<Reply, Fault> {
         end_instance(tx, instance, from);
     }
     volume::remove_node(tx, id);
+    lost_data::record_paths(tx, id);
     address::release_node(tx, id);
     add_tombstone(tx, &member, false);
     tx.state.take::<Node>(id);

@@ -21,6 +21,7 @@ mod idempotency;
 mod image;
 mod keyring;
 mod leftovers;
+mod lost_data;
 mod membership;
 mod node;
 mod node_maintenance;
@@ -63,7 +64,7 @@ pub fn apply(state: &mut State, index: u64, envelope: &Envelope) -> Applied {
         idempotency::DedupLookup::Duplicate(result) => result,
         idempotency::DedupLookup::New { digest } => {
             let result = run(&mut tx, &envelope.command);
-            idempotency::store_result(&mut tx, envelope.request_id, digest, &result);
+            idempotency::store_result(&mut tx, envelope, digest, &result);
             result
         }
     };
@@ -106,8 +107,9 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::RemoveNode { node, leaving } => membership::remove(tx, node, *leaving),
         Command::ManageNode { node, action } => node_maintenance::manage(tx, node, action),
         Command::RemoveVolume { name, node } => volume::remove(tx, name, node.as_ref()),
+        Command::AdoptVolume { name, from, to } => lost_data::adopt(tx, name, from, to),
         Command::ChangeSettings { set, remove } => cluster::change_settings(tx, set, remove),
-        Command::ChangeResource { change } => resource::change(tx, change).map(|()| Reply::Done),
+        Command::ChangeResource { change } => resource::change(tx, change),
         Command::ChangeKeyring { node, change } => keyring::change(tx, node, change),
         Command::JoinNode(join) => membership::join(tx, join),
         Command::RejoinNode { node, old_raft_id, raft_id } => {

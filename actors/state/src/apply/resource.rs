@@ -1,18 +1,19 @@
 //! Commands that create, rotate and remove secrets, configs and cluster networks.
 
 use super::node::invalid;
-use super::revisions::{RevisionContent, create_revision};
+use super::revisions::{RevisionContent, create_revision, hashes};
 use super::{Tx, image};
-use jaco_model::command::ResourceChange;
+use crate::State;
+use jaco_model::command::{Reply, ResourceChange};
 use jaco_model::entity::{
     AuditType, ClusterNetwork, Object, ObjectKey, RevisionRecord, RevisionStatus, Scope,
 };
-use jaco_model::spec::ObjectKind;
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, name};
-use std::collections::BTreeSet;
+use jaco_model::spec::{DeploymentSpec, ObjectKind};
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, level, name};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fault> {
+pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<Reply, Fault> {
     match change {
         ResourceChange::CreateObject { key, content, labels } => {
             check_new(key.kind.as_str(), &key.name, tx.state.objects.contains_key(key))?;
@@ -25,13 +26,16 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fau
                     "format",
                 ));
             }
-            let (key, content, labels) = (key.clone(), content.clone(), labels.clone());
-            write(
-                tx,
-                Object { key, version: 1, content, labels, created_at: tx.now, updated_at: tx.now },
-            );
+            create(tx, key, content, labels);
+            return stored(tx, key);
         }
-        ResourceChange::RotateObject { key, content, roll } => rotate(tx, key, content, *roll)?,
+        ResourceChange::RotateObject { key, content, roll, revoke } => {
+            rotate(tx, key, content, *roll)?;
+            if *revoke {
+                revoke_earlier(tx, key)?;
+            }
+            return stored(tx, key);
+        }
         ResourceChange::RemoveObject { key, force } => {
             tx.state.object(key)?;
             // Old revisions count as users too, because a rollback can restore them.
@@ -79,7 +83,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<(), Fau
         ResourceChange::StoreCredential(credential) => image::store_credential(tx, credential),
         ResourceChange::RemoveCredential(key) => image::remove_credential(tx, key),
     }
-    Ok(())
+    Ok(Reply::Done)
 }
 
 /// Removes the credentials, secrets and configs that are scoped to a deployment.
@@ -94,11 +98,38 @@ pub(super) fn purge(tx: &mut Tx<'_>, name: &DeploymentName) {
     }
 }
 
+fn create(
+    tx: &mut Tx<'_>,
+    key: &ObjectKey,
+    content: &ContentId,
+    labels: &BTreeMap<String, String>,
+) {
+    let object = Object {
+        key: key.clone(),
+        version: 1,
+        content: content.clone(),
+        labels: labels.clone(),
+        created_at: tx.now,
+        updated_at: tx.now,
+        earlier: BTreeMap::new(),
+    };
+    write(tx, object);
+}
+
+fn stored(tx: &Tx<'_>, key: &ObjectKey) -> Result<Reply, Fault> {
+    if tx.state.feature_level() < level::RECEIPTS {
+        return Ok(Reply::Done);
+    }
+    let object = tx.state.object(key)?;
+    Ok(Reply::Stored { object: Box::new(object.clone()), users: tx.state.object_users(object) })
+}
+
 fn rotate(tx: &mut Tx<'_>, key: &ObjectKey, content: &ContentId, roll: bool) -> Result<(), Fault> {
     let old = tx.state.object(key)?.clone();
     if old.content != *content {
         let (version, content) = (old.version + 1, content.clone());
-        write(tx, Object { version, content, updated_at: tx.now, ..old });
+        let earlier = mounted_versions(tx.state, &old);
+        write(tx, Object { version, content, updated_at: tx.now, earlier, ..old });
     }
     // Roll out even if the content is unchanged: an earlier rotation may have skipped the rollout.
     let users: Vec<_> = tx.state.current_users(key).filter(|_| roll).cloned().collect();
@@ -106,15 +137,50 @@ fn rotate(tx: &mut Tx<'_>, key: &ObjectKey, content: &ContentId, roll: bool) -> 
     Ok(())
 }
 
+/// Returns the numbers of the versions that retained revisions mount.
+fn mounted_versions(state: &State, object: &Object) -> BTreeMap<ContentId, u32> {
+    let records = state.revisions.values();
+    let records = records.filter(|_| state.feature_level() >= level::OBJECT_VERSIONS);
+    let mounted =
+        records.flat_map(|it| state.mounted_content(&it.spec.name, it.spec.files(), object));
+    mounted.map(|content| (content.clone(), object.version_of(content))).collect()
+}
+
+/// Puts the newest version into every retained revision. Instances keep the spec hash that they
+/// were placed with, so those with an earlier version are still replaced.
+fn revoke_earlier(tx: &mut Tx<'_>, key: &ObjectKey) -> Result<(), Fault> {
+    let object = tx.state.object(key)?.clone();
+    for record in tx.state.revisions.clone().values() {
+        if tx.state.uses(&record.spec, key) {
+            let spec = with_content(&record.spec, key, &object.content);
+            let hashes = hashes(tx.state, &spec, &record.images);
+            tx.mark_changed(&spec.name);
+            tx.state.put(RevisionRecord {
+                spec: Arc::new(spec),
+                hashes,
+                ..record.as_ref().clone()
+            });
+        }
+    }
+    let mut facts = facts(key);
+    facts.push(("revoked_before", object.version.to_string()));
+    tx.audit(write_event(key.kind), &facts);
+    tx.state.put(Object { earlier: BTreeMap::new(), ..object });
+    Ok(())
+}
+
 fn write(tx: &mut Tx<'_>, object: Object) {
     let mut facts = facts(&object.key);
     facts.push(("version", object.version.to_string()));
-    let event = match object.key.kind {
+    tx.audit(write_event(object.key.kind), &facts);
+    tx.state.put(object);
+}
+
+fn write_event(kind: ObjectKind) -> AuditType {
+    match kind {
         ObjectKind::Secret => AuditType::SecretWrite,
         ObjectKind::Config => AuditType::ConfigWrite,
-    };
-    tx.audit(event, &facts);
-    tx.state.put(object);
+    }
 }
 
 fn facts(key: &ObjectKey) -> Vec<(&'static str, String)> {
@@ -124,12 +190,7 @@ fn facts(key: &ObjectKey) -> Vec<(&'static str, String)> {
 
 /// Creates a revision that differs from `record` only in the content of one object.
 fn repin(tx: &mut Tx<'_>, record: &RevisionRecord, key: &ObjectKey, content: &ContentId) {
-    let mut spec = record.spec.as_ref().clone();
-    for file in spec.files_mut() {
-        if file.source.external().is_some_and(|it| it.kind == key.kind && it.name == key.name) {
-            file.content = content.clone();
-        }
-    }
+    let spec = with_content(&record.spec, key, content);
     if spec != *record.spec {
         let (documents, images) = (record.documents.clone(), record.images.clone());
         let replaced = RevisionStatus::Superseded;
@@ -145,6 +206,16 @@ fn repin(tx: &mut Tx<'_>, record: &RevisionRecord, key: &ObjectKey, content: &Co
             },
         );
     }
+}
+
+fn with_content(spec: &DeploymentSpec, key: &ObjectKey, content: &ContentId) -> DeploymentSpec {
+    let mut spec = spec.clone();
+    for file in spec.files_mut() {
+        if file.source.external().is_some_and(|it| it.kind == key.kind && it.name == key.name) {
+            file.content = content.clone();
+        }
+    }
+    spec
 }
 
 fn network_changed(tx: &mut Tx<'_>, event: AuditType, name: &str) {

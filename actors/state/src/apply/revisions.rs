@@ -8,7 +8,7 @@ use jaco_model::entity::{
 };
 use jaco_model::name::repository;
 use jaco_model::spec::{DeploymentSpec, ServiceMode};
-use jaco_model::{DeploymentName, Revision, ServiceName};
+use jaco_model::{DeploymentName, Revision, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -30,8 +30,8 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     let deployment = tx.state.deployments.get(&name).cloned();
     let current = tx.state.current(&name).cloned();
     let number = Revision(deployment.as_ref().map_or(1, |d| d.revision.0.saturating_add(1)));
-    let hash_key = tx.state.cluster.as_ref().map(|cluster| cluster.hash_key.clone());
-    let hashes = hashes(&hash_key.unwrap_or_default(), &content);
+    let hashes = hashes(tx.state, &content.spec, &content.images);
+    let keeps_user = tx.state.feature_level() >= level::REVISION_USERS;
     let record = RevisionRecord {
         number,
         summary: summary(current.as_deref(), &content, &hashes),
@@ -45,6 +45,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         hashes,
         applied_at: tx.now,
         identity: tx.identity.clone(),
+        os_user: tx.os_user.filter(|_| keeps_user).map(str::to_owned),
         status: RevisionStatus::Active,
         restored_from: content.restored_from,
         failure: None,
@@ -74,13 +75,16 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
 }
 
 /// Computes the spec hash of every service.
-fn hashes(key: &str, content: &RevisionContent) -> BTreeMap<ServiceName, String> {
-    let services = content.spec.services.iter();
-    let hash = |service, image| spec_hash(key, &content.spec, service, image);
+pub(super) fn hashes(
+    state: &State,
+    spec: &DeploymentSpec,
+    images: &BTreeMap<ServiceName, ImagePin>,
+) -> BTreeMap<ServiceName, String> {
+    let key = state.cluster.as_ref().map_or("", |cluster| &cluster.hash_key);
+    let services = spec.services.iter();
+    let hash = |service, image| spec_hash(key, spec, service, image);
     services
-        .filter_map(|(name, service)| {
-            Some((name.clone(), hash(service, content.images.get(name)?)))
-        })
+        .filter_map(|(name, service)| Some((name.clone(), hash(service, images.get(name)?))))
         .collect()
 }
 

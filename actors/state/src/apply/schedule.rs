@@ -17,6 +17,7 @@ use jaco_model::{
     DeploymentName, ErrorCode, Fault, Generation, InstanceId, NodeId, ReplicaId, Revision,
     ServiceName, WallMs, level, name,
 };
+use std::collections::BTreeMap;
 use std::iter::Peekable;
 
 /// Maximum number of active instances per slot: the old one and its replacement.
@@ -125,6 +126,7 @@ fn add_replica(
         restart_nonce: 0,
         waiting: None,
         past: Vec::new(),
+        data_paths: BTreeMap::new(),
     });
     tx.mark_changed(deployment);
     Ok(())
@@ -192,6 +194,7 @@ fn place(
     let mut replica = replica.as_ref().clone();
     replica.generation = generation;
     replica.waiting = None;
+    replica.data_paths.clear();
     tx.mark_changed(&replica.deployment);
     tx.state.put(replica);
     volume::assign_owner(tx, &instance);

@@ -1,7 +1,7 @@
 //! Named volumes: their nodes, the slots that own their data, and their removal.
 
-use super::Tx;
 use super::node::invalid;
+use super::{Tx, lost_data};
 use crate::{State, host_of};
 use jaco_model::command::{Reply, VolumeReport};
 use jaco_model::entity::{AuditType, Deployment, Desired, Instance, Slot, Volume};
@@ -26,6 +26,7 @@ pub(super) fn report_volume(
                 created_at: tx.now,
                 removing: false,
                 slot: mounting_slot(tx.state, node, report),
+                adopted: false,
             };
             created.slot = created.slot.take().or(super::written_file::writer(tx.state, &created));
             disown_others(tx, &created);
@@ -70,6 +71,18 @@ pub(super) fn adopt(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     }
 }
 
+/// Copies the adoption of a deployment's volumes to their records, which outlive the revisions.
+pub(super) fn mark_adopted(tx: &mut Tx<'_>, name: &DeploymentName) {
+    if tx.state.feature_level() < level::LOST_DATA {
+        return;
+    }
+    for volume in tx.state.volumes.clone().values().filter(|it| it.deployment == *name) {
+        if tx.state.is_adopted(volume) {
+            tx.state.put(Volume { adopted: true, ..volume.as_ref().clone() });
+        }
+    }
+}
+
 /// Records in the instance's revision that its service has anonymous volumes.
 pub(super) fn record_anonymous(tx: &mut Tx<'_>, instance: &Instance) {
     let record = tx.state.revision(&instance.deployment, instance.revision);
@@ -100,13 +113,14 @@ fn take_over(tx: &mut Tx<'_>, existing: Volume, report: &VolumeReport) -> Result
 }
 
 /// Marks the volumes for removal once a deployment deleted with `--volumes` has no instances left.
+/// Adopted volumes stay.
 pub(super) fn release_volumes(tx: &mut Tx<'_>, name: &DeploymentName) {
     let wanted = tx.state.deployments.get(name).is_some_and(|d| d.deleting == Some(true));
     if !wanted || has_instances(tx, name) {
         return;
     }
     let of_deployment = tx.state.volumes.values().filter(|volume| volume.deployment == *name);
-    let volumes: Vec<Arc<Volume>> = of_deployment.cloned().collect();
+    let volumes: Vec<Arc<Volume>> = of_deployment.filter(|it| !it.adopted).cloned().collect();
     for volume in volumes {
         discard(tx, &volume);
     }
@@ -120,9 +134,10 @@ fn has_instances(tx: &Tx<'_>, name: &DeploymentName) -> bool {
     })
 }
 
-/// Marks a volume for removal by its node, or drops the record if the node was removed.
+/// Marks a volume for removal by its node, or drops only the record if the volume was adopted or the
+/// node was removed.
 pub(super) fn discard(tx: &mut Tx<'_>, volume: &Volume) {
-    if tx.state.nodes.contains_key(&volume.node) {
+    if tx.state.nodes.contains_key(&volume.node) && !volume.adopted {
         tx.state.put(Volume { removing: true, ..volume.clone() });
     } else {
         tx.state.take::<Volume>(&(volume.name.clone(), volume.node.clone()));
@@ -204,8 +219,8 @@ pub(super) fn assign_all_owners(tx: &mut Tx<'_>) {
     }
 }
 
-/// Drops the volumes of a removed node, except those that a deployment still declares. Without
-/// their records, the service would silently start on an empty volume elsewhere.
+/// Drops the volumes of a removed node that it was about to delete. Without the records of the
+/// others, a service would silently start on an empty volume elsewhere.
 pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     let is_named = |volume: &Volume| {
         let record = tx.state.current(&volume.deployment);
@@ -213,15 +228,21 @@ pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
             it.spec.volumes.contains_key(&volume.key) || crate::query::mounts_file(&it.spec, volume)
         })
     };
-    let keeps = tx.state.feature_level() >= level::INDEX_REUSE;
+    let level = tx.state.feature_level();
+    let is_kept = |volume: &Volume| {
+        level >= level::LOST_DATA || level >= level::INDEX_REUSE && is_named(volume)
+    };
     let gone = tx.state.volumes.values().filter(|volume| volume.node == *node);
-    let gone = gone.filter(|volume| volume.removing || !keeps || !is_named(volume));
+    let gone = gone.filter(|volume| volume.removing || !is_kept(volume));
     let gone: Vec<Arc<Volume>> = gone.cloned().collect();
     forget(tx, &gone);
 }
 
-/// Drops a purged deployment's volumes on removed nodes.
+/// Drops a purged deployment's volumes on removed nodes, below feature level 6.
 pub(super) fn forget_lost(tx: &mut Tx<'_>, name: &DeploymentName) {
+    if tx.state.feature_level() >= level::LOST_DATA {
+        return;
+    }
     let is_lost = |volume: &&Arc<Volume>| {
         volume.deployment == *name && !tx.state.nodes.contains_key(&volume.node)
     };
@@ -239,7 +260,8 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     let existing = tx.state.volumes_named(name);
     let existing = existing.filter(|volume| node.is_none_or(|node| volume.node == *node));
     let existing: Vec<Arc<Volume>> = existing.cloned().collect();
-    if existing.is_empty() {
+    let is_path = node.is_some_and(|node| lost_data::forget_path(tx, name, node));
+    if existing.is_empty() && !is_path {
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no volume \"{name}\""));
         return Err(fault.with("kind", "volume").with("name", name));
     }

@@ -15,6 +15,7 @@ mod finished;
 mod goal;
 mod instances;
 mod lease;
+mod lost_data;
 mod preference;
 mod quorum;
 mod reachability;
@@ -45,6 +46,7 @@ pub use deployment_status::{
 pub use eligible::{eligible_nodes, misplaced_replicas, wanted_count};
 pub use goal::Goal;
 pub use instances::{host_of, is_up_to_date, shown_instance, shown_state, target_hash};
+pub use lost_data::LostData;
 pub use preference::Preference;
 pub use reachability::{ReachProbe, reach_proof};
 pub use route::{DeploymentRoute, domain_owner, route_of_path, routed_specs, routes_of_host};

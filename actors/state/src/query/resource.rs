@@ -1,8 +1,10 @@
 //! Queries for secrets, configs, cluster networks, images and content, and for their users.
 
 use crate::State;
-use jaco_model::entity::{Keyring, Object, ObjectKey, RevisionRecord, Scope, StoredImage};
-use jaco_model::spec::{DeploymentSpec, NetworkSpec, ObjectRef};
+use jaco_model::entity::{
+    Instance, Keyring, Object, ObjectKey, ObjectUser, RevisionRecord, Scope, StoredImage,
+};
+use jaco_model::spec::{DeploymentSpec, FileMount, NetworkSpec, ObjectRef};
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, WallMs, image};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,6 +54,63 @@ impl State {
     ) -> impl Iterator<Item = &'a Arc<RevisionRecord>> {
         let alive = self.deployments.values().filter(|it| it.deleting.is_none());
         alive.filter_map(|it| self.current(&it.name)).filter(|record| self.uses(&record.spec, key))
+    }
+
+    /// Returns the content that those of a deployment's `files` have which mount an object.
+    pub(crate) fn mounted_content<'a>(
+        &self,
+        deployment: &DeploymentName,
+        files: impl Iterator<Item = &'a FileMount>,
+        object: &Object,
+    ) -> Vec<&'a ContentId> {
+        let is_mount = |file: &&FileMount| {
+            let found = file.source.external().and_then(|it| self.resolve_object(deployment, it));
+            found.is_some_and(|found| found.key == object.key)
+        };
+        files.filter(is_mount).map(|file| &file.content).collect()
+    }
+
+    /// Returns the deployments that mount an object, with the versions that they use.
+    pub fn object_users(&self, object: &Object) -> Vec<ObjectUser> {
+        let user = |current: &Arc<RevisionRecord>| {
+            let deployment = &current.spec.name;
+            let wanted = self.mounted_content(deployment, current.spec.files(), object);
+            let mut versions: BTreeSet<_> = wanted.iter().map(|it| object.version_of(it)).collect();
+            for service in self.services_with_replicas(deployment) {
+                for instance in self.instances_of_service(&(deployment.clone(), service)) {
+                    versions.extend(self.running_versions(instance, object));
+                }
+            }
+            ObjectUser { deployment: deployment.clone(), revision: current.number, versions }
+        };
+        self.current_users(&object.key).map(user).collect()
+    }
+
+    fn running_versions(&self, instance: &Instance, object: &Object) -> Vec<u32> {
+        let record = self.revision(&instance.deployment, instance.revision);
+        // A revocation changes the revision of an instance, but not its container.
+        let is_revoked =
+            record.and_then(|it| it.hashes.get(&instance.service)) != Some(&instance.spec_hash);
+        let files = self.spec_of(instance).into_iter().flat_map(|it| &it.container.files);
+        let mounted = self.mounted_content(&instance.deployment, files, object).into_iter();
+        mounted
+            .map(|it| if is_revoked { Object::UNKNOWN_VERSION } else { object.version_of(it) })
+            .collect()
+    }
+
+    /// Describes each external secret and config that a revision mounts in an earlier version, such
+    /// as `secret token in version 1 instead of 2`.
+    pub fn earlier_versions(&self, record: &RevisionRecord) -> BTreeSet<String> {
+        let describe = |file: &FileMount| {
+            let object = self.resolve_object(&record.spec.name, file.source.external()?)?;
+            let (source, newest) = (&file.source, object.version);
+            match object.version_of(&file.content) {
+                Object::UNKNOWN_VERSION => Some(format!("{source} in a version before {newest}")),
+                version if version == newest => None,
+                version => Some(format!("{source} in version {version} instead of {newest}")),
+            }
+        };
+        record.spec.files().filter_map(describe).collect()
     }
 
     /// Returns all content that the state refers to. Other content can be garbage-collected.

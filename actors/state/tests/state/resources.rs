@@ -1,11 +1,14 @@
 //! Tests of secrets and images, and of the revisions that pin them.
 
+use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness};
 use jaco_model::WallMs;
-use jaco_model::command::{Command, KeyringChange, ResourceChange};
+use jaco_model::command::{Command, KeyringChange, ResourceChange, Rollback};
 use jaco_model::entity::{ClusterNetwork, Credential, CredentialKey, ObjectKey, StoredImage};
 use jaco_model::spec::{FileMount, FileSource, ObjectKind, ObjectRef};
-use jaco_model::{DeploymentName, ErrorCode};
+use jaco_model::{DeploymentName, ErrorCode, Revision, level};
+use jaco_state::State;
+use std::collections::BTreeSet;
 
 fn key(deployment: Option<&str>) -> ObjectKey {
     ObjectKey {
@@ -90,7 +93,12 @@ fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
     for (roll, expected) in [(false, "create"), (true, "change web"), (true, "change web")] {
         change(
             &mut harness,
-            ResourceChange::RotateObject { key: key(None), content: "new".into(), roll },
+            ResourceChange::RotateObject {
+                key: key(None),
+                content: "new".into(),
+                roll,
+                revoke: false,
+            },
         )
         .unwrap();
         assert_eq!(summaries(&harness), [expected, "create"]);
@@ -112,6 +120,42 @@ fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
             .map(|it| it.as_str())
             .eq(["archive", "new", "old", "own", "password"])
     );
+}
+
+#[test]
+fn a_rollback_restores_an_earlier_version_unless_it_was_revoked() {
+    let mut harness = with_one_of_each();
+    raise_level(&mut harness, level::OBJECT_VERSIONS);
+    let mut rotate_and_roll_back = |content: &str, revoke| {
+        let (key, content) = (key(None), content.into());
+        change(&mut harness, ResourceChange::RotateObject { key, content, roll: true, revoke })
+            .unwrap();
+        let (deployment, to) = (DeploymentName::from("shop"), Some(Revision(1)));
+        harness
+            .run(Command::Rollback(Rollback {
+                deployment,
+                to,
+                cause: None,
+                discard_writes: false,
+                expected_revision: None,
+            }))
+            .unwrap();
+        harness.state.clone()
+    };
+    let seen = |state: &State| {
+        let users = state.object_users(state.object(&key(None)).unwrap());
+        let earlier = state.earlier_versions(state.current(&"shop".into()).unwrap());
+        (Vec::from_iter(users[0].versions.clone()), Vec::from_iter(earlier))
+    };
+    let state = rotate_and_roll_back("new", false);
+    assert_eq!(seen(&state), (vec![1], vec!["secret token in version 1 instead of 2".to_owned()]));
+
+    let state = rotate_and_roll_back("newest", true);
+    assert_eq!(seen(&state), (vec![3], Vec::new()));
+    let live = state.live_content().into_iter().map(|it| it.as_str());
+    assert_eq!(Vec::from_iter(live), ["archive", "newest", "own", "password"]);
+    let shop = state.revisions.values().filter(|it| it.spec.name.as_str() == "shop");
+    assert_eq!(BTreeSet::from_iter(shop.map(|it| &it.hashes)).len(), 1);
 }
 
 fn store_image(harness: &mut Harness, digest: &str) {

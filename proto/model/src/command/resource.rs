@@ -19,6 +19,9 @@ pub enum ResourceChange {
         content: ContentId,
         /// Create a revision with the new value for each deployment that uses the object.
         roll: bool,
+        /// Put the new value into all retained revisions too. Requires feature level 6.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        revoke: bool,
     },
     /// Removes a secret or config.
     RemoveObject {
@@ -40,6 +43,12 @@ pub enum ResourceChange {
     StoreCredential(Credential),
     /// Removes a credential if it exists.
     RemoveCredential(CredentialKey),
+}
+
+impl From<ResourceChange> for super::Command {
+    fn from(change: ResourceChange) -> super::Command {
+        super::Command::ChangeResource { change }
+    }
 }
 
 /// A node's change to the keyring.

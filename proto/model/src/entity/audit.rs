@@ -99,6 +99,7 @@ audit_types! {
     SecretRemove "secret_remove",
     SecretWrite "secret_write",
     TokenIssue "token_issue",
+    VolumeAdopt "volume_adopt",
     VolumeRemove "volume_remove",
 
     // Reserved: filters accept these types, but no command writes them.

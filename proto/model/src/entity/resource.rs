@@ -1,9 +1,9 @@
 //! Secrets, configs and networks that are created by a command rather than a manifest.
 
 use crate::spec::ObjectKind;
-use crate::{ContentId, DeploymentName, WallMs};
+use crate::{ContentId, DeploymentName, Revision, WallMs};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The full name of a secret or config.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -29,6 +29,32 @@ pub struct Object {
     pub created_at: WallMs,
     /// The time of this version.
     pub updated_at: WallMs,
+    /// The numbers of the earlier versions that revisions mounted at the last rotation.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub earlier: BTreeMap<ContentId, u32>,
+}
+
+impl Object {
+    /// Stands for an earlier version whose number is not recorded.
+    pub const UNKNOWN_VERSION: u32 = 0;
+
+    /// Returns the number of the version with this content.
+    pub fn version_of(&self, content: &ContentId) -> u32 {
+        match *content == self.content {
+            true => self.version,
+            false => self.earlier.get(content).copied().unwrap_or(Object::UNKNOWN_VERSION),
+        }
+    }
+}
+
+/// A deployment whose current revision mounts a secret or config.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectUser {
+    pub deployment: DeploymentName,
+    /// The current revision.
+    pub revision: Revision,
+    /// The versions in that revision and in the deployment's instances.
+    pub versions: BTreeSet<u32>,
 }
 
 /// A cluster-owned network from `jaco network create`. A network that manifests merely refer to

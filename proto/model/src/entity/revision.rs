@@ -72,6 +72,9 @@ pub struct RevisionRecord {
     pub applied_at: WallMs,
     /// The identity that applied the revision.
     pub identity: Identity,
+    /// The local user behind that identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub os_user: Option<String>,
     pub status: RevisionStatus,
     /// For a rollback, the revision whose content was restored.
     pub restored_from: Option<Revision>,
@@ -154,6 +157,9 @@ pub struct Volume {
     /// `None` for volumes created at feature level 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot: Option<Slot>,
+    /// The volume was created outside JACO, which therefore never deletes its data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopted: bool,
 }
 
 impl Volume {

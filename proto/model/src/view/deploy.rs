@@ -262,6 +262,9 @@ pub struct DeletedView {
     pub deleted: bool,
     /// Volumes that are removed with the deployment.
     pub volumes_removed: Vec<String>,
+    /// Adopted volumes, which stay although the removal of volumes was requested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes_kept: Vec<super::VolumeView>,
 }
 
 /// One line of `history`.
@@ -272,6 +275,9 @@ pub struct RevisionView {
     pub applied_at: String,
     /// The identity that applied the revision.
     pub identity: String,
+    /// The local user behind that identity, as in the audit log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub os_user: Option<String>,
     /// `active`, `superseded`, `failed` or `rolled_back`.
     #[serde(default)]
     pub state: String,
@@ -290,6 +296,9 @@ pub struct RevisionView {
     pub images: BTreeMap<String, String>,
     /// A short description of the changes.
     pub summary: String,
+    /// Describes each external secret and config that the revision mounts in an earlier version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_versions: Vec<String>,
 }
 
 /// Response to `plan`.

@@ -141,6 +141,9 @@ pub struct ClusterView {
     pub leader: Option<String>,
     /// The last applied log index.
     pub raft_index: u64,
+    /// The reason why this node cannot open the content store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_error: Option<crate::Fault>,
     /// Nodes by hostname.
     pub nodes: Vec<NodeView>,
     /// A UUID.

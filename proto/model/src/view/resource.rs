@@ -118,6 +118,9 @@ pub struct ObjectRequest {
     /// On rotation, deployments keep the old value until their next apply.
     #[serde(default)]
     pub no_roll: bool,
+    /// On rotation, every retained revision gets the new value, so no rollback restores an old one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub revoke: bool,
 }
 
 /// A secret or config, without its value.
@@ -139,6 +142,27 @@ pub struct ObjectView {
     pub used_by: Vec<String>,
     /// The current revision of each deployment in `used_by`.
     pub revisions: BTreeMap<String, u64>,
+    /// The versions that each deployment in `used_by` mounts; 0 is an earlier one of unknown number.
+    #[serde(default)]
+    pub versions_in_use: BTreeMap<String, Vec<u32>>,
+}
+
+/// Body of `POST /v1/cluster/keys/reset`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ResetKeysRequest {
+    /// Only list what would be lost.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// Response to `cluster reset-keys`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResetKeysView {
+    /// False for a dry run.
+    pub reset: bool,
+    /// The content that is given up, such as `secret token` and `./site of shop`.
+    pub lost: Vec<String>,
 }
 
 /// A cluster-owned network.

@@ -322,6 +322,23 @@ pub struct VolumeView {
     pub driver: String,
     /// Replicas that mount it.
     pub in_use_by: Vec<String>,
+    /// The volume was created outside JACO, which therefore never deletes its data.
+    #[serde(default)]
+    pub adopted: bool,
+    /// The node was removed from the cluster.
+    #[serde(default)]
+    pub lost: bool,
+}
+
+/// Body of `POST /v1/volumes/{name}/adopt`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AdoptVolumeRequest {
+    /// The node that has the data now.
+    pub node: String,
+    /// The removed node that had it, if several had a volume of this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
 }
 
 /// Response to `volume rm`.
@@ -331,6 +348,9 @@ pub struct RemovedVolumeView {
     pub name: String,
     /// The node that held it.
     pub host: String,
+    /// Only the record was removed, because the volume was adopted or its node was removed.
+    #[serde(default)]
+    pub data_kept: bool,
 }
 
 /// One line of `get networks`.

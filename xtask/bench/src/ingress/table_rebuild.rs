@@ -94,6 +94,7 @@ fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
         hashes: BTreeMap::new(),
         applied_at: WallMs(0),
         identity: Identity::new("local"),
+        os_user: None,
         status: RevisionStatus::Active,
         restored_from: None,
         failure: None,

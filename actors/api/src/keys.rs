@@ -1,0 +1,61 @@
+//! `POST /v1/cluster/keys/reset`: gives up the content that no member can decrypt any more.
+
+use crate::context::Api;
+use crate::request::{RequestContext, parse_body};
+use crate::response::ApiResult;
+use actix_web::HttpResponse;
+use actix_web::web::{Bytes, Data};
+use jaco_model::WallMs;
+use jaco_model::command::ResourceChange;
+use jaco_model::view::{ResetKeysRequest, ResetKeysView};
+use jaco_state::State;
+use std::collections::BTreeSet;
+
+/// `POST /v1/cluster/keys/reset`
+pub(crate) async fn reset(
+    api: Data<Api>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
+    let params: ResetKeysRequest = parse_body(&bytes)?;
+    let (state, store) = (api.read(true).await?, api.backend.content()?);
+    let view =
+        ResetKeysView { reset: !params.dry_run, lost: Vec::from_iter(stored_content(&state)) };
+    if params.dry_run {
+        store.check_keys_lost().await?;
+        return Ok(HttpResponse::Ok().json(view));
+    }
+    let request = request.with_body(&params);
+    let prepare = async {
+        store.reset_keys().await?;
+        // Revisions keep naming their files and images, which the next apply stores again.
+        let objects = state.objects.keys().cloned();
+        let objects = objects.map(|key| ResourceChange::RemoveObject { key, force: true });
+        let credentials = state.credentials.keys().cloned().map(ResourceChange::RemoveCredential);
+        for change in objects.chain(credentials) {
+            api.propose_extra(&request, change.into()).await?;
+        }
+        let images = state.unused_images(WallMs(u64::MAX), true);
+        Ok((ResourceChange::RemoveImages(images).into(), view))
+    };
+    let (_, view) = api.write(&request, prepare).await?;
+    Ok(HttpResponse::Ok().json(view))
+}
+
+/// Names everything that the state refers to in the content store.
+fn stored_content(state: &State) -> BTreeSet<String> {
+    let of = |deployment: Option<_>| deployment.map(|it| format!(" of {it}")).unwrap_or_default();
+    let objects = state.objects.keys();
+    let objects =
+        objects.map(|it| format!("{} {}{}", it.kind, it.name, of(it.deployment.as_ref())));
+    let credentials = state.credentials.keys();
+    let credentials =
+        credentials.map(|it| format!("login for {}{}", it.registry, of(it.deployment.as_ref())));
+    let images = state.images.values();
+    let images = images.map(|it| format!("image {}", it.references.first().unwrap_or(&it.digest)));
+    let files = state.revisions.values().flat_map(|record| {
+        let own = record.spec.files().filter(|file| file.source.external().is_none());
+        own.map(|file| format!("{} of {}", file.source, record.spec.name))
+    });
+    objects.chain(credentials).chain(images).chain(files).collect()
+}

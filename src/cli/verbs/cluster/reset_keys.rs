@@ -1,0 +1,45 @@
+//! `jaco cluster reset-keys`: gives up the content that no node can decrypt.
+
+use crate::cli::client::{Call, Client};
+use crate::cli::output::{eprint_line, show};
+use crate::cli::prompt::confirm_removal;
+use crate::cli::{Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_model::view::{ResetKeysRequest, ResetKeysView};
+
+/// give up all stored secrets, configs, files and images after every seal key was lost
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "reset-keys")]
+pub(super) struct ResetKeys {
+    /// only list what would be lost
+    #[argh(switch)]
+    dry_run: bool,
+}
+
+pub(super) fn run(globals: &Globals, verb: &ResetKeys) -> Outcome {
+    let client = Client::new(globals)?;
+    let send = |dry_run| {
+        let call = Call::post("/v1/cluster/keys/reset", &ResetKeysRequest { dry_run });
+        client.call::<ResetKeysView>(&call)
+    };
+    if verb.dry_run {
+        let view = send(true)?;
+        show(globals, &view, || list("Would give up", &view));
+        return Ok(0);
+    }
+    if !globals.yes {
+        eprint_line(list("Would give up", &send(true)?).trim_end());
+    }
+    confirm_removal(globals, "cluster reset-keys", "this content for good")?;
+    let view = send(false)?;
+    let next = "Create the secrets, configs and logins again, then apply each deployment.\n";
+    show(globals, &view, || list("Made new keys and gave up", &view) + next);
+    Ok(0)
+}
+
+fn list(headline: &str, view: &ResetKeysView) -> String {
+    if view.lost.is_empty() {
+        return format!("{headline} nothing: the store is empty\n");
+    }
+    view.lost.iter().fold(format!("{headline}:\n"), |text, it| format!("{text}- {it}\n"))
+}

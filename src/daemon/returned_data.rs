@@ -1,0 +1,80 @@
+//! Takes back the volumes and host paths that this host had before it was removed from the cluster.
+
+use crate::daemon::api_backend::{Request, send_request};
+use crate::daemon::hub::StatusChannels;
+use crate::daemon::inventory;
+use crate::daemon::membership::system_envelope;
+use jaco_api::InventoryRequest;
+use jaco_model::command::{Command, VolumeReport};
+use jaco_model::{Fault, NodeId, level};
+use jaco_runtime::DriverHandle;
+use jaco_state::{LostData, State};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// The search is repeated, because the engine may start late and the user may restore the data.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+/// Runs for the life of the daemon.
+pub(crate) async fn run(
+    channels: StatusChannels,
+    requests: mpsc::Sender<Request>,
+    engine: Arc<OnceLock<DriverHandle>>,
+) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let (state, Some(me)) = (channels.state.borrow().clone(), channels.me()) else { continue };
+        if let Err(fault) = take_back(&state, &me, &requests, &engine).await {
+            tracing::debug!(%fault, "cannot take back this host's data yet");
+        }
+    }
+}
+
+async fn take_back(
+    state: &State,
+    me: &NodeId,
+    requests: &mpsc::Sender<Request>,
+    engine: &OnceLock<DriverHandle>,
+) -> Result<(), Fault> {
+    let is_mine = |old: &NodeId| state.returned_node(old).is_some_and(|node| node.id == *me);
+    if !state.tombstones.values().any(|it| is_mine(&it.node)) {
+        return Ok(());
+    }
+    // The removal has moved the written copies of project files to `changed-files`.
+    let is_file = |lost: &LostData| state.volumes_named(&lost.name).any(|it| it.is_written_file());
+    let mut lost = state.lost_data();
+    lost.retain(|it| is_mine(&it.node) && !is_file(it));
+    let mut request = InventoryRequest::default();
+    for it in &lost {
+        if it.is_path() { &mut request.paths } else { &mut request.volumes }
+            .insert(it.name.clone());
+    }
+    let mut found = inventory::local(engine.get().and_then(DriverHandle::engine), request).await?;
+    // Setting up a new host may leave empty directories in the same places.
+    if found.volumes.is_empty() && !found.paths.keys().any(|path| found.has_content(path)) {
+        found.paths.clear();
+    }
+    let is_here = |it: &&LostData| {
+        found.volumes.contains_key(&it.name) || found.paths.get(&it.name) == Some(&true)
+    };
+    for command in lost.iter().filter(is_here).filter_map(|it| claim(state, me, it)) {
+        let envelope = Box::new(system_envelope(command)?);
+        send_request(requests, |reply_tx| Request::Propose(envelope, reply_tx)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the command that records the data as this node's, unless that is done.
+fn claim(state: &State, me: &NodeId, lost: &LostData) -> Option<Command> {
+    let (name, from) = (lost.name.clone(), lost.node.clone());
+    let own = state.volumes.get(&(name.clone(), me.clone()));
+    if state.feature_level() >= level::LOST_DATA {
+        let is_wanted = own.is_none_or(|own| !own.removing);
+        return is_wanted.then(|| Command::AdoptVolume { name, from, to: me.clone() });
+    }
+    let old = state.volumes.get(&(name.clone(), from)).filter(|_| own.is_none())?;
+    let (deployment, key, driver) = (old.deployment.clone(), old.key.clone(), old.driver.clone());
+    let volumes = vec![VolumeReport { name, deployment, key, driver, present: true }];
+    Some(Command::Report { node: me.clone(), instances: Vec::new(), volumes })
+}

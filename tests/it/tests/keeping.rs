@@ -1,0 +1,177 @@
+//! Data outlives the loss of a seal key, the deletion of a deployment and the removal of its host.
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::{Cluster, Node, Run, Stack, probe, with_cluster};
+use jaco_lab::until;
+use serde_json::{Value, json};
+use std::fs;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+#[test]
+fn data_is_given_up_only_on_request() -> Result<()> {
+    with_cluster("keeping", 2, 1, |c| {
+        a_lost_seal_key(c.node_mut(0))?;
+        a_rotated_secret(c.node(0))?;
+        adopted_volumes(c.node(0))?;
+        c.join(1, 0)?;
+        a_host_that_returns(c)
+    })
+}
+
+fn store(node: &Node, verb: &[&str], value: &str) -> Result<()> {
+    Run::of(node.command(verb).args(["--from-env", "VALUE"]).env("VALUE", value))?
+        .exits(0)
+        .map(drop)
+}
+
+fn a_lost_seal_key(node: &mut Node) -> Result<()> {
+    store(node, &["config", "create", "motd"], "hello")?;
+    let path = node.daemon_dir().join("keys/seal.key");
+    let away = path.with_extension("away");
+    let start_without_key = |node: &mut Node| {
+        node.daemon().kill()?;
+        fs::rename(&path, &away)?;
+        node.daemon().start_again()?;
+        node.wait_until_ready()
+    };
+    start_without_key(node)?;
+    let error = node.fails(1, &["config", "cat", "motd"])?;
+    ensure!(error.to_string().contains("keys/seal.key is missing"), "{error}");
+    ensure!(node.jaco(&["doctor"])?.exits(1)?.stdout.contains("seal.key"));
+    fs::rename(&away, &path)?;
+    ensure!(node.jaco(&["config", "cat", "motd"])?.exits(0)?.stdout == "hello");
+    ensure!(node.fails(1, &["cluster", "reset-keys", "--yes"])?["code"] == "in_use");
+
+    start_without_key(node)?;
+    ensure!(node.jaco(&["cluster", "reset-keys"])?.exits(2)?.stderr.contains("config motd"));
+    ensure!(node.ok(&["cluster", "reset-keys", "--yes"])?["lost"] == json!(["config motd"]));
+    store(node, &["config", "create", "motd"], "again")
+}
+
+fn a_rotated_secret(node: &Node) -> Result<()> {
+    store(node, &["secret", "create", "token"], "one")?;
+    let compose = json!({
+        "services": { "web": probe(json!({ "secrets": ["token"], "configs": ["pgpass"] })) },
+        "secrets": { "token": { "external": true } },
+        "configs": { "pgpass": { "content": "db:5432:*:app:hush" } },
+    });
+    let stack = Stack::new("web", compose)?;
+    node.ok(&["apply", &stack.path()])?;
+    ensure!(!node.ok(&["get", "deployment", "web"])?.to_string().contains("hush"));
+    let comes_to_use = |version: u32| {
+        until("one version in use", TIMEOUT, || {
+            let listed = node.ok(&["secret", "ls"])?;
+            Ok((listed[0]["versions_in_use"]["web"] == json!([version])).then_some(()))
+        })
+    };
+
+    store(node, &["secret", "rotate", "token"], "two")?;
+    let run = node.jaco(&["rollback", "web"])?.exits(0)?;
+    ensure!(run.stderr.contains("secret token in version 1 instead of 2"), "{run:?}");
+    comes_to_use(1)?;
+    store(node, &["secret", "rotate", "token", "--revoke"], "three")?;
+    ensure!(node.ok(&["rollback", "web", "--to", "1"])?["warnings"] == json!([]));
+    comes_to_use(3)?;
+
+    let user = node.ok(&["audit", "--type", "apply"])?[0]["payload"]["os_user"].clone();
+    let history = node.ok(&["history", "web"])?;
+    ensure!(user.is_string() && history[0]["os_user"] == user, "{history}");
+    node.ok(&["delete", "web"]).map(drop)
+}
+
+fn adopted_volumes(node: &Node) -> Result<()> {
+    node.host().run_docker(&["volume", "create", "prod_db"])?;
+    let db = probe(json!({ "volumes": ["db:/db", "cache:/cache"] }));
+    let stack = Stack::new(
+        "shop",
+        json!({ "services": { "db": db }, "volumes": { "db": {}, "cache": {} } }),
+    )?;
+    let error = node.fails(1, &["apply", &stack.path(), "--adopt-volumes"])?;
+    ensure!(error.to_string().contains("prod_db on node-1"), "{error}");
+    for _ in 0..2 {
+        node.ok(&["apply", &stack.path(), "--name", "prod", "--adopt-volumes"])?;
+    }
+    let run = node.jaco(&["delete", "prod", "--volumes", "--yes"])?.exits(0)?;
+    ensure!(run.stdout.contains("Kept adopted volume prod_db on node-1"), "{run:?}");
+    until("only the adopted volume", TIMEOUT, || {
+        Ok((names(&node.ok(&["volume", "ls"])?, |_| true) == ["prod_db"]).then_some(()))
+    })?;
+    ensure!(node.ok(&["volume", "rm", "prod_db", "--yes"])?["data_kept"] == true);
+    node.host().run_docker(&["volume", "inspect", "prod_db"])
+}
+
+fn a_host_that_returns(c: &mut Cluster) -> Result<()> {
+    c.node(1).host().run_docker(&["volume", "create", "home_old"])?;
+    let uploads = c.node(1).host().path("/srv/uploads");
+    fs::create_dir_all(&uploads)?;
+    fs::write(uploads.join("file"), "upload")?;
+    let mounts = |volumes: Value| probe(json!({ "volumes": volumes }));
+    let mut each = mounts(json!(["each:/data"]));
+    each["deploy"]["replicas"] = json!(2);
+    let services = json!({
+        "named": mounts(json!(["named:/data", "/anonymous"])),
+        "adopted": mounts(json!(["old:/data"])),
+        "each": each,
+        "path": mounts(json!(["/srv/uploads:/data"])),
+        "moved": mounts(json!(["moved:/data"])),
+        "wiped": mounts(json!(["wiped:/data"])),
+    });
+    let volumes = json!({
+        "named": {}, "old": {}, "moved": {}, "wiped": {},
+        "each": { "x-jaco": { "per_replica": true } },
+    });
+    let stack = Stack::new("home", json!({ "services": services, "volumes": volumes }))?;
+    c.node(0).ok(&["node", "cordon", "node-1"])?;
+    c.node(0).ok(&["apply", &stack.path(), "--adopt-volumes"])?;
+    c.node(0).ok(&["node", "uncordon", "node-1"])?;
+    let before = anonymous_volume(c.node(1))?;
+
+    c.node(0).ok(&["node", "remove", "node-2", "--force", "--yes"])?;
+    c.node_mut(1).restart_after_removal()?;
+    let row =
+        c.node(0).replica_until("home-path-0", TIMEOUT, |row| row["code"] == "volume_waiting")?;
+    ensure!(row.to_string().contains("jaco volume adopt /srv/uploads"), "{row}");
+    c.node(1).host().run_docker(&["volume", "rm", "jaco_home_moved", "jaco_home_wiped"])?;
+    c.join(1, 0)?;
+    for (service, nodes) in
+        [("named", &[1][..]), ("adopted", &[1]), ("each", &[1, 1]), ("path", &[1])]
+    {
+        until(service, TIMEOUT, || Ok((c.nodes_running("home", service)? == nodes).then_some(())))?;
+    }
+    ensure!(anonymous_volume(c.node(1))? == before, "the anonymous volume was made anew");
+    let lost = c.node(0).ok(&["volume", "ls"])?;
+    ensure!(
+        names(&lost, |it| it["lost"] == true) == ["jaco_home_moved", "jaco_home_wiped"],
+        "{lost}"
+    );
+    ensure!(c.containers("home")?.len() == 5, "a replica has started without its data");
+
+    let adopt = ["volume", "adopt", "jaco_home_moved", "--node", "node-1"];
+    ensure!(c.node(1).fails(1, &adopt)?["code"] == "not_found");
+    c.node(0).host().run_docker(&["volume", "create", "jaco_home_moved"])?;
+    c.node(1).ok(&adopt)?;
+    let applied = c.node(0).ok(&["apply", &stack.path(), "--new-volumes"])?;
+    ensure!(
+        applied["warnings"].to_string().contains("jaco_home_wiped of the removed"),
+        "{applied}"
+    );
+    ensure!(c.nodes_running("home", "moved")? == [0] && c.containers("home")?.len() == 7);
+    Ok(())
+}
+
+/// Returns the engine's description of the anonymous volume, which includes the time of creation.
+fn anonymous_volume(node: &Node) -> Result<Value> {
+    let listed = node.engine().get("/volumes")?;
+    let mut volumes = listed["Volumes"].as_array().into_iter().flatten();
+    volumes
+        .find(|it| it["Labels"]["jaco.service"] == "named")
+        .cloned()
+        .context("no anonymous volume")
+}
+
+fn names(volumes: &Value, is_wanted: impl Fn(&Value) -> bool) -> Vec<&str> {
+    let volumes = volumes.as_array().into_iter().flatten();
+    volumes.filter(|it| is_wanted(it)).filter_map(|it| it["name"].as_str()).collect()
+}
