@@ -8,6 +8,7 @@
 mod availability;
 mod cluster;
 mod container;
+mod database;
 pub mod dns_watch;
 pub mod flows;
 pub mod http;
@@ -35,6 +36,7 @@ pub use cluster::{
     Cluster, jaco_binary, voters_of, with_cluster, with_cluster_of, with_engines, with_node,
 };
 pub use container::Container;
+pub use database::Inserts;
 pub use image_files::with_libraries;
 pub use json_checks::{has_keys, list, only};
 pub use kill_cluster::{ClusterKillReport, run_cluster_kills};

@@ -1,0 +1,78 @@
+//! A real PostgreSQL under inserts keeps every acknowledged row, and never runs twice.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use jaco_it::{Cluster, Inserts, Run, Stack, import_stock_images, with_cluster};
+use jaco_lab::Program;
+use serde_json::{Value, json};
+
+/// The node on which docker compose creates the data.
+const HOME: usize = 1;
+
+/// On SIGTERM the server goes on serving open sessions until it is killed. On SIGINT it ends them
+/// and exits with 0, which `on-failure` must not take for the end of its work.
+fn project(service: &str, stop_signal: &str) -> Value {
+    let server = json!({
+        "image": "postgres:15",
+        "pull_policy": "never",
+        "environment": { "POSTGRES_PASSWORD_FILE": "/run/secrets/password" },
+        "secrets": ["password"],
+        "volumes": ["data:/var/lib/postgresql/data"],
+        "restart": "on-failure",
+        "stop_signal": stop_signal,
+        "stop_grace_period": "4s",
+    });
+    json!({
+        "services": { service: server },
+        "secrets": { "password": { "file": "password.txt" } },
+        "volumes": { "data": { "name": "shopdata" } },
+    })
+}
+
+#[test]
+fn postgresql_loses_no_acknowledged_row() -> Result<()> {
+    with_cluster("database", 2, 2, |c| {
+        import_stock_images(c)?;
+        let stack = Stack::new("shop", project("db", "SIGTERM"))?;
+        fs::write(stack.dir().join("password.txt"), "secret")?;
+        let hosts = c.lab().hosts().to_vec();
+        let rows = Inserts::during(&hosts, |inserts| {
+            taken_over_from_compose(c, &stack, inserts)?;
+            stack.write(project("postgres", "SIGINT"))?;
+            c.node(0).ok(&["apply", &stack.path()])?;
+            inserts.go_on("a rename")?;
+            hosts[HOME].stop_engine()?;
+            hosts[HOME].start_engine()?;
+            inserts.go_on("a restart of the engine")?;
+            removed_and_joined_again(c)?;
+            inserts.go_on("the host's return")
+        })?;
+        println!("{rows} rows acknowledged, 0 lost");
+        Ok(())
+    })
+}
+
+fn taken_over_from_compose(c: &Cluster, stack: &Stack, inserts: &Inserts) -> Result<()> {
+    let compose = |args: &[&str]| {
+        let mut command = c.node(HOME).host().command(Program::compose()?.path());
+        Run::of(command.current_dir(stack.dir()).args(args))?.exits(0)
+    };
+    compose(&["up", "--detach"])?;
+    inserts.go_on("docker compose up")?;
+    let plan = c.node(0).ok(&["plan", &stack.path()])?;
+    ensure!(plan["warnings"].to_string().contains("shop-db-1"), "{plan:#}");
+    let error = c.node(0).fails(1, &["apply", &stack.path()])?;
+    ensure!(error["code"] == "in_use" && error.to_string().contains("shop-db-1"), "{error:#}");
+    compose(&["down"])?;
+    c.node(0).ok(&["apply", &stack.path()])?;
+    inserts.go_on("the takeover")
+}
+
+fn removed_and_joined_again(c: &mut Cluster) -> Result<()> {
+    c.node(0).ok(&["node", "remove", "--force", c.node(HOME).name()])?;
+    c.node_mut(HOME).restart_after_removal()?;
+    ensure!(c.node(0).containers("shop")?.is_empty(), "the server moved without its data");
+    c.join(HOME, 0)?;
+    c.node(0).ok(&["wait", "shop", "--for", "healthy", "--timeout", "120s"]).map(drop)
+}
