@@ -227,10 +227,6 @@ impl Inner {
         processes::find(containers, &self.socket).await
     }
 
-    async fn remove(&self, container: &str) -> Result<(), EngineFault> {
-        self.engine("remove")?.remove(container, &self.files).await
-    }
-
     async fn stop(&self, container: &str, grace: Millis) -> Result<(), EngineFault> {
         self.engine("stop")?.stop_once(container, grace, &self.files).await
     }

@@ -161,7 +161,7 @@ fn a_restart_tolerates_only_a_foreign_container_that_it_ran_beside() {
 #[test]
 fn a_path_with_a_template_is_the_path_of_its_replica() {
     for (new, expected) in [("new:/srv/1", Some(Wait)), ("new:/srv/2", None)] {
-        let mut db = crate::fixture::service("db", 1);
+        let mut db = service("db", 1);
         db.container.mounts.push(jaco_fixtures::bind("/srv/{{.Task.Slot}}"));
         db.container.expands_mounts = true;
         let mut harness = Harness::initialised();
