@@ -205,6 +205,10 @@ impl<'a> DataUser<'a> {
 
 /// Returns true if two host paths are equal or one is inside the other, by their names alone.
 pub fn is_nested(a: &str, b: &str) -> bool {
+    // These templates give each service a directory of its own.
+    if [".Service.", ".Task.Name", ".Task.ID"].iter().any(|it| a.contains("{{") && a.contains(it)) {
+        return false;
+    }
     let [a, b] = [a, b].map(|path| {
         let source = normalise_path(path);
         DataMount { real: source.clone(), source, target: String::new() }

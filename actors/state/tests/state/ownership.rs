@@ -91,6 +91,18 @@ fn deployments_share_a_path_until_one_of_them_is_deleted() {
 }
 
 #[test]
+fn a_target_with_a_template_is_still_data() {
+    let (mut harness, mut db) = (Harness::initialised(), parse("db:/srv/pg"));
+    db.container.mounts[0].target = "/data/{{.Task.Slot}}".to_owned();
+    harness.run(apply_command("shop", vec![db])).unwrap();
+    harness.run(schedule(vec![add("shop", "db", 0), place("shop-db-0", 1, "n1", 1)])).unwrap();
+    let mut old = old_db(&harness);
+    old.mounts[0].target = "/data/1".to_owned();
+    apply(&mut harness, "shop", "new:/srv/pg");
+    assert_eq!(access(&harness, ("shop", "new"), None, old), Some(Wait));
+}
+
+#[test]
 fn an_orphan_blocks() {
     let harness = running("db:/srv/pg");
     let orphan = Writer { instance: Some(instance("gone-db-0.g1")), ..old_db(&harness) };
