@@ -1,7 +1,8 @@
 //! A slot as seen by a pass, with its instances classified as current, outdated, lost or stopping.
 
 use crate::rollout_health::ReplicaHealth;
-use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, Slot};
+use jaco_model::entity::{Desired, Drain, Instance, InstanceState, NodeStatus, Replica, Slot};
+use jaco_model::spec::Condition;
 use jaco_model::{Fault, Generation, NodeId, ReplicaId, WallMs, level};
 use jaco_state::State;
 
@@ -193,10 +194,25 @@ fn is_up_to_date(instance: &Instance, replica: &Replica, wanted: &DesiredSpec<'_
 }
 
 /// Returns true if the instance must be evicted from a draining node. Global services are removed
-/// last, in `scale.rs`.
+/// last, in `scale.rs`. A running job may finish unless the drain is forced, because its successor
+/// would repeat its work.
 fn must_move(state: &State, instance: &Instance) -> bool {
-    let node = state.nodes.get(&instance.node);
-    matches!(instance.slot, Slot::Index(_)) && node.is_some_and(|node| node.drain.is_some())
+    let Some(drain) = state.nodes.get(&instance.node).and_then(|node| node.drain) else {
+        return false;
+    };
+    let may_finish =
+        drain == Drain::Move && instance.status.state.has_process() && is_job(state, instance);
+    matches!(instance.slot, Slot::Index(_)) && !may_finish
+}
+
+/// Returns true if another service waits for the instance to complete.
+fn is_job(state: &State, instance: &Instance) -> bool {
+    let services =
+        state.current(&instance.deployment).into_iter().flat_map(|it| it.spec.services.values());
+    services.flat_map(|service| &service.depends_on).any(|dependency| {
+        dependency.service == instance.service
+            && dependency.condition == Condition::ServiceCompletedSuccessfully
+    })
 }
 
 /// Returns true if the node exists and is not down, so that its reports are current.
