@@ -47,7 +47,10 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     let (host, id) = (cx.host(&instance.node), &instance.id);
     let placed = format!("{id} was placed on {host}");
     chain.add_since("scheduling", "state", Some(instance.created_at), Ok(placed));
-    cx.node_link(&mut chain, "node", &instance.node);
+    // A finished one-shot needs its node no longer.
+    if !cx.state.is_finished(instance) {
+        cx.node_link(&mut chain, "node", &instance.node);
+    }
     let (shown, verdict) = assess_instance(cx.state, instance);
     let container = cx.facts(&instance.node).and_then(|facts| facts.container.as_ref());
     let is_engine_silent = container.is_some_and(|it| it.unread.is_some()) && !shown.has_ended();
