@@ -11,6 +11,7 @@ mod stateful;
 mod truth;
 
 use crate::event::{EngineOp, HostId};
+use crate::host::Host;
 use crate::world::World;
 use jaco_raft_core::eraftpb::{Message, MessageType};
 use jaco_raft_core::{Batch, Committed, DurableLog, Effect, Members, Role};
@@ -157,11 +158,15 @@ impl World {
         }
     }
 
-    /// Invariant 17: an instance never has containers on two hosts.
+    /// Invariant 17: an instance never has containers on two members.
     pub(crate) fn check_engine_op(&mut self, operation: &EngineOp) {
         let RuntimeEffect::Create { plan, .. } = &operation.effect else { return };
         let id = &plan.instance;
-        let elsewhere = self.hosts.iter().find(|host| {
+        // A removed host keeps its containers until it is told, while their names can be used again.
+        let members = &self.ledger.newest.nodes;
+        let is_member =
+            |host: &&Host| host.node.as_ref().is_some_and(|it| members.contains_key(it));
+        let elsewhere = self.hosts.iter().filter(is_member).find(|host| {
             host.id != operation.incarnation.host && host.engine.by_instance(id).is_some()
         });
         if let Some(host) = elsewhere {
