@@ -106,7 +106,7 @@ fn all(state: &State) -> impl Iterator<Item = (NodeId, VolumeView)> {
 }
 
 pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {
-    let users = state.instances_on(&volume.node).filter(|i| mounts(state, i, &volume.key));
+    let users = state.instances_on(&volume.node).filter(|i| mounts(state, i, &volume.name));
     let users = users.filter(|instance| instance.deployment == volume.deployment);
     let users = users.map(AsRef::as_ref).chain(state.users_of_file(volume));
     VolumeView {
@@ -120,9 +120,12 @@ pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {
     }
 }
 
-/// Returns true if the instance mounts the named volume with this compose key.
-fn mounts(state: &State, instance: &Instance, key: &str) -> bool {
-    state.spec_of(instance).is_some_and(|spec| spec.mounted_volumes().any(|it| it == key))
+/// Returns true if the instance mounts the volume that has this name in the engine.
+fn mounts(state: &State, instance: &Instance, name: &str) -> bool {
+    state.specs_of(instance).is_some_and(|(spec, service)| {
+        let mut volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
+        volumes.any(|volume| volume.name_for(&instance.slot) == name)
+    })
 }
 
 fn select_lost(

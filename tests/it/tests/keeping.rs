@@ -52,12 +52,12 @@ fn a_lost_seal_key(node: &mut Node) -> Result<()> {
 
 fn a_rotated_secret(node: &Node) -> Result<()> {
     store(node, &["secret", "create", "token"], "one")?;
-    let compose = json!({
+    let mut compose = json!({
         "services": { "web": probe(json!({ "secrets": ["token"], "configs": ["pgpass"] })) },
         "secrets": { "token": { "external": true } },
         "configs": { "pgpass": { "content": "db:5432:*:app:hush" } },
     });
-    let stack = Stack::new("web", compose)?;
+    let stack = Stack::new("web", compose.clone())?;
     node.ok(&["apply", &stack.path()])?;
     ensure!(!node.ok(&["get", "deployment", "web"])?.to_string().contains("hush"));
     let comes_to_use = |version: u32| {
@@ -71,6 +71,10 @@ fn a_rotated_secret(node: &Node) -> Result<()> {
     let run = node.jaco(&["rollback", "web"])?.exits(0)?;
     ensure!(run.stderr.contains("secret token in version 1 instead of 2"), "{run:?}");
     comes_to_use(1)?;
+    compose["services"]["web"]["entrypoint"] = json!(["/missing"]);
+    stack.write(compose)?;
+    let run = node.jaco(&["apply", &stack.path()])?.exits(4)?;
+    ensure!(run.stderr.contains("restores secret token in version 1 instead of 2"), "{run:?}");
     store(node, &["secret", "rotate", "token", "--revoke"], "three")?;
     ensure!(node.ok(&["rollback", "web", "--to", "1"])?["warnings"] == json!([]));
     comes_to_use(3)?;
@@ -146,6 +150,7 @@ fn a_host_that_returns(c: &mut Cluster) -> Result<()> {
         names(&lost, |it| it["lost"] == true) == ["jaco_home_moved", "jaco_home_wiped"],
         "{lost}"
     );
+    ensure!(lost[1]["in_use_by"] == json!(["home-each-0.g2"]), "{lost}");
     ensure!(c.containers("home")?.len() == 5, "a replica has started without its data");
 
     let adopt = ["volume", "adopt", "jaco_home_moved", "--node", "node-1"];
