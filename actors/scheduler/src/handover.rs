@@ -103,7 +103,14 @@ impl<'a> Pass<'a> {
     /// node. A superseded rollout can leave several.
     fn keep_best_outdated(&mut self, slot: &mut SlotView<'a>) {
         let rank = |old: &&Instance| {
-            (old.status.state.is_ready(), !self.is_drained(&old.node), Reverse(old.id.generation))
+            let (generation, must_leave) = (old.id.generation, self.is_drained(&old.node));
+            // If all have to leave, retiring the newest would look like a failed replacement.
+            (
+                old.status.state.is_ready(),
+                !must_leave,
+                must_leave.then_some(generation),
+                Reverse(generation),
+            )
         };
         let Some(best) = slot.outdated.iter().copied().max_by_key(rank) else { return };
         slot.outdated.retain(|old| old.id != best.id);

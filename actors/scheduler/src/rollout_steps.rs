@@ -175,6 +175,8 @@ impl<'a> Pass<'a> {
             // Stop-first steps have no old instance to fall back on, so they wait for `monitor`.
             let in_flight = service.slots.iter().filter(|slot| is_in_flight(slot)).count();
             if (1..=in_flight).contains(&(policy.parallelism as usize)) {
+                // A new leader monitors recent instances again, which does not end another wait.
+                service.slots[slot].waiting_reason = service.slots[slot].stored_reason();
                 return false;
             }
         }

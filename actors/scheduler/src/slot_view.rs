@@ -36,6 +36,8 @@ pub(crate) struct SlotView<'a> {
     pub(crate) held: Option<Fault>,
     /// Retired instances that are draining or stopping.
     pub(crate) leaving: Vec<&'a Instance>,
+    /// The newest generation that has or had to leave a draining node although it has no error.
+    evicted: Option<Generation>,
     /// Health of the current instance. `Healthy` unless a rollout monitors it.
     pub(crate) health: ReplicaHealth,
     /// This pass placed a new instance.
@@ -76,6 +78,9 @@ impl<'a> SlotView<'a> {
                 Desired::Run => view.outdated.push(instance),
             }
         }
+        let all = state.instances_of(&replica.id).map(|it| &**it).chain(replica.past.last());
+        let evicted = all.filter(|it| it.status.fault.is_none() && must_move(state, it));
+        view.evicted = evicted.map(|it| it.id.generation).max();
         view.choose_current(state, up_to_date);
         view
     }
@@ -93,6 +98,7 @@ impl<'a> SlotView<'a> {
             abandoned: Vec::new(),
             held: None,
             leaving: Vec::new(),
+            evicted: None,
             health: ReplicaHealth::Healthy,
             placed: false,
             retired: false,
@@ -172,8 +178,8 @@ impl<'a> SlotView<'a> {
     }
 
     /// Returns true if a replacement was placed after `since` and then retired. The slot then keeps
-    /// its old instance until the user changes something. A replacement that was lost with its node
-    /// does not count.
+    /// its old instance until the user changes something. A replacement that was lost with its node,
+    /// or that a drain evicted, does not count.
     pub(crate) fn was_tried(&self, wanted: &DesiredSpec<'_>, since: WallMs) -> bool {
         if self.current.is_some() || self.outdated.is_empty() {
             return false;
@@ -181,6 +187,7 @@ impl<'a> SlotView<'a> {
         let Some(last) = self.last_ended() else { return false };
         let nonce = self.replica.map_or(0, |replica| replica.restart_nonce);
         !last.status.was_lost()
+            && self.evicted != Some(last.id.generation)
             && last.spec_hash == wanted.hash
             && last.restart_nonce >= nonce
             && last.created_at >= since

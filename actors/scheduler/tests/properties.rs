@@ -323,6 +323,19 @@ proptest! {
     }
 }
 
+#[test]
+fn a_new_leader_keeps_the_reasons_of_a_held_rollout() {
+    let mut world = start();
+    let apply = Action::Apply("web replicas=4 port=80".to_owned());
+    for action in [apply, Action::Pass, Action::Restart] {
+        perform(&mut world, &action);
+    }
+    world.converge();
+    assert!(world.state.replicas.values().filter(|it| it.waiting.is_some()).count() > 1);
+    let again = decide(&world.state);
+    assert!(again.is_empty(), "{again:?}");
+}
+
 /// Checks that every slot has one up-to-date instance, a waiting reason or a paused rollout.
 fn check_converged(world: &World) {
     let state = &world.state;
