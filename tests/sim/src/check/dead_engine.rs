@@ -3,7 +3,7 @@
 use crate::engine::Mode;
 use crate::host::Host;
 use jaco_model::ErrorCode;
-use jaco_model::entity::{Desired, Instance};
+use jaco_model::entity::{Desired, Instance, InstanceState};
 use jaco_model::spec::{NodeLossAction, RestartCondition};
 use jaco_state::State;
 
@@ -36,6 +36,8 @@ impl Host {
         let waiting = state.replicas.get(&instance.id.replica).and_then(|it| it.waiting.as_ref());
         let fits_nowhere = waiting.is_some_and(|fault| fault.code == ErrorCode::Unschedulable);
         let is_tied = spec.writes_data() || spec.on_node_loss.action == NodeLossAction::Wait;
-        runs || may_have_completed || is_tied || fits_nowhere
+        let has_failed = instance.status.state == InstanceState::Failed;
+        let has_successor = state.instances_of(&instance.id.replica).any(|it| it.id > instance.id);
+        runs || has_failed || has_successor || may_have_completed || is_tied || fits_nowhere
     }
 }
