@@ -295,9 +295,22 @@ fn unavailable_replica(
     }
 }
 
+/// Returns true if the instance runs and, on a suspect node, if its service has no better one.
+fn has_records(cx: Context<'_>, endpoint: &Endpoint<'_>, instance: &Instance) -> bool {
+    let service = (instance.deployment.clone(), instance.service.clone());
+    let is_best = |any_running| {
+        let own = rank(cx, endpoint, instance, any_running);
+        let mut all = cx.state.instances_of_service(&service);
+        own.is_some() && all.all(|other| rank(cx, endpoint, other, any_running) <= own)
+    };
+    rank(cx, endpoint, instance, true) > Some(Preference::Suspect)
+        || is_best(true)
+        || is_best(false)
+}
+
 fn one_replica(cx: Context<'_>, endpoint: &Endpoint<'_>, replica: &Replica) -> Link {
     let shown = shown_instance(cx.state, replica).map(AsRef::as_ref);
-    let serves = shown.is_some_and(|instance| rank(cx, endpoint, instance, true).is_some());
+    let serves = shown.is_some_and(|instance| has_records(cx, endpoint, instance));
     let detail = describe_replica(cx, endpoint, replica, shown, serves);
     match shown {
         Some(_) if serves => Ok(detail),

@@ -75,17 +75,20 @@ type Ranked = (ContainerEntry, Option<Preference>);
 
 /// Lets each service resolve to its ready replicas of the best rank. A service without any resolves
 /// to its running replicas, because the replicas of a clustered application become healthy only
-/// after they have found each other.
+/// after they have found each other. A container on a suspect node loses all its records unless its
+/// service needs it.
 fn prefer(containers: Vec<Ranked>) -> Vec<ContainerEntry> {
     let best_ready = best_ranks(containers.iter().filter(|(entry, _)| entry.is_ready));
     let best_running = best_ranks(containers.iter().filter(|(entry, _)| entry.is_running));
     let choose = |(mut entry, rank): Ranked| {
         let service = service_key(&entry);
-        entry.is_avoided = rank == Some(Preference::Suspect)
+        let is_avoided = rank == Some(Preference::Suspect)
             && best_running.get(&service).is_some_and(|best| *best > rank);
+        entry.is_running &=
+            !is_avoided || entry.is_ready && best_ready.get(&service) == Some(&rank);
         entry.is_ready = match best_ready.get(&service) {
             Some(best) => entry.is_ready && rank == *best,
-            None => entry.is_running && !entry.is_avoided,
+            None => entry.is_running,
         };
         entry
     };
@@ -186,7 +189,6 @@ fn container_entry(
         ports: ports_of(&service.ports),
         is_running: status.has_process(),
         is_ready: status.is_ready(),
-        is_avoided: false,
         is_local: is_local && (local_addresses.is_some() || !has_ended(status)),
         shares_namespace: matches!(service.container.network_mode, NetworkMode::Service(_)),
         // Slot addresses are translated by the firewall of the caller's node.

@@ -120,7 +120,7 @@ impl ViewBuilder<'_> {
                 records.addresses.insert(address);
             });
             self.add(&format!("tasks.{service}"), deployment, |records| {
-                records.addresses.extend((!container.is_avoided).then_some(address));
+                records.addresses.insert(address);
             });
             if let Some(name) = full_name.as_ref().filter(|_| !container.shares_namespace) {
                 pointers.insert(address, name.clone());

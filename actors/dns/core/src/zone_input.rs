@@ -64,12 +64,10 @@ pub struct ContainerEntry {
     pub service: String,
     pub networks: BTreeMap<Scope, Attachment>,
     pub ports: Vec<NamedPort>,
-    /// The process is running and its node is not down.
+    /// The process is running and its node is neither down nor avoided as suspect.
     pub is_running: bool,
     /// The container is running and accepts new connections.
     pub is_ready: bool,
-    /// Its node is suspect and the service runs elsewhere too, so the `tasks.` name omits it.
-    pub is_avoided: bool,
     /// The container is on this node and may therefore send queries.
     pub is_local: bool,
     /// The container uses the network namespace, and so the addresses, of another container.

@@ -59,7 +59,6 @@ pub(crate) fn zones(forwarders: &[SocketAddr]) -> Arc<Zones> {
         ports: Vec::new(),
         is_running: true,
         is_ready,
-        is_avoided: false,
         is_local: true,
         shares_namespace: false,
         needs_direct_addresses: false,

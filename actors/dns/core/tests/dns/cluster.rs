@@ -249,6 +249,7 @@ fn dead_nodes_lose_their_records_with_or_without_a_leader() {
     cluster.input(Input::Suspects([NodeId::from("n2")].into()));
     assert_eq!(cluster.resolve(WEB, "web A"), own);
     assert_eq!(cluster.resolve(WEB, "tasks.web A"), own);
+    assert!(cluster.resolve(WEB, "webshop-web-1 A").starts_with("NOERROR | SOA"));
     cluster.input(Input::Suspects([].into()));
     assert!(cluster.resolve(WEB, "web A").contains("10.81.0.130"));
     let down = Command::SetLiveness {

@@ -42,7 +42,6 @@ pub(crate) fn container(replica: &str, networks: &[(&str, &str)], flags: &str) -
         ports: Vec::new(),
         is_running: flags.contains(['r', 'u']),
         is_ready: flags.contains('r'),
-        is_avoided: false,
         is_local: flags.contains('l'),
         shares_namespace: false,
         needs_direct_addresses: false,

@@ -67,7 +67,6 @@ pub(super) fn zones() -> Result<Zones> {
         ports: Vec::new(),
         is_running: true,
         is_ready: true,
-        is_avoided: false,
         is_local,
         shares_namespace: false,
         needs_direct_addresses: false,
