@@ -6,6 +6,7 @@ use jaco_lab::until;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
+use std::process::Command;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -18,6 +19,7 @@ fn no_write_to_a_mounted_path_is_lost() -> Result<()> {
         let parts = [
             a_written_file_is_data,
             a_path_is_one_under_all_its_names,
+            a_shared_file_from_elsewhere_stays_on_one_node,
             replicas_get_their_own_directories,
             owners_are_shifted_on_a_remapped_engine,
         ];
@@ -101,6 +103,25 @@ fn a_path_is_one_under_all_its_names(c: &Cluster) -> Result<()> {
         "{warnings}"
     );
     node.ok(&["delete", "names", "--yes"]).map(drop)
+}
+
+fn a_shared_file_from_elsewhere_stays_on_one_node(c: &Cluster) -> Result<()> {
+    let services = json!({
+        "admin": shell(json!({ "volumes": ["./users.txt:/users"] })),
+        "proxy": shell(json!({ "volumes": ["./users.txt:/users:ro"] })),
+    });
+    let stack = Stack::new("remote", json!({ "services": services }))?;
+    fs::write(stack.dir().join("users.txt"), "old")?;
+    // The daemon takes a caller in another PID namespace for one on another machine.
+    let apply = c.node(0).command(&["apply", &stack.path()]);
+    let mut remote = Command::new("unshare");
+    remote.args(["--pid", "--fork"]).arg(apply.get_program()).args(apply.get_args());
+    Run::of(remote.env("JACO_SOCKET", c.node(0).socket()))?.exits(0)?;
+    run(c, "remote/admin", "echo -n new >/users")?;
+    ensure!(run(c, "remote/proxy", "cat /users")? == "new");
+    ensure!(fs::read_to_string(stack.dir().join("users.txt"))? == "old");
+    ensure!(c.node(1).ok(&["apply", &stack.path()])?["changed"] == false);
+    c.node(0).ok(&["delete", "remote", "--volumes", "--yes"]).map(drop)
 }
 
 fn replicas_get_their_own_directories(c: &Cluster) -> Result<()> {
