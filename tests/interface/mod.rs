@@ -42,11 +42,13 @@ pub(crate) fn breaking_changes(known: &str, found: &BTreeSet<String>) -> Vec<Str
             || owner(line).ends_with(" body") && !line.ends_with(" optional")
     };
     let added = found.iter().filter(|line| !known.contains(line.as_str()));
-    // Clients may omit a new optional object, so its required fields break nothing.
-    let new_objects: Vec<_> =
-        added.clone().filter_map(|line| line.strip_suffix(" object optional")).collect();
-    let added =
-        added.filter(|line| !new_objects.iter().any(|it| line.starts_with(&format!("{it}."))));
+    // Clients may omit a new optional object or list, so its required fields break nothing.
+    let prefix = |line: &String| match line.strip_suffix(" list of object optional") {
+        Some(list) => Some(format!("{list}[].")),
+        None => Some(format!("{}.", line.strip_suffix(" object optional")?)),
+    };
+    let new_objects: Vec<_> = added.clone().filter_map(prefix).collect();
+    let added = added.filter(|line| !new_objects.iter().any(|it| line.starts_with(it)));
     let added = added.filter(|line| owners.contains(&owner(line)) && is_demand(line));
     gone.chain(added.map(|line| format!("not optional: {line}"))).collect()
 }
