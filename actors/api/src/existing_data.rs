@@ -5,10 +5,11 @@
 use crate::adoption::{adopt_volumes, new_volumes};
 use crate::backend::{Inventory, InventoryRequest};
 use crate::context::Api;
-use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::entity::{Node, NodeStatus, Slot};
 use jaco_model::spec::{
     Constraint, ConstraintKey, DeploymentSpec, Mount, PlacementPolicy, ServiceMode, ServiceSpec,
 };
+use jaco_model::template::Task;
 use jaco_model::view::{PathKind, ProjectFiles, Warning};
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
@@ -35,9 +36,8 @@ pub(crate) async fn apply_to_spec(
     let request = InventoryRequest {
         volumes: candidates.values().flatten().chain(external).cloned().collect(),
         paths: free
-            .flat_map(|it| &it.container.mounts)
-            .filter_map(Mount::bind_source)
-            .map(str::to_owned)
+            .flat_map(|it| first_mounts(spec, it))
+            .filter_map(|mount| mount.bind_source().map(str::to_owned))
             .collect(),
         ..InventoryRequest::default()
     };
@@ -101,6 +101,12 @@ fn is_unpinned(service: &ServiceSpec) -> bool {
             .any(|it| it.equal && it.key == ConstraintKey::Hostname)
 }
 
+/// Returns the mounts of the first replica, with the templates expanded that depend on no node.
+fn first_mounts(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<Mount> {
+    let (deployment, slot) = (&spec.name, &Slot::Index(0));
+    Task { deployment, service, slot, node: None, instance: None }.with_mounts().mounts.clone()
+}
+
 fn exclusion(node: &Node) -> Constraint {
     Constraint { key: ConstraintKey::Hostname, equal: false, value: node.name.to_string() }
 }
@@ -125,7 +131,7 @@ fn lacking_nodes<'a>(
     let key = (spec.name.clone(), service.name.clone());
     let running: BTreeSet<_> = state.instances_of_service(&key).map(|it| &it.node).collect();
     let before = state.current(&spec.name).and_then(|it| it.spec.services.get(&service.name));
-    let mounts = &service.container.mounts;
+    let (mounts, first) = (&service.container.mounts, first_mounts(spec, service));
     let misses = |here: &Inventory, has: &dyn Fn(&Inventory) -> bool| {
         !has(here) && found.iter().any(|(_, other)| has(other))
     };
@@ -136,7 +142,7 @@ fn lacking_nodes<'a>(
     };
     let is_single = service.mode == ServiceMode::Replicated { replicas: 1 };
     let lacks_data = |here: &Inventory| {
-        let mut folders = mounts.iter().filter_map(Mount::host_folder);
+        let mut folders = first.iter().filter_map(Mount::host_folder);
         is_single
             && service.data_folder().is_some()
             && folders.any(|path| misses(here, &|it| it.has_content(path)))

@@ -129,6 +129,19 @@ fn replicas_get_their_own_directories(c: &Cluster) -> Result<()> {
     let stack = Stack::new("slots", json!({ "services": { "app": shell(app) } }))?;
     c.node(0).ok(&["apply", &stack.path()])?;
     ensure!(["data/1", "data/2"].iter().all(|it| stack.dir().join(it).is_dir()));
+    c.node(0).ok(&["delete", "slots", "--yes"])?;
+
+    // Spreading alone would place one of the two services away from its data.
+    let service =
+        |name| shell(json!({ "volumes": [format!("/srv/{name}{{{{.Task.Slot}}}}:/data")] }));
+    stack.write(json!({ "services": { "a": service("a"), "b": service("b") } }))?;
+    for name in ["a", "b"] {
+        let directory = c.node(1).host().path(format!("/srv/{name}1"));
+        fs::create_dir(&directory)?;
+        fs::write(directory.join("rows"), name)?;
+    }
+    c.node(0).ok(&["apply", &stack.path()])?;
+    ensure!(run(c, "slots/a", "cat /data/rows")? + &run(c, "slots/b", "cat /data/rows")? == "ab");
     c.node(0).ok(&["delete", "slots", "--yes"]).map(drop)
 }
 
