@@ -23,8 +23,8 @@ if ! [ -d "$own" ]; then
     mkdir -p "$own/etc/jaco"
     touch "$own/etc/jaco/jacod.yaml" "$own/bin/jaco" "$own/bin/jacod"
     sed -i '/^jaco:/d' "$own"/etc/{passwd,shadow,group,gshadow}
-    echo 'jaco:x:64990:64990::/var/lib/jaco:/usr/sbin/nologin' >> "$own/etc/passwd"
-    echo 'jaco:x:64990:' >> "$own/etc/group"
+    echo 'jaco:x:64991:64991::/var/lib/jaco:/usr/sbin/nologin' >> "$own/etc/passwd"
+    echo 'jaco:x:64991:' >> "$own/etc/group"
 fi
 mount --rbind /run/jaco-lab "$own/run/jaco-lab"
 mount --rbind "$own/run" /run

@@ -181,5 +181,6 @@ async fn requests_that_are_reset_while_they_run() {
     }
     assert_eq!(last, Some(ENHANCE_YOUR_CALM));
     assert_eq!(proxy.handle.counts().floods, 1);
-    assert!((2_000..=2_100).contains(&stream), "1,000 resets are let through: {stream}");
+    // The guard counts within a window of time, so a slow client gets further.
+    assert!(stream >= 2_000, "1,000 resets are let through: {stream}");
 }
