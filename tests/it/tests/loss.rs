@@ -3,11 +3,10 @@
 
 use std::fs;
 use std::net::Ipv4Addr;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Run, Stack, jaco_binary, pause, probe, row_of, with_cluster};
+use jaco_it::{Cluster, Container, Run, Stack, pause, probe, row_of, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -119,26 +118,16 @@ fn all_hosts_get_other_addresses(c: &mut Cluster) -> Result<()> {
     }
     let names = ALL.map(|node| format!("{} {}\n", new_address(c, node), c.node(node).name()));
     let dir = tempfile::tempdir()?;
-    let (hosts, script) = (dir.path().join("hosts"), dir.path().join("jaco"));
+    let hosts = dir.path().join("hosts");
     fs::write(&hosts, names.concat())?;
-    // Only the daemons see this file.
-    let mount = format!("mount --bind {} /etc/hosts", hosts.display());
-    let jaco = jaco_binary()?;
-    let args = format!("{mount} && exec {} \"$@\"", jaco.display());
-    fs::write(&script, format!("#!/bin/sh\nexec unshare --mount sh -c '{args}' sh \"$@\"\n"))?;
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
     for node in ALL {
-        let daemon = c.node_mut(node).daemon();
-        daemon.set_binary(&script);
-        daemon.start_again()?;
+        let mut mount = c.node(node).host().command("mount");
+        Run::of(mount.arg("--bind").arg(&hosts).arg("/etc/hosts"))?.exits(0)?;
+        c.node_mut(node).daemon().start_again()?;
     }
     c.healthy(&ALL)?;
     ensure!(running(c, "db")? == before, "the database was touched");
-    ALL.iter().try_for_each(|node| {
-        let daemon = c.node_mut(*node).daemon();
-        daemon.set_binary(&jaco);
-        daemon.stop()
-    })
+    ALL.iter().try_for_each(|node| c.node_mut(*node).daemon().stop())
 }
 
 /// The daemon restarts on the new address, and the other members pick it up.
