@@ -135,13 +135,13 @@ fn of_folder<'a>(
 ) -> Option<Requirement> {
     let nodes_of = |counts: &dyn Fn(&FolderHolder<'a>) -> bool| -> BTreeSet<NodeIndex> {
         let holders = holders.iter().filter(|it| counts(it));
-        holders.filter_map(|it| cluster.index_of(&it.instance.node)).collect()
+        holders.filter_map(|it| cluster.index_of(it.node)).collect()
     };
     let home = selector.slot_nodes.get(request.slot);
     let nodes = match home.filter(|home| nodes_of(&|_| true).contains(home)) {
         Some(home) => BTreeSet::from([*home]),
         None => {
-            let heirs = nodes_of(&|it| it.leaves && it.instance.slot == *request.slot);
+            let heirs = nodes_of(&|it| it.leaves && it.slot == request.slot);
             let mut nodes =
                 if heirs.is_empty() && selector.is_alone { nodes_of(&|_| true) } else { heirs };
             // A service that the manifest places elsewhere binds the same path there, as in Swarm.

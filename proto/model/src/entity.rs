@@ -34,7 +34,7 @@ pub use instance::{
 pub use keyring::{Keyring, KeyringMember};
 pub use node::{
     Capacity, ClusterCaPem, ClusterMeta, Drain, FlapDamping, JoinToken, JoinTokenUse, Leaving,
-    Node, NodeFacts, NodeStatus, Platform, Tombstone,
+    Node, NodeFacts, NodeStatus, Platform, Tombstone, WrittenFolder,
 };
 pub use resource::{ClusterNetwork, Object, ObjectKey, ObjectUser};
 pub use revision::{

@@ -11,7 +11,7 @@
 //! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses|
 //! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53; stored images and credentials; endpoints and other addresses of nodes |
 //! | 5 | 0.5.0 | images built for several architectures; client addresses through userspace tunnels; growing the pool; all stored times follow a clock that is set back; facts cannot replace an audit event's host |
-//! | 6 | 0.6.0 | the features whose constant below is 6 |
+//! | 6 | 0.6.0 | records of written files and directories, and of data on removed nodes; templates in mounts; times of engine outages; one-shots that outlive their node; leftovers on down nodes; versions of secrets; receipts of requests; users of revisions |
 
 use crate::command::{Command, NodeEvent, ResourceChange};
 use crate::entity::Ipam;
@@ -70,6 +70,9 @@ pub const WRITER_LISTS: u32 = 6;
 
 /// Nodes record the project files that containers have written to.
 pub const WRITTEN_FILES: u32 = 6;
+
+/// Enables [`crate::entity::Node::folders`].
+pub const WRITTEN_FOLDERS: u32 = 6;
 
 /// Nodes expand templates in mounts, and templates other than a bare placeholder.
 pub const MOUNT_TEMPLATES: u32 = 6;

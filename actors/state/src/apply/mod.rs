@@ -17,6 +17,7 @@ mod cluster;
 mod conflicts;
 mod deploy;
 mod domains;
+mod folders;
 mod idempotency;
 mod image;
 mod keyring;

@@ -55,6 +55,9 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     if report.has_anonymous_volumes {
         super::volume::record_anonymous(tx, &instance);
     }
+    if from.has_process() || report.state.has_process() {
+        super::folders::record(tx, &instance);
+    }
     let instance =
         Instance { status: next_status(&instance.status, report), ..(*instance).clone() };
     if report.state == InstanceState::Stopped {

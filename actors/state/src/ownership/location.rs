@@ -7,16 +7,18 @@ use jaco_model::entity::{Instance, Slot};
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An instance that writes to a host directory, or was the last of its replica to do so.
+/// A replica that writes to a host directory, or was the last to do so.
 #[derive(Clone, Copy, Debug)]
 pub struct FolderHolder<'a> {
-    pub instance: &'a Instance,
+    pub node: &'a NodeId,
+    pub slot: &'a Slot,
     /// Its service will no longer write there.
     pub leaves: bool,
 }
 
 /// Returns the holders of a directory that a service of `spec` writes to: the replicas of its own
-/// deployment, and those of others that leave the directory.
+/// deployment, and those of others that leave the directory. If no replica holds it, they are the
+/// nodes' records of earlier writers.
 pub fn folder_holders<'a>(
     state: &'a State,
     spec: &DeploymentSpec,
@@ -33,13 +35,24 @@ pub fn folder_holders<'a>(
         let is_sibling = instance.deployment == spec.name;
         let current = if is_sibling { Some(spec) } else { user.current(state) };
         let leaves = current.is_none_or(|it| !user.writes_in(it, &source));
-        (is_sibling || leaves).then_some(FolderHolder { instance, leaves })
+        let holder = FolderHolder { node: &instance.node, slot: &instance.slot, leaves };
+        Some((is_sibling || leaves).then_some(holder))
     };
     let last = state.replicas.values().filter_map(|replica| {
         replica.past.last().filter(|_| state.instances_of(&replica.id).next().is_none())
     });
     let all = state.instances.values().map(AsRef::as_ref).chain(last);
-    all.filter(|it| state.nodes.contains_key(&it.node)).filter_map(holder).collect()
+    let all = all.filter(|it| state.nodes.contains_key(&it.node));
+    let holders: Vec<_> = all.filter_map(holder).collect();
+    if !holders.is_empty() {
+        return holders.into_iter().flatten().collect();
+    }
+    let records =
+        state.nodes.values().flat_map(|node| node.folders.iter().map(move |it| (node, it)));
+    let records = records.filter(|(_, it)| is_nested(&it.path, folder));
+    records
+        .map(|(node, it)| FolderHolder { node: &node.id, slot: &it.slot, leaves: true })
+        .collect()
 }
 
 /// Returns the nodes that have each local volume and host directory of a single replica. Data whose
@@ -59,7 +72,7 @@ pub fn data_locations(
     }
     let folders = service.container.mounts.iter().filter_map(Mount::host_folder);
     for folder in folders.filter(|_| service.data_folder().is_some()) {
-        let holders = folder_holders(state, spec, folder).into_iter().map(|it| &it.instance.node);
+        let holders = folder_holders(state, spec, folder).into_iter().map(|it| it.node);
         // A service that the manifest places elsewhere binds the same path there, as in Swarm.
         let is_admitted =
             |id: &&NodeId| state.nodes.get(*id).is_some_and(|it| service.placement.admits(it));

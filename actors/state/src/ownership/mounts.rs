@@ -146,6 +146,13 @@ impl<'a> DataUser<'a> {
             .collect()
     }
 
+    /// Returns the host directories that tie it to its node.
+    pub(crate) fn folders(&self) -> Vec<String> {
+        let mounts = self.service.container.mounts.iter();
+        let folders = mounts.filter(|_| self.service.data_folder().is_some());
+        folders.filter_map(Mount::host_folder).map(|it| self.path(it)).collect()
+    }
+
     /// Returns true if the data at `target` is the same on all nodes.
     pub(super) fn is_on_network(&self, target: &str) -> bool {
         self.mount_at(target).is_some_and(|mount| match &mount.kind {

@@ -1,6 +1,6 @@
 //! Cluster metadata, nodes, join tokens and flap damping.
 
-use super::{Ipam, MeshFacts};
+use super::{Ipam, MeshFacts, Slot};
 use crate::spec::{Constraint, ConstraintKey};
 use crate::{ClusterId, Identity, Millis, NodeId, NodeName, WallMs};
 use serde::{Deserialize, Serialize};
@@ -126,6 +126,10 @@ pub struct Node {
     /// and below feature level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine_since: Option<WallMs>,
+    /// Host directories that were last written on this node, oldest first. Empty below feature
+    /// level 6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub folders: Vec<WrittenFolder>,
     /// Flap damping state.
     #[serde(default, skip_serializing_if = "FlapDamping::is_steady")]
     pub steadiness: FlapDamping,
@@ -138,6 +142,18 @@ pub struct Node {
     /// Allocated by the state machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh_address: Option<Ipv4Addr>,
+}
+
+/// A host directory that a replica has written to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WrittenFolder {
+    pub path: String,
+    pub slot: Slot,
+}
+
+impl WrittenFolder {
+    /// The number of records of one node.
+    pub const KEPT: usize = 256;
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -242,6 +258,7 @@ impl Node {
             liveness_epoch: 0,
             liveness_since: None,
             engine_since: None,
+            folders: Vec::new(),
             steadiness: FlapDamping::default(),
             drain: None,
             leaving: None,
