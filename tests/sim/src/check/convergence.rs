@@ -42,7 +42,9 @@ impl World {
             return Err(format!("the state has nodes {known:?}, the hosts are {there:?}"));
         }
         if let Some(node) = state.nodes.values().find(|node| !is_at_rest(state, node)) {
-            return Err(format!("{} is {:?}, leaving {:?}", node.name, node.status, node.leaving));
+            let (name, status, leaving) = (&node.name, node.status, node.leaving);
+            let left: Vec<_> = state.unfinished_on(&node.id).map(|it| it.id.to_string()).collect();
+            return Err(format!("{name} is {status:?}, leaving {leaving:?}, with {left:?}"));
         }
         if !self.ledger.is_time_right && state.feature_level() >= 2 {
             return Err(format!("cluster time is {}", state.cluster_time()));
