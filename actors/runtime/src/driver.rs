@@ -130,6 +130,7 @@ struct Inner {
 }
 
 impl Inner {
+    #[expect(clippy::too_many_lines, reason = "one short arm for each effect")]
     async fn execute(&self, effect: Effect) -> Option<Input> {
         Some(match effect {
             Effect::LocalAddresses(_) | Effect::SetKillList(_) => return None,

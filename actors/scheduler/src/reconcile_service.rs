@@ -116,7 +116,9 @@ impl<'a> Service<'a> {
                 }
                 let last = slot.lost.last().copied().or_else(|| slot.last_ended());
                 let last = last.and_then(|last| {
-                    let heir = || cluster.index_of(lost_data::heir(state, slot, &last.node)?);
+                    let service = (&self.key.0, self.spec);
+                    let heir =
+                        || cluster.index_of(lost_data::heir(state, service, slot, &last.node)?);
                     cluster.index_of(&last.node).or_else(heir)
                 });
                 if let Some(node) = last {

@@ -50,6 +50,7 @@ fn the_second_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
     upgrade(Release::SECOND)
 }
 
+#[expect(clippy::print_stdout, reason = "the test says why it is skipped")]
 fn upgrade(release: Release) -> Result<()> {
     let Some(old) = release.binary()? else {
         println!("skipped: this clone's history does not reach back to {}", release.commit);

@@ -10,7 +10,7 @@
 
 use super::node::{invalid, unknown_node};
 use super::report::end_instance;
-use super::{Tx, address, lost_data, restart, volume};
+use super::{Tx, address, folders, restart, volume};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::command::{JoinNode, Reply};
 use jaco_model::entity::{
@@ -200,7 +200,9 @@ fn retry_rejoin(tx: &Tx<'_>, member: &Node, old_raft_id: u64) -> Result<Reply, F
 }
 
 fn add_tombstone(tx: &mut Tx<'_>, member: &Node, rejoined: bool) {
+    let folders = if rejoined { Vec::new() } else { folders::left_on(tx.state, member) };
     tx.state.put(Tombstone {
+        folders,
         raft_id: member.raft_id,
         node: member.id.clone(),
         name: member.name.clone(),
@@ -315,7 +317,6 @@ pub(super) fn forget(tx: &mut Tx<'_>, id: &NodeId) -> Result<Reply, Fault> {
         end_instance(tx, instance, from);
     }
     volume::remove_node(tx, id);
-    lost_data::record_paths(tx, id);
     address::release_node(tx, id);
     add_tombstone(tx, &member, false);
     tx.state.take::<Node>(id);

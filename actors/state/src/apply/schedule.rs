@@ -17,7 +17,6 @@ use jaco_model::{
     DeploymentName, ErrorCode, Fault, Generation, InstanceId, NodeId, ReplicaId, Revision,
     ServiceName, WallMs, level, name,
 };
-use std::collections::BTreeMap;
 use std::iter::Peekable;
 
 /// Maximum number of active instances per slot: the old one and its replacement.
@@ -126,7 +125,6 @@ fn add_replica(
         restart_nonce: 0,
         waiting: None,
         past: Vec::new(),
-        data_paths: BTreeMap::new(),
     });
     tx.mark_changed(deployment);
     Ok(())
@@ -194,7 +192,6 @@ fn place(
     let mut replica = replica.as_ref().clone();
     replica.generation = generation;
     replica.waiting = None;
-    replica.data_paths.clear();
     tx.mark_changed(&replica.deployment);
     tx.state.put(replica);
     volume::assign_owner(tx, &instance);

@@ -1,7 +1,7 @@
 //! Named volumes: their nodes, the slots that own their data, and their removal.
 
 use super::node::invalid;
-use super::{Tx, lost_data};
+use super::{Tx, folders};
 use crate::{State, host_of};
 use jaco_model::command::{Reply, VolumeReport};
 use jaco_model::entity::{AuditType, Deployment, Desired, Instance, Slot, Volume};
@@ -224,9 +224,7 @@ pub(super) fn assign_all_owners(tx: &mut Tx<'_>) {
 pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     let is_named = |volume: &Volume| {
         let record = tx.state.current(&volume.deployment);
-        record.is_some_and(|it| {
-            it.spec.volumes.contains_key(&volume.key) || crate::query::mounts_file(&it.spec, volume)
-        })
+        record.is_some_and(|it| it.spec.volumes.contains_key(&volume.key))
     };
     let level = tx.state.feature_level();
     let is_kept = |volume: &Volume| {
@@ -260,7 +258,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     let existing = tx.state.volumes_named(name);
     let existing = existing.filter(|volume| node.is_none_or(|node| volume.node == *node));
     let existing: Vec<Arc<Volume>> = existing.cloned().collect();
-    let is_path = node.is_some_and(|node| lost_data::forget_path(tx, name, node));
+    let is_path = node.is_some_and(|node| !folders::give_up(tx, name, node).is_empty());
     if existing.is_empty() && !is_path {
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no volume \"{name}\""));
         return Err(fault.with("kind", "volume").with("name", name));

@@ -75,11 +75,16 @@ impl DataMount {
     }
 
     pub(super) fn holds_data(&self) -> bool {
-        let is_in = |paths: &[&str]| paths.iter().any(|it| Path::new(&self.real).starts_with(it));
-        !matches!(self.real.as_str(), "/" | "/tmp")
-            && !self.real.ends_with(".sock")
-            && (!is_in(&SYSTEM_PATHS) || is_in(&DATA_PATHS))
+        holds_data(&self.real)
     }
+}
+
+/// Returns false for a socket or a part of the system.
+pub(crate) fn holds_data(path: &str) -> bool {
+    let is_in = |paths: &[&str]| paths.iter().any(|it| Path::new(path).starts_with(it));
+    !matches!(path, "/" | "/tmp")
+        && !path.ends_with(".sock")
+        && (!is_in(&SYSTEM_PATHS) || is_in(&DATA_PATHS))
 }
 
 /// A container with writable mounts: a foreign one that runs, or one of this cluster in any state.
@@ -144,13 +149,6 @@ impl<'a> DataUser<'a> {
             .filter_map(data)
             .filter(DataMount::holds_data)
             .collect()
-    }
-
-    /// Returns the host directories that tie it to its node.
-    pub(crate) fn folders(&self) -> Vec<String> {
-        let mounts = self.service.container.mounts.iter();
-        let folders = mounts.filter(|_| self.service.data_folder().is_some());
-        folders.filter_map(Mount::host_folder).map(|it| self.path(it)).collect()
     }
 
     /// Returns true if the data at `target` is the same on all nodes.

@@ -1,8 +1,9 @@
 //! Queries for data that was on removed nodes, and for volumes that JACO did not create.
 
+use crate::ownership::holds_data;
 use crate::{State, host_of};
-use jaco_model::entity::{Node, Replica, Volume};
-use jaco_model::spec::Mount;
+use jaco_model::entity::{Instance, Node, Slot, Volume, WrittenFolder};
+use jaco_model::spec::{Mount, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{DeploymentName, NodeId, NodeName, Revision, name};
 use std::collections::BTreeSet;
@@ -28,8 +29,8 @@ impl State {
     /// Returns the data of removed nodes that is neither adopted nor given up.
     pub fn lost_data(&self) -> BTreeSet<LostData> {
         let volumes = self.volumes.values().map(|it| (&it.name, &it.node, &it.deployment));
-        let paths = self.replicas.values().flat_map(|replica| {
-            self.data_paths(replica).map(|(path, node)| (path, node, &replica.deployment))
+        let paths = self.tombstones.values().flat_map(|tombstone| {
+            tombstone.folders.iter().map(|it| (&it.path, &tombstone.node, &it.deployment))
         });
         let lost = volumes.chain(paths).filter(|(_, node, _)| !self.nodes.contains_key(*node));
         lost.map(|(name, node, deployment)| LostData {
@@ -40,27 +41,31 @@ impl State {
         .collect()
     }
 
-    /// Returns the entries of [`Replica::data_paths`] that the current revision still writes to.
-    pub fn data_paths<'a>(
-        &'a self,
-        replica: &'a Replica,
-    ) -> impl Iterator<Item = (&'a String, &'a NodeId)> {
-        let paths = replica.data_paths.iter();
-        paths.filter(move |(path, node)| self.written_paths(replica, node).contains(*path))
+    /// Returns the host directories that would tie a replica to a current or removed node.
+    pub fn folders_on(
+        &self,
+        node: &NodeId,
+        deployment: &DeploymentName,
+        service: &ServiceSpec,
+        slot: &Slot,
+        instance: Option<&Instance>,
+    ) -> Vec<WrittenFolder> {
+        if service.data_folder().is_none() {
+            return Vec::new();
+        }
+        let node = Node::new(node.clone(), NodeName::new(host_of(self, node)), 0);
+        let task = Task { deployment, service, slot, node: Some(&node), instance };
+        let folders = service.container.mounts.iter().filter_map(Mount::host_folder);
+        let paths = folders.map(|folder| name::normalise_path(&task.storage_text(folder)));
+        let record =
+            |path| WrittenFolder { path, slot: slot.clone(), deployment: deployment.clone() };
+        paths.filter(|path| holds_data(path)).map(record).collect()
     }
 
-    /// Returns the host directories that tie a replica to a current or removed node.
-    pub(crate) fn written_paths(&self, replica: &Replica, node: &NodeId) -> BTreeSet<String> {
-        let Replica { deployment, slot, .. } = replica;
-        let spec = self.current(deployment).and_then(|it| it.spec.services.get(&replica.service));
-        let Some(service) = spec.filter(|it| it.data_folder().is_some()) else {
-            return BTreeSet::new();
-        };
-        let node = Node::new(node.clone(), NodeName::new(host_of(self, node)), 0);
-        let task =
-            Task { deployment, service, slot, node: Some(&node), instance: replica.past.last() };
-        let folders = service.container.mounts.iter().filter_map(Mount::host_folder);
-        folders.map(|folder| task.storage_text(folder)).collect()
+    /// Returns the member on which a host directory was last written.
+    pub fn node_of_folder(&self, folder: &WrittenFolder) -> Option<&NodeId> {
+        let mut nodes = self.nodes.values();
+        nodes.find(|node| node.folders.iter().any(|it| it.is_same(folder))).map(|node| &node.id)
     }
 
     /// Returns the member that has the hostname of a removed node.

@@ -22,10 +22,6 @@ pub struct Replica {
     pub waiting: Option<Fault>,
     /// Finished instances, newest last, at most [`Replica::PAST_KEPT`].
     pub past: Vec<Instance>,
-    /// The host directories that the slot wrote to, each with the node that has it. Kept from the
-    /// removal of the slot's node until the next placement.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub data_paths: BTreeMap<String, NodeId>,
 }
 
 impl Replica {

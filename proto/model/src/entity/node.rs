@@ -2,7 +2,7 @@
 
 use super::{Ipam, MeshFacts, Slot};
 use crate::spec::{Constraint, ConstraintKey};
-use crate::{ClusterId, Identity, Millis, NodeId, NodeName, WallMs};
+use crate::{ClusterId, DeploymentName, Identity, Millis, NodeId, NodeName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -66,6 +66,9 @@ pub struct Tombstone {
     pub removed_at: WallMs,
     /// True if the node rejoined under a new raft id.
     pub rejoined: bool,
+    /// Host directories of the node that are neither adopted nor given up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub folders: Vec<WrittenFolder>,
     /// The former mesh address, which is not reused for a day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh_address: Option<Ipv4Addr>,
@@ -149,11 +152,17 @@ pub struct Node {
 pub struct WrittenFolder {
     pub path: String,
     pub slot: Slot,
+    pub deployment: DeploymentName,
 }
 
 impl WrittenFolder {
     /// The number of records of one node.
     pub const KEPT: usize = 256;
+
+    /// Returns true for records of the same data, whichever deployment wrote it.
+    pub fn is_same(&self, other: &WrittenFolder) -> bool {
+        self.path == other.path && self.slot == other.slot
+    }
 }
 
 fn is_zero(number: &u64) -> bool {
