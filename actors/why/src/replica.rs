@@ -336,12 +336,15 @@ fn dns_link(endpoint: &Endpoint<'_>, facts: &Facts) -> Option<Link> {
 pub(crate) fn fix_for(code: ErrorCode, replica: &ReplicaId) -> String {
     match code {
         ErrorCode::Unschedulable => {
-            "lower reservations, change the constraint, or add a node".to_owned()
+            "lower reservations, change the constraint, or add a node; a constraint on node.hostname \
+             that your files lack keeps the service with a host path, and an apply renews it"
+                .to_owned()
         }
         ErrorCode::VolumeWaiting => {
             "bring the node back, with `jaco node uncordon` if it is drained or `jaco node join` if \
              it was removed; `jaco volume adopt` takes a copy on another node in place of a removed \
-             one; `jaco volume rm` discards the data"
+             one; `jaco volume rm` discards the data, and is the only way for a written file of a \
+             removed node"
                 .to_owned()
         }
         ErrorCode::CannotSatisfyHostPlacement => {
