@@ -64,8 +64,7 @@ impl<'a> Pass<'a> {
             RolloutState::Completed => Some(before.to),
             RolloutState::InProgress | RolloutState::Paused | RolloutState::Aborted => before.from,
         });
-        let total =
-            service.slots.iter().filter(|slot| slot.held.is_none() && slot.current.is_none());
+        let total = service.slots.iter().filter(|slot| !slot.is_exempt() && slot.current.is_none());
         let total = u32::try_from(total.count()).unwrap_or(u32::MAX);
         Rollout {
             deployment: service.deployment.name.clone(),
@@ -222,7 +221,7 @@ fn needs_new_rollout(service: &Service<'_>, existing: &Rollout) -> bool {
     if existing.to != service.record.number {
         return true;
     }
-    let slots = || service.slots.iter().filter(|slot| slot.held.is_none());
+    let slots = || service.slots.iter().filter(|slot| !slot.is_exempt());
     match existing.state {
         RolloutState::InProgress | RolloutState::Aborted => false,
         // A restart or a drain has made an instance outdated.

@@ -40,13 +40,13 @@ impl<'a> Pass<'a> {
         // Slots may have been added since the rollout started.
         let concerned = |slot: &SlotView<'a>| match slot.current {
             Some(current) => is_monitored(slot, current, rollout),
-            None => slot.held.is_none(),
+            None => !slot.is_exempt(),
         };
         let (concerned, undone) = (count(&concerned), count(&|slot| !is_done(slot)));
         rollout.total = rollout.total.max(concerned);
         // `done` never decreases, although a new leader monitors recent instances again. It is
         // frozen while a slot waits for a node, because the progress there is unknown.
-        if service.slots.iter().all(|slot| slot.held.is_none()) {
+        if service.slots.iter().all(|slot| !slot.is_exempt()) {
             rollout.done = rollout.done.max(rollout.total.saturating_sub(undone));
         }
         if open == 0 {
@@ -154,7 +154,10 @@ impl<'a> Pass<'a> {
     ) -> bool {
         service.slots[slot].waiting_reason = None;
         let has_volumes = service.record.with_anonymous_volumes.contains(&service.spec.name);
-        if policy.order == UpdateOrder::StartFirst && !has_volumes {
+        let has_written_files =
+            || !self.state.written_files_of(&service.deployment.name, service.spec).is_empty();
+        let has_data = has_volumes || !policy.order_explicit && has_written_files();
+        if policy.order == UpdateOrder::StartFirst && !has_data {
             match self.find_node(service, slot, OldInstance::Running) {
                 Ok(node) if policy.order_explicit || !self.moves_host_port(service, slot, node) => {
                     self.place(service, slot, node);
@@ -320,7 +323,7 @@ pub(crate) fn max_unavailable(service: &Service<'_>, policy: &UpdatePolicy) -> u
 
 /// Returns true if the slot has only a healthy, up-to-date instance, or waits for a node.
 fn is_done(slot: &SlotView<'_>) -> bool {
-    slot.held.is_some()
+    slot.is_exempt()
         || (slot.current.is_some()
             && slot.outdated.is_empty()
             && slot.health == ReplicaHealth::Healthy)

@@ -3,7 +3,7 @@
 use crate::rollout_health::ReplicaHealth;
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, NodeStatus, Replica, Slot};
 use jaco_model::spec::Condition;
-use jaco_model::{Fault, Generation, NodeId, ReplicaId, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Generation, NodeId, ReplicaId, WallMs, level};
 use jaco_state::State;
 
 /// Criteria for an up-to-date instance.
@@ -142,6 +142,13 @@ impl<'a> SlotView<'a> {
     /// Returns true if the slot has no active instance on a live node and this pass placed none.
     pub(crate) fn is_empty(&self) -> bool {
         self.current.is_none() && self.outdated.is_empty() && !self.placed
+    }
+
+    /// Returns true if rollouts do not wait for the slot, because it waits for its node. A new slot
+    /// that waits for data keeps its rollout from completing, as with a volume.
+    pub(crate) fn is_exempt(&self) -> bool {
+        let is_new = self.generation == Generation::default();
+        self.held.as_ref().is_some_and(|it| !is_new || it.code != ErrorCode::VolumeWaiting)
     }
 
     pub(crate) fn is_ready(&self) -> bool {
