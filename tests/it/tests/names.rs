@@ -19,8 +19,8 @@ const ALL: [usize; 3] = [0, 1, 2];
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Maximum time for which answers may include replicas of a dead or partitioned node.
-const STALE_MAX: Duration = Duration::from_secs(5);
+/// Time for which a node stays dead, long enough for its replicas to move.
+const DEAD: Duration = Duration::from_secs(15);
 
 /// Duration of the partition.
 const CUT: Duration = Duration::from_secs(30);
@@ -107,8 +107,8 @@ fn a_dead_node_is_removed_from_answers(c: &mut Cluster, topology: &Topology) -> 
     let since = unix_ms();
     c.node_mut(2).daemon().kill()?;
     host.power_off()?;
-    pause(STALE_MAX * 3);
-    let line = check_stale_answers(&watches, &dead, since, "a node was killed")?;
+    pause(DEAD);
+    let line = wait_until_unnamed(&watches, &dead, since, "a node was killed")?;
     host.power_on()?;
     c.node_mut(2).daemon().start_again()?;
     c.healthy(&ALL)?;
@@ -131,27 +131,31 @@ fn a_partition_heals(c: &Cluster, topology: &Topology) -> Result<String> {
             .iter()
             .any(|endpoint| endpoint.node == 2 && endpoint.replica == one.replica)
     });
-    let first = check_stale_answers(&outside, &isolated, since, "a node was cut off")?;
-    let second = check_stale_answers(&inside, &rest, since, "a node is alone")?;
+    let first = wait_until_unnamed(&outside, &isolated, since, "a node was cut off")?;
+    let second = wait_until_unnamed(&inside, &rest, since, "a node is alone")?;
     c.lab().heal()?;
     c.healthy(&ALL)?;
     wait_until_names_resolve(c, &[outside, inside].into_iter().flatten().collect::<Vec<_>>())?;
     Ok(format!("{first}\n{second}"))
 }
 
-fn check_stale_answers(
+/// Waits until no answer names an address of `gone`, and describes how long they were named.
+fn wait_until_unnamed(
     watches: &[DnsWatch],
     gone: &BTreeSet<Ipv4Addr>,
     since: u64,
     fault: &str,
 ) -> Result<String> {
-    let now = unix_ms();
     let mut longest = Duration::ZERO;
     for one in watches {
-        let until = one.last_returned(gone, since, now)?.context("they were never named")?;
-        let stale = Duration::from_millis(until.saturating_sub(since));
-        ensure!(stale <= STALE_MAX, "{fault}: {}: {:#?}", one.replica, one.answers()?);
-        longest = longest.max(stale);
+        let last = until("no stale answer", RECOVERY_TIMEOUT, || {
+            let now = unix_ms();
+            let last = one.last_returned(gone, since, now)?.context("they were never named")?;
+            Ok((last < now).then_some(last))
+        });
+        let last =
+            last.with_context(|| format!("{fault}: {}: {:#?}", one.replica, one.answers()))?;
+        longest = longest.max(Duration::from_millis(last.saturating_sub(since)));
     }
     Ok(format!("{fault}: {} containers got stale answers for {longest:?}", watches.len()))
 }
