@@ -7,6 +7,7 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
+use jaco_lab::site::output;
 use jaco_lab::{build_release, ensure_tools};
 use xtask_report::{Figure, Goal, Section};
 
@@ -48,7 +49,8 @@ impl Dist {
         let megabytes = content.len() as f64 / 1e6;
         println!("{}: {} bytes ({megabytes:.1} MB), static", binary.display(), content.len());
         ensure!(megabytes <= MEGABYTES_MAX, "the binary is larger than {MEGABYTES_MAX} MB");
-        let version = printed(Command::new(&binary).args(["version", "--full"]))?;
+        let version =
+            output(Command::new(&binary).args(["version", "--full"])).context("version --full")?;
         ensure!(version.contains(&commit), "`version --full` lacks commit {commit}: {version}");
         if self.write {
             let mut section = Section::new("dist", std::env::args().skip(1), METHOD);
@@ -65,19 +67,11 @@ fn commit() -> Result<String> {
     let mut git = Command::new("git");
     git.current_dir(root()?).args(["describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]);
     // An archive of the sources has no history.
-    Ok(printed(&mut git).unwrap_or_else(|_| "unknown".to_owned()))
+    Ok(output(&mut git).as_deref().map_or("unknown", str::trim).to_owned())
 }
 
 fn today() -> Result<String> {
-    printed(Command::new("date").args(["--utc", "+%F"]))
-}
-
-/// Returns the output of a command that must succeed.
-fn printed(command: &mut Command) -> Result<String> {
-    let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {}: {errors}", output.status);
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    Ok(output(Command::new("date").args(["--utc", "+%F"])).context("date")?.trim().to_owned())
 }
 
 /// Runs the binary under both names in a directory that holds nothing else.
@@ -99,7 +93,9 @@ fn check_in_chroot(binary: &Path, root: &Path) -> Result<()> {
 fn version_inside(root: &Path, name: &str) -> Result<String> {
     let mut chroot = Command::new("chroot");
     chroot.arg(root).args([&format!("/{name}"), "--version"]);
-    let printed = printed(chroot.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin"))?;
+    chroot.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+    let printed = output(&mut chroot).with_context(|| format!("{name} in the chroot"))?;
+    let printed = printed.trim().to_owned();
     let version = env!("CARGO_PKG_VERSION");
     ensure!(printed.contains(version), "{name} --version printed {printed:?}, not {version}");
     Ok(printed)
