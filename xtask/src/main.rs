@@ -17,6 +17,7 @@ mod dist;
 mod elf;
 mod kernel;
 mod lab;
+mod lines;
 mod phases;
 mod setup;
 mod sim;
@@ -45,6 +46,7 @@ enum Task {
     Demo(demo::Demo),
     Dist(dist::Dist),
     Lab(lab::Lab),
+    Lines(lines::Lines),
     Setup(setup::Setup),
     Sim(sim::Sim),
     Soak(soak::Soak),
@@ -64,6 +66,7 @@ fn main() -> ExitCode {
         Task::Demo(task) => task.run(),
         Task::Dist(task) => task.run(),
         Task::Lab(task) => task.run(),
+        Task::Lines(task) => task.run(),
         Task::Setup(task) => task.run(),
         Task::Sim(task) => task.run(),
         Task::Soak(task) => task.run(),
