@@ -60,12 +60,6 @@ impl Space {
     pub fn is_full(self) -> bool {
         self.available < 16 << 20
     }
-
-    /// Returns true below 256 MiB or 2 %. The node should then transfer leadership and reject new
-    /// work.
-    pub fn is_low(self) -> bool {
-        self.available < 256 << 20 || self.available < self.total / 50
-    }
 }
 
 /// The real file system. Files and directories are accessible only to their owner.

@@ -108,11 +108,6 @@ impl Zones {
     pub fn forwards_to(&self, upstream: &SocketAddr) -> bool {
         self.sources.values().filter_map(Client::forwarders).any(|list| list.contains(upstream))
     }
-
-    /// Returns the number of client addresses.
-    pub fn sources_len(&self) -> usize {
-        self.sources.len()
-    }
 }
 
 /// Returns the slot addresses that are replaced by container addresses for `client`.
