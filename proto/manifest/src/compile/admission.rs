@@ -5,7 +5,8 @@
 
 pub(super) use jaco_model::name::normalise_path;
 use jaco_model::spec::{
-    Hook, Isolation, Mount, MountKind, NetworkMode, Security, ServiceSpec, VolumeSpec,
+    ContainerSpec, Hook, Isolation, Mount, MountKind, NetworkMode, Security, ServiceSpec,
+    VolumeSpec,
 };
 use std::collections::BTreeMap;
 
@@ -50,6 +51,11 @@ const PROTECTED_PATHS: [&str; 11] = [
     "/var/lib/docker",
     "/usr/local/bin/jaco",
 ];
+
+/// Returns true if the container has [`ALLOW_LABEL`].
+pub(super) fn has_label(container: &ContainerSpec) -> bool {
+    container.labels.get(ALLOW_LABEL).is_some_and(|value| value == "true")
+}
 
 /// Returns the sorted compose names of the fields of `service` that need privileges.
 pub fn gated_fields(
@@ -139,7 +145,11 @@ fn gated_mount(
     }
 }
 
-fn is_unprivileged_bind(source: &str, read_only: bool, allowed_paths: &[String]) -> bool {
+pub(super) fn is_unprivileged_bind(
+    source: &str,
+    read_only: bool,
+    allowed_paths: &[String],
+) -> bool {
     // Normalise first, so that `/srv/../etc` does not pass as being under `/srv`.
     let path = normalise_path(source);
     let under = |root: &str| {

@@ -1,6 +1,6 @@
 //! Entry point of compilation: runs decoding, resolving and the cross checks in order.
 
-use super::admission::{ALLOW_LABEL, gated_fields};
+use super::admission::{ALLOW_LABEL, gated_fields, has_label};
 use super::context::{Context, Fields, Item, Location, Spanned};
 use super::dns_providers::Provider;
 use super::resolve_service::{self, Declarations};
@@ -328,8 +328,7 @@ fn check_admission(
         if fields.is_empty() {
             continue;
         }
-        let label = service.container.labels.get(ALLOW_LABEL).map(String::as_str);
-        if input.requires_label && label != Some("true") {
+        if input.requires_label && !has_label(&service.container) {
             let location = compiled.locations.get(name).cloned().unwrap_or_default();
             let list = fields.join(", ");
             let message = format!("needs the label {ALLOW_LABEL}: \"true\" for {list}");

@@ -8,8 +8,10 @@
 //! | any other file or directory | content uploaded with the apply |
 //!
 //! A writable directory holds data. So does a writable file that is empty, has a data file's name,
-//! was bound before, or is mounted by several services.
+//! was bound before, or is mounted by several services. A path that is data only because it is
+//! shared is uploaded if binding it would need a label that a service lacks.
 
+use super::admission::{ALLOW_LABEL, has_label, is_unprivileged_bind};
 use super::binds::fail;
 use super::context::{Context, Location, Spanned};
 use super::mounts::MountDraft;
@@ -17,8 +19,8 @@ use super::path_uses::{PathUse, PathUses};
 use super::project_pins::Pins;
 use super::service::Draft;
 use super::{Input, PathKind, Upload, UploadSource};
-use jaco_model::ContentId;
 use jaco_model::spec::{BoundPath, FileMount, FileSource, MountKind, VolumeSpec};
+use jaco_model::{ContentId, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Suffixes of files in which programs store data.
@@ -52,6 +54,8 @@ enum Treatment {
     InPlace,
     /// The volume that is named after this project path.
     Volume(String),
+    /// Like `Volume`, with a service whose path inside or above this one is another volume.
+    SeparateVolume(String, ServiceName),
     Upload,
     /// An upload whose services run on one node and so share one copy.
     SharedUpload,
@@ -71,6 +75,8 @@ struct ProjectPaths<'a> {
     uploaded: BTreeSet<&'a str>,
     /// The paths whose writers change data, which no copy can stand in for.
     data: BTreeSet<String>,
+    /// The services that lack a label which the cluster requires for privileges.
+    unprivileged: BTreeSet<ServiceName>,
 }
 
 /// Resolves every relative mount of `drafts`, and returns the services that must stay on a node.
@@ -90,7 +96,9 @@ pub(super) fn resolve<'a>(
     let files = cluster.current.iter().flat_map(|spec| spec.files());
     let uploaded = files.filter_map(|file| file.source.project_path()).collect();
     let uses = PathUses::new(input, directory, drafts, volumes);
-    let mut paths = ProjectPaths { input, volumes, directory, uses, uploaded, data: [].into() };
+    let unprivileged = drafts.iter().filter(|it| input.requires_label && !has_label(&it.container));
+    let (unprivileged, data) = (unprivileged.map(|it| it.name.clone()).collect(), [].into());
+    let mut paths = ProjectPaths { input, volumes, directory, uses, uploaded, data, unprivileged };
     if paths.make_relative(drafts) {
         paths.uses = PathUses::new(input, directory, drafts, volumes);
     }
@@ -182,8 +190,10 @@ impl ProjectPaths<'_> {
             Treatment::Upload
         } else if let Some(treatment) = self.keep_upload(path, &uses, &writers) {
             treatment
-        } else if self.directory.is_some() {
+        } else if self.directory.is_some() && !self.lacks_label(&uses, &writers) {
             Treatment::InPlace
+        } else if self.directory.is_some() {
+            shared_or_stale(path, &writers)
         } else {
             self.away_from_node(path, &uses, &writers)
         };
@@ -232,6 +242,26 @@ impl ProjectPaths<'_> {
         })
     }
 
+    /// Returns true if a path is data only because it is shared, and binding it would need a label
+    /// that one of its services lacks.
+    fn lacks_label(&self, uses: &[&PathUse], writers: &[&PathUse]) -> bool {
+        let is_denied = |it: &&PathUse| {
+            let is_free = |path| {
+                is_unprivileged_bind(&self.uses.absolute(path), !it.writes, &self.input.bind_paths)
+            };
+            self.unprivileged.contains(&it.service)
+                && it.project_path().is_some_and(|path| !is_free(path))
+        };
+        let is_bound = |it: &&PathUse| {
+            it.project_path()
+                .is_some_and(|path| self.input.cluster.bound.contains_key(&path.to_owned()))
+        };
+        !writers.is_empty()
+            && !writers.iter().filter_map(|it| it.project_path()).any(|it| self.is_evident_data(it))
+            && !uses.iter().any(is_bound)
+            && uses.iter().any(is_denied)
+    }
+
     /// Treats a path with data when no node has the project directory.
     fn away_from_node(&self, path: &str, uses: &[&PathUse], writers: &[&PathUse]) -> Treatment {
         let is_file = |path: &str| matches!(self.kind(path), PathKind::File(_));
@@ -247,9 +277,7 @@ impl ProjectPaths<'_> {
             return Treatment::Rejected(message);
         };
         if writers.iter().all(|it| it.project_path().is_some_and(is_file)) {
-            let is_shared = writers.iter().all(|it| it.project_path() == Some(path));
-            let stale = || Treatment::StaleUpload(writer.service.to_string());
-            return if is_shared { Treatment::SharedUpload } else { stale() };
+            return shared_or_stale(path, writers);
         }
         let is_empty = matches!(self.kind(path), PathKind::Missing | PathKind::EmptyDir);
         if !is_empty || writers.iter().any(|it| it.project_path().is_none()) {
@@ -262,16 +290,12 @@ impl ProjectPaths<'_> {
         let (same, nested): (Vec<&PathUse>, Vec<&PathUse>) =
             uses.iter().partition(|it| it.real == real);
         let is_apart = |it: &&&PathUse| same.iter().any(|own| own.service != it.service);
-        let has_level = self.input.cluster.has_compose_level();
-        if let Some(other) = nested.iter().find(is_apart).filter(|_| has_level) {
-            return Treatment::Rejected(format!(
-                "./{path} overlaps a path of {}, and they would become two volumes; mount the same path in both services, or run the apply on a node",
-                other.service
-            ));
-        }
         let names = same.iter().filter_map(|it| it.project_path());
-        let name = names.min_by_key(|name| (!self.is_volume(name), *name));
-        Treatment::Volume(name.unwrap_or(path).to_owned())
+        let name = names.min_by_key(|name| (!self.is_volume(name), *name)).unwrap_or(path);
+        match nested.iter().find(is_apart) {
+            Some(other) => Treatment::SeparateVolume(name.to_owned(), other.service.clone()),
+            None => Treatment::Volume(name.to_owned()),
+        }
     }
 
     /// Rewrites one mount, or returns the uploaded file that replaces it.
@@ -302,13 +326,20 @@ impl ProjectPaths<'_> {
         match treatment {
             Treatment::InPlace => {}
             Treatment::Volume(name) => to_volume(cx, location, draft, name),
+            Treatment::SeparateVolume(name, other) => {
+                to_volume(cx, location, draft, name);
+                let message = format!(
+                    "./{path} overlaps a path of {other}, but their volumes share no files; to share them, mount the same path in both services, or run the apply on a node"
+                );
+                cx.warn(location, message);
+            }
             Treatment::Rejected(message) => {
                 if cluster.require_level(cx, location, "mounting a project file") {
                     fail(cx, location, message.clone());
                 }
             }
             _ if has_file_info && cluster.has_compose_level() => {
-                return Some(upload(cx, location, draft, path, treatment));
+                return Some(upload(cx, self.input, location, draft, path, treatment));
             }
             _ if matches!(kind, PathKind::Missing | PathKind::EmptyDir) => {
                 to_volume(cx, location, draft, path);
@@ -323,17 +354,29 @@ impl ProjectPaths<'_> {
     }
 }
 
+/// Returns the upload of a written file, which is shared if all writers mount it by this path.
+fn shared_or_stale(path: &str, writers: &[&PathUse]) -> Treatment {
+    match writers.iter().all(|it| it.project_path() == Some(path)) {
+        true => Treatment::SharedUpload,
+        false => Treatment::StaleUpload(writers[0].service.to_string()),
+    }
+}
+
 fn upload(
     cx: &mut Context,
+    input: &Input<'_>,
     location: &Location,
     draft: &MountDraft,
     path: &str,
     treatment: &Treatment,
 ) -> FileMount {
     if let Treatment::StaleUpload(writer) = treatment {
-        let message = format!(
+        let mut message = format!(
             "./{path} is a copy, which may lack what {writer} writes; `jaco apply --rebind` on a node mounts it in place"
         );
+        if input.requires_label {
+            message += &format!(", which may need the label {ALLOW_LABEL}");
+        }
         cx.warn(location, message);
     }
     let source = FileSource::Project(path.to_owned());

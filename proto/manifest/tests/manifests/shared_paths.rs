@@ -75,11 +75,42 @@ fn away_from_a_node_a_shared_path_is_kept_on_one_node_or_rejected() {
         (["./link-2:/u", "./up-2:/u:ro"], "volume link-2; volume link-2"),
         (["/project/app/up:/u", "./up:/u:ro"], "./up is writable but is not on a cluster node"),
         (["dev:/u", "./up:/u:ro"], "./up overlaps a path that one writes"),
-        (["./new:/u", "./new/in:/u:ro"], "./new overlaps a path of two"),
     ] {
         let found = summary(&compile(mounts, away.clone()));
         assert!(found.starts_with(expected), "{mounts:?}: {found}");
     }
+}
+
+#[test]
+fn away_from_a_node_nested_empty_directories_become_two_volumes_with_a_warning() {
+    let nodes = two_nodes();
+    let away = ClusterContext { directory: None, node: None, ..on_first(&nodes) };
+    let outcome = compile(["./new:/u", "./new/in:/u"], away);
+    assert_eq!(summary(&outcome), "volume new; volume new-in");
+    let mut warnings = outcome.problems.warnings.iter();
+    assert!(warnings.any(|it| it.message.starts_with("./new overlaps a path of two")));
+}
+
+#[test]
+fn sharing_a_path_needs_no_label_that_mounting_it_alone_does_not() {
+    let nodes = two_nodes();
+    // The directory is not one of the paths that any service may bind.
+    let gated = ClusterContext { directory: Some("/home/ann"), ..on_first(&nodes) };
+    for (one, two, expected) in [
+        (
+            "./users.txt:/u",
+            "./users.txt:/u:ro",
+            "copy of ./users.txt on a; copy of ./users.txt on a",
+        ),
+        ("./up:/u", "./up:/u:ro", "needs the label"),
+    ] {
+        let service = |mount| format!("{{image: x, volumes: ['{mount}']}}");
+        let compose = format!("{{services: {{one: {}, two: {}}}}}", service(one), service(two));
+        let found = summary(&compile_text(&compose, gated.clone()));
+        assert!(found.starts_with(expected), "{one}, {two}: {found}");
+    }
+    let labelled = compile(["./users.txt:/u", "./users.txt:/u:ro"], gated);
+    assert_eq!(summary(&labelled), "/home/ann/users.txt on a; /home/ann/users.txt on a");
 }
 
 #[test]
