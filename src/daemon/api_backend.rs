@@ -9,19 +9,18 @@ use crate::daemon::network_setup::forwarders;
 use crate::daemon::{inventory, why};
 use jaco_acme::Resolvers;
 use jaco_api::{
-    Admission, Backend, BoxFuture, Inventory, InventoryRequest, LogQuery, LogStream, Membership,
-    PeerReachability,
+    Admission, Backend, BoxFuture, Cluster, Inventory, InventoryRequest, LogQuery, LogStream,
+    NodeConfig, PeerReachability,
 };
-use jaco_content::Store;
-use jaco_images::Images;
+use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_kit::Clock;
-use jaco_model::command::{ApplyDeployment, Command, Envelope, Reply};
+use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::Instance;
 use jaco_model::view::{
-    InitView, JoinRequest, JoinTokenView, JoinView, PlanView, SettingsView, VersionView,
+    InitView, JoinRequest, JoinTokenView, JoinView, ProjectFiles, SettingsView, VersionView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{ErrorCode, Fault, NodeId, NodeName, RequestId, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_runtime::DriverHandle;
 use jaco_state::State;
@@ -29,7 +28,7 @@ use jaco_why::{Diagnosis, Facts, FactsRequest, Observations};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 
 /// A request to the main thread.
 pub(crate) enum Request {
@@ -54,58 +53,61 @@ pub(crate) enum Request {
 /// Capacity of the main thread's request queue.
 pub(crate) const REQUESTS_MAX: usize = 1_024;
 
-/// The backend shared by all API threads.
-pub(crate) struct DaemonBackend {
+/// Returns the API's handle of the cluster. `engine` is set once this daemon is a member.
+pub(crate) fn cluster(
     requests: mpsc::Sender<Request>,
     channels: StatusChannels,
     engine: Arc<OnceLock<DriverHandle>>,
-    content: Content,
+    Content { store, images }: Content,
     clock: Clock,
-    admission: Admission,
-    dns_providers: Vec<String>,
+    config: &Config,
+    file: Option<PathBuf>,
+) -> Cluster {
+    let version = crate::version::view();
+    let secrets = config.run_dir().join("secrets");
+    let resolvers = Resolvers::configured_or_system(forwarders(&config.dns.forwarders));
+    Cluster {
+        membership: channels.membership.subscribe(),
+        states: channels.state.subscribe(),
+        content: store,
+        images: images.clone(),
+        clock,
+        config: Arc::new(NodeConfig {
+            version: VersionView { server_version: Some(version.version.clone()), ..version },
+            admission: Admission {
+                bind_paths: config.admission.bind_paths.clone(),
+                requires_label: config.admission.require_label,
+                own_paths: vec![config.data_dir.clone(), config.unix_socket.clone(), secrets],
+            },
+            dns_providers: config.acme_dns.keys().cloned().collect(),
+            auto_feature_level: config.auto_feature_level,
+        }),
+        backend: Arc::new(DaemonBackend {
+            requests,
+            channels,
+            engine,
+            images,
+            clock,
+            resolvers,
+            file,
+        }),
+    }
+}
+
+/// The backend shared by all API threads.
+struct DaemonBackend {
+    requests: mpsc::Sender<Request>,
+    channels: StatusChannels,
+    engine: Arc<OnceLock<DriverHandle>>,
+    images: Arc<Images>,
+    clock: Clock,
     /// The DNS resolvers that ACME orders use.
     resolvers: Resolvers,
-    raises_level: bool,
     /// Path of the configuration file.
     file: Option<PathBuf>,
 }
 
 impl DaemonBackend {
-    /// `engine` is set once this daemon is a member.
-    pub(crate) fn new(
-        requests: mpsc::Sender<Request>,
-        channels: StatusChannels,
-        engine: Arc<OnceLock<DriverHandle>>,
-        content: Content,
-        clock: Clock,
-        config: &Config,
-        file: Option<PathBuf>,
-    ) -> DaemonBackend {
-        let admission = Admission {
-            bind_paths: config.admission.bind_paths.clone(),
-            requires_label: config.admission.require_label,
-            own_paths: vec![
-                config.data_dir.clone(),
-                config.unix_socket.clone(),
-                config.run_dir().join("secrets"),
-            ],
-        };
-        let dns_providers = config.acme_dns.keys().cloned().collect();
-        let resolvers = Resolvers::configured_or_system(forwarders(&config.dns.forwarders));
-        DaemonBackend {
-            requests,
-            channels,
-            engine,
-            content,
-            clock,
-            admission,
-            dns_providers,
-            resolvers,
-            raises_level: config.auto_feature_level,
-            file,
-        }
-    }
-
     fn engine(&self) -> Option<jaco_runtime::Engine> {
         self.engine.get().and_then(DriverHandle::engine)
     }
@@ -134,23 +136,6 @@ pub(crate) fn stopping() -> Fault {
 }
 
 impl Backend for DaemonBackend {
-    fn version(&self) -> VersionView {
-        let view = crate::version::view();
-        VersionView { server_version: Some(view.version.clone()), ..view }
-    }
-
-    fn membership(&self) -> watch::Receiver<Membership> {
-        self.channels.membership.subscribe()
-    }
-
-    fn state(&self) -> watch::Receiver<Arc<State>> {
-        self.channels.state.subscribe()
-    }
-
-    fn now(&self) -> WallMs {
-        WallMs(self.clock.wall().0)
-    }
-
     fn init(&self, name: Option<String>) -> BoxFuture<Result<InitView, Fault>> {
         send_request(&self.requests, |reply_tx| Request::Init(name, reply_tx))
     }
@@ -195,12 +180,14 @@ impl Backend for DaemonBackend {
         send_request(&self.requests, |reply_tx| Request::Propose(Box::new(envelope), reply_tx))
     }
 
-    fn images(&self) -> Result<&Images, Fault> {
-        Ok(&self.content.images)
-    }
-
-    fn content(&self) -> Result<&Store, Fault> {
-        Ok(&self.content.store)
+    fn resolve_image(
+        &self,
+        deployment: DeploymentName,
+        lookup: Lookup,
+        caller: Arc<ProjectFiles>,
+    ) -> BoxFuture<Result<ResolvedImage, Fault>> {
+        let images = self.images.clone();
+        Box::pin(async move { images.resolve(&deployment, lookup, &caller).await })
     }
 
     fn inventory(
@@ -212,16 +199,6 @@ impl Backend for DaemonBackend {
             true => Box::pin(inventory::local(self.engine(), request.clone())),
             false => inventory::remote(&self.channels, node, request),
         }
-    }
-
-    fn plan(
-        &self,
-        state: &State,
-        request: ApplyDeployment,
-        without_nodes: Vec<NodeName>,
-    ) -> Result<PlanView, Fault> {
-        let without_nodes = without_nodes.into_iter().collect();
-        jaco_scheduler::preview(state, &jaco_scheduler::Preview { request, without_nodes })
     }
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
@@ -271,16 +248,8 @@ impl Backend for DaemonBackend {
         crate::daemon::container_logs::stream(engine, instance, host, query)
     }
 
-    fn dns_providers(&self) -> Vec<String> {
-        self.dns_providers.clone()
-    }
-
     fn metrics(&self) -> Option<String> {
         crate::daemon::metrics::text(&self.channels)
-    }
-
-    fn admission(&self) -> Admission {
-        self.admission.clone()
     }
 
     fn settings(&self, shared: &config::Settings) -> Result<SettingsView, Fault> {
@@ -289,11 +258,5 @@ impl Backend for DaemonBackend {
 
     fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault> {
         config::check_setting(key, value)
-    }
-
-    fn raises_level(&self) -> bool {
-        let state = self.channels.state.borrow();
-        let shared = state.cluster.as_ref().and_then(|it| it.settings.get("auto_feature_level"));
-        shared.map_or(self.raises_level, |value| value == "true")
     }
 }

@@ -8,7 +8,7 @@ use recovery::is_corrupt;
 use requests::EXIT_RESTART;
 
 use crate::daemon::address_change::{self, AddressWatcher};
-use crate::daemon::api_backend::{DaemonBackend, REQUESTS_MAX, Request};
+use crate::daemon::api_backend::{REQUESTS_MAX, Request};
 use crate::daemon::boot::{self, RunningMember, StartOptions};
 use crate::daemon::config::{self, Config, SettingsFile};
 use crate::daemon::host_lock::HostLock;
@@ -115,7 +115,7 @@ async fn serve(
     let content = super::content::start(&config, &channels, &requests, engine.clone());
     actix::spawn(super::returned_data::run(channels.clone(), requests.clone(), engine.clone()));
     let (stop, ready) = (options.stop.take(), options.ready.take());
-    let backend = DaemonBackend::new(
+    let cluster = super::api_backend::cluster(
         requests.clone(),
         channels.clone(),
         engine.clone(),
@@ -151,11 +151,10 @@ async fn serve(
         daemon.inherited.retain_ingress(|_| false);
     }
     let listener = api_socket::listen(&daemon.config, api)?;
-    let backend = Arc::new(backend);
-    let server = jaco_api::serve(backend.clone(), listener)?;
+    let server = jaco_api::serve(cluster.clone(), listener)?;
     let handle = server.handle();
     actix::spawn(server);
-    let metrics_server = start_metrics_server(&daemon.config, backend)?;
+    let metrics_server = start_metrics_server(&daemon.config, cluster)?;
     sd_notify::ready();
     tracing::info!(socket = %daemon.config.unix_socket.display(), "daemon is ready");
     if let Some(ready) = ready {
@@ -180,13 +179,13 @@ async fn serve(
 /// Starts the metrics listener if one is configured.
 fn start_metrics_server(
     config: &Config,
-    backend: Arc<DaemonBackend>,
+    cluster: jaco_api::Cluster,
 ) -> Result<Option<ServerHandle>, Box<dyn Error>> {
     let keys = &config.metrics;
     if !keys.enabled || keys.listen.is_empty() {
         return Ok(None);
     }
-    let server = jaco_api::serve_metrics(backend, TcpListener::bind(&keys.listen)?)?;
+    let server = jaco_api::serve_metrics(cluster, TcpListener::bind(&keys.listen)?)?;
     let handle = server.handle();
     actix::spawn(server);
     tracing::info!(address = keys.listen, "metrics are served");

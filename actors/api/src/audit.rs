@@ -41,7 +41,7 @@ pub(crate) async fn list(api: Data<Api>, query: Query<AuditQuery>) -> ApiResult<
         return Ok(HttpResponse::Ok().json(events.collect::<Vec<_>>()));
     }
     let query = query.into_inner();
-    let states = api.backend.state();
+    let states = api.states.clone();
     let batches = stream::unfold((states, 0, true), move |(mut states, after, first)| {
         let query = query.clone();
         async move {

@@ -1,14 +1,14 @@
 //! The [`Backend`] trait: the API's interface to the rest of the daemon.
 
-use crate::admission::Admission;
 use futures_util::Stream;
-use jaco_model::command::{ApplyDeployment, Command, Envelope, Reply};
+use jaco_images::{Lookup, ResolvedImage};
+use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{Instance, Ipam};
 use jaco_model::view::{
-    InitView, JoinRequest, JoinTokenView, JoinView, LogLine, PlanView, SettingsView, VersionView,
+    InitView, JoinRequest, JoinTokenView, JoinView, LogLine, ProjectFiles, SettingsView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{Fault, NodeId, NodeName, RequestId, WallMs};
+use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
 use jaco_state::State;
 use jaco_state::ownership::Writer;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,6 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// A future that may move between threads.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -117,19 +116,8 @@ impl Inventory {
     }
 }
 
-/// The rest of the daemon. One value serves all requests, from any thread.
+/// The operations that need the daemon's main thread, its engine, its peers or its files.
 pub trait Backend: Send + Sync + 'static {
-    fn version(&self) -> VersionView;
-
-    /// Subscribes to this daemon's cluster membership.
-    fn membership(&self) -> watch::Receiver<Membership>;
-
-    /// Subscribes to the replicated state.
-    fn state(&self) -> watch::Receiver<Arc<State>>;
-
-    /// The wall clock.
-    fn now(&self) -> WallMs;
-
     /// Makes this daemon the first member of a new cluster.
     fn init(&self, name: Option<String>) -> BoxFuture<Result<InitView, Fault>>;
 
@@ -156,11 +144,13 @@ pub trait Backend: Send + Sync + 'static {
     /// Proposes a command and returns once it is durable and applied.
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>>;
 
-    /// The images of the cluster.
-    fn images(&self) -> Result<&jaco_images::Images, Fault>;
-
-    /// This node's content store.
-    fn content(&self) -> Result<&jaco_content::Store, Fault>;
+    /// Resolves the image of a service through this node's engine.
+    fn resolve_image(
+        &self,
+        deployment: DeploymentName,
+        lookup: Lookup,
+        caller: Arc<ProjectFiles>,
+    ) -> BoxFuture<Result<ResolvedImage, Fault>>;
 
     /// Checks which of the requested volumes, paths and networks exist on `node`.
     fn inventory(
@@ -168,14 +158,6 @@ pub trait Backend: Send + Sync + 'static {
         node: &NodeId,
         request: &InventoryRequest,
     ) -> BoxFuture<Result<Inventory, Fault>>;
-
-    /// The effect that an apply would have on `state`, as if some nodes were down.
-    fn plan(
-        &self,
-        state: &State,
-        command: ApplyDeployment,
-        without_nodes: Vec<NodeName>,
-    ) -> Result<PlanView, Fault>;
 
     /// Answers a `jaco why` question from `state` and from live facts of the nodes involved.
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>>;
@@ -186,18 +168,10 @@ pub trait Backend: Send + Sync + 'static {
     /// This node's metrics in the Prometheus text format, or `None` if they are disabled.
     fn metrics(&self) -> Option<String>;
 
-    fn admission(&self) -> Admission;
-
     /// The effective values of the cluster-wide settings on this node, given the overrides in
     /// `shared`.
     fn settings(&self, shared: &BTreeMap<String, String>) -> Result<SettingsView, Fault>;
 
     /// Rejects a key that cannot be set cluster-wide, or an invalid value.
     fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault>;
-
-    /// Returns true if the feature level is raised automatically.
-    fn raises_level(&self) -> bool;
-
-    /// Names of the configured DNS-01 providers.
-    fn dns_providers(&self) -> Vec<String>;
 }

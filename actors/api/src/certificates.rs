@@ -23,14 +23,14 @@ use std::sync::Arc;
 /// `GET /v1/certificates`
 pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
-    Ok(HttpResponse::Ok().json(rows(&state, None, &api.certificate_cache, api.backend.now())))
+    Ok(HttpResponse::Ok().json(rows(&state, None, &api.certificate_cache, api.now())))
 }
 
 /// `GET /v1/certificates/{domain}`
 pub(crate) async fn inspect(api: Data<Api>, domain: Path<String>) -> ApiResult<HttpResponse> {
     let state = api.state()?;
     let domain = domain.into_inner();
-    let rows = rows(&state, None, &api.certificate_cache, api.backend.now());
+    let rows = rows(&state, None, &api.certificate_cache, api.now());
     if let Some(row) = rows.iter().find(|row| row.domain == domain) {
         return Ok(HttpResponse::Ok().json(row));
     }

@@ -2,7 +2,8 @@
 
 use crate::admission::Admission;
 use crate::backend::{Membership, PeerReachability};
-use crate::context::{Api, catching_up};
+use crate::cluster_handle::catching_up;
+use crate::context::Api;
 use crate::nodes;
 use crate::request::{RequestContext, parse_body};
 use crate::response::{ApiResult, rfc3339};
@@ -17,7 +18,7 @@ use std::sync::Arc;
 
 /// `GET /v1/cluster`; also works before `cluster init`.
 pub(crate) async fn inspect(api: Data<Api>) -> ApiResult<HttpResponse> {
-    let membership = api.backend.membership().borrow().clone();
+    let membership = api.membership.borrow().clone();
     let leader = match membership {
         Membership::Uninitialized => {
             return Ok(HttpResponse::Ok().json(ClusterView::default()));
@@ -26,11 +27,12 @@ pub(crate) async fn inspect(api: Data<Api>) -> ApiResult<HttpResponse> {
         Membership::Failed(fault) => return Err(fault.into()),
         Membership::Member { leader, .. } => leader,
     };
-    let state = api.backend.state().borrow().clone();
-    let Admission { bind_paths: free_bind_paths, requires_label, .. } = api.backend.admission();
+    let state = api.states.borrow().clone();
+    let Admission { bind_paths: free_bind_paths, requires_label, .. } =
+        api.config.admission.clone();
     let contacts = api.backend.peer_reachability();
-    let features = features(&state, api.backend.raises_level());
-    let key_error = api.backend.content()?.key_error().await.map(Into::into);
+    let features = features(&state, api.config.auto_feature_level);
+    let key_error = api.content.key_error().await.map(Into::into);
     let view = cluster_view(&state, leader.as_ref(), &contacts);
     let (features, warnings) = (Some(features), api.missing_leader().into_iter().collect());
     let view =
@@ -113,7 +115,9 @@ fn cluster_view(
     }
 }
 
-fn features(state: &State, rises: bool) -> FeatureView {
+fn features(state: &State, rises_by_default: bool) -> FeatureView {
+    let shared = state.cluster.as_ref().and_then(|it| it.settings.get("auto_feature_level"));
+    let rises = shared.map_or(rises_by_default, |value| value == "true");
     let (level, newest) = (state.feature_level(), level::NEWEST);
     let old = state.members_below(newest).filter(|_| level < newest);
     FeatureView {

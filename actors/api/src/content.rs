@@ -10,7 +10,7 @@ use jaco_model::view::{ContentRequest, ContentView};
 /// `POST /v1/content/chunks`
 pub(crate) async fn add_chunk(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
     api.require_member()?;
-    let id = api.backend.content()?.add_chunk(bytes.into()).await?;
+    let id = api.content.add_chunk(bytes.into()).await?;
     Ok(HttpResponse::Ok().json(ContentView { id }))
 }
 
@@ -18,6 +18,6 @@ pub(crate) async fn add_chunk(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpRes
 pub(crate) async fn add(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
     api.require_member()?;
     let ContentRequest { chunks } = parse_body(&bytes)?;
-    let id = api.backend.content()?.add(chunks).await?;
+    let id = api.content.add(chunks).await?;
     Ok(HttpResponse::Ok().json(ContentView { id }))
 }

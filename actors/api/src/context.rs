@@ -1,125 +1,31 @@
-//! [`Api`]: the handlers' access to the replicated state and the backend.
+//! [`Api`]: the state that all handlers share.
 
-use crate::backend::{Backend, Membership};
-use crate::caller::Caller;
 use crate::certificate_cache::CertificateCache;
+use crate::cluster_handle::Cluster;
 use crate::idempotency::LastMembershipChange;
-use crate::request::RequestContext;
-use crate::response::{ApiError, ApiResult};
-use jaco_model::command::{Command, Envelope};
-use jaco_model::{ErrorCode, Fault};
-use jaco_state::State;
-use std::sync::Arc;
+use std::ops::Deref;
 
-/// State shared by all handlers.
+/// The cluster, and the values that the server keeps between requests.
 pub(crate) struct Api {
-    pub(crate) backend: Arc<dyn Backend>,
+    cluster: Cluster,
     pub(crate) certificate_cache: CertificateCache,
     pub(crate) last_membership_change: LastMembershipChange,
 }
 
 impl Api {
-    pub(crate) fn new(backend: Arc<dyn Backend>) -> Api {
+    pub(crate) fn new(cluster: Cluster) -> Api {
         Api {
-            backend,
+            cluster,
             certificate_cache: CertificateCache::default(),
             last_membership_change: LastMembershipChange::default(),
         }
     }
-
-    /// Returns the local copy of the replicated state. Fails unless this daemon is a member.
-    pub(crate) fn state(&self) -> ApiResult<Arc<State>> {
-        self.require_member()?;
-        Ok(self.backend.state().borrow().clone())
-    }
-
-    /// Like [`Api::state`], but with `consistent` the state includes every write acknowledged
-    /// before the call.
-    pub(crate) async fn read(&self, consistent: bool) -> ApiResult<Arc<State>> {
-        self.require_member()?;
-        if consistent {
-            self.backend.read().await?;
-        }
-        self.state()
-    }
-
-    /// Returns `quorum_lost` or `no_leader` if this node has no contact with a leader.
-    pub(crate) fn missing_leader(&self) -> Option<Fault> {
-        let Membership::Member { leader, .. } = self.backend.membership().borrow().clone() else {
-            return None;
-        };
-        // A node that does not vote keeps the name of an unreachable leader indefinitely.
-        let suspects = self.backend.peer_reachability().suspects;
-        if leader.is_some_and(|leader| !suspects.contains(&leader)) {
-            return None;
-        }
-        let state = self.backend.state().borrow().clone();
-        Some(match state.reaches_majority(&suspects) {
-            true => Fault::new(ErrorCode::NoLeader, "this node has no contact with a leader"),
-            false => state.quorum_lost(&suspects),
-        })
-    }
-
-    /// Returns `state` as it may be shown to users, and the reason if it may be out of date.
-    pub(crate) fn shown(&self, state: Arc<State>) -> (Arc<State>, Option<Fault>) {
-        let Some(cause) = self.missing_leader() else { return (state, None) };
-        let suspects = self.backend.peer_reachability().suspects;
-        (Arc::new(state.without_leader(&cause, &suspects)), Some(cause))
-    }
-
-    /// Fails if no change can be committed. Call it before work on other nodes, whose errors would
-    /// hide this cause.
-    pub(crate) async fn require_majority(&self) -> ApiResult<()> {
-        match self.missing_leader() {
-            Some(fault) if fault.code == ErrorCode::QuorumLost => Err(fault.into()),
-            Some(_) => self.read(true).await.map(drop),
-            None => Ok(()),
-        }
-    }
-
-    /// Fails unless this daemon is a member of a cluster and has replayed its log.
-    pub(crate) fn require_member(&self) -> ApiResult<()> {
-        match &*self.backend.membership().borrow() {
-            Membership::Member { .. } => Ok(()),
-            Membership::Failed(fault) => Err(fault.clone().into()),
-            Membership::Uninitialized => Err(uninitialized()),
-            Membership::CatchingUp => Err(catching_up()),
-        }
-    }
-
-    /// Proposes an additional command of a request, which must be safe to repeat. The main command
-    /// goes through [`Api::write`].
-    pub(crate) async fn propose_extra(
-        &self,
-        request: &RequestContext,
-        command: Command,
-    ) -> Result<(), Fault> {
-        let request = RequestContext::new(request.caller.clone())?;
-        self.backend.propose(self.envelope(&request, command)).await.map(drop)
-    }
-
-    pub(crate) fn envelope(&self, request: &RequestContext, command: Command) -> Envelope {
-        Envelope {
-            request_id: request.id,
-            at: self.backend.now(),
-            identity: Caller::identity(),
-            os_user: request.caller.os_user.clone(),
-            receipt: None,
-            command,
-        }
-    }
 }
 
-/// The error while the log is replayed. Reads would otherwise miss writes that were acknowledged
-/// before the restart.
-pub(crate) fn catching_up() -> ApiError {
-    Fault::new(ErrorCode::NoLeader, "the daemon has just started and is replaying its log")
-        .with("retry_after", 1)
-        .into()
-}
+impl Deref for Api {
+    type Target = Cluster;
 
-fn uninitialized() -> ApiError {
-    Fault::new(ErrorCode::ClusterUninitialized, "this node is not in a cluster yet")
-        .with("hint", "jaco cluster init")
-        .into()
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! Creating and updating are in `apply.rs`, waiting is in `wait.rs`.
 
+use crate::cluster_handle::Cluster;
 use crate::context::Api;
 use crate::request::{RequestContext, parse_body};
 use crate::response::{ApiResult, rfc3339, unexpected_reply};
@@ -20,6 +21,20 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, WallMs
 use jaco_state::State;
 use serde::Deserialize;
 use std::collections::BTreeMap;
+
+/// `POST /v1/deployments`
+pub(crate) async fn apply(
+    api: Data<Api>,
+    request: RequestContext,
+    bytes: Bytes,
+) -> ApiResult<HttpResponse> {
+    Ok(HttpResponse::Ok().json(crate::apply::apply(&api, request, parse_body(&bytes)?).await?))
+}
+
+/// `POST /v1/plan`
+pub(crate) async fn plan(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
+    Ok(HttpResponse::Ok().json(crate::apply::plan(&api, parse_body(&bytes)?).await?))
+}
 
 /// `GET /v1/deployments`
 pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
@@ -100,7 +115,7 @@ pub(crate) async fn rollback(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     let params: RollbackRequest = parse_body(&bytes)?;
-    let started = api.backend.now();
+    let started = api.now();
     let prepare = async {
         let state = api.state()?;
         let deployment = find_deployment(&state, &name)?;
@@ -203,7 +218,7 @@ pub(crate) async fn delete(
 
 /// Builds the response of `apply` and `rollback`.
 pub(crate) fn applied(
-    api: &Api,
+    api: &Cluster,
     deployment: &DeploymentName,
     reply: Reply,
     warnings: Vec<Warning>,
@@ -214,7 +229,7 @@ pub(crate) fn applied(
     };
     let state = api.state()?;
     let status = status_name(&state, deployment);
-    let elapsed_ms = api.backend.now().0.saturating_sub(started.0);
+    let elapsed_ms = api.now().0.saturating_sub(started.0);
     Ok(AppliedView {
         deployment: deployment.to_string(),
         revision: revision.0,

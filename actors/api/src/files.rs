@@ -1,6 +1,6 @@
 //! The uploaded files of deployments: their versions, and the writes of containers to them.
 
-use crate::context::Api;
+use crate::cluster_handle::Cluster;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::view::{MountedFileView, Warning, WrittenFileRow};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
@@ -8,11 +8,10 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Brings the record of written files up to date, before a command that depends on it.
-pub(crate) async fn collect_writes(api: &Api, deployment: Option<&DeploymentName>) {
-    let Ok(content) = api.backend.content() else { return };
-    if content.collect_writes(deployment).await {
+pub(crate) async fn collect_writes(cluster: &Cluster, deployment: Option<&DeploymentName>) {
+    if cluster.content.collect_writes(deployment).await {
         // Without a leader the command fails by itself, or works on the local state.
-        let _ = api.read(true).await;
+        let _ = cluster.read(true).await;
     }
 }
 

@@ -11,5 +11,5 @@ pub(crate) async fn health() -> HttpResponse {
 
 /// `GET /v1/version`
 pub(crate) async fn version(api: Data<Api>) -> HttpResponse {
-    HttpResponse::Ok().json(api.backend.version())
+    HttpResponse::Ok().json(api.config.version.clone())
 }

@@ -2,9 +2,10 @@
 //!
 //! A handler must not look at the state before the retry is recognised, because the first attempt
 //! has changed that state. It therefore passes all of its checks and preparations to
-//! [`Api::write`], as a future that yields the command and what it knows of the response.
+//! [`Cluster::write`], as a future that yields the command and what it knows of the response.
 
 use crate::caller::Caller;
+use crate::cluster_handle::Cluster;
 use crate::context::Api;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
@@ -20,6 +21,23 @@ use tokio::sync::Mutex;
 pub(crate) struct LastMembershipChange(Mutex<Option<(RequestId, Receipt)>>);
 
 impl Api {
+    /// Like [`Cluster::write`], for `cluster init`, `node join` and `node rejoin`.
+    pub(crate) async fn change_membership<T: Serialize + DeserializeOwned>(
+        &self,
+        request: &RequestContext,
+        change: impl Future<Output = Result<T, Fault>>,
+    ) -> ApiResult<T> {
+        let last = &self.last_membership_change.0;
+        if let Some((_, first)) = last.lock().await.as_ref().filter(|(id, _)| *id == request.id) {
+            return recorded(request, first);
+        }
+        let response = change.await?;
+        *last.lock().await = receipt(request, &response).map(|receipt| (request.id, receipt));
+        Ok(response)
+    }
+}
+
+impl Cluster {
     /// Awaits `prepare` and proposes its command, unless the request is a retry. Returns the reply,
     /// and the value that `prepare` yielded in the first attempt. That value is stored in the state,
     /// so it must hold no secret.
@@ -44,21 +62,6 @@ impl Api {
         self.first_outcome(request)?.map_or(outcome, Ok)
     }
 
-    /// Like [`Api::write`], for `cluster init`, `node join` and `node rejoin`.
-    pub(crate) async fn change_membership<T: Serialize + DeserializeOwned>(
-        &self,
-        request: &RequestContext,
-        change: impl Future<Output = Result<T, Fault>>,
-    ) -> ApiResult<T> {
-        let last = &self.last_membership_change.0;
-        if let Some((_, first)) = last.lock().await.as_ref().filter(|(id, _)| *id == request.id) {
-            return recorded(request, first);
-        }
-        let response = change.await?;
-        *last.lock().await = receipt(request, &response).map(|receipt| (request.id, receipt));
-        Ok(response)
-    }
-
     /// Returns the state as `command` would leave it, so that a response which describes the result
     /// is known beforehand. A rejected command leaves it unchanged.
     pub(crate) fn preview(&self, command: &Command) -> ApiResult<State> {
@@ -74,7 +77,7 @@ impl Api {
     ) -> ApiResult<Option<(Reply, T)>> {
         let state = self.state()?;
         // The state drops old records only when it applies the next command.
-        let record = state.requests.get(&request.id).filter(|it| it.is_kept(self.backend.now()));
+        let record = state.requests.get(&request.id).filter(|it| it.is_kept(self.now()));
         let Some((record, first)) = record.and_then(|it| Some((it, it.receipt.as_ref()?))) else {
             return Ok(None);
         };

@@ -38,7 +38,7 @@ pub(crate) async fn push(
     let params: PushRequest = parse_body(&bytes)?;
     let request = request.with_body(&params);
     let prepare = async {
-        let (images, mut rows) = (api.backend.images()?, Vec::new());
+        let (images, mut rows) = (&api.images, Vec::new());
         let stored = match params {
             PushRequest::Engine { reference, id } => {
                 vec![images.push(&reference, id.as_deref()).await?]
@@ -105,12 +105,12 @@ fn pruned(before: &State, removed: Vec<String>) -> PrunedView {
 /// Lets the nodes free the space of removed images soon, and responds.
 async fn release(api: &Api, before: &State, view: PrunedView) -> ApiResult<HttpResponse> {
     let images = view.removed.iter().filter_map(|digest| before.images.get(digest));
-    api.backend.images()?.release(images.map(|it| it.content.clone()).collect()).await;
+    api.images.release(images.map(|it| it.content.clone()).collect()).await;
     Ok(HttpResponse::Ok().json(view))
 }
 
 async fn views(api: &Api, image: &StoredImage) -> ApiResult<Vec<ImageView>> {
-    let (state, holders) = (api.state()?, api.backend.content()?.holders(&image.content).await);
+    let (state, holders) = (api.state()?, api.content.holders(&image.content).await);
     let mut nodes: Vec<_> = holders.iter().map(|it| jaco_state::host_of(&state, it)).collect();
     nodes.sort();
     let names = image

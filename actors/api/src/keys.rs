@@ -18,7 +18,7 @@ pub(crate) async fn reset(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     let params: ResetKeysRequest = parse_body(&bytes)?;
-    let (state, store) = (api.read(true).await?, api.backend.content()?);
+    let (state, store) = (api.read(true).await?, &api.content);
     let view =
         ResetKeysView { reset: !params.dry_run, lost: Vec::from_iter(stored_content(&state)) };
     if params.dry_run {

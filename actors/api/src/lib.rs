@@ -11,7 +11,6 @@
 #![forbid(unsafe_code)]
 
 mod admission;
-mod adoption;
 mod apply;
 mod audit;
 mod backend;
@@ -19,13 +18,11 @@ mod caller;
 mod certificate_cache;
 mod certificates;
 mod cluster;
+mod cluster_handle;
 mod content;
 mod context;
 mod custom_certificate;
-mod data_owner;
 mod deployments;
-mod dns_provider;
-mod existing_data;
 mod files;
 mod hangup;
 mod health;
@@ -42,9 +39,7 @@ mod metrics;
 mod networks;
 mod nodes;
 mod openapi;
-mod pins;
 mod progress;
-mod project;
 mod registries;
 mod replicas;
 mod request;
@@ -68,5 +63,6 @@ pub use backend::{
 };
 pub use caller::Caller;
 pub use certificates::custom_certificate_expiry;
+pub use cluster_handle::{Cluster, NodeConfig};
 pub use join_api::{JoinService, serve_join_api};
 pub use server::{Error, serve, serve_metrics};

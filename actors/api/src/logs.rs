@@ -69,7 +69,7 @@ pub(crate) async fn logs(api: Data<Api>, query: Query<LogsQuery>) -> ApiResult<H
         return Err(no_container(&query).into());
     }
     let lines = if query.follow {
-        merged.follow(api.backend.state()).left_stream()
+        merged.follow(api.states.clone()).left_stream()
     } else {
         merged.lines.right_stream()
     };

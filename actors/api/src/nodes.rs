@@ -72,7 +72,7 @@ pub(crate) async fn remove(
         if !params.force {
             crate::files::collect_writes(&api, None).await;
             // The node may hold the only copy of some content.
-            api.backend.content()?.evacuate(&node).await?;
+            api.content.evacuate(&node).await?;
         }
         Ok((Command::RemoveNode { node, leaving }, ()))
     };

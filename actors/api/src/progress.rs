@@ -49,8 +49,8 @@ fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> String {
         _ => shown,
     };
     let (shown, verdict) = assess_instance(state, instance);
-    let images = api.backend.images().ok().filter(|_| shown == InstanceState::Pulling);
-    let detail = match (images.and_then(|it| it.progress(instance)), verdict.reason()) {
+    let pull = (shown == InstanceState::Pulling).then(|| api.images.progress(instance));
+    let detail = match (pull.flatten(), verdict.reason()) {
         (Some(pull), _) => format!(" ({pull})"),
         (None, Some(fault)) if shown == InstanceState::Lost => format!(" ({})", fault.code),
         (None, _) => because(&verdict),

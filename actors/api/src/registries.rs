@@ -37,7 +37,7 @@ pub(crate) async fn login(
     bytes: Bytes,
 ) -> ApiResult<HttpResponse> {
     api.require_member()?;
-    let (mut login, images) = (parse_body::<Login>(&bytes)?, api.backend.images()?);
+    let (mut login, images) = (parse_body::<Login>(&bytes)?, &api.images);
     login.registry = registry_key(&login.registry);
     let invalid = |message| Err(Fault::new(ErrorCode::ValidationFailed, message).into());
     // The error does not quote the address, which may start with `user:password@`.
@@ -55,8 +55,7 @@ pub(crate) async fn login(
                 fault.with("hint", "nothing was stored; --no-verify stores it without checking it")
             })?;
         }
-        let credential =
-            Credential { updated_at: api.backend.now(), ..images.seal(&login, None).await? };
+        let credential = Credential { updated_at: api.now(), ..images.seal(&login, None).await? };
         let view = view(&credential);
         Ok((ResourceChange::StoreCredential(credential).into(), view))
     };

@@ -68,7 +68,7 @@ pub(crate) async fn inspect(api: Data<Api>, named: ObjectRef) -> ApiResult<HttpR
 /// `GET /v1/configs/{name}/value`
 pub(crate) async fn value(api: Data<Api>, named: ObjectRef) -> ApiResult<HttpResponse> {
     let content = api.state()?.object(&named.key)?.content.clone();
-    let value = api.backend.content()?.read(content, OBJECT_MAX).await?;
+    let value = api.content.read(content, OBJECT_MAX).await?;
     Ok(HttpResponse::Ok().content_type("application/octet-stream").body(value))
 }
 
@@ -138,7 +138,7 @@ async fn store(
 
 /// Checks the size of a value, and replicates it to a second node.
 async fn accept(api: &Api, content: &ContentId) -> ApiResult<()> {
-    let store = api.backend.content()?;
+    let store = &api.content;
     // Read one byte past the limit to detect an oversized value.
     let size = store.read(content.clone(), OBJECT_MAX + 1).await?.len();
     if !(1..=OBJECT_MAX).contains(&size) {

@@ -1,14 +1,14 @@
 //! The routing table, and the HTTP servers for the API socket and the metrics port.
 
-use crate::backend::Backend;
 use crate::caller::Caller;
+use crate::cluster_handle::Cluster;
 use crate::context::Api;
 use crate::hangup::{ClientSocket, end_with_client};
 use crate::response::unknown_endpoint;
 use crate::{
-    apply, audit, certificates, cluster, content, deployments, health, images, ingress_routes,
-    keys, logs, metrics, networks, nodes, openapi, registries, replicas, secrets_configs, settings,
-    status, volumes, wait, why,
+    audit, certificates, cluster, content, deployments, health, images, ingress_routes, keys, logs,
+    metrics, networks, nodes, openapi, registries, replicas, secrets_configs, settings, status,
+    volumes, wait, why,
 };
 use actix_web::dev::{Extensions, Server};
 use actix_web::middleware::from_fn;
@@ -17,7 +17,6 @@ use actix_web::{App, HttpServer, web};
 use std::any::Any;
 use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum size of a request body, in bytes.
@@ -32,8 +31,8 @@ pub enum Error {
 }
 
 /// Serves the API on a socket that is already bound.
-pub fn serve(backend: Arc<dyn Backend>, listener: UnixListener) -> Result<Server, Error> {
-    let api = Data::new(Api::new(backend));
+pub fn serve(cluster: Cluster, listener: UnixListener) -> Result<Server, Error> {
+    let api = Data::new(Api::new(cluster));
     let server = HttpServer::new(move || {
         App::new()
             .app_data(api.clone())
@@ -62,8 +61,8 @@ pub(crate) fn describe_connection(connection: &dyn Any, extensions: &mut Extensi
 }
 
 /// Serves only `/metrics` and `/healthz` on a socket that is already bound.
-pub fn serve_metrics(backend: Arc<dyn Backend>, listener: TcpListener) -> Result<Server, Error> {
-    let api = Data::new(Api::new(backend));
+pub fn serve_metrics(cluster: Cluster, listener: TcpListener) -> Result<Server, Error> {
+    let api = Data::new(Api::new(cluster));
     let server = HttpServer::new(move || {
         App::new()
             .app_data(api.clone())
@@ -88,8 +87,8 @@ fn routes(config: &mut web::ServiceConfig) {
     // frequent requests come first.
     config
         .route("/v1/deployments", get().to(deployments::list))
-        .route("/v1/deployments", post().to(apply::apply))
-        .route("/v1/plan", post().to(apply::plan))
+        .route("/v1/deployments", post().to(deployments::apply))
+        .route("/v1/plan", post().to(deployments::plan))
         .route("/v1/deployments/{name}", get().to(deployments::inspect))
         .route("/v1/deployments/{name}", delete().to(deployments::delete))
         .route("/v1/deployments/{name}/history", get().to(deployments::history))
@@ -157,14 +156,14 @@ fn routes(config: &mut web::ServiceConfig) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::UninitializedBackend;
+    use crate::testing::TestDaemon;
     use actix_web::http::StatusCode;
     use actix_web::test;
     use std::collections::BTreeSet;
 
     /// Sends a request to a daemon that is not in a cluster, and returns status and body.
     async fn call(method: &str, path: &str) -> (StatusCode, String) {
-        let api = Data::new(Api::new(Arc::new(UninitializedBackend::default())));
+        let api = Data::new(Api::new(TestDaemon::uninitialized().cluster()));
         let app = App::new().app_data(api).configure(routes);
         let app = test::init_service(app.default_service(web::to(unknown_endpoint))).await;
         let request = test::TestRequest::with_uri(path).method(method.parse().unwrap());

@@ -35,7 +35,7 @@ pub(crate) async fn status(api: Data<Api>, query: Query<StatusQuery>) -> ApiResu
     if !query.watch {
         return Ok(HttpResponse::Ok().json(view));
     }
-    let states = api.backend.state();
+    let states = api.states.clone();
     let all = query.all;
     let snapshots = stream::unfold((states, None), move |(mut states, last)| {
         let (target, api) = (target.clone(), api.clone());
@@ -67,7 +67,7 @@ fn status_view(state: Arc<State>, target: Option<&Target>, all: bool, api: &Api)
         replicas: replicas::rows(state, target, all),
         routes: ingress_routes::rows(state, of.as_ref()),
         written_files: crate::files::written(state, of.as_ref()),
-        certs: certificates::rows(state, of.as_ref(), &api.certificate_cache, api.backend.now()),
+        certs: certificates::rows(state, of.as_ref(), &api.certificate_cache, api.now()),
         warnings: stale.into_iter().collect(),
     }
 }

@@ -1,63 +1,123 @@
-//! A stub [`Backend`] for tests of routing and error responses.
+//! [`TestDaemon`]: a [`Backend`] over the real state machine and a real content store, without
+//! raft, peers or an engine.
 
-use crate::backend::{Backend, BoxFuture, LogQuery, LogStream, Membership, PeerReachability};
-use jaco_model::command::{ApplyDeployment, Command, Envelope, Reply};
-use jaco_model::entity::Instance;
-use jaco_model::view::{
-    InitView, JoinRequest, JoinTokenView, JoinView, PlanView, SettingsView, VersionView,
-    WhyQuestion, WhyView,
+use crate::backend::{
+    Backend, BoxFuture, Inventory, InventoryRequest, LogQuery, LogStream, Membership,
+    PeerReachability,
 };
-use jaco_model::{ErrorCode, Fault, NodeName, RequestId, WallMs};
+use crate::cluster_handle::{Cluster, NodeConfig};
+use jaco_content::Store;
+use jaco_fixtures as fixtures;
+use jaco_images::{Images, Lookup, ResolvedImage};
+use jaco_kit::Clock;
+use jaco_model::command::{Command, Envelope, Reply};
+use jaco_model::entity::{ImagePin, Instance, Node};
+use jaco_model::view::{
+    InitView, JoinRequest, JoinTokenView, JoinView, ProjectFiles, SettingsView, WhyQuestion,
+    WhyView,
+};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, level};
 use jaco_state::State;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::future::ready;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// A daemon that is not in a cluster and rejects every command.
-pub(crate) struct UninitializedBackend {
-    membership: watch::Sender<Membership>,
-    state: watch::Sender<Arc<State>>,
+/// One daemon that commits each command at once.
+pub(crate) struct TestDaemon {
+    link: Link,
+    directory: tempfile::TempDir,
+    /// The volumes, paths and writers of each node. A node without an entry has none.
+    pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
 }
 
-impl Default for UninitializedBackend {
-    fn default() -> UninitializedBackend {
+impl TestDaemon {
+    pub(crate) fn uninitialized() -> Arc<TestDaemon> {
         let membership = watch::Sender::new(Membership::Uninitialized);
-        UninitializedBackend { membership, state: watch::Sender::new(Arc::default()) }
+        Arc::new(TestDaemon {
+            link: Link { membership, state: watch::Sender::default() },
+            directory: tempfile::tempdir().unwrap(),
+            hosts: Mutex::default(),
+        })
+    }
+
+    /// Returns the first of these nodes, which leads. A node's id is its name.
+    pub(crate) fn member_of(names: &[&str]) -> Arc<TestDaemon> {
+        let daemon = TestDaemon::uninitialized();
+        daemon.found(names[0]).unwrap();
+        for (name, raft_id) in names.iter().zip(1..).skip(1) {
+            let node = node(name, raft_id);
+            daemon.change(|state| _ = state.nodes.insert(node.id.clone(), Arc::new(node)));
+        }
+        daemon
+    }
+
+    /// Returns a handle whose content store has no keys until [`Store::run`] is polled.
+    pub(crate) fn cluster(self: &Arc<Self>) -> Cluster {
+        let (link, directory) = (&self.link, self.directory.path());
+        let content = Arc::new(Store::new(link.clone(), directory, directory));
+        Cluster {
+            backend: self.clone(),
+            membership: link.membership.subscribe(),
+            states: link.state.subscribe(),
+            images: Arc::new(Images::new(link.clone(), content.clone(), Arc::default())),
+            content,
+            clock: Clock::new(),
+            config: Arc::new(NodeConfig::default()),
+        }
+    }
+
+    pub(crate) fn state(&self) -> Arc<State> {
+        self.link.state.borrow().clone()
+    }
+
+    pub(crate) fn commit(&self, command: Command) -> Result<Reply, Fault> {
+        self.link.commit(command)
+    }
+
+    /// Changes the state without a command.
+    pub(crate) fn change(&self, change: impl FnOnce(&mut State)) {
+        self.link.state.send_modify(|state| change(Arc::make_mut(state)));
+    }
+
+    fn found(&self, name: &str) -> Result<(), Fault> {
+        self.commit(fixtures::init("c1", node(name, 1), None))?;
+        self.commit(Command::RaiseFeatureLevel { level: level::NEWEST })?;
+        self.act_as(name);
+        Ok(())
+    }
+
+    /// Makes this daemon another member, which leads.
+    pub(crate) fn act_as(&self, name: &str) {
+        let (node, leader) = (name.into(), Some(name.into()));
+        self.link.membership.send_replace(Membership::Member { node, leader });
     }
 }
 
-fn rejected<T: Send + 'static>() -> BoxFuture<Result<T, Fault>> {
-    Box::pin(async { Err(Fault::new(ErrorCode::ClusterUninitialized, "not in a cluster")) })
+fn node(name: &str, raft_id: u64) -> Node {
+    let mut node = fixtures::node(name, name, raft_id);
+    node.facts.version = env!("CARGO_PKG_VERSION").to_owned();
+    node
 }
 
-impl Backend for UninitializedBackend {
-    fn version(&self) -> VersionView {
-        VersionView::default()
-    }
+fn unsupported<T: Send + 'static>() -> BoxFuture<Result<T, Fault>> {
+    Box::pin(async { Err(Fault::new(ErrorCode::Unsupported, "a test daemon cannot do this")) })
+}
 
-    fn membership(&self) -> watch::Receiver<Membership> {
-        self.membership.subscribe()
-    }
-
-    fn state(&self) -> watch::Receiver<Arc<State>> {
-        self.state.subscribe()
-    }
-
-    fn now(&self) -> WallMs {
-        WallMs(0)
-    }
-
+impl Backend for TestDaemon {
     fn init(&self, _: Option<String>) -> BoxFuture<Result<InitView, Fault>> {
-        rejected()
+        let (cluster_id, name, node) = ("c1".to_owned(), "test".to_owned(), "a".to_owned());
+        let view = InitView { cluster_id, name, node, pool: None, pool_reason: None };
+        Box::pin(ready(self.found("a").map(|()| view)))
     }
 
     fn join(&self, _: JoinRequest) -> BoxFuture<Result<JoinView, Fault>> {
-        rejected()
+        unsupported()
     }
 
     fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>> {
-        rejected()
+        unsupported()
     }
 
     fn join_token(
@@ -65,59 +125,54 @@ impl Backend for UninitializedBackend {
         _: RequestId,
         _: Duration,
     ) -> BoxFuture<Result<(JoinTokenView, Command), Fault>> {
-        rejected()
+        unsupported()
     }
 
     fn read(&self) -> BoxFuture<Result<u64, Fault>> {
-        rejected()
+        Box::pin(ready(Ok(self.state().applied_index)))
     }
 
     fn peer_reachability(&self) -> PeerReachability {
         PeerReachability::default()
     }
 
-    fn propose(&self, _: Envelope) -> BoxFuture<Result<Reply, Fault>> {
-        rejected()
+    fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>> {
+        Box::pin(ready(self.link.apply(&envelope)))
     }
 
-    fn images(&self) -> Result<&jaco_images::Images, Fault> {
-        Err(Fault::new(ErrorCode::ClusterUninitialized, "not in a cluster"))
-    }
-
-    fn content(&self) -> Result<&jaco_content::Store, Fault> {
-        Err(Fault::new(ErrorCode::ClusterUninitialized, "not in a cluster"))
+    fn resolve_image(
+        &self,
+        _: DeploymentName,
+        Lookup { reference, .. }: Lookup,
+        _: Arc<ProjectFiles>,
+    ) -> BoxFuture<Result<ResolvedImage, Fault>> {
+        Box::pin(ready(Ok(ImagePin::registry(&reference, format!("sha256:{reference}")).into())))
     }
 
     fn inventory(
         &self,
-        _: &jaco_model::NodeId,
-        _: &crate::InventoryRequest,
-    ) -> BoxFuture<Result<crate::Inventory, Fault>> {
-        rejected()
-    }
-
-    fn plan(&self, _: &State, _: ApplyDeployment, _: Vec<NodeName>) -> Result<PlanView, Fault> {
-        Err(Fault::new(ErrorCode::ClusterUninitialized, "not in a cluster"))
+        node: &NodeId,
+        request: &InventoryRequest,
+    ) -> BoxFuture<Result<Inventory, Fault>> {
+        let mut found = self.hosts.lock().unwrap().get(node).cloned().unwrap_or_default();
+        let exists = |path: &String| (path.clone(), found.paths.contains_key(path));
+        found.paths = request.paths.iter().map(exists).collect();
+        found.volumes.retain(|name, _| request.volumes.contains(name));
+        found.compose_volumes.retain(|it| request.compose_keys.contains(&it.key));
+        found.writers.retain(|_| request.writers_beside.is_some());
+        Box::pin(ready(Ok(found)))
     }
 
     fn why(&self, _: Arc<State>, _: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
-        rejected()
+        unsupported()
     }
 
     fn logs(&self, _: &Instance, _: &str, _: LogQuery) -> LogStream {
         Box::pin(futures_util::stream::empty())
     }
 
-    fn dns_providers(&self) -> Vec<String> {
-        vec!["zone".to_owned()]
-    }
-
     fn metrics(&self) -> Option<String> {
         Some("# nothing\n".to_owned())
-    }
-
-    fn admission(&self) -> crate::Admission {
-        crate::Admission::default()
     }
 
     fn settings(&self, _: &BTreeMap<String, String>) -> Result<SettingsView, Fault> {
@@ -127,8 +182,45 @@ impl Backend for UninitializedBackend {
     fn check_setting(&self, _: &str, _: Option<&str>) -> Result<(), Fault> {
         Ok(())
     }
+}
 
-    fn raises_level(&self) -> bool {
-        true
+/// The stores' access to the state. No peer answers.
+#[derive(Clone)]
+struct Link {
+    membership: watch::Sender<Membership>,
+    state: watch::Sender<Arc<State>>,
+}
+
+impl Link {
+    fn commit(&self, command: Command) -> Result<Reply, Fault> {
+        let id = self.state.borrow().applied_index + 1;
+        self.apply(&fixtures::envelope(id.into(), Clock::new().wall().0, "system", command))
+    }
+
+    fn apply(&self, envelope: &Envelope) -> Result<Reply, Fault> {
+        let mut state = State::clone(&self.state.borrow());
+        let index = state.applied_index + 1;
+        let result = jaco_state::apply(&mut state, index, envelope).result;
+        self.state.send_replace(Arc::new(state));
+        result
+    }
+}
+
+impl jaco_content::Cluster for Link {
+    fn me(&self) -> Option<NodeId> {
+        let Membership::Member { node, .. } = self.membership.borrow().clone() else { return None };
+        Some(node)
+    }
+
+    fn states(&self) -> watch::Receiver<Arc<State>> {
+        self.state.subscribe()
+    }
+
+    fn propose(&self, command: Command) -> BoxFuture<Result<(), Fault>> {
+        Box::pin(ready(self.commit(command).map(drop)))
+    }
+
+    fn call(&self, _: &NodeId, _: Vec<u8>, _: Duration) -> BoxFuture<Result<Vec<u8>, Fault>> {
+        unsupported()
     }
 }

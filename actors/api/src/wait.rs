@@ -57,7 +57,7 @@ pub(crate) async fn wait(
         api: api.clone(),
         rolled_back: None,
     };
-    Ok(ndjson(watcher.lines(api.backend.state())))
+    Ok(ndjson(watcher.lines(api.states.clone())))
 }
 
 /// Follows one change of one deployment.
@@ -119,7 +119,7 @@ impl Watcher {
             return self.api.shown(state);
         }
         match self.api.backend.read().await {
-            Ok(_) => (self.api.backend.state().borrow().clone(), None),
+            Ok(_) => (self.api.states.borrow().clone(), None),
             Err(fault) => {
                 let (state, stale) = self.api.shown(state);
                 (state, stale.or(Some(fault)))

@@ -82,8 +82,15 @@ pub(crate) fn check_constraints(node: &Node, spec: &ServiceSpec) -> Option<Reaso
     {
         return Some(Reason::with("platform", format!("wants {wanted}")));
     }
-    let violated = placement.constraints.iter().find(|c| !node.satisfies(c));
-    violated.map(|constraint| Reason::with("constraint", constraint_text(constraint)))
+    let violated = placement.constraints.iter().find(|c| !node.satisfies(c))?;
+    let data = Vec::from_iter(violated.data.iter().map(String::as_str)).join(", ");
+    Some(match (data.is_empty(), violated.equal) {
+        (true, _) => Reason::with("constraint", constraint_text(violated)),
+        (false, true) => {
+            Reason::with("volume_elsewhere", format!("{data} is on {}", violated.value))
+        }
+        (false, false) => Reason::with("volume_elsewhere", format!("{} lacks {data}", node.name)),
+    })
 }
 
 /// Filter 6, first part: the node must have the required volume drivers.

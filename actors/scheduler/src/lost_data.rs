@@ -56,10 +56,8 @@ pub(crate) fn heir<'a>(
 
 /// Explains the wait for a volume or path. The ways that keep the data come first.
 pub(crate) fn advice(name: &str) -> String {
-    // An apply keeps a service off the nodes that lack its directory, until the next apply.
-    let then = if name.starts_with('/') { "; after either command, apply again" } else { "" };
     format!(
         "{name} was on a removed node; join that host again with its data, or run `jaco volume \
-         adopt {name} --node HOST` for a node that has a copy; `jaco volume rm` starts empty{then}"
+         adopt {name} --node HOST` for a node that has a copy; `jaco volume rm` starts empty"
     )
 }

@@ -336,8 +336,8 @@ fn dns_link(endpoint: &Endpoint<'_>, facts: &Facts) -> Option<Link> {
 pub(crate) fn fix_for(code: ErrorCode, replica: &ReplicaId) -> String {
     match code {
         ErrorCode::Unschedulable => {
-            "lower reservations, change the constraint, or add a node; a constraint on node.hostname \
-             that your files lack keeps the service with a host path, and an apply renews it"
+            "lower reservations, change the constraint, or add a node; `volume_elsewhere`, or a \
+             constraint on node.hostname that your files lack, keeps the service with its data"
                 .to_owned()
         }
         ErrorCode::VolumeWaiting => {

@@ -90,6 +90,9 @@ pub const LEFTOVERS: u32 = 6;
 /// Enables [`Command::AdoptVolume`] and [`crate::entity::Volume::adopted`].
 pub const LOST_DATA: u32 = 6;
 
+/// Enables [`crate::spec::Constraint::data`].
+pub const DATA_CONSTRAINTS: u32 = 6;
+
 /// Secrets and configs remember their earlier versions, and a rotation can revoke them.
 pub const OBJECT_VERSIONS: u32 = 6;
 

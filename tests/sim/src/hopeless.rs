@@ -59,7 +59,12 @@ fn spec(name: &str) -> ServiceSpec {
         }
         "unplaced" => {
             let (key, value) = (ConstraintKey::Hostname, "nowhere".to_owned());
-            spec.placement.constraints.push(Constraint { key, equal: true, value });
+            spec.placement.constraints.push(Constraint {
+                key,
+                equal: true,
+                value,
+                data: [].into(),
+            });
         }
         "dependent" => spec.depends_on.push(Dependency {
             service: ServiceName::from("unplaced"),

@@ -105,11 +105,10 @@ impl<'a> Layer<'a> {
                 own || shared.contains(&other) || matches!(other, Self::Kit | Self::Wire)
             }
             Self::Api => {
-                shared.contains(&other)
-                    || matches!(
-                        other,
-                        Self::Kit | Self::Manifest | Self::Shell("content" | "images")
-                    )
+                let is_store = matches!(other, Self::Shell("content" | "images"));
+                // `plan` runs the scheduler on a copy of the state.
+                let is_used = matches!(other, Self::Kit | Self::Manifest | Self::Core("scheduler"));
+                shared.contains(&other) || is_store || is_used
             }
             Self::Wiring | Self::Simulator => other.is_pure(),
             Self::It => other == Self::Lab,

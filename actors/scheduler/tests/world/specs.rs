@@ -84,6 +84,7 @@ fn set_placement(service: &mut ServiceSpec, key: &str, value: &str) {
                 key: ConstraintKey::Label(label.to_owned()),
                 equal: true,
                 value: wanted.to_owned(),
+                data: [].into(),
             });
         }
         _ => set_update(service, key, value),

@@ -1,7 +1,7 @@
 //! Passes a volume or host directory of a removed node on to a member.
 
 use super::node::unknown_node;
-use super::{Tx, folders};
+use super::{Tx, data_constraints, folders};
 use crate::host_of;
 use jaco_model::command::Reply;
 use jaco_model::entity::{AuditType, Volume};
@@ -18,7 +18,11 @@ pub(super) fn adopt(
     }
     let lost = tx.state.lost_data().into_iter().find(|it| it.name == name && it.node == *from);
     match lost {
-        Some(lost) if lost.is_path() => folders::adopt(tx, name, from, to)?,
+        Some(lost) if lost.is_path() => {
+            data_constraints::check_adoption(tx.state, name, to)?;
+            folders::adopt(tx, name, from, to)?;
+            data_constraints::release(tx, name, from, Some(to));
+        }
         Some(_) => adopt_volume(tx, name, from, to)?,
         None => {
             let message = format!("no removed node had a volume \"{name}\"");

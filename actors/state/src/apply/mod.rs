@@ -15,6 +15,7 @@ mod audit;
 mod clock;
 mod cluster;
 mod conflicts;
+mod data_constraints;
 mod deploy;
 mod domains;
 mod folders;

@@ -1,7 +1,7 @@
 //! Named volumes: their nodes, the slots that own their data, and their removal.
 
 use super::node::invalid;
-use super::{Tx, folders};
+use super::{Tx, data_constraints, folders};
 use crate::{State, host_of};
 use jaco_model::command::{Reply, VolumeReport};
 use jaco_model::entity::{AuditType, Deployment, Desired, Instance, Slot, Volume};
@@ -280,6 +280,9 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     }
     for volume in existing {
         discard(tx, &volume);
+    }
+    if let Some(node) = node.filter(|_| is_path) {
+        data_constraints::release(tx, name, node, None);
     }
     tx.audit(AuditType::VolumeRemove, &[("volume", name.to_owned())]);
     Ok(Reply::Done)

@@ -40,7 +40,7 @@ fn constraint(cx: &mut Context, item: &Item<'_>) -> Option<Constraint> {
     if key == ConstraintKey::Role {
         check_role(cx, item, equal, value);
     }
-    Some(Constraint { key, equal, value: value.to_owned() })
+    Some(Constraint { key, equal, value: value.to_owned(), data: [].into() })
 }
 
 fn constraint_key(cx: &mut Context, item: &Item<'_>, key: &str) -> Option<ConstraintKey> {

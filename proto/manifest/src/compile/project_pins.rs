@@ -114,18 +114,19 @@ fn pin(
     let pinned: BTreeSet<_> = own
         .flat_map(|it| it.joins.iter().map(|join| &join.value.service).chain([&it.name]))
         .collect();
+    let paths = pinned.iter().filter_map(|name| specs.get(*name)).flat_map(|it| {
+        let files = it.container.files.iter().filter(|file| !file.read_only);
+        let bound = it.placement.bound_paths.keys().map(String::as_str);
+        bound.chain(files.filter_map(|file| file.source.project_path()))
+    });
+    let data: BTreeSet<_> = paths.map(|path| format!("./{path}")).collect();
     let member = cluster.nodes.iter().find(|it| it.name == *node);
     for ServiceSpec { placement, .. } in specs.values_mut().filter(|it| pinned.contains(&it.name)) {
         // A service that the manifest places elsewhere binds the same path there, as in Swarm.
         if placement.policy != PlacementPolicy::Global
             && member.is_none_or(|it| placement.admits(it))
         {
-            let value = node.to_string();
-            placement.constraints.push(Constraint {
-                key: ConstraintKey::Hostname,
-                equal: true,
-                value,
-            });
+            placement.constraints.push(Constraint::for_data(node, true, data.clone()));
         }
     }
 }

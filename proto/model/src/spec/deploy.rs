@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of replicas per service.
 pub const REPLICAS_MAX: u32 = 1_000_000;
@@ -160,12 +160,11 @@ impl Placement {
         (!pinned || self.hosts.contains(&node.name))
             && self.constraints.iter().all(|it| node.satisfies(it))
     }
-}
 
-impl BoundPath {
-    /// Returns the constraint that pins a service to this path's node.
-    pub fn constraint(&self) -> Constraint {
-        Constraint { key: ConstraintKey::Hostname, equal: true, value: self.node.to_string() }
+    /// Returns true if there is the constraint `node.hostname == name`, or with `!=` unless `equal`.
+    pub fn has_hostname(&self, name: &NodeName, equal: bool) -> bool {
+        let mut all = self.constraints.iter().filter(|it| it.key == ConstraintKey::Hostname);
+        all.any(|it| it.equal == equal && it.value == name.as_str())
     }
 }
 
@@ -193,6 +192,16 @@ pub struct Constraint {
     pub equal: bool,
     /// The value to compare with. A missing label compares as the empty string.
     pub value: String,
+    /// The paths and volumes for which an apply has added it. Empty if the user wrote it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub data: BTreeSet<String>,
+}
+
+impl Constraint {
+    /// Keeps a service on the node that has `data`, or unless `equal` off a node that lacks it.
+    pub fn for_data(node: &NodeName, equal: bool, data: BTreeSet<String>) -> Constraint {
+        Constraint { key: ConstraintKey::Hostname, equal, value: node.to_string(), data }
+    }
 }
 
 /// The node attribute that a constraint tests.

@@ -1,11 +1,8 @@
 //! The caller's choice for existing data: which Docker volumes a project takes over, and which data
 //! of removed nodes it gives up.
 
-use crate::backend::{ComposeVolume, Inventory, InventoryRequest};
-use crate::context::Api;
-use crate::request::RequestContext;
-use jaco_model::command::Command;
-use jaco_model::entity::{Node, NodeStatus};
+use super::existing_data::Found;
+use crate::backend::ComposeVolume;
 use jaco_model::spec::{DeploymentSpec, VolumeSpec};
 use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, name};
@@ -14,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// Carries earlier adoptions over. Returns the new volumes, each with the names under which its
 /// data may exist, starting with its own.
-pub(crate) fn new_volumes(
+pub(super) fn new_volumes(
     state: &State,
     spec: &mut DeploymentSpec,
     project: &ProjectFiles,
@@ -53,10 +50,11 @@ pub(crate) fn new_volumes(
     candidates
 }
 
-pub(crate) fn adopt_volumes(
+/// Takes over the candidates that exist, or fails if the caller has to choose first.
+pub(super) fn adopt_volumes(
     spec: &mut DeploymentSpec,
     candidates: &BTreeMap<String, Vec<String>>,
-    found: &[(&Node, Inventory)],
+    found: &Found<'_>,
     choice: Option<VolumeChoice>,
 ) -> Result<(), Fault> {
     let mut offers = Vec::new();
@@ -104,49 +102,38 @@ pub(crate) fn adopt_volumes(
     ))
 }
 
-/// Rejects `--adopt-volumes` if no volume of `spec` is adopted, by this apply or an earlier one.
-pub(crate) async fn check_matched(
-    api: &Api,
+/// Returns true for `--adopt-volumes` if no volume of `spec` is adopted, by this apply or an earlier
+/// one.
+pub(super) fn is_unmatched(
     state: &State,
     spec: &DeploymentSpec,
-    project: &ProjectFiles,
-) -> Result<(), Fault> {
+    choice: Option<VolumeChoice>,
+) -> bool {
     let has_data = |(key, volume): (&String, &VolumeSpec)| {
         let is_known = || state.volumes_named(&volume.name).next().is_some();
         volume.name != name::volume_name(&spec.name, key)
             && (volume.external || !volume.adopted_from.is_empty() || is_known())
     };
-    if project.volumes != Some(VolumeChoice::Adopt) || spec.volumes.iter().any(has_data) {
-        return Ok(());
-    }
-    let compose_keys = spec.volumes.keys().cloned().collect();
-    let request = InventoryRequest { compose_keys, ..InventoryRequest::default() };
-    let search = async |node: &Node| match node.status {
-        NodeStatus::Down => None,
-        _ => Some(api.backend.inventory(&node.id, &request).await.ok()?.compose_volumes),
-    };
-    let nodes = || state.nodes.values().map(AsRef::<Node>::as_ref);
-    let found = futures_util::future::join_all(nodes().map(search)).await;
-    let has_own = state.volumes.values().any(|it| it.deployment == spec.name && !it.removing);
-    let found: Vec<_> = nodes().map(|node| node.name.as_str()).zip(found).collect();
-    Err(nothing_to_adopt(&spec.name, has_own, &found))
+    choice == Some(VolumeChoice::Adopt) && !spec.volumes.iter().any(has_data)
 }
 
-/// Lists the volumes with the project's keys on each host; `None` for a host that did not respond.
-fn nothing_to_adopt(
+/// Returns the error for an unmatched `--adopt-volumes`, with the volumes that it could take.
+pub(super) fn nothing_to_adopt(
+    state: &State,
     deployment: &DeploymentName,
-    has_own: bool,
-    found: &[(&str, Option<Vec<ComposeVolume>>)],
+    found: &Found<'_>,
 ) -> Fault {
-    let volumes =
-        || found.iter().flat_map(|(host, all)| all.iter().flatten().map(move |it| (host, it)));
+    let has_own = state.volumes.values().any(|it| it.deployment == *deployment && !it.removing);
+    let volumes = || {
+        found.iter().flat_map(|(node, all)| all.compose_volumes.iter().map(|it| (&node.name, it)))
+    };
     let mut message = format!("--adopt-volumes found no volume to take over for \"{deployment}\"");
     let listed: Vec<_> = volumes().map(|(host, it)| format!("{} on {host}", it.name)).collect();
     if !listed.is_empty() {
         message += &format!("; volumes with the same keys: {}", listed.join(", "));
     }
-    let silent: Vec<_> =
-        found.iter().filter(|(_, it)| it.is_none()).map(|(host, _)| *host).collect();
+    let silent = state.nodes.values().filter(|it| !found.iter().any(|(node, _)| node.id == it.id));
+    let silent: Vec<_> = silent.map(|it| it.name.as_str()).collect();
     if !silent.is_empty() {
         message += &format!("; not searched: {}", silent.join(", "));
     }
@@ -165,10 +152,10 @@ fn nothing_to_adopt(
 }
 
 /// Volumes and host paths, each with the removed node that had it.
-pub(crate) type GivenUp = Vec<(String, NodeId)>;
+pub(super) type GivenUp = Vec<(String, NodeId)>;
 
 /// Returns the data of removed nodes that the caller's choice gives up, and warns of each.
-pub(crate) fn given_up(
+pub(super) fn given_up(
     state: &State,
     deployment: &DeploymentName,
     choice: Option<VolumeChoice>,
@@ -189,35 +176,4 @@ pub(crate) fn given_up(
         Fault::new(ErrorCode::VolumeWaiting, message).with("volume", name)
     }));
     given_up
-}
-
-/// Removes the records of data that an apply has given up.
-pub(crate) async fn give_up(
-    api: &Api,
-    request: &RequestContext,
-    given_up: GivenUp,
-) -> Result<(), Fault> {
-    for (name, node) in given_up {
-        match api.propose_extra(request, Command::RemoveVolume { name, node: Some(node) }).await {
-            Err(fault) if fault.code != ErrorCode::NotFound => return Err(fault),
-            Ok(()) | Err(_) => {}
-        }
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_flag_that_matches_nothing_lists_what_it_could_take() {
-        let (name, project, key) = ("prod_db".to_owned(), "prod".to_owned(), "db".to_owned());
-        let found = [("a", Some(vec![ComposeVolume { name, project, key }])), ("b", None)];
-        let fault = nothing_to_adopt(&"shop".into(), false, &found);
-        assert!(fault.message.ends_with("keys: prod_db on a; not searched: b"), "{fault}");
-        assert!(fault.details["hint"].contains("`--name prod --adopt-volumes`"), "{fault:?}");
-        let fault = nothing_to_adopt(&"shop".into(), true, &found);
-        assert!(fault.details["hint"].ends_with("`name: prod_db` under volumes.db"), "{fault:?}");
-    }
 }

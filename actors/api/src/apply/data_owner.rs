@@ -1,9 +1,8 @@
 //! Checks an apply against the containers that write to its data, by the rule that nodes apply
 //! before each start ([`jaco_state::ownership`]), and against data that is on different nodes.
 
+use super::existing_data::Found;
 use crate::backend::{Inventory, InventoryRequest};
-use crate::context::Api;
-use crate::existing_data::search_nodes;
 use jaco_model::entity::{Instance, Node, Slot};
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec, bound_device};
@@ -19,7 +18,7 @@ const SLOTS_MAX: u32 = 16;
 
 /// The other writers of a deployment's data.
 #[derive(Debug, Default)]
-pub(crate) struct Writers {
+pub(super) struct Writers {
     /// Foreign containers, which an apply must not start beside.
     foreign: Vec<Fault>,
     /// Containers of another deployment from the same project directory.
@@ -30,30 +29,15 @@ pub(crate) struct Writers {
 }
 
 impl Writers {
-    /// Asks the nodes. `directory` is the caller's project directory.
+    /// Judges the answers to [`request`]. `directory` is the caller's project directory.
     ///
     /// # Errors
     /// Fails if no node has all the data of a service.
-    pub(crate) async fn find(
-        api: &Api,
+    pub(super) fn find(
         state: &State,
         spec: &DeploymentSpec,
         directory: &str,
-    ) -> Result<Writers, Fault> {
-        let request = request(state, spec);
-        if request.sources.is_empty() && request.paths.is_empty() {
-            return Writers::of(state, spec, directory, &[]);
-        }
-        // A node that does not answer still checks before each start.
-        let (found, _) = search_nodes(api, state, &request).await;
-        Writers::of(state, spec, directory, &found)
-    }
-
-    fn of(
-        state: &State,
-        spec: &DeploymentSpec,
-        directory: &str,
-        found: &[(&Node, Inventory)],
+        found: &Found<'_>,
     ) -> Result<Writers, Fault> {
         let mut writers = Writers::default();
         let present: Vec<_> = found.iter().map(|(node, it)| all_writers(state, node, it)).collect();
@@ -117,7 +101,7 @@ impl Writers {
 
     /// Returns the warnings of an apply, or the reason to reject it. `shares_data` is the caller's
     /// consent to a second deployment on the data of one project.
-    pub(crate) fn admit(self, shares_data: bool) -> Result<Vec<Warning>, Fault> {
+    pub(super) fn admit(self, shares_data: bool) -> Result<Vec<Warning>, Fault> {
         if let Some(fault) = self.foreign.into_iter().next() {
             return Err(fault);
         }
@@ -131,7 +115,7 @@ impl Writers {
     }
 
     /// Adds everything to a plan as warnings, and the waits as downtime of unknown length.
-    pub(crate) fn annotate(self, plan: &mut PlanView) {
+    pub(super) fn annotate(self, plan: &mut PlanView) {
         for change in plan.changes.iter_mut().filter(|it| it.action != "keep") {
             if self.waiting.contains(&ServiceName::new(&change.service)) {
                 (change.expected_downtime_seconds, plan.expected_downtime_seconds) = (None, None);
@@ -141,7 +125,8 @@ impl Writers {
     }
 }
 
-fn request(state: &State, spec: &DeploymentSpec) -> InventoryRequest {
+/// Returns the question to the nodes, which is empty if no service writes data.
+pub(super) fn request(state: &State, spec: &DeploymentSpec) -> InventoryRequest {
     let mut request = InventoryRequest::default();
     for service in spec.services.values() {
         for slot in state.nodes.values().flat_map(|node| slots(spec, service, node)) {
@@ -153,7 +138,8 @@ fn request(state: &State, spec: &DeploymentSpec) -> InventoryRequest {
             request.paths.extend(folders.map(str::to_owned));
         }
     }
-    request.writers_beside = state.cluster.as_ref().map(|it| it.cluster_id.to_string());
+    let cluster = state.cluster.as_ref().filter(|_| request != InventoryRequest::default());
+    request.writers_beside = cluster.map(|it| it.cluster_id.to_string());
     request
 }
 
@@ -201,7 +187,7 @@ fn candidate_nodes(
     state: &State,
     spec: &DeploymentSpec,
     service: &ServiceSpec,
-    found: &[(&Node, Inventory)],
+    found: &Found<'_>,
 ) -> Result<Option<BTreeSet<NodeId>>, Fault> {
     let mut locations = BTreeMap::new();
     let deployment = state.deployments.get(&spec.name);
@@ -243,7 +229,7 @@ fn nodes_with_content(
     state: &State,
     service: &ServiceSpec,
     folder: &str,
-    found: &[(&Node, Inventory)],
+    found: &Found<'_>,
 ) -> Option<BTreeSet<NodeId>> {
     let mut admitted = found.iter().filter(|(node, _)| service.placement.admits(node));
     admitted.find(|(_, it)| it.has_content(folder))?;

@@ -1,0 +1,160 @@
+//! Gathers the facts that an apply depends on, and passes them to its decisions.
+
+use super::compile::{Compiled, compile};
+use super::data_owner::{self, Writers};
+use super::pins::{self, Pins};
+use super::project::{self, Home};
+use super::{adoption, compute, existing_data};
+use crate::backend::{Inventory, InventoryRequest, Membership};
+use crate::cluster_handle::Cluster;
+use crate::files;
+use crate::response::ApiResult;
+use jaco_model::command::ApplyDeployment;
+use jaco_model::entity::{Node, NodeStatus, Origin};
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::view::{DocumentsRequest, ProjectFiles, ResolveImage, Warning};
+use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use jaco_state::State;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// An apply that is ready to be proposed or previewed.
+pub(super) struct Prepared {
+    pub(super) state: Arc<State>,
+    pub(super) command: ApplyDeployment,
+    pub(super) pins: Pins,
+    /// The files that are bound in place for the first time.
+    pub(super) bound_files: BTreeSet<String>,
+    pub(super) warnings: Vec<Warning>,
+    pub(super) writers: Writers,
+}
+
+/// Compiles the documents for this cluster, finds their data, and pins their files and images.
+pub(super) async fn prepare(
+    cluster: &Cluster,
+    documents: DocumentsRequest,
+    resolve: ResolveImage,
+) -> ApiResult<Prepared> {
+    let project = Arc::new(documents.project.clone().unwrap_or_default());
+    let (state, home) = locate(cluster, &DeploymentName::new(&documents.name), &project).await?;
+    let input = (state.clone(), home.clone(), cluster.config.clone(), cluster.now());
+    let compiled = compute(move || {
+        let (state, home, config, now) = input;
+        compile(&state, home.as_ref(), &config, now, documents)
+    });
+    let Compiled { mut spec, documents, privileged, mut warnings, built } = compiled.await??;
+    let home = home.as_ref();
+    let unsearched = adopt_data(cluster, &state, &mut spec, &project, home).await?;
+
+    let mut request = data_owner::request(&state, &spec);
+    request.paths.extend(project::paths_to_check(&state, &spec, &project, home));
+    // A node that does not answer still checks before each start.
+    let (found, _) = search(cluster, &state, &request).await;
+    warnings.extend(project::gone_paths(&state, &spec, &project, home, &found));
+    warnings.extend(project::check_earlier_data(&state, &spec, &project, &found)?);
+    warnings.extend(unsearched);
+    let writers = Writers::find(&state, &spec, &project.directory, &found)?;
+
+    let mut answers = Vec::new();
+    for (service, lookup) in pins::lookups(&state, &spec, resolve) {
+        let image =
+            cluster.backend.resolve_image(spec.name.clone(), lookup.clone(), project.clone());
+        let image = image.await.map_err(|fault| match built.contains(service) {
+            true => fault.with("service", service).with("hint", "`jaco apply --build` builds it"),
+            false => fault.with("service", service),
+        })?;
+        answers.push((lookup, image));
+    }
+    let bound_files = project::newly_bound_files(&spec, &project, home);
+    let pins = Pins::new(&state, &spec, resolve, answers, project);
+    warnings.extend(pins.warnings().chain(super::compile::client_address_warnings(&state, &spec)));
+    warnings.extend(jaco_state::budget_warnings(&state, &spec, cluster.now()));
+    let command = ApplyDeployment {
+        spec,
+        documents,
+        images: pins.by_service(),
+        expected_revision: None,
+        origin: Origin::default(),
+        discard_writes: false,
+        privileged,
+    };
+    Ok(Prepared { state, command, pins, bound_files, warnings, writers })
+}
+
+/// Returns the state to decide on, and this node if it has the project directory.
+async fn locate(
+    cluster: &Cluster,
+    name: &DeploymentName,
+    project: &ProjectFiles,
+) -> ApiResult<(Arc<State>, Option<Home>)> {
+    files::collect_writes(cluster, Some(name)).await;
+    let (me, has_leader) = match cluster.membership.borrow().clone() {
+        Membership::Member { node, leader } => (Some(node), leader.is_some()),
+        Membership::Uninitialized | Membership::CatchingUp | Membership::Failed(_) => (None, false),
+    };
+    // A stale state could pin a secret from before its rotation, so read consistently. Without a
+    // leader, use the local state so that `plan` still works.
+    let state = cluster.read(has_leader && cluster.state()?.keyring().is_some()).await?;
+    let is_local = project.directory.starts_with('/') && project.host_id == jaco_kit::host_id();
+    let home = match me.filter(|_| is_local).and_then(|me| state.nodes.get(&me).cloned()) {
+        Some(node) => Some(Home { node, bound_files: cluster.content.bound_files(name).await? }),
+        None => None,
+    };
+    Ok((state, home))
+}
+
+/// Adjusts the volumes and placement in `spec` to the data on the hosts. Returns a warning for each
+/// node that was not searched.
+async fn adopt_data(
+    cluster: &Cluster,
+    state: &State,
+    spec: &mut DeploymentSpec,
+    project: &ProjectFiles,
+    home: Option<&Home>,
+) -> Result<Vec<Warning>, Fault> {
+    let mut warnings = Vec::new();
+    if state.feature_level() >= level::COMPOSE {
+        let candidates = adoption::new_volumes(state, spec, project);
+        let request = existing_data::request(state, spec, &candidates);
+        if request != InventoryRequest::default() {
+            let mut found;
+            (found, warnings) = search(cluster, state, &request).await;
+            existing_data::complete(&mut found, project, home);
+            adoption::adopt_volumes(spec, &candidates, &found, project.volumes)?;
+            existing_data::exclude_lacking_nodes(state, spec, &found);
+        }
+    }
+    if adoption::is_unmatched(state, spec, project.volumes) {
+        let compose_keys = spec.volumes.keys().cloned().collect();
+        let request = InventoryRequest { compose_keys, ..InventoryRequest::default() };
+        let (found, _) = search(cluster, state, &request).await;
+        return Err(adoption::nothing_to_adopt(state, &spec.name, &found));
+    }
+    Ok(warnings)
+}
+
+/// Returns the inventory of each node that answers, and a warning for each other node.
+async fn search<'a>(
+    cluster: &Cluster,
+    state: &'a State,
+    request: &InventoryRequest,
+) -> (Vec<(&'a Node, Inventory)>, Vec<Warning>) {
+    let query = async |node: &Arc<Node>| match node.status {
+        NodeStatus::Down => Err(Fault::new(ErrorCode::NodeUnreachable, "it is down")),
+        _ if *request == InventoryRequest::default() => Ok(Inventory::default()),
+        _ => cluster.backend.inventory(&node.id, request).await,
+    };
+    let responses = futures_util::future::join_all(state.nodes.values().map(query)).await;
+    let (mut found, mut warnings) = (Vec::new(), Vec::new());
+    for (node, response) in state.nodes.values().map(AsRef::<Node>::as_ref).zip(responses) {
+        match response {
+            Ok(inventory) => found.push((node, inventory)),
+            Err(fault) => {
+                let message =
+                    format!("{} was not searched for existing data: {}", node.name, fault.message);
+                warnings.push(Fault { message, ..fault });
+            }
+        }
+    }
+    (found, warnings)
+}

@@ -1,0 +1,258 @@
+//! Runs the scripts in `testdata/apply` against the real state machine and scheduler.
+//!
+//! | command | effect |
+//! |---|---|
+//! | `nodes NAME…` | starts a new cluster |
+//! | `level N` | sets its feature level |
+//! | `node NAME down`, `node NAME removed` | changes a member |
+//! | `has NODE KIND NAME` | gives a host a `dir`, an `empty` one, a `volume`, or a foreign `writer` |
+//! | `checkout NODE DIRECTORY PATH=KIND…` | the caller's project; `laptop` is no node |
+//! | `compose YAML`, `name NAME` | the manifest and its deployment |
+//! | `apply FLAG…`, `plan` | calls the service |
+//! | `adopt PATH FROM TO`, `rm PATH FROM`, `rollback`, `delete` | commits a command |
+//! | `settle` | schedules, and lists the replicas |
+//! | `spec` | lists the mounts and constraints of the current revision |
+
+use super::{apply, check_unchanged, compute, plan};
+use crate::backend::ComposeVolume;
+use crate::caller::Caller;
+use crate::request::RequestContext;
+use crate::testing::TestDaemon;
+use jaco_fixtures::{self as fixtures, golden};
+use jaco_kit_core::{Core, Mono, Now, Wall};
+use jaco_model::command::{Command, Rollback};
+use jaco_model::entity::{Desired, InstanceState, Leaving, Node, NodeStatus};
+use jaco_model::spec::MountKind;
+use jaco_model::view::{
+    ApplyRequest, DocumentsRequest, PathKind, PlanRequest, ProjectFiles, VolumeChoice,
+};
+use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
+use jaco_state::ownership::{DataMount, Writer};
+use std::sync::Arc;
+
+struct World {
+    daemon: Arc<TestDaemon>,
+    documents: DocumentsRequest,
+}
+
+impl World {
+    fn new(nodes: &[&str]) -> World {
+        let documents = DocumentsRequest { name: "shop".to_owned(), ..DocumentsRequest::default() };
+        World { daemon: TestDaemon::member_of(nodes), documents }
+    }
+
+    async fn run(&mut self, line: &str) -> Vec<String> {
+        let words: Vec<&str> = line.split(' ').collect();
+        match words[..] {
+            ["nodes", ..] => *self = World::new(&words[1..]),
+            ["level", level] => self.daemon.change(|state| {
+                Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level =
+                    level.parse().unwrap();
+            }),
+            ["node", name, "down"] => self.change_node(name, |it| it.status = NodeStatus::Down),
+            ["node", name, "removed"] => {
+                self.change_node(name, |it| (it.leaving, it.voter) = (Some(Leaving::Force), false));
+                return self.commit(Command::ForgetNode { node: name.into() });
+            }
+            ["has", node, kind, name] => self.add_to_host(node, kind, name),
+            ["checkout", node, directory, ..] => self.check_out(node, directory, &words[3..]),
+            ["compose", ..] => self.documents.compose = words[1..].join(" "),
+            ["name", name] => self.documents.name = name.to_owned(),
+            ["apply", ..] => return self.apply(&words[1..]).await,
+            ["plan"] => return self.plan().await,
+            ["settle"] => return self.settle(),
+            ["spec"] => return self.spec(),
+            _ => return self.commit(self.command(&words)),
+        }
+        Vec::new()
+    }
+
+    fn command(&self, words: &[&str]) -> Command {
+        let deployment = self.documents.name.as_str().into();
+        match *words {
+            ["adopt", name, from, to] => {
+                Command::AdoptVolume { name: name.to_owned(), from: from.into(), to: to.into() }
+            }
+            ["rm", name, from] => {
+                Command::RemoveVolume { name: name.to_owned(), node: Some(from.into()) }
+            }
+            ["delete"] => Command::Delete { deployment, volumes: false },
+            ["rollback"] => Command::Rollback(Rollback {
+                deployment,
+                to: None,
+                cause: None,
+                discard_writes: false,
+                expected_revision: None,
+            }),
+            _ => panic!("no such command: {words:?}"),
+        }
+    }
+
+    fn commit(&self, command: Command) -> Vec<String> {
+        Vec::from_iter(self.daemon.commit(command).err().map(|fault| format!("refused: {fault}")))
+    }
+
+    fn change_node(&self, name: &str, change: impl FnOnce(&mut Node)) {
+        let id = jaco_model::NodeId::new(name);
+        self.daemon.change(|state| change(Arc::make_mut(state.nodes.get_mut(&id).unwrap())));
+    }
+
+    fn add_to_host(&self, node: &str, kind: &str, name: &str) {
+        let (mut hosts, name) = (self.daemon.hosts.lock().unwrap(), name.to_owned());
+        let host = hosts.entry(node.into()).or_default();
+        match kind {
+            "volume" => {
+                let (project, key) = name.split_once('_').unwrap_or_default();
+                let (project, key) = (project.to_owned(), key.to_owned());
+                host.compose_volumes.push(ComposeVolume { name: name.clone(), project, key });
+                host.volumes.insert(name, false);
+            }
+            "writer" => {
+                let mount = DataMount { source: name.clone(), target: "/d".to_owned(), real: name };
+                let (name, mounts) = ("old-db-1".to_owned(), vec![mount]);
+                host.writers.push(Writer { name, mounts, ..Writer::default() });
+            }
+            _ => {
+                host.empty_paths.extend((kind == "empty").then(|| name.clone()));
+                host.paths.insert(name, true);
+            }
+        }
+    }
+
+    fn check_out(&mut self, node: &str, directory: &str, paths: &[&str]) {
+        let mut project = ProjectFiles { directory: directory.to_owned(), ..Default::default() };
+        if node != "laptop" {
+            self.daemon.act_as(node);
+            project.host_id = jaco_kit::host_id();
+        }
+        for (path, kind) in paths.iter().filter_map(|it| it.split_once('=')) {
+            let kind = match kind {
+                "dir" => PathKind::NonEmptyDir,
+                "file" => PathKind::File(1),
+                _ => PathKind::Missing,
+            };
+            project.paths.insert(path.to_owned(), kind);
+        }
+        self.documents.project = Some(project);
+    }
+
+    async fn apply(&self, flags: &[&str]) -> Vec<String> {
+        let mut wanted = ApplyRequest { documents: self.documents.clone(), ..Default::default() };
+        let project = wanted.documents.project.get_or_insert_default();
+        for flag in flags {
+            match *flag {
+                "--adopt-volumes" => project.volumes = Some(VolumeChoice::Adopt),
+                "--new-volumes" => project.volumes = Some(VolumeChoice::New),
+                "--rebind" => project.volumes = Some(VolumeChoice::Rebind),
+                "--yes" => wanted.share_data = true,
+                _ => panic!("no such flag: {flag}"),
+            }
+        }
+        let request = RequestContext::new(Caller::default()).unwrap();
+        match apply(&self.daemon.cluster(), request, wanted).await {
+            Ok(view) => {
+                let change = if view.changed { "new" } else { "unchanged" };
+                with_warnings(vec![format!("revision {}, {change}", view.revision)], &view.warnings)
+            }
+            Err(error) => vec![format!("refused: {error}")],
+        }
+    }
+
+    async fn plan(&self) -> Vec<String> {
+        let wanted = PlanRequest { documents: self.documents.clone(), ..Default::default() };
+        let before = self.daemon.state().applied_index;
+        let view = plan(&self.daemon.cluster(), wanted).await.unwrap();
+        assert_eq!(self.daemon.state().applied_index, before, "a plan writes nothing");
+        let changes = view.changes.iter().map(|it| format!("{} {}", it.action, it.replica));
+        with_warnings(changes.collect(), &view.warnings)
+    }
+
+    /// Runs the scheduler for a minute, beside nodes that converge at once.
+    fn settle(&self) -> Vec<String> {
+        let mut scheduler = Scheduler::new(Settings::default(), 1);
+        let mut inputs = vec![Input::Leadership(true)];
+        for second in 0..60 {
+            let now = Now { mono: Mono(second * 1_000), wall: Wall(self.daemon.cluster().now().0) };
+
+            for Effect::Propose { op, command } in scheduler.wake(now) {
+                inputs.push(Input::Proposed { op, result: self.daemon.commit(command).map(drop) });
+            }
+            self.converge(WallMs(now.wall.0));
+            inputs.push(Input::StateChanged { state: self.daemon.state(), dirty: Dirty::All });
+            assert!(scheduler.step_all(now, std::mem::take(&mut inputs)).is_empty());
+        }
+        let state = self.daemon.state();
+        let running = state.instances.values().map(|it| format!("{} on {}", it.id, it.node));
+        let waiting = state.replicas.values().filter_map(|it| Some((&it.id, it.waiting.as_ref()?)));
+        running.chain(waiting.map(|(id, fault)| format!("{id} waits: {fault}"))).collect()
+    }
+
+    fn converge(&self, at: WallMs) {
+        for instance in self.daemon.state().instances.values() {
+            let runs = instance.desired == Desired::Run;
+            let next = if runs { InstanceState::Running } else { InstanceState::Stopped };
+            let mut report = fixtures::instance_report(instance.id.clone(), next, at);
+            (report.started_at, report.container_id) = (Some(at), Some("c".into()));
+            if instance.status.state != next {
+                let (node, instances) = (instance.node.clone(), vec![report]);
+                self.daemon.commit(Command::Report { node, instances, volumes: vec![] }).unwrap();
+            }
+        }
+    }
+
+    fn spec(&self) -> Vec<String> {
+        let state = self.daemon.state();
+        let spec = &state.current(&self.documents.name.as_str().into()).unwrap().spec;
+        let lines = spec.services.values().map(|service| {
+            let mounts = service.container.mounts.iter().map(|mount| match &mount.kind {
+                MountKind::Volume { volume, .. } => spec.volumes[volume].name.clone(),
+                _ => mount.bind_source().unwrap_or_default().to_owned(),
+            });
+            let constraints = service.placement.constraints.iter().map(|it| {
+                format!("{} {} {:?}", if it.equal { "on" } else { "not on" }, it.value, it.data)
+            });
+            format!("{}: {}", service.name, Vec::from_iter(mounts.chain(constraints)).join(", "))
+        });
+        lines.collect()
+    }
+}
+
+fn with_warnings(mut lines: Vec<String>, warnings: &[Fault]) -> Vec<String> {
+    lines.extend(warnings.iter().map(|it| format!("warning: {}", it.message)));
+    lines
+}
+
+#[test]
+fn scripts() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    golden::check_scripts("testdata/apply", |script| {
+        let mut world = World::new(&["a"]);
+        golden::play(script, |commands| {
+            let lines = commands.iter().flat_map(|line| runtime.block_on(world.run(line)));
+            lines.map(|line| line + "\n").collect()
+        })
+    });
+}
+
+#[tokio::test]
+async fn a_computation_runs_on_another_thread_and_its_panic_fails_only_its_caller() {
+    // More panics than there are permits.
+    for _ in 0..8 {
+        let fault = compute(|| -> u8 { panic!("a bug") }).await.unwrap_err();
+        assert_eq!(fault.code, ErrorCode::Internal);
+    }
+    assert_ne!(compute(|| std::thread::current().id()).await, Ok(std::thread::current().id()));
+}
+
+#[tokio::test]
+async fn only_a_revision_of_the_same_deployment_overtakes_an_apply() {
+    let mut world = World::new(&["a"]);
+    let seen = world.daemon.state();
+    world.run("compose {services: {web: {image: web}}}").await;
+    assert_eq!(world.run("apply").await, ["revision 1, new"]);
+    let latest = world.daemon.state();
+    assert_eq!(check_unchanged(&"blog".into(), &seen, &latest), Ok(()));
+    let fault = check_unchanged(&"shop".into(), &seen, &latest).unwrap_err();
+    assert_eq!((fault.code, fault.detail("expected")), (ErrorCode::RevisionConflict, Some("0")));
+}

@@ -1,0 +1,126 @@
+//! Updates the constraints that an apply has added for a host directory, once that directory of a
+//! removed node is adopted or given up. Its replicas then go on without another apply.
+//!
+//! Every kept revision is updated, so that a rollback finds the data too. Placement is not part of
+//! a spec hash, so no container is replaced.
+
+use super::Tx;
+use crate::ownership::is_nested;
+use crate::{State, host_of};
+use jaco_model::entity::{Node, NodeStatus, RevisionRecord};
+use jaco_model::spec::{Constraint, ConstraintKey, DeploymentSpec, Mount, ServiceSpec};
+use jaco_model::{ErrorCode, Fault, NodeId, NodeName};
+use std::sync::Arc;
+
+/// Rejects the adoption of `path` by `to` if a replica that waits for it belongs to a project on
+/// another member, where it would start empty.
+pub(super) fn check_adoption(state: &State, path: &str, to: &NodeId) -> Result<(), Fault> {
+    let empty = state.replicas.values().filter(|it| state.instances_of(&it.id).next().is_none());
+    for replica in empty {
+        let Some(record) = state.current(&replica.deployment) else { continue };
+        let service = record.spec.services.get(&replica.service).filter(|it| mounts(it, path));
+        let node = service.and_then(|it| member(state, pinned_to(record, it)?));
+        if let Some(node) = node.filter(|it| it.id != *to) {
+            let (id, host) = (&replica.id, &node.name);
+            let message = format!("{id} stays with its project on {host}; copy {path} there");
+            return Err(Fault::new(ErrorCode::InUse, message).with("name", path).with("by", id));
+        }
+    }
+    Ok(())
+}
+
+/// Lets the services that mount `path` of the removed node `from` run on `to`, or without `to`
+/// start empty.
+pub(super) fn release(tx: &mut Tx<'_>, path: &str, from: &NodeId, to: Option<&NodeId>) {
+    let state = tx.state.clone();
+    let (from, to) = (host_of(&state, from), to.and_then(|id| state.nodes.get(id)));
+    for current in state.deployments.keys().filter_map(|name| state.current(name)) {
+        let mut users = current.spec.services.values().filter(|it| mounts(it, path));
+        let is_stranded = users.any(|it| pinned_to(current, it) == Some(&from))
+            && member(&state, &from).is_none();
+        let heir =
+            is_stranded.then(|| to.or_else(|| choose_node(&state, current, &from))).flatten();
+        for record in state.revisions.values().filter(|it| it.spec.name == current.spec.name) {
+            let mut spec = match heir {
+                Some(heir) => moved(record, &from, &heir.name),
+                None => DeploymentSpec::clone(&record.spec),
+            };
+            for service in spec.services.values_mut().filter(|it| mounts(it, path)) {
+                lift_exclusions(&state, record, service, path, to.map(|it| &it.name));
+            }
+            tx.state.put(RevisionRecord { spec: Arc::new(spec), ..RevisionRecord::clone(record) });
+        }
+    }
+}
+
+/// Returns the node on which a project starts empty.
+fn choose_node<'a>(state: &'a State, record: &RevisionRecord, from: &str) -> Option<&'a Arc<Node>> {
+    state.nodes.values().min_by_key(|node| {
+        let spec = moved(record, from, &node.name);
+        let placements = spec.services.values().map(|it| &it.placement);
+        let fits =
+            placements.filter(|it| it.has_hostname(&node.name, true)).all(|it| it.admits(node));
+        (!fits, !node.schedulable, node.status != NodeStatus::Ready)
+    })
+}
+
+/// Returns the spec of a revision with its project on `to`. A project has one node for all paths.
+fn moved(record: &RevisionRecord, from: &str, to: &NodeName) -> DeploymentSpec {
+    let mut spec = DeploymentSpec::clone(&record.spec);
+    for ServiceSpec { placement, .. } in spec.services.values_mut() {
+        for at in placement.bound_paths.values_mut().filter(|it| it.node.as_str() == from) {
+            at.node = to.clone();
+        }
+        let pins = placement.constraints.iter_mut().filter(|it| it.equal && it.value == from);
+        pins.filter(|it| is_generated(record, it)).for_each(|it| it.value = to.to_string());
+    }
+    spec
+}
+
+/// Admits the node that has adopted `path`, or the nodes that lack only that path if it is given up.
+fn lift_exclusions(
+    state: &State,
+    record: &RevisionRecord,
+    service: &mut ServiceSpec,
+    path: &str,
+    to: Option<&NodeName>,
+) {
+    let placement = &mut service.placement;
+    let is_exclusion = |it: &Constraint| !it.equal && is_generated(record, it);
+    let is_lifted = |it: &Constraint| match to {
+        Some(to) => it.value == to.as_str(),
+        None => it.data.iter().all(|source| is_part(source, path)),
+    };
+    placement.constraints.retain(|it| !(is_exclusion(it) && is_lifted(it)));
+    // As in an apply, paths that no node has restrict nothing.
+    if !state.nodes.values().any(|node| placement.admits(node)) {
+        placement.constraints.retain(|it| !is_exclusion(it));
+    }
+}
+
+/// Returns true if an apply has added the constraint. Below feature level 6 it leaves no mark, but a
+/// user's constraint is in the documents.
+fn is_generated(record: &RevisionRecord, constraint: &Constraint) -> bool {
+    let documents = [&record.documents.compose, &record.documents.jaco];
+    !constraint.data.is_empty()
+        || constraint.key == ConstraintKey::Hostname
+            && !documents.iter().any(|it| it.contains("node.hostname"))
+}
+
+fn pinned_to<'a>(record: &RevisionRecord, service: &'a ServiceSpec) -> Option<&'a String> {
+    let mut constraints = service.placement.constraints.iter();
+    constraints.find(|it| it.equal && is_generated(record, it)).map(|it| &it.value)
+}
+
+fn member<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Node>> {
+    state.nodes.values().find(|node| node.name.as_str() == name)
+}
+
+fn mounts(service: &ServiceSpec, path: &str) -> bool {
+    service.container.mounts.iter().filter_map(Mount::bind_source).any(|it| is_part(it, path))
+}
+
+/// Returns true if the source of a mount, which may have a template, reaches the data at `path`.
+fn is_part(source: &str, path: &str) -> bool {
+    is_nested(source, path) || source.split_once("{{").is_some_and(|(it, _)| path.starts_with(it))
+}
