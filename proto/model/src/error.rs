@@ -1,5 +1,6 @@
 //! The table of error codes, and [`Fault`], the error type that users see.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -150,8 +151,9 @@ impl<'de> Deserialize<'de> for ErrorCode {
 }
 
 /// A user-facing error with a code, a message and details.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Fault {
+    #[schemars(with = "String", extend("enum" = ErrorCode::ALL))]
     pub code: ErrorCode,
     /// Human-readable description; may change between versions.
     pub message: String,

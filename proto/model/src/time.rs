@@ -1,5 +1,6 @@
 //! Times and durations as the replicated state stores them.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
@@ -44,7 +45,18 @@ impl fmt::Display for Millis {
 /// A timestamp in milliseconds since the Unix epoch. Displayed as RFC 3339 in UTC, in whole
 /// seconds.
 #[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
 )]
 #[serde(transparent)]
 pub struct WallMs(pub u64);

@@ -39,18 +39,19 @@ pub use resource::{
     WrittenFileRow,
 };
 pub use status::{
-    AdoptVolumeRequest, DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogLine,
-    NetworkView, PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView,
+    AdoptVolumeRequest, DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogItem,
+    LogLine, NetworkView, PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView,
     RouteEntry, RouteRow, RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow,
     VolumeView,
 };
 pub use why::{WhyQuestion, WhyStep, WhyView};
 
 use crate::Fault;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The body of every error response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
     /// The error; the first by position if there are several.
     pub error: Fault,

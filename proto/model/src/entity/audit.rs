@@ -1,14 +1,17 @@
 //! Audit log entries and the table of their types.
 
 use crate::{Identity, WallMs};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
 /// An audit log entry, written by the same command as the change that it describes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditEvent {
+    /// A name such as `apply`. Newer versions add names.
     #[serde(rename = "type")]
+    #[schemars(with = "String")]
     pub kind: AuditType,
     /// The identity that made the change.
     pub identity: Identity,

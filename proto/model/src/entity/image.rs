@@ -1,6 +1,7 @@
 //! Images in the content store, and credentials for registries.
 
 use crate::{ContentId, DeploymentName, WallMs};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -27,7 +28,7 @@ pub struct StoredImage {
 }
 
 /// The registry and deployment that a credential applies to.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CredentialKey {
     /// Restricts the credential to one deployment; `None` means all.

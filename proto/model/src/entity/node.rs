@@ -3,6 +3,7 @@
 use super::{Ipam, MeshFacts, Slot};
 use crate::spec::{Constraint, ConstraintKey};
 use crate::{ClusterId, DeploymentName, Identity, Millis, NodeId, NodeName, WallMs};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -355,7 +356,7 @@ pub struct NodeFacts {
 }
 
 /// Operating system and architecture as Docker names them, such as `linux` and `amd64`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Platform {
     pub os: String,
     pub arch: String,

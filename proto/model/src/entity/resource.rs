@@ -2,6 +2,7 @@
 
 use crate::spec::ObjectKind;
 use crate::{ContentId, DeploymentName, Revision, WallMs};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +60,7 @@ pub struct ObjectUser {
 
 /// A cluster-owned network from `jaco network create`. A network that manifests merely refer to
 /// needs no record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterNetwork {
     /// The name that manifests use.

@@ -2,6 +2,7 @@
 
 use crate::spec::{DeploymentSpec, UpdateOrder};
 use crate::{DeploymentName, Fault, Identity, NodeId, Revision, ServiceName, WallMs};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub struct ScaleOverride {
 }
 
 /// The directory and user of an apply. Used to detect two projects that share a name by mistake.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Origin {
     /// Directory of the first compose file on the client.
     pub directory: String,

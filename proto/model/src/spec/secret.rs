@@ -1,11 +1,12 @@
 //! A string wrapper that keeps secrets out of debug output.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The content of a secret. It is stored and replicated with the state, but never appears in API
 /// responses, logs or `Debug` output.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct SecretText(String);
 

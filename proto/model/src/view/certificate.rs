@@ -1,9 +1,10 @@
 //! API view of ingress certificates, both ACME and user-supplied.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The certificate of one domain.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateView {
     pub domain: String,
     /// The kind of CA: `prod`, `staging` or `custom`; `unknown` for a user-supplied certificate.

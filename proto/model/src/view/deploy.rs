@@ -3,11 +3,12 @@
 use crate::Fault;
 use crate::entity::Origin;
 use crate::spec::SecretText;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The resolved manifest that the client sends to the server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DocumentsRequest {
     /// The deployment's name.
@@ -30,7 +31,7 @@ pub struct DocumentsRequest {
 }
 
 /// The policy for resolving image references to digests.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ResolveImage {
     /// At each apply.
@@ -43,7 +44,7 @@ pub enum ResolveImage {
 }
 
 /// Body of `POST /v1/deployments`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
     pub documents: DocumentsRequest,
@@ -66,7 +67,7 @@ pub struct ApplyRequest {
 }
 
 /// Body of `POST /v1/plan`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PlanRequest {
     pub documents: DocumentsRequest,
@@ -78,7 +79,7 @@ pub struct PlanRequest {
 }
 
 /// Body of `POST /v1/deployments/{name}/rollback`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
     /// The revision to restore; defaults to the previous one.
@@ -93,7 +94,7 @@ pub struct RollbackRequest {
 }
 
 /// Body of `POST /v1/deployments/{name}/scale`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScaleRequest {
     /// Desired replica count by service.
@@ -101,7 +102,7 @@ pub struct ScaleRequest {
 }
 
 /// Body of `POST /v1/restart`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestartRequest {
     /// `<dep>`, `<dep>/<service>` or a replica.
@@ -115,7 +116,7 @@ pub struct RestartRequest {
 pub type Warning = Fault;
 
 /// Response to `apply` and `rollback`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AppliedView {
     pub deployment: String,
     /// The current revision after the request.
@@ -146,7 +147,7 @@ pub struct AppliedView {
 }
 
 /// The automatic rollback of a failed rollout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RollbackView {
     /// The revision whose content was restored.
     pub restored_revision: u64,
@@ -157,7 +158,7 @@ pub struct RollbackView {
 pub type RestoredReason = Fault;
 
 /// The rollout progress of one service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceProgress {
     pub name: String,
     /// Desired replica count.
@@ -172,7 +173,7 @@ pub struct ServiceProgress {
 }
 
 /// The condition that a wait request waits for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum WaitFor {
     /// Every service is in its desired state and its rollout has finished.
@@ -189,7 +190,7 @@ pub enum WaitFor {
 }
 
 /// One line of `GET /v1/deployments/{name}/wait`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", tag = "progress")]
 pub enum Progress {
     /// A progress update.
@@ -231,7 +232,7 @@ pub enum Progress {
 }
 
 /// Response to `scale`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScaledView {
     pub deployment: String,
     /// The services listed in the request.
@@ -239,7 +240,7 @@ pub struct ScaledView {
 }
 
 /// The replica count of one service before and after scaling.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScaledService {
     pub name: String,
     pub from: u32,
@@ -247,7 +248,7 @@ pub struct ScaledService {
 }
 
 /// Response to `restart`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestartedView {
     pub deployment: String,
     /// Instances that are replaced or restarted.
@@ -255,7 +256,7 @@ pub struct RestartedView {
 }
 
 /// Response to `delete`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeletedView {
     pub deployment: String,
     /// False while the removal is in progress.
@@ -268,7 +269,7 @@ pub struct DeletedView {
 }
 
 /// One line of `history`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RevisionView {
     pub revision: u64,
     /// RFC 3339.
@@ -302,7 +303,7 @@ pub struct RevisionView {
 }
 
 /// Response to `plan`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanView {
     pub deployment: String,
     /// The current revision; 0 when there is none.
@@ -324,7 +325,7 @@ pub struct PlanView {
 }
 
 /// The planned change to one replica.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeView {
     pub service: String,
     pub replica: String,
@@ -349,7 +350,7 @@ pub struct ChangeView {
 }
 
 /// A replica that could not be placed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnplacedView {
     pub replica: String,
     /// The reason for rejecting each node.
@@ -357,7 +358,7 @@ pub struct UnplacedView {
 }
 
 /// Response to `diff`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiffView {
     pub deployment: String,
     /// The left side, such as `3`.
@@ -370,7 +371,7 @@ pub struct DiffView {
 }
 
 /// The diff of one document.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiffFile {
     /// `compose.yaml`, `jaco.yaml`, or a mounted file such as `./nginx.conf` or `secret token`.
     pub name: String,

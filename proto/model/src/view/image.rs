@@ -2,10 +2,11 @@
 
 use crate::spec::SecretText;
 use crate::{ContentId, WallMs};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// An image in one engine.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct EngineImage {
     /// The engine's image id.
@@ -22,7 +23,7 @@ pub struct EngineImage {
 }
 
 /// A credential with its secret. Body of `POST /v1/registries`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Login {
     /// `host[:port][/namespace…]`.
@@ -39,7 +40,7 @@ impl Login {
 }
 
 /// A stored credential, without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CredentialView {
     /// `host[:port][/namespace…]`.
     pub registry: String,
@@ -51,7 +52,7 @@ pub struct CredentialView {
 }
 
 /// Body of `POST /v1/images`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum PushRequest {
     /// An image in the node's engine.
@@ -65,7 +66,7 @@ pub enum PushRequest {
 }
 
 /// One reference of a stored image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageView {
     /// `<none>` if the reference has moved to another image.
     pub reference: String,
@@ -79,7 +80,7 @@ pub struct ImageView {
 }
 
 /// Body of `POST /v1/images/prune`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct PruneRequest {
     /// Also remove pushed images that still have a name.
@@ -91,7 +92,7 @@ pub struct PruneRequest {
 }
 
 /// Response to removing or pruning images.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PrunedView {
     /// Digests of the removed images.
     pub removed: Vec<String>,

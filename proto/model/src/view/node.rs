@@ -2,11 +2,12 @@
 
 use crate::entity::{Capacity, Platform};
 use ipnet::Ipv4Net;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Body of `POST /v1/cluster/init`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InitRequest {
     /// Display name of the cluster; defaults to the node's name.
@@ -14,7 +15,7 @@ pub struct InitRequest {
 }
 
 /// Response to `cluster init`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InitView {
     /// A UUID.
     pub cluster_id: String,
@@ -24,6 +25,7 @@ pub struct InitView {
     pub node: String,
     /// The range of all container and mesh addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     pub pool: Option<Ipv4Net>,
     /// The reason why the default pool was not used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -31,7 +33,7 @@ pub struct InitView {
 }
 
 /// Body of `POST /v1/nodes/join-tokens`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinTokenRequest {
     /// Lifetime of the token; defaults to one day.
@@ -39,7 +41,7 @@ pub struct JoinTokenRequest {
 }
 
 /// Response to `node issue-join-token`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinTokenView {
     /// `JACO1-<digest>-<secret>`; shown once.
     pub token: String,
@@ -56,7 +58,7 @@ pub struct JoinTokenView {
 }
 
 /// Body of `POST /v1/cluster/join` on the node that joins.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinRequest {
     /// `host:port` of a node's join API.
@@ -73,7 +75,7 @@ impl std::fmt::Debug for JoinRequest {
 }
 
 /// Response to `node join` and `node rejoin`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinView {
     /// This node.
     #[serde(default)]
@@ -84,7 +86,7 @@ pub struct JoinView {
 }
 
 /// Body of `POST /v1/nodes/{name}/remove`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveNodeRequest {
     /// Remove the node without moving its replicas first.
@@ -93,7 +95,7 @@ pub struct RemoveNodeRequest {
 }
 
 /// Body of `POST /v1/nodes/{name}/drain`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainNodeRequest {
     /// Stop replicas that fit on no other node.
@@ -102,7 +104,7 @@ pub struct DrainNodeRequest {
 }
 
 /// Body of `POST /v1/nodes/{name}/labels`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LabelNodeRequest {
     /// New values by key.
@@ -114,7 +116,7 @@ pub struct LabelNodeRequest {
 }
 
 /// Response to `node remove`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RemovedNodeView {
     #[serde(default)]
     pub host: String,
@@ -125,14 +127,14 @@ pub struct RemovedNodeView {
 }
 
 /// Response to `node list`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodesView {
     /// Nodes by hostname.
     pub nodes: Vec<NodeView>,
 }
 
 /// Response to `cluster status`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterView {
     /// True if this daemon belongs to a cluster.
     pub initialized: bool,
@@ -180,21 +182,21 @@ pub struct ClusterView {
 }
 
 /// Response to `cluster feature raise`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RaisedView {
     /// The new feature level.
     pub level: u32,
 }
 
 /// Response to `cluster get` and `cluster set`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingsView {
     /// Settings by key.
     pub settings: BTreeMap<String, SettingView>,
 }
 
 /// A setting that can be set cluster-wide.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingView {
     /// The value in configuration file syntax.
     pub value: String,
@@ -205,7 +207,7 @@ pub struct SettingView {
 }
 
 /// Body of `cluster set`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ChangeSettingsRequest {
     /// New values by key.
@@ -215,7 +217,7 @@ pub struct ChangeSettingsRequest {
 }
 
 /// The feature level of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FeatureView {
     /// The current level.
     pub level: u32,
@@ -230,7 +232,7 @@ pub struct FeatureView {
 }
 
 /// The state of the quorum.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QuorumView {
     pub voters: u32,
     /// Reachable voters.
@@ -240,7 +242,7 @@ pub struct QuorumView {
 }
 
 /// One node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeView {
     #[serde(default)]
     pub host: String,
@@ -292,7 +294,7 @@ pub struct NodeView {
 }
 
 /// The mesh status of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MeshNodeView {
     /// The mesh address; empty until one is allocated.
     #[serde(default)]
@@ -310,7 +312,7 @@ pub struct MeshNodeView {
 }
 
 /// Node resources in the units of the API.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CapacityView {
     /// Cores.
     pub cpus: f64,
@@ -328,7 +330,7 @@ impl From<&Capacity> for CapacityView {
 }
 
 /// Response to `GET /v1/version`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VersionView {
     /// The version line, such as `v0.1.0`.
     pub version: String,

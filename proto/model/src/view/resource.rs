@@ -1,11 +1,12 @@
 //! Requests and responses for uploads, project files, secrets, configs and cluster-owned networks.
 
 use crate::ContentId;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Body of `POST /v1/content`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ContentRequest {
     /// The ids returned by `POST /v1/content/chunks`, in order.
@@ -13,14 +14,14 @@ pub struct ContentRequest {
 }
 
 /// Response to an upload.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContentView {
     /// The keyed digest of the upload.
     pub id: ContentId,
 }
 
 /// The kind of file at a path of the project.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PathKind {
     Missing,
@@ -33,7 +34,7 @@ pub enum PathKind {
 }
 
 /// The files, images and credentials on the caller's machine that the manifest refers to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProjectFiles {
     /// Absolute path of the project directory.
@@ -70,7 +71,7 @@ pub struct ProjectFiles {
 }
 
 /// A file, secret or config that a revision mounts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MountedFileView {
     /// A name such as `./nginx.conf` or `secret db_password`.
     pub name: String,
@@ -82,7 +83,7 @@ pub struct MountedFileView {
 }
 
 /// A node's copy of an uploaded file that a container has written to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WrittenFileRow {
     pub deployment: String,
     /// The path in the project, such as `./users.txt`.
@@ -95,7 +96,7 @@ pub struct WrittenFileRow {
 }
 
 /// The caller's choice for data that exists before an apply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeChoice {
     /// Adopt the volumes that docker compose created.
@@ -107,7 +108,7 @@ pub enum VolumeChoice {
 }
 
 /// Body of the requests that create and rotate a secret or config.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectRequest {
     /// The uploaded value.
@@ -124,7 +125,7 @@ pub struct ObjectRequest {
 }
 
 /// A secret or config, without its value.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ObjectView {
     pub name: String,
     /// Set if the object is restricted to one deployment.
@@ -148,7 +149,7 @@ pub struct ObjectView {
 }
 
 /// Body of `POST /v1/cluster/keys/reset`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResetKeysRequest {
     /// Only list what would be lost.
@@ -157,7 +158,7 @@ pub struct ResetKeysRequest {
 }
 
 /// Response to `cluster reset-keys`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ResetKeysView {
     /// False for a dry run.
     pub reset: bool,
@@ -166,7 +167,7 @@ pub struct ResetKeysView {
 }
 
 /// A cluster-owned network.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterNetworkView {
     pub name: String,
     /// True if the network has no external connectivity in either direction.
@@ -180,7 +181,7 @@ pub struct ClusterNetworkView {
 }
 
 /// Response to removing a named resource.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RemovedView {
     pub name: String,
 }

@@ -1,11 +1,12 @@
 //! Responses of `status`, `ps`, `get` and `logs`: deployments, replicas, routes and volumes.
 
 use super::{CertificateView, Warning};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Response to `status`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StatusView {
     /// Deployments by name.
     pub deployments: Vec<DeploymentRow>,
@@ -25,7 +26,7 @@ pub struct StatusView {
 }
 
 /// One deployment in `status`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeploymentRow {
     pub name: String,
     /// The current revision.
@@ -64,7 +65,7 @@ pub struct DeploymentRow {
 }
 
 /// The progress of a rollout, summed over all services of a deployment.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolloutView {
     /// `in_progress` or `paused`.
     pub state: String,
@@ -75,7 +76,7 @@ pub struct RolloutView {
 }
 
 /// One route.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteRow {
     pub domain: String,
     /// Path prefix; empty matches every path.
@@ -97,7 +98,7 @@ pub struct RouteRow {
 }
 
 /// Response to `get route`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteView {
     pub domain: String,
     /// In matching order.
@@ -105,7 +106,7 @@ pub struct RouteView {
 }
 
 /// One route of a domain.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteEntry {
     #[serde(flatten)]
     pub row: RouteRow,
@@ -117,7 +118,7 @@ pub struct RouteEntry {
 }
 
 /// A replica behind a route.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpstreamRow {
     pub replica: String,
     /// Empty until the replica has an address.
@@ -129,7 +130,7 @@ pub struct UpstreamRow {
 }
 
 /// One line of `get deployments`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeploymentSummary {
     pub name: String,
     /// The current revision.
@@ -148,7 +149,7 @@ pub struct DeploymentSummary {
 }
 
 /// Response to `get deployment`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeploymentView {
     pub name: String,
     /// The revision shown.
@@ -186,7 +187,7 @@ pub struct DeploymentView {
 }
 
 /// One service in `get deployment`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceSummary {
     pub name: String,
     /// Desired replica count, including `jaco scale`. Always 0 for global services.
@@ -206,7 +207,7 @@ pub struct ServiceSummary {
 }
 
 /// One instance, or a waiting slot without an instance, in `status`, `ps` and `get replicas`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaRow {
     /// Replica id.
     pub id: String,
@@ -264,7 +265,7 @@ pub struct ReplicaRow {
 }
 
 /// Response to `get replica`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaDetail {
     #[serde(flatten)]
     pub row: ReplicaRow,
@@ -279,7 +280,7 @@ pub struct ReplicaDetail {
 }
 
 /// One dependency of a replica.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DependencyView {
     pub service: String,
     pub condition: String,
@@ -289,14 +290,14 @@ pub struct DependencyView {
 }
 
 /// The explanation of a replica's placement.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlacementView {
     /// The reason for rejecting each node, by hostname.
     pub rejected: BTreeMap<String, String>,
 }
 
 /// One transition in `get replica`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TransitionView {
     /// RFC 3339.
     pub ts: String,
@@ -311,7 +312,7 @@ pub struct TransitionView {
 }
 
 /// One line of `get volumes`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeView {
     /// Name in the engine.
     pub name: String,
@@ -331,7 +332,7 @@ pub struct VolumeView {
 }
 
 /// Body of `POST /v1/volumes/{name}/adopt`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptVolumeRequest {
     /// The node that has the data now.
@@ -342,7 +343,7 @@ pub struct AdoptVolumeRequest {
 }
 
 /// Response to `volume rm`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RemovedVolumeView {
     /// Name in the engine.
     pub name: String,
@@ -354,7 +355,7 @@ pub struct RemovedVolumeView {
 }
 
 /// One line of `get networks`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkView {
     /// Name in the engine.
     pub name: String,
@@ -371,8 +372,16 @@ pub struct NetworkView {
     pub size: Option<u32>,
 }
 
-/// One line of `GET /v1/logs`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// An item of a log stream. An error for one replica does not end the stream.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
+pub enum LogItem {
+    Log(LogLine),
+    Failed(super::ErrorBody),
+}
+
+/// One line of a container's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogLine {
     /// The engine's timestamp, RFC 3339 with fractional seconds.
     pub ts: String,

@@ -1,5 +1,6 @@
 //! Request and response of `jaco why`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 /// | `route` | the handling of a request for a domain and path |
 /// | `cert` | the certificate of a domain |
 /// | `to`, `from` | the network path from a replica to a replica or an address |
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WhyQuestion {
     /// A replica, one of its instances, a service `<dep>/<service>`, a node, a domain or a
@@ -42,7 +43,7 @@ pub struct WhyQuestion {
 }
 
 /// Response to `jaco why`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WhyView {
     /// The full name of the subject.
     pub subject: String,
@@ -63,7 +64,7 @@ pub struct WhyView {
 }
 
 /// One check in the causal chain.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WhyStep {
     /// Name of the step, such as `scheduling` or `filter`.
     pub step: String,
