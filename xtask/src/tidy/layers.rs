@@ -22,6 +22,7 @@ enum Layer<'a> {
     Fixtures,
     Model,
     Wire,
+    Endpoints,
     Manifest,
     KitCore,
     Kit,
@@ -54,6 +55,7 @@ impl<'a> Layer<'a> {
             ["proto", "codegen"] => Self::Codegen,
             ["proto", "model"] => Self::Model,
             ["proto", "wire"] => Self::Wire,
+            ["proto", "endpoints"] => Self::Endpoints,
             ["proto", "manifest"] => Self::Manifest,
             ["actors", "kit", "core"] => Self::KitCore,
             ["actors", "kit"] => Self::Kit,
@@ -78,7 +80,7 @@ impl<'a> Layer<'a> {
     fn is_pure(self) -> bool {
         match self {
             Self::Model | Self::Wire | Self::Manifest | Self::KitCore | Self::State => true,
-            Self::Core(_) | Self::Wiring => true,
+            Self::Endpoints | Self::Core(_) | Self::Wiring => true,
             Self::Kit | Self::Shell(_) | Self::Api | Self::Root => false,
             Self::Simulator | Self::It | Self::Lab | Self::Probe => false,
             Self::Xtask | Self::Bench | Self::Report | Self::Codegen | Self::Fixtures => false,
@@ -92,7 +94,7 @@ impl<'a> Layer<'a> {
             Self::Model | Self::KitCore | Self::Lab | Self::Probe => false,
             Self::Codegen | Self::Report => false,
             Self::Fixtures => matches!(other, Self::Model | Self::State | Self::Manifest),
-            Self::Wire | Self::Manifest | Self::State => other == Self::Model,
+            Self::Wire | Self::Endpoints | Self::Manifest | Self::State => other == Self::Model,
             Self::Kit => matches!(other, Self::Model | Self::KitCore),
             Self::Core(_) => shared.contains(&other),
             Self::Shell(name) => {
@@ -108,7 +110,7 @@ impl<'a> Layer<'a> {
                 let is_store = matches!(other, Self::Shell("content" | "images"));
                 // `plan` runs the scheduler on a copy of the state.
                 let is_used = matches!(other, Self::Kit | Self::Manifest | Self::Core("scheduler"));
-                shared.contains(&other) || is_store || is_used
+                shared.contains(&other) || other == Self::Endpoints || is_store || is_used
             }
             Self::Wiring | Self::Simulator => other.is_pure(),
             Self::It => other == Self::Lab,

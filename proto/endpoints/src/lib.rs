@@ -1,0 +1,31 @@
+//! The endpoints of the HTTP API, declared once for the server and its clients.
+//!
+//! Each row of `table` is a type that implements [`Endpoint`]. A client sends a value of that type,
+//! and the server's handler receives it. The routes, the access rules and the OpenAPI document come
+//! from the same rows. This crate does no I/O; bodies and replies are in `jaco_model::view`.
+
+#![forbid(unsafe_code)]
+
+mod access;
+mod endpoint;
+mod query;
+pub mod reply;
+mod request;
+mod route;
+mod table;
+
+pub use access::{Access, Role};
+pub use endpoint::{Endpoint, Visit};
+pub use query::*;
+pub use request::{Body, Chunk, Request, bad_request};
+pub use route::{Method, Route};
+pub use table::*;
+
+/// The OpenAPI document. A test generates it, so the binary needs no code for schemas.
+pub const OPENAPI: &str = include_str!("../openapi.json");
+
+/// The path on the join port that admits a node. Its messages are private to the daemons.
+pub const ADMIT_PATH: &str = "/v1/cluster/admit";
+
+/// The path on the join port that reports whether a node is still a member.
+pub const STANDING_PATH: &str = "/v1/cluster/standing";

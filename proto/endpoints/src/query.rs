@@ -1,0 +1,149 @@
+//! The query parameters of the endpoints.
+//!
+//! A daemon rejects parameters that it does not know. Unset ones are therefore not sent, which
+//! keeps a newer client working with an older daemon.
+
+use jaco_model::DeploymentName;
+use jaco_model::view::WaitFor;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::ops::Not;
+
+/// Selects a revision and how it is shown.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeploymentQuery {
+    /// Defaults to the current one.
+    pub revision: Option<u64>,
+    /// Show values that look secret.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub reveal: bool,
+}
+
+/// Options of deleting a deployment.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeleteQuery {
+    /// Remove its volumes and their data too.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub volumes: bool,
+}
+
+/// The condition of a wait, and its limit.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WaitQuery {
+    /// The revision whose change is followed; defaults to the current one.
+    pub revision: Option<u64>,
+    #[serde(default, rename = "for")]
+    pub goal: WaitFor,
+    /// 0 waits forever.
+    #[serde(default)]
+    pub timeout_ms: u64,
+    /// Only this service.
+    pub service: Option<String>,
+}
+
+/// Selects the scope and the freshness of a status.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StatusQuery {
+    /// A deployment, `deployment/service`, replica or instance.
+    pub target: Option<String>,
+    /// Include finished instances.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub all: bool,
+    /// Stream a status for each change, at most five per second.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub watch: bool,
+    /// Include every write that was acknowledged before the request.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub consistent: bool,
+}
+
+/// Filters replicas.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReplicasQuery {
+    /// A deployment, `deployment/service`, replica or instance.
+    pub target: Option<String>,
+    pub deployment: Option<String>,
+    pub service: Option<String>,
+    pub node: Option<String>,
+    pub state: Option<String>,
+    /// Include finished instances.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub all: bool,
+}
+
+/// Selects log lines.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LogsQuery {
+    /// A deployment, `deployment/service`, replica or instance.
+    pub target: String,
+    /// Keep streaming new lines, including those of new replicas.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub follow: bool,
+    /// Start, in milliseconds since the Unix epoch.
+    pub since: Option<u64>,
+    /// End, in milliseconds since the Unix epoch.
+    pub until: Option<u64>,
+    /// Number of lines from the end of each log; defaults to all.
+    pub tail: Option<u64>,
+    /// Read the last ended container of each replica. Excludes `follow`.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub previous: bool,
+}
+
+/// Filters audit events.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AuditQuery {
+    /// Start, in milliseconds since the Unix epoch.
+    pub since: Option<u64>,
+    /// End, in milliseconds since the Unix epoch.
+    pub until: Option<u64>,
+    /// Comma-separated types.
+    #[serde(rename = "type")]
+    pub kinds: Option<String>,
+    pub identity: Option<String>,
+    /// Stream the events, and new ones as they happen.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub follow: bool,
+}
+
+/// Filters routes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RoutesQuery {
+    pub domain: Option<String>,
+}
+
+/// Selects one of several volumes with the same name.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeQuery {
+    /// The node that holds it, which may have left the cluster.
+    pub node: Option<String>,
+}
+
+/// Options of storing a credential.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LoginQuery {
+    /// Do not try the credential at the registry first.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub no_verify: bool,
+}
+
+/// Selects secrets or configs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ObjectQuery {
+    /// The deployment that they were created for.
+    pub deployment: Option<DeploymentName>,
+    /// On removal, remove one that is in use.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub force: bool,
+}

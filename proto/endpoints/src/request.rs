@@ -1,0 +1,123 @@
+//! [`Request`]: a call of an endpoint in its encoded form, and the encodings of its parts.
+
+use crate::Route;
+use jaco_model::{ErrorCode, Fault};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt::Display;
+
+/// The parts of an HTTP request that carry an endpoint's arguments. Unused parts are empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    pub route: Route,
+    /// The value of the path's parameter, without percent-encoding.
+    pub parameter: String,
+    /// The query string, without the `?`.
+    pub query: String,
+    pub body: Vec<u8>,
+}
+
+impl Request {
+    pub(crate) fn new(route: Route) -> Request {
+        Request { route, parameter: String::new(), query: String::new(), body: Vec::new() }
+    }
+
+    /// Returns the path and the query.
+    pub fn uri(&self) -> String {
+        let segments = self.route.path.split('/').map(|segment| match segment.starts_with('{') {
+            true => escape(&self.parameter),
+            false => segment.to_owned(),
+        });
+        let path = Vec::from_iter(segments).join("/");
+        if self.query.is_empty() { path } else { format!("{path}?{}", self.query) }
+    }
+}
+
+/// Percent-encodes a path segment (RFC 3986).
+fn escape(text: &str) -> String {
+    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    text.bytes().map(escape).collect()
+}
+
+pub(crate) fn encode_query<T: Serialize>(query: &T) -> String {
+    serde_urlencoded::to_string(query).expect("a test checks that every query is flat")
+}
+
+pub(crate) fn decode_query<T: DeserializeOwned>(query: &str) -> Result<T, Fault> {
+    serde_urlencoded::from_str(query).map_err(|error| bad_request("query", &error))
+}
+
+/// The body of a request.
+pub trait Body: Sized {
+    fn encode(&self) -> Vec<u8>;
+
+    fn decode(bytes: Vec<u8>) -> Result<Self, Fault>;
+}
+
+/// JSON. An empty body counts as `{}`.
+impl<T: Serialize + DeserializeOwned> Body for T {
+    fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("the keys of every map in a body are strings")
+    }
+
+    fn decode(bytes: Vec<u8>) -> Result<T, Fault> {
+        let text: &[u8] = if bytes.is_empty() { b"{}" } else { &bytes };
+        serde_json::from_slice(text).map_err(|error| bad_request("body", &error))
+    }
+}
+
+/// A part of an upload, which is sent as it is.
+#[derive(Clone, Debug, JsonSchema)]
+#[schemars(with = "String", extend("format" = "binary"))]
+pub struct Chunk(pub Vec<u8>);
+
+impl Body for Chunk {
+    fn encode(&self) -> Vec<u8> {
+        self.0.clone()
+    }
+
+    fn decode(bytes: Vec<u8>) -> Result<Chunk, Fault> {
+        Ok(Chunk(bytes))
+    }
+}
+
+/// Returns the error for a `part` of a request that cannot be parsed.
+pub fn bad_request(part: &str, error: &dyn Display) -> Fault {
+    Fault::new(ErrorCode::ParseFailed, format!("the request {part} is not valid: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Endpoint, GetLogs, InitCluster, LogsQuery, RemoveImage, Scale, Wait, WaitQuery};
+    use jaco_model::view::WaitFor;
+
+    #[test]
+    fn names_and_query_values_are_escaped() {
+        let request = RemoveImage { name: "ghcr.io/a b:1%".into() }.encode();
+        assert_eq!(request.uri(), "/v1/images/ghcr.io%2Fa%20b%3A1%25");
+        let query = LogsQuery { target: "a/b&c".into(), tail: Some(5), ..LogsQuery::default() };
+        let request = GetLogs { query }.encode();
+        assert_eq!(request.uri(), "/v1/logs?target=a%2Fb%26c&tail=5");
+        assert_eq!(GetLogs::decode(request).unwrap().query.target, "a/b&c");
+    }
+
+    #[test]
+    fn a_query_uses_the_names_of_the_api() {
+        let query = WaitQuery { goal: WaitFor::Deleted, timeout_ms: 7, ..WaitQuery::default() };
+        let uri = Wait { name: "shop".into(), query }.encode().uri();
+        assert_eq!(uri, "/v1/deployments/shop/wait?for=deleted&timeout_ms=7");
+    }
+
+    #[test]
+    fn an_empty_body_is_enough_unless_a_field_is_required() {
+        assert_eq!(InitCluster::decode(Request::new(InitCluster::ROUTE)).unwrap().body.name, None);
+        let fault = Scale::decode(Request::new(Scale::ROUTE)).unwrap_err();
+        assert_eq!(fault.code, ErrorCode::ParseFailed);
+        assert!(fault.message.contains("missing field `services`"), "{fault}");
+    }
+}

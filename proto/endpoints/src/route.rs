@@ -1,0 +1,64 @@
+//! [`Route`]: the part of an endpoint's declaration that is not a type.
+
+use crate::Access;
+
+/// An HTTP method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    Get,
+    Post,
+    Delete,
+}
+
+impl Method {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Method::Get => "GET",
+            Method::Post => "POST",
+            Method::Delete => "DELETE",
+        }
+    }
+}
+
+/// The address of an endpoint, its access rule and the form of its response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Route {
+    pub method: Method,
+    /// A pattern with at most one parameter, such as `/v1/routes/{domain}`.
+    pub path: &'static str,
+    pub access: Access,
+    /// The HTTP status of a success.
+    pub status: u16,
+    /// The media type of a reply that is not a stream.
+    pub media_type: &'static str,
+    /// The request may move gigabytes, so a client waits as long as the daemon is alive.
+    pub is_slow: bool,
+}
+
+pub(crate) const fn get(path: &'static str, access: Access) -> Route {
+    let (method, media_type) = (Method::Get, "application/json");
+    Route { method, path, access, status: 200, media_type, is_slow: false }
+}
+
+pub(crate) const fn post(path: &'static str, access: Access) -> Route {
+    Route { method: Method::Post, ..get(path, access) }
+}
+
+pub(crate) const fn delete(path: &'static str, access: Access) -> Route {
+    Route { method: Method::Delete, ..get(path, access) }
+}
+
+impl Route {
+    /// Marks a change that continues after the response.
+    pub(crate) const fn accepted(self) -> Route {
+        Route { status: 202, ..self }
+    }
+
+    pub(crate) const fn slow(self) -> Route {
+        Route { is_slow: true, ..self }
+    }
+
+    pub(crate) const fn media_type(self, media_type: &'static str) -> Route {
+        Route { media_type, ..self }
+    }
+}

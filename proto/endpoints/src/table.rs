@@ -1,0 +1,207 @@
+//! The table of endpoints. A row has the arguments, the reply, the route and the access rule.
+//!
+//! The server tries the routes in order and runs a regular expression for each pattern, so the most
+//! frequent requests come first.
+
+use crate::Access::{Admin, Documents, Host, Operate, Public, Read, Share};
+use crate::endpoint::{Endpoint, Visit, endpoints};
+use crate::query::*;
+use crate::reply::{Json, JsonOrLines, Lines, Raw};
+use crate::request::{Body, Chunk, Request, decode_query, encode_query};
+use crate::route::{Route, delete, get, post};
+use jaco_model::Fault;
+use jaco_model::entity::{AuditEvent, ClusterNetwork, CredentialKey};
+use jaco_model::view::*;
+
+endpoints! {
+    // Deployments
+
+    /// Lists the deployments.
+    ListDeployments {} -> Json<Vec<DeploymentSummary>> = get("/v1/deployments", Read);
+    /// Applies resolved documents as a new revision.
+    Apply { body: ApplyRequest } -> Json<AppliedView> = post("/v1/deployments", Operate).slow();
+    /// Previews an apply.
+    Plan { body: PlanRequest } -> Json<PlanView> = post("/v1/plan", Documents);
+    /// Shows one revision of a deployment, with its documents.
+    GetDeployment { path: name, query: DeploymentQuery } -> Json<DeploymentView>
+        = get("/v1/deployments/{name}", Documents);
+    /// Starts removing a deployment.
+    DeleteDeployment { path: name, query: DeleteQuery } -> Json<DeletedView>
+        = delete("/v1/deployments/{name}", Operate).accepted();
+    /// Lists the retained revisions, newest first.
+    GetHistory { path: name } -> Json<Vec<RevisionView>>
+        = get("/v1/deployments/{name}/history", Read);
+    /// Restores an earlier revision as a new one.
+    Rollback { path: name, body: RollbackRequest } -> Json<AppliedView>
+        = post("/v1/deployments/{name}/rollback", Operate);
+    /// Overrides the replica counts of the files.
+    Scale { path: name, body: ScaleRequest } -> Json<ScaledView>
+        = post("/v1/deployments/{name}/scale", Operate);
+    /// Streams the progress of a change. The last line has the result.
+    Wait { path: name, query: WaitQuery } -> Lines<Progress>
+        = get("/v1/deployments/{name}/wait", Read);
+
+    // The daemon
+
+    /// Succeeds as long as the daemon serves requests.
+    GetHealth {} -> Raw = get("/healthz", Public).media_type("text/plain");
+    /// Returns this node's metrics in the Prometheus text format.
+    GetMetrics {} -> Raw
+        = get("/metrics", Read).media_type("text/plain; version=0.0.4; charset=utf-8");
+    /// Returns the OpenAPI document.
+    GetOpenApi {} -> Raw = get("/v1/openapi.json", Public);
+    /// Shows the version of the daemon.
+    GetVersion {} -> Json<VersionView> = get("/v1/version", Public);
+
+    // The cluster
+
+    /// Shows the cluster, its leader and its members. Also works on a node without a cluster.
+    GetCluster {} -> Json<ClusterView> = get("/v1/cluster", Read);
+    /// Makes this node the first member of a new cluster.
+    InitCluster { body: InitRequest } -> Json<InitView> = post("/v1/cluster/init", Host);
+    /// Joins the cluster of a peer, with a join token.
+    JoinCluster { body: JoinRequest } -> Json<JoinView> = post("/v1/cluster/join", Host);
+    /// Joins again with an empty log, under this node's identity.
+    RejoinCluster {} -> Json<JoinView> = post("/v1/cluster/rejoin", Host);
+    /// Raises the feature level to the newest, if all nodes support it.
+    RaiseLevel {} -> Json<RaisedView> = post("/v1/cluster/features", Admin);
+    /// Gives up the content that no member can decrypt.
+    ResetKeys { body: ResetKeysRequest } -> Json<ResetKeysView>
+        = post("/v1/cluster/keys/reset", Admin);
+    /// Shows the cluster-wide settings.
+    GetSettings {} -> Json<SettingsView> = get("/v1/cluster/settings", Admin);
+    /// Changes cluster-wide settings, and shows those that the request names.
+    ChangeSettings { body: ChangeSettingsRequest } -> Json<SettingsView>
+        = post("/v1/cluster/settings", Admin);
+
+    // Replicas
+
+    /// Shows deployments, replicas, routes and certificates.
+    GetStatus { query: StatusQuery } -> JsonOrLines<StatusView, StatusView>
+        = get("/v1/status", Read);
+    /// Lists replicas.
+    ListReplicas { query: ReplicasQuery } -> Json<Vec<ReplicaRow>> = get("/v1/replicas", Read);
+    /// Shows a replica or one of its instances, with its history.
+    GetReplica { path: id } -> Json<ReplicaDetail> = get("/v1/replicas/{id}", Read);
+    /// Replaces or restarts the containers of a deployment, service or replica.
+    Restart { body: RestartRequest } -> Json<RestartedView> = post("/v1/restart", Operate);
+    /// Streams log lines, merged over replicas.
+    GetLogs { query: LogsQuery } -> Lines<LogItem> = get("/v1/logs", Read);
+    /// Explains why the actual state differs from the desired one.
+    Why { query: WhyQuestion } -> Json<WhyView> = get("/v1/why", Read);
+    /// Lists audit events, oldest first.
+    ListAudit { query: AuditQuery } -> JsonOrLines<Vec<AuditEvent>, AuditEvent>
+        = get("/v1/audit", Read);
+
+    // Nodes
+
+    /// Lists the nodes.
+    ListNodes {} -> Json<NodesView> = get("/v1/nodes", Read);
+    /// Creates a join token for one node.
+    IssueJoinToken { body: JoinTokenRequest } -> Json<JoinTokenView>
+        = post("/v1/nodes/join-tokens", Admin);
+    /// Starts removing a node.
+    RemoveNode { path: name, body: RemoveNodeRequest } -> Json<RemovedNodeView>
+        = post("/v1/nodes/{name}/remove", Admin).accepted();
+    /// Stops placing new replicas on a node.
+    CordonNode { path: name } -> Json<NodeView> = post("/v1/nodes/{name}/cordon", Admin);
+    /// Allows new replicas on a node again, and ends a drain.
+    UncordonNode { path: name } -> Json<NodeView> = post("/v1/nodes/{name}/uncordon", Admin);
+    /// Starts moving the replicas off a node.
+    DrainNode { path: name, body: DrainNodeRequest } -> Json<NodeView>
+        = post("/v1/nodes/{name}/drain", Admin);
+    /// Changes the labels of a node.
+    LabelNode { path: name, body: LabelNodeRequest } -> Json<NodeView>
+        = post("/v1/nodes/{name}/labels", Admin);
+
+    // Volumes and networks
+
+    /// Lists the named volumes and the nodes that hold them.
+    ListVolumes {} -> Json<Vec<VolumeView>> = get("/v1/volumes", Read);
+    /// Starts removing a volume that nothing uses.
+    RemoveVolume { path: name, query: VolumeQuery } -> Json<RemovedVolumeView>
+        = delete("/v1/volumes/{name}", Admin).accepted();
+    /// Passes a volume of a removed node to a node that has a copy.
+    AdoptVolume { path: name, body: AdoptVolumeRequest } -> Json<VolumeView>
+        = post("/v1/volumes/{name}/adopt", Admin);
+    /// Lists the networks in use on each node.
+    ListNetworks {} -> Json<Vec<NetworkView>> = get("/v1/networks", Read);
+    /// Lists the networks that every deployment may join.
+    ListClusterNetworks {} -> Json<Vec<ClusterNetworkView>> = get("/v1/cluster/networks", Read);
+    /// Creates a network that every deployment may join.
+    CreateClusterNetwork { body: ClusterNetwork } -> Json<ClusterNetworkView>
+        = post("/v1/cluster/networks", Share);
+    /// Removes such a network, if no deployment uses it.
+    RemoveClusterNetwork { path: name } -> Json<RemovedView>
+        = delete("/v1/cluster/networks/{name}", Share);
+
+    // Ingress
+
+    /// Lists the routes.
+    ListRoutes { query: RoutesQuery } -> Json<Vec<RouteRow>> = get("/v1/routes", Read);
+    /// Shows the routes of a domain, with their replicas.
+    GetRoute { path: domain } -> Json<RouteView> = get("/v1/routes/{domain}", Read);
+    /// Lists the certificates by domain.
+    ListCertificates {} -> Json<Vec<CertificateView>> = get("/v1/certificates", Read);
+    /// Shows the certificate of a domain.
+    GetCertificate { path: domain } -> Json<CertificateView>
+        = get("/v1/certificates/{domain}", Read);
+
+    // Uploads, images and registries
+
+    /// Stores the body as one chunk of an upload.
+    AddChunk { body: Chunk } -> Json<ContentView> = post("/v1/content/chunks", Documents);
+    /// Completes an upload from its chunks.
+    AddContent { body: ContentRequest } -> Json<ContentView>
+        = post("/v1/content", Documents).slow();
+    /// Lists the images that the cluster stores.
+    ListImages {} -> Json<Vec<ImageView>> = get("/v1/images", Read).slow();
+    /// Stores an image of the node's engine, or those of an uploaded archive.
+    PushImage { body: PushRequest } -> Json<Vec<ImageView>> = post("/v1/images", Share).slow();
+    /// Removes the stored images that no retained revision uses.
+    PruneImages { body: PruneRequest } -> Json<PrunedView> = post("/v1/images/prune", Admin).slow();
+    /// Removes a name, and its image if nothing else needs that.
+    RemoveImage { path: name } -> Json<PrunedView> = delete("/v1/images/{name}", Admin).slow();
+    /// Lists the credentials for registries, without their secrets.
+    ListCredentials {} -> Json<Vec<CredentialView>> = get("/v1/registries", Admin);
+    /// Stores a credential for all deployments.
+    StoreCredential { query: LoginQuery, body: Login } -> Json<CredentialView>
+        = post("/v1/registries", Admin).slow();
+    /// Removes a credential.
+    RemoveCredential { body: CredentialKey } -> Json<RemovedView>
+        = post("/v1/registries/logout", Admin);
+
+    // Secrets and configs
+
+    /// Lists secrets, without their values.
+    ListSecrets { query: ObjectQuery } -> Json<Vec<ObjectView>> = get("/v1/secrets", Read);
+    /// Shows a secret, without its value.
+    GetSecret { path: name, query: ObjectQuery } -> Json<ObjectView>
+        = get("/v1/secrets/{name}", Read);
+    /// Creates a secret from an upload.
+    CreateSecret { path: name, query: ObjectQuery, body: ObjectRequest } -> Json<ObjectView>
+        = post("/v1/secrets/{name}", Operate);
+    /// Gives a secret a new value from an upload.
+    RotateSecret { path: name, query: ObjectQuery, body: ObjectRequest } -> Json<ObjectView>
+        = post("/v1/secrets/{name}/rotate", Operate);
+    /// Removes a secret.
+    RemoveSecret { path: name, query: ObjectQuery } -> Json<RemovedView>
+        = delete("/v1/secrets/{name}", Operate);
+    /// Lists configs, without their values.
+    ListConfigs { query: ObjectQuery } -> Json<Vec<ObjectView>> = get("/v1/configs", Read);
+    /// Shows a config, without its value.
+    GetConfig { path: name, query: ObjectQuery } -> Json<ObjectView>
+        = get("/v1/configs/{name}", Read);
+    /// Returns the value of a config.
+    GetConfigValue { path: name, query: ObjectQuery } -> Raw
+        = get("/v1/configs/{name}/value", Documents).media_type("application/octet-stream");
+    /// Creates a config from an upload.
+    CreateConfig { path: name, query: ObjectQuery, body: ObjectRequest } -> Json<ObjectView>
+        = post("/v1/configs/{name}", Operate);
+    /// Gives a config a new value from an upload.
+    RotateConfig { path: name, query: ObjectQuery, body: ObjectRequest } -> Json<ObjectView>
+        = post("/v1/configs/{name}/rotate", Operate);
+    /// Removes a config.
+    RemoveConfig { path: name, query: ObjectQuery } -> Json<RemovedView>
+        = delete("/v1/configs/{name}", Operate);
+}
