@@ -1,15 +1,16 @@
 //! `apply --build`: images from source, by the caller's own Docker.
 
-use super::client::{Call, Client};
+use super::client::Client;
 use super::docker::Docker;
 use super::manifest::Checked;
 use super::output::notice;
 use super::{Failure, Globals};
+use jaco_endpoints::{GetCluster, ListNodes};
 use jaco_manifest::{Build, Loaded};
 use jaco_model::entity::Node;
 use jaco_model::name::repository;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::view::{ClusterView, DocumentsRequest, EngineImage, NodeView, NodesView};
+use jaco_model::view::{DocumentsRequest, EngineImage, NodeView};
 use jaco_model::{ErrorCode, Fault, level};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -51,11 +52,11 @@ struct Target {
 pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Result<Built, Failure> {
     let mut built = Built::default();
     let Some(spec) = &checked.outcome.spec else { return Ok(built) };
-    let nodes = client.call_once::<NodesView>(&Call::get("/v1/nodes"));
+    let nodes = client.call_once(ListNodes {});
     let nodes = nodes.into_iter().flat_map(|it| it.nodes);
     // A drained node must not force a cross-build.
     let nodes: Vec<_> = nodes.filter(|it| it.schedulable || it.replicas > 0).map(node_of).collect();
-    let cluster = client.call_once::<ClusterView>(&Call::get("/v1/cluster"));
+    let cluster = client.call_once(GetCluster {});
     let level = cluster.ok().and_then(|it| it.features).map_or(1, |it| it.level);
     for service in spec.services.values() {
         let Some(build) = checked.outcome.builds.get(&service.name) else { continue };

@@ -2,18 +2,21 @@
 
 use super::{Failure, Globals};
 use http_body_util::{BodyExt, Full};
+use hyper::Response;
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
+use jaco_endpoints::reply::{Streamed, Whole};
+use jaco_endpoints::{Endpoint, GetVersion, Request};
 use jaco_kit::Entropy;
 use jaco_model::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
-use serde::Serialize;
+
 use serde::de::DeserializeOwned;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
+use std::marker::PhantomData;
 use std::path::PathBuf;
 use std::task::Poll;
 use std::time::Duration;
@@ -32,82 +35,11 @@ pub(crate) struct Client {
     interrupts: RefCell<Option<Signal>>,
 }
 
-/// An API request.
-pub(crate) struct Call {
-    method: Method,
-    path: String,
-    query: Vec<(&'static str, String)>,
-    body: Option<Vec<u8>>,
-    is_slow: bool,
-}
+/// The decoded reply of an endpoint.
+type Reply<E> = <<E as Endpoint>::Reply as Whole>::Value;
 
-impl Call {
-    pub(crate) fn get(path: impl Into<String>) -> Call {
-        Call {
-            method: Method::GET,
-            path: path.into(),
-            query: Vec::new(),
-            body: None,
-            is_slow: false,
-        }
-    }
-
-    /// Builds a POST request with a JSON body.
-    pub(crate) fn post<T: Serialize>(path: impl Into<String>, body: &T) -> Call {
-        Call::post_bytes(path, serde_json::to_vec(body).unwrap_or_default())
-    }
-
-    /// Builds a POST request with a raw body.
-    pub(crate) fn post_bytes(path: impl Into<String>, body: Vec<u8>) -> Call {
-        Call { method: Method::POST, body: Some(body), ..Call::get(path) }
-    }
-
-    pub(crate) fn delete(path: impl Into<String>) -> Call {
-        Call { method: Method::DELETE, ..Call::get(path) }
-    }
-
-    /// Adds a query parameter.
-    #[must_use]
-    pub(crate) fn with(mut self, key: &'static str, value: impl ToString) -> Call {
-        self.query.push((key, value.to_string()));
-        self
-    }
-
-    /// Adds a query parameter if `value` is set.
-    #[must_use]
-    pub(crate) fn with_some<T: ToString>(self, key: &'static str, value: Option<T>) -> Call {
-        match value {
-            Some(value) => self.with(key, value),
-            None => self,
-        }
-    }
-
-    /// Marks a request that may move gigabytes. It does not time out as long as the daemon responds
-    /// to other requests.
-    #[must_use]
-    pub(crate) fn slow(self) -> Call {
-        Call { is_slow: true, ..self }
-    }
-
-    fn uri(&self) -> String {
-        let pairs = self.query.iter().map(|(key, value)| format!("{key}={}", escape(value)));
-        let query = pairs.collect::<Vec<_>>().join("&");
-        if query.is_empty() { self.path.clone() } else { format!("{}?{query}", self.path) }
-    }
-}
-
-/// Percent-encodes a path segment or query value (RFC 3986).
-pub(crate) fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
-}
+/// One line of an endpoint's stream.
+pub(crate) type Line<E> = <<E as Endpoint>::Reply as Streamed>::Line;
 
 /// Total time spent retrying retryable errors.
 const RETRY_FOR: Duration = Duration::from_secs(10);
@@ -144,26 +76,30 @@ impl Client {
     }
 
     /// Like [`Client::call`], but without retries, for callers that poll.
-    pub(crate) fn call_once<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Failure> {
-        self.block_on(async {
-            let response = self.send_once(call, &"0".repeat(32)).await?;
-            decode(&self.read_body(response).await?)
-        })
+    pub(crate) fn call_once<E: Endpoint<Reply: Whole>>(
+        &self,
+        call: E,
+    ) -> Result<Reply<E>, Failure> {
+        let response = self.block_on(self.send_once(&call.encode(), &"0".repeat(32)))?;
+        E::Reply::decode(&self.block_on(self.read_body(response))?).map_err(undecodable)
     }
 
-    /// Sends a request, with retries, and decodes the JSON response.
-    pub(crate) fn call<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Failure> {
-        self.block_on(self.fetch(call))
+    /// Calls an endpoint, with retries.
+    pub(crate) fn call<E: Endpoint<Reply: Whole>>(&self, call: E) -> Result<Reply<E>, Failure> {
+        E::Reply::decode(&self.block_on(self.fetch(&call.encode()))?).map_err(undecodable)
     }
 
-    /// The async version of [`Client::call`].
-    pub(crate) async fn fetch<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Failure> {
-        decode(&self.fetch_bytes(call).await?)
+    /// Like [`Client::call`], but returns `None` on an error or after `limit`.
+    pub(crate) fn call_within<E>(&self, limit: Duration, call: E) -> Option<Reply<E>>
+    where
+        E: Endpoint<Reply: Whole>,
+    {
+        let body = self.block_on(async { timeout(limit, self.fetch(&call.encode())).await });
+        E::Reply::decode(&body.ok()?.ok()?).ok()
     }
 
-    /// Returns the raw response body.
-    pub(crate) async fn fetch_bytes(&self, call: &Call) -> Result<Bytes, Failure> {
-        self.read_body(self.with_retries(call).await?).await
+    async fn fetch(&self, request: &Request) -> Result<Bytes, Failure> {
+        self.read_body(self.with_retries(request).await?).await
     }
 
     async fn read_body(&self, response: Response<Incoming>) -> Result<Bytes, Failure> {
@@ -176,13 +112,16 @@ impl Client {
     }
 
     /// Opens a stream of JSON lines. A broken connection ends the stream with an error.
-    pub(crate) async fn lines(&self, call: &Call) -> Result<Lines, Failure> {
-        let response = self.with_retries(call).await?;
-        Ok(Lines { body: response.into_body(), buffer: Vec::new() })
+    pub(crate) async fn lines<E>(&self, call: E) -> Result<Lines<Line<E>>, Failure>
+    where
+        E: Endpoint<Reply: Streamed>,
+    {
+        let response = self.with_retries(&call.encode()).await?;
+        Ok(Lines { body: response.into_body(), buffer: Vec::new(), line: PhantomData })
     }
 
     /// Sends a request until it succeeds, fails permanently, or `RETRY_FOR` has passed.
-    async fn with_retries(&self, call: &Call) -> Result<Response<Incoming>, Failure> {
+    async fn with_retries(&self, call: &Request) -> Result<Response<Incoming>, Failure> {
         let key = Entropy.id().map_err(|error| Failure::internal(error.to_string()))?;
         let key = format!("{key:032x}");
         let tries = RETRY_FOR.as_millis() / RETRY_EVERY.as_millis();
@@ -203,11 +142,11 @@ impl Client {
         last
     }
 
-    async fn send_once(&self, call: &Call, key: &str) -> Result<Response<Incoming>, Failure> {
+    async fn send_once(&self, call: &Request, key: &str) -> Result<Response<Incoming>, Failure> {
         let mut sender = self.connect().await?;
-        let body = Full::new(Bytes::from(call.body.clone().unwrap_or_default()));
-        let request = Request::builder()
-            .method(call.method.clone())
+        let body = Full::new(Bytes::from(call.body.clone()));
+        let request = hyper::Request::builder()
+            .method(call.route.method.as_str())
             .uri(call.uri())
             .header("Host", "localhost")
             .header("Content-Type", "application/json")
@@ -220,9 +159,9 @@ impl Client {
                 Ok(response) => {
                     break response.map_err(|error| self.connection_lost(&error.to_string()))?;
                 }
-                Err(_) if call.is_slow => {
+                Err(_) if call.route.is_slow => {
                     // Keep waiting, provided that the daemon still responds to a cheap request.
-                    _ = Box::pin(self.send_once(&Call::get("/v1/version"), key)).await?
+                    _ = Box::pin(self.send_once(&GetVersion {}.encode(), key)).await?
                 }
                 Err(_) => return Err(self.timed_out()),
             }
@@ -290,14 +229,15 @@ impl Client {
 }
 
 /// A streaming response of newline-delimited JSON.
-pub(crate) struct Lines {
+pub(crate) struct Lines<T> {
     body: Incoming,
     buffer: Vec<u8>,
+    line: PhantomData<T>,
 }
 
-impl Lines {
+impl<T: DeserializeOwned> Lines<T> {
     /// Returns the next value, or `None` at the end of the stream.
-    pub(crate) async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<T>, Failure> {
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.buffer.drain(..=end).collect();
@@ -323,11 +263,7 @@ impl Lines {
     }
 }
 
-fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(body).map_err(|error| undecodable(&error))
-}
-
-fn undecodable(error: &serde_json::Error) -> Failure {
+fn undecodable(error: serde_json::Error) -> Failure {
     Failure::internal(format!("cannot decode the daemon's response: {error}"))
 }
 
@@ -337,7 +273,7 @@ fn parse_line<T: DeserializeOwned>(line: &[u8]) -> Result<T, Failure> {
         Ok(value) => Ok(value),
         Err(error) => Err(match serde_json::from_slice::<ErrorBody>(line) {
             Ok(body) => body.into(),
-            Err(_) => undecodable(&error),
+            Err(_) => undecodable(error),
         }),
     }
 }
@@ -345,12 +281,6 @@ fn parse_line<T: DeserializeOwned>(line: &[u8]) -> Result<T, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn queries_are_escaped() {
-        let call = Call::get("/v1/logs").with("target", "a/b c").with_some("tail", None::<u64>);
-        assert_eq!(call.uri(), "/v1/logs?target=a%2Fb%20c");
-    }
 
     #[test]
     fn ctrl_c_between_two_waits_ends_the_second() {

@@ -1,21 +1,23 @@
 //! Formats a failed revision, including the last log lines of the instance that failed.
 
-use crate::cli::client::{Call, Client};
-use jaco_model::view::LogLine;
+use crate::cli::client::Client;
+use jaco_endpoints::{GetLogs, LogsQuery};
+use jaco_model::view::{LogItem, LogLine};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const LOG_TAIL_LINES: u32 = 50;
+const LOG_TAIL_LINES: u64 = 50;
 const LOG_TAIL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Adds `log_tail` to the failure details if the instance's node responds in time.
 pub(crate) async fn add_log_tail(client: &Client, failure: &mut BTreeMap<String, String>) {
     let Some(instance) = failure.get("instance") else { return };
-    let call = Call::get("/v1/logs").with("target", instance).with("tail", LOG_TAIL_LINES);
+    let (target, tail) = (instance.clone(), Some(LOG_TAIL_LINES));
+    let query = LogsQuery { target, tail, ..Default::default() };
     let mut tail = Vec::new();
     let fetch = async {
-        let mut lines = client.lines(&call).await.ok()?;
-        while let Some(LogLine { line, .. }) = lines.next().await.ok()? {
+        let mut lines = client.lines(GetLogs { query }).await.ok()?;
+        while let Some(LogItem::Log(LogLine { line, .. })) = lines.next().await.ok()? {
             // Container output must not send escape sequences to the user's terminal.
             tail.push(line.replace(char::is_control, " "));
         }

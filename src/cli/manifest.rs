@@ -1,35 +1,23 @@
 //! Client-side manifest handling: finds, resolves and validates a deployment's files and prepares
 //! them for the API.
 
-use super::client::{Call, Client};
+use super::client::Client;
+use super::input_flags::InputFlags;
 use super::output::{eprint_line, notice};
 use super::{Failure, Globals};
+use jaco_endpoints::GetCluster;
 use jaco_manifest::node::Position;
 use jaco_manifest::{
     ClusterContext, FileKind, Files, Input, LoadOptions, Loaded, ObjectSource, Outcome, PathKind,
     Problem, Problems, Variables,
 };
 use jaco_model::spec::{Mount, OBJECT_MAX, SecretText};
-use jaco_model::view::{ClusterView, DocumentsRequest, ProjectFiles, Warning};
+use jaco_model::view::{DocumentsRequest, ProjectFiles, Warning};
 use jaco_model::{ErrorCode, level};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-
-/// Input flags shared by all verbs that take a PATH. Fields are named after their flags.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct InputFlags {
-    pub(crate) path: Option<String>,
-    pub(crate) compose: Vec<String>,
-    pub(crate) jaco: Option<String>,
-    pub(crate) name: Option<String>,
-    pub(crate) profile: Vec<String>,
-    pub(crate) env_file: Vec<String>,
-    pub(crate) env: Vec<String>,
-    pub(crate) strict: bool,
-    pub(crate) routes_from_labels: bool,
-}
 
 /// A deployment that was loaded and compiled on the client.
 pub(crate) struct Checked {
@@ -331,9 +319,7 @@ impl Default for Rules {
 impl Rules {
     /// Fetches the daemon's rules, or returns those of a new cluster if it is unavailable.
     pub(crate) fn fetch(globals: &Globals) -> Rules {
-        match Client::new(globals)
-            .and_then(|client| client.call::<ClusterView>(&Call::get("/v1/cluster")))
-        {
+        match Client::new(globals).and_then(|client| client.call(GetCluster {})) {
             Ok(view) if view.initialized => Rules {
                 bind_paths: view.free_bind_paths,
                 requires_label: view.requires_label,
@@ -372,21 +358,3 @@ pub(crate) fn warn_from_server(globals: &Globals, local: &Problems, warnings: &[
         notice(globals, &format!("warning: {}", warning.message));
     }
 }
-
-/// Builds [`InputFlags`] from a verb's fields, because argh cannot share flags between verbs.
-macro_rules! input_flags {
-    ($verb:expr) => {
-        $crate::cli::manifest::InputFlags {
-            path: $verb.path.clone(),
-            compose: $verb.compose.clone(),
-            jaco: $verb.jaco.clone(),
-            name: $verb.name.clone(),
-            profile: $verb.profile.clone(),
-            env_file: $verb.env_file.clone(),
-            env: $verb.env.clone(),
-            strict: $verb.strict,
-            routes_from_labels: $verb.routes_from_labels,
-        }
-    };
-}
-pub(crate) use input_flags;

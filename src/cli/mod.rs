@@ -8,6 +8,7 @@ mod docker_credentials;
 mod failed_revision;
 mod failure;
 mod globals;
+mod input_flags;
 mod manifest;
 mod origin;
 mod output;

@@ -1,11 +1,12 @@
 //! Waits for a rollout and shows its progress: redrawn in place on a terminal, otherwise one line
 //! per change.
 
-use super::client::{Call, Client, escape};
+use super::client::Client;
 use super::failed_revision::add_log_tail;
 use super::output::{eprint_line, upper};
 use super::time::parse_duration_flag;
 use super::{Failure, Globals};
+use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::Clock;
 use jaco_model::view::{Progress, ServiceProgress, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -109,15 +110,16 @@ async fn read(
     client: &Client,
     wanted: &WaitSpec,
 ) -> Result<WaitResult, Failure> {
-    let goal = serde_json::to_value(wanted.goal).unwrap_or_default();
-    let call = Call::get(format!("/v1/deployments/{}/wait", escape(&wanted.deployment)))
-        .with("for", goal.as_str().unwrap_or("active"))
-        .with("timeout_ms", wanted.limit.0)
-        .with_some("revision", wanted.revision)
-        .with_some("service", wanted.service.clone());
-    let mut lines = client.lines(&call).await?;
+    let WaitSpec { deployment, service, revision, goal, limit } = wanted;
+    let query = WaitQuery {
+        revision: *revision,
+        goal: *goal,
+        timeout_ms: limit.0,
+        service: service.clone(),
+    };
+    let mut lines = client.lines(Wait { name: deployment.clone(), query }).await?;
     loop {
-        let Some(progress) = lines.next::<Progress>().await? else {
+        let Some(progress) = lines.next().await? else {
             return Err(Fault::new(
                 ErrorCode::Unreachable,
                 "the daemon ended the wait without a result",

@@ -1,19 +1,20 @@
 //! Consumes streaming responses until the server ends them or the user presses Ctrl-C.
 
-use super::client::{Call, Client};
+use super::client::{Client, Line};
 use super::{Failure, Outcome};
+use jaco_endpoints::Endpoint;
+use jaco_endpoints::reply::Streamed;
 use jaco_model::ErrorCode;
-use serde::de::DeserializeOwned;
 
 /// Calls `take` for every item of the stream. Ctrl-C yields the exit code of `canceled`.
-pub(crate) fn for_each_item<T: DeserializeOwned>(
+pub(crate) fn for_each_item<E: Endpoint<Reply: Streamed>>(
     client: &Client,
-    call: &Call,
-    mut take: impl FnMut(T),
+    call: E,
+    mut take: impl FnMut(Line<E>),
 ) -> Outcome {
     let read = async {
         let mut lines = client.lines(call).await?;
-        while let Some(item) = lines.next::<T>().await? {
+        while let Some(item) = lines.next().await? {
             take(item);
         }
         Ok(0)

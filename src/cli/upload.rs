@@ -1,13 +1,14 @@
 //! Sends project files and the values of secrets and configs to the daemon's content store.
 
-use super::client::{Call, Client};
+use super::client::Client;
 use super::docker::Docker;
 use super::manifest::{Checked, read_object};
 use super::{Failure, docker_credentials};
 use jaco_content::Excludes;
+use jaco_endpoints::{AddChunk, AddContent, Chunk};
 use jaco_manifest::node::Node;
 use jaco_manifest::{Loaded, Problem, Reason, UploadSource};
-use jaco_model::view::{ContentRequest, ContentView, DocumentsRequest, VolumeChoice};
+use jaco_model::view::{ContentRequest, DocumentsRequest, VolumeChoice};
 use jaco_model::{ContentId, ErrorCode, Fault};
 use std::io::{self, Read};
 use std::path::Path;
@@ -17,11 +18,9 @@ pub(crate) fn content(client: &Client, bytes: impl Read) -> Result<ContentId, Fa
     let mut chunks = Vec::new();
     for chunk in jaco_content::chunks(bytes) {
         let chunk = chunk.map_err(|error| Failure::internal(error.to_string()))?;
-        chunks.push(client.call::<ContentView>(&Call::post_bytes("/v1/content/chunks", chunk))?.id);
+        chunks.push(client.call(AddChunk { body: Chunk(chunk) })?.id);
     }
-    Ok(client
-        .call::<ContentView>(&Call::post("/v1/content", &ContentRequest { chunks }).slow())?
-        .id)
+    Ok(client.call(AddContent { body: ContentRequest { chunks } })?.id)
 }
 
 /// Uploads everything that a deployment mounts. Returns the documents, completed with the content

@@ -1,91 +1,69 @@
 //! `jaco apply`: sends a deployment's files and follows the rollout.
 
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::docker::{Docker, missing_image};
-use crate::cli::manifest::{Checked, input_flags, load_valid, warn_from_server};
+use crate::cli::input_flags::with_input_flags;
+use crate::cli::manifest::{Checked, load_valid, warn_from_server};
 use crate::cli::output::{eprint_line, json, notice, print, yaml};
 use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::prompt::{ask_yes_no, has_terminal};
 use crate::cli::{Failure, Format, Globals, Outcome, build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{GetDeployment, ListRoutes};
 use jaco_model::entity::Origin;
-use jaco_model::view::{
-    AppliedView, ApplyRequest, DeploymentView, ResolveImage, RollbackView, RouteRow, WaitFor,
-};
+use jaco_model::view::{AppliedView, ApplyRequest, ResolveImage, RollbackView, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 
-/// create or update a deployment from its files
-#[derive(Clone, Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "apply")]
-pub(crate) struct Apply {
-    /// directory, compose file, jaco.yaml, or - for standard input (default: .)
-    #[argh(positional, arg_name = "PATH")]
-    pub(crate) path: Option<String>,
-    /// compose file; repeat to merge several
-    #[argh(option, short = 'f')]
-    pub(crate) compose: Vec<String>,
-    /// overlay file
-    #[argh(option)]
-    pub(crate) jaco: Option<String>,
-    /// deployment name
-    #[argh(option)]
-    pub(crate) name: Option<String>,
-    /// enable a compose profile
-    #[argh(option)]
-    pub(crate) profile: Vec<String>,
-    /// file of variables for interpolation
-    #[argh(option)]
-    pub(crate) env_file: Vec<String>,
-    /// variable for interpolation: KEY=VALUE, or KEY from the environment
-    #[argh(option)]
-    pub(crate) env: Vec<String>,
-    /// treat warnings as errors
-    #[argh(switch)]
-    pub(crate) strict: bool,
-    /// derive routes from labels for Traefik, Caddy or nginx-proxy
-    #[argh(switch)]
-    routes_from_labels: bool,
-    /// show what would happen, change nothing
-    #[argh(switch)]
-    dry_run: bool,
-    /// return once the change is committed, without waiting
-    #[argh(switch, short = 'd')]
-    pub(crate) detach: bool,
-    /// time to wait; 0 waits forever (default: 10m)
-    #[argh(option, default = "String::from(\"10m\")")]
-    pub(crate) timeout: String,
-    /// fail unless this is the current revision
-    #[argh(option)]
-    expect_revision: Option<u64>,
-    /// resolve image tags to digests: always, changed or never (default: always)
-    #[argh(option, default = "String::from(\"always\")")]
-    resolve_image: String,
-    /// pause instead of rolling back if the rollout fails
-    #[argh(switch)]
-    no_rollback: bool,
-    /// build the images of services with `build` first
-    #[argh(switch)]
-    build: bool,
-    /// reuse the volumes that docker compose created
-    #[argh(switch)]
-    adopt_volumes: bool,
-    /// create new volumes instead of reusing those of docker compose
-    #[argh(switch)]
-    new_volumes: bool,
-    /// resolve mounted paths anew, in this checkout; their data is not moved
-    #[argh(switch)]
-    rebind: bool,
-    /// replace mounted files that containers have written to
-    #[argh(switch)]
-    discard_writes: bool,
+with_input_flags! {
+    /// create or update a deployment from its files
+    #[derive(Clone, Debug, FromArgs, ArgsInfo)]
+    #[argh(subcommand, name = "apply")]
+    pub(crate) struct Apply {
+        /// directory, compose file, jaco.yaml, or - for standard input (default: .)
+        #[argh(positional, arg_name = "PATH")]
+        path: Option<String>,
+        /// show what would happen, change nothing
+        #[argh(switch)]
+        dry_run: bool,
+        /// return once the change is committed, without waiting
+        #[argh(switch, short = 'd')]
+        detach: bool,
+        /// time to wait; 0 waits forever (default: 10m)
+        #[argh(option, default = "String::from(\"10m\")")]
+        timeout: String,
+        /// fail unless this is the current revision
+        #[argh(option)]
+        expect_revision: Option<u64>,
+        /// resolve image tags to digests: always, changed or never (default: always)
+        #[argh(option, default = "String::from(\"always\")")]
+        resolve_image: String,
+        /// pause instead of rolling back if the rollout fails
+        #[argh(switch)]
+        no_rollback: bool,
+        /// build the images of services with `build` first
+        #[argh(switch)]
+        build: bool,
+        /// reuse the volumes that docker compose created
+        #[argh(switch)]
+        adopt_volumes: bool,
+        /// create new volumes instead of reusing those of docker compose
+        #[argh(switch)]
+        new_volumes: bool,
+        /// resolve mounted paths anew, in this checkout; their data is not moved
+        #[argh(switch)]
+        rebind: bool,
+        /// replace mounted files that containers have written to
+        #[argh(switch)]
+        discard_writes: bool,
+    }
 }
 
 pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, verb.rebind])?;
+    let flags = verb.input_flags(verb.path.as_ref());
     if verb.dry_run {
-        return super::plan::preview(globals, &input_flags!(verb), &verb.resolve_image, volumes);
+        return super::plan::preview(globals, &flags, &verb.resolve_image, volumes);
     }
-    let flags = input_flags!(verb);
     let limit = parse_timeout(&verb.timeout)?;
     let checked = load_valid(globals, &flags)?;
     let client = Client::new(globals)?;
@@ -118,7 +96,7 @@ pub(crate) fn send(
     mut request: ApplyRequest,
 ) -> Result<(AppliedView, String), Failure> {
     let applied: AppliedView = loop {
-        let failure = match client.call(&Call::post("/v1/deployments", &request).slow()) {
+        let failure = match client.call(jaco_endpoints::Apply { body: request.clone() }) {
             Ok(applied) => break applied,
             Err(failure) => failure,
         };
@@ -180,7 +158,7 @@ pub(crate) fn confirm_routes(
         return Ok(());
     }
     // Without a cluster every route is new.
-    let mut served: Vec<RouteRow> = client.call_once(&Call::get("/v1/routes")).unwrap_or_default();
+    let mut served = client.call_once(ListRoutes { query: Default::default() }).unwrap_or_default();
     served.retain(|route| route.port.is_some());
     for (domain, path) in unconfirmed {
         if served.iter().any(|route| route.domain == *domain && route.path == *path) {
@@ -273,8 +251,8 @@ fn confirm(
         return Ok(());
     }
     let name = &checked.documents.name;
-    let call = Call::get(format!("/v1/deployments/{}", escape(name)));
-    let Ok(current) = client.call::<DeploymentView>(&call) else { return Ok(()) };
+    let call = GetDeployment { name: name.clone(), query: Default::default() };
+    let Ok(current) = client.call(call) else { return Ok(()) };
     if origin::is_same(origin, &current) {
         return Ok(());
     }

@@ -1,11 +1,12 @@
 //! `jaco audit`: lists and follows audit events.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, print, show, show_item};
 use crate::cli::stream::for_each_item;
 use crate::cli::time::{now, parse_time_flag};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{AuditQuery, ListAudit};
 use jaco_model::entity::{AuditEvent, AuditType};
 use jaco_model::suggest::closest;
 use jaco_model::{ErrorCode, Fault};
@@ -60,22 +61,24 @@ impl From<AuditEvent> for Row {
 pub(crate) fn run(globals: &Globals, verb: Audit) -> Outcome {
     check_types(verb.kinds.as_deref().unwrap_or_default())?;
     let now = now();
-    let call = Call::get("/v1/audit")
-        .with_some("since", parse_time_flag("--since", verb.since.as_deref(), now)?)
-        .with_some("until", parse_time_flag("--until", verb.until.as_deref(), now)?)
-        .with_some("type", verb.kinds)
-        .with_some("identity", verb.identity);
+    let query = AuditQuery {
+        since: parse_time_flag("--since", verb.since.as_deref(), now)?,
+        until: parse_time_flag("--until", verb.until.as_deref(), now)?,
+        kinds: verb.kinds,
+        identity: verb.identity,
+        follow: verb.follow,
+    };
     let client = Client::new(globals)?;
     if verb.follow {
         if globals.output == Format::Table {
             print(&line("TYPE", "TS", "IDENTITY", "PAYLOAD"));
         }
-        return for_each_item(&client, &call.with("follow", true), |event: AuditEvent| {
+        return for_each_item(&client, ListAudit { query }, |event: AuditEvent| {
             let row = Row::from(event);
             show_item(globals, &row, || line(&row.kind, &row.ts, &row.identity, &payload(&row)));
         });
     }
-    let events: Vec<AuditEvent> = client.call(&call)?;
+    let events = client.call(ListAudit { query })?;
     let rows: Vec<Row> = events.into_iter().map(Row::from).collect();
     show(globals, &rows, || text(globals, &rows));
     Ok(0)

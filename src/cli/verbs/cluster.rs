@@ -3,11 +3,12 @@
 mod reset_keys;
 mod settings;
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{print, show, upper};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{ClusterView, InitRequest, InitView, NodeView, RaisedView};
+use jaco_endpoints::{GetCluster, InitCluster, RaiseLevel};
+use jaco_model::view::{ClusterView, InitRequest, InitView, NodeView};
 use settings::{Get, Set};
 
 /// create, inspect and configure the cluster
@@ -78,8 +79,7 @@ pub(crate) fn run(globals: &Globals, verb: Cluster) -> Outcome {
 
 fn initialize(globals: &Globals, init: Init) -> Outcome {
     let client = Client::new(globals)?;
-    let request = InitRequest { name: init.name };
-    let view: InitView = client.call(&Call::post("/v1/cluster/init", &request))?;
+    let view = client.call(InitCluster { body: InitRequest { name: init.name } })?;
     show(globals, &view, || {
         let InitView { cluster_id, name, node, pool, pool_reason } = &view;
         let reason = pool_reason.iter().map(|why| format!(" ({why})")).collect::<String>();
@@ -96,7 +96,7 @@ fn initialize(globals: &Globals, init: Init) -> Outcome {
 
 fn status(globals: &Globals) -> Outcome {
     let client = Client::new(globals)?;
-    let view: ClusterView = client.call(&Call::get("/v1/cluster"))?;
+    let view = client.call(GetCluster {})?;
     if !view.initialized && globals.output == crate::cli::Format::Table {
         print(
             "Status:    uninitialized\nStart a cluster here with: jaco cluster init\n\
@@ -110,7 +110,7 @@ fn status(globals: &Globals) -> Outcome {
 
 fn raise(globals: &Globals) -> Outcome {
     let client = Client::new(globals)?;
-    let raised: RaisedView = client.call(&Call::post("/v1/cluster/features", &()))?;
+    let raised = client.call(RaiseLevel {})?;
     show(globals, &raised, || format!("Feature level: {}\n", raised.level));
     Ok(0)
 }

@@ -4,11 +4,11 @@
 //! words typed so far, so they always match the installed binary.
 
 use super::Jaco;
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::print;
 use crate::cli::{Failure, Globals, OPTIONS, Outcome, SWITCHES};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, FromArgs};
-use jaco_model::view::StatusView;
+use jaco_endpoints::GetStatus;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -139,10 +139,8 @@ const LIMIT: Duration = Duration::from_millis(300);
 /// set if the daemon does not respond in time.
 fn names(globals: &Globals, deployments_only: bool) -> BTreeSet<String> {
     let Ok(client) = Client::new(globals) else { return BTreeSet::new() };
-    let call = Call::get("/v1/status");
-    let response = client
-        .block_on(async { tokio::time::timeout(LIMIT, client.fetch::<StatusView>(&call)).await });
-    let Ok(Ok(view)) = response else { return BTreeSet::new() };
+    let call = GetStatus { query: Default::default() };
+    let Some(view) = client.call_within(LIMIT, call) else { return BTreeSet::new() };
     let mut names: BTreeSet<String> =
         view.deployments.into_iter().map(|deployment| deployment.name).collect();
     if !deployments_only {

@@ -1,57 +1,36 @@
 //! `jaco config`: prints the resolved files or, with a subcommand, manages the cluster's configs.
 
 use super::secrets_configs::{Cat, Create, Inspect, Ls, Objects, Rm, Rotate};
-use crate::cli::manifest::{Checked, Rules, check, input_flags, warn};
+use crate::cli::input_flags::with_input_flags;
+use crate::cli::manifest::{Checked, Rules, check, warn};
 use crate::cli::output::{json, notice, print, show};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::spec::ObjectKind;
 
-/// print the resolved files as `docker compose config` does, without secrets; or manage configs
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "config")]
-pub(crate) struct Config {
-    /// directory, compose file, jaco.yaml, or - for standard input (default: .)
-    #[argh(positional, arg_name = "PATH")]
-    path: Option<String>,
-    /// compose file; repeat to merge several
-    #[argh(option, short = 'f')]
-    compose: Vec<String>,
-    /// overlay file
-    #[argh(option)]
-    jaco: Option<String>,
-    /// deployment name
-    #[argh(option)]
-    name: Option<String>,
-    /// enable a compose profile
-    #[argh(option)]
-    profile: Vec<String>,
-    /// file of variables for interpolation
-    #[argh(option)]
-    env_file: Vec<String>,
-    /// variable for interpolation: KEY=VALUE, or KEY from the environment
-    #[argh(option)]
-    env: Vec<String>,
-    /// treat warnings as errors
-    #[argh(switch)]
-    strict: bool,
-    /// derive routes from labels for Traefik, Caddy and nginx-proxy
-    #[argh(switch)]
-    routes_from_labels: bool,
-    /// show inline configs and values that look secret
-    #[argh(switch)]
-    reveal: bool,
-    /// print only the names of the services
-    #[argh(switch)]
-    services: bool,
-    /// print only the images
-    #[argh(switch)]
-    images: bool,
-    /// print only the names of the volumes
-    #[argh(switch)]
-    volumes: bool,
-    #[argh(subcommand)]
-    verb: Option<Verb>,
+with_input_flags! {
+    /// print the resolved files as `docker compose config` does, without secrets; or manage configs
+    #[derive(Debug, FromArgs, ArgsInfo)]
+    #[argh(subcommand, name = "config")]
+    pub(crate) struct Config {
+        /// directory, compose file, jaco.yaml, or - for standard input (default: .)
+        #[argh(positional, arg_name = "PATH")]
+        path: Option<String>,
+        /// show inline configs and values that look secret
+        #[argh(switch)]
+        reveal: bool,
+        /// print only the names of the services
+        #[argh(switch)]
+        services: bool,
+        /// print only the images
+        #[argh(switch)]
+        images: bool,
+        /// print only the names of the volumes
+        #[argh(switch)]
+        volumes: bool,
+        #[argh(subcommand)]
+        verb: Option<Verb>,
+    }
 }
 
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -79,8 +58,9 @@ pub(crate) fn run(globals: &Globals, verb: &Config) -> Outcome {
 }
 
 fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
-    let Checked { loaded, mut outcome, .. } = check(&input_flags!(verb), &Rules::default())
-        .map_err(|it| Failure::manifest(it.faults()))?;
+    let Checked { loaded, mut outcome, .. } =
+        check(&verb.input_flags(verb.path.as_ref()), &Rules::default())
+            .map_err(|it| Failure::manifest(it.faults()))?;
     let problems = &mut outcome.problems;
     if verb.strict {
         problems.errors.append(&mut problems.warnings);

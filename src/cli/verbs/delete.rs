@@ -1,12 +1,13 @@
 //! `jaco delete`: removes deployments.
 
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{eprint_line, show};
 use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::prompt::{ask_yes_no, has_terminal};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{DeletedView, VolumeView, WaitFor};
+use jaco_endpoints::{DeleteDeployment, DeleteQuery};
+use jaco_model::view::{VolumeView, WaitFor};
 
 /// remove deployments; their volumes are kept unless --volumes is given
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -34,8 +35,8 @@ pub(crate) fn run(globals: &Globals, verb: &Delete) -> Outcome {
     confirm(globals, verb)?;
     let client = Client::new(globals)?;
     for name in &verb.deployments {
-        let call = Call::delete(format!("/v1/deployments/{}", escape(name)));
-        let mut response: DeletedView = client.call(&call.with("volumes", verb.volumes))?;
+        let query = DeleteQuery { volumes: verb.volumes };
+        let mut response = client.call(DeleteDeployment { name: name.clone(), query })?;
         if !verb.detach {
             let wanted = WaitSpec::new(name, WaitFor::Deleted, limit);
             if let Some(error) = follow(globals, &client, &wanted)?.error {

@@ -1,52 +1,32 @@
 //! `jaco diff`: compares local files with the current revision, or two revisions.
 
-use crate::cli::client::{Call, Client, escape};
-use crate::cli::manifest::{Checked, InputFlags, load_valid};
+use crate::cli::client::Client;
+use crate::cli::input_flags::with_input_flags;
+use crate::cli::manifest::{Checked, load_valid};
 use crate::cli::output::{notice, show};
 use crate::cli::unified_diff::unified_diff;
 use crate::cli::verbs::plan::EXIT_CHECK_FAILED;
 use crate::cli::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{DeploymentQuery, GetDeployment};
 use jaco_manifest::{ObjectSource, UploadSource};
-use jaco_model::view::{DeploymentView, DiffFile, DiffView, MountedFileView};
+use jaco_model::view::{DiffFile, DiffView, MountedFileView};
 
-/// compare the files with the current revision, or two revisions
-#[derive(Clone, Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "diff")]
-pub(crate) struct Diff {
-    /// files, or one or two deployment@revision (default: .)
-    #[argh(positional, arg_name = "WHAT")]
-    what: Vec<String>,
-    /// compose file; repeat to merge several
-    #[argh(option, short = 'f')]
-    compose: Vec<String>,
-    /// overlay file
-    #[argh(option)]
-    jaco: Option<String>,
-    /// deployment name
-    #[argh(option)]
-    name: Option<String>,
-    /// enable a compose profile
-    #[argh(option)]
-    profile: Vec<String>,
-    /// file of variables for interpolation
-    #[argh(option)]
-    env_file: Vec<String>,
-    /// variable for interpolation: KEY=VALUE, or KEY from the environment
-    #[argh(option)]
-    env: Vec<String>,
-    /// treat warnings as errors
-    #[argh(switch)]
-    strict: bool,
-    /// derive routes from labels for Traefik, Caddy or nginx-proxy
-    #[argh(switch)]
-    routes_from_labels: bool,
-    /// show values that look secret
-    #[argh(switch)]
-    reveal: bool,
-    /// exit 5 when there is a difference
-    #[argh(switch)]
-    exit_code: bool,
+with_input_flags! {
+    /// compare the files with the current revision, or two revisions
+    #[derive(Clone, Debug, FromArgs, ArgsInfo)]
+    #[argh(subcommand, name = "diff")]
+    pub(crate) struct Diff {
+        /// files, or one or two deployment@revision (default: .)
+        #[argh(positional, arg_name = "WHAT")]
+        what: Vec<String>,
+        /// show values that look secret
+        #[argh(switch)]
+        reveal: bool,
+        /// exit 5 when there is a difference
+        #[argh(switch)]
+        exit_code: bool,
+    }
 }
 
 /// One side of a comparison.
@@ -93,10 +73,8 @@ fn revision(client: &Client, text: &str, reveal: bool) -> Result<Side, Failure> 
         }
         None => (text, None),
     };
-    let call = Call::get(format!("/v1/deployments/{}", escape(deployment)))
-        .with_some("revision", number)
-        .with("reveal", reveal);
-    let view: DeploymentView = client.call(&call)?;
+    let query = DeploymentQuery { revision: number, reveal };
+    let view = client.call(GetDeployment { name: deployment.to_owned(), query })?;
     Ok(Side {
         deployment: view.name,
         label: view.applied_revision.to_string(),
@@ -108,18 +86,7 @@ fn revision(client: &Client, text: &str, reveal: bool) -> Result<Side, Failure> 
 
 /// Returns the current revision and the local files. A missing deployment counts as empty.
 fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side), Failure> {
-    let flags = InputFlags {
-        path: verb.what.first().cloned(),
-        compose: verb.compose.clone(),
-        jaco: verb.jaco.clone(),
-        name: verb.name.clone(),
-        profile: verb.profile.clone(),
-        env_file: verb.env_file.clone(),
-        env: verb.env.clone(),
-        strict: verb.strict,
-        routes_from_labels: verb.routes_from_labels,
-    };
-    let mut checked = load_valid(globals, &flags)?;
+    let mut checked = load_valid(globals, &verb.input_flags(verb.what.first()))?;
     let name = checked.documents.name.clone();
     let from = match revision(client, &name, verb.reveal) {
         Ok(side) => side,

@@ -3,12 +3,13 @@
 mod firewall;
 mod host;
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, print, show, upper};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use crate::daemon::config::{self, Effective};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{CertificateView, ClusterView, NodeView, VersionView};
+use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
+use jaco_model::view::{CertificateView, ClusterView, NodeView};
 use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
@@ -156,15 +157,14 @@ const FIRST_REPORT_EVERY: Duration = Duration::from_millis(250);
 
 /// Fetches the cluster once every new node has reported its engine, or has had the time to.
 fn settled_cluster(client: &Client) -> Result<ClusterView, Failure> {
-    let call = Call::get("/v1/cluster");
     for _ in 0..FIRST_REPORT_POLLS {
-        let view: ClusterView = client.call(&call)?;
+        let view = client.call(GetCluster {})?;
         if !view.nodes.iter().any(is_unreported) {
             return Ok(view);
         }
         client.pause(FIRST_REPORT_EVERY);
     }
-    client.call(&call)
+    client.call(GetCluster {})
 }
 
 /// Returns true if a new node has reported neither its engine nor the lack of one.
@@ -190,8 +190,7 @@ fn addresses(view: &ClusterView) -> Option<Check> {
 
 /// Checks the ingress certificates.
 fn certificates(globals: &Globals) -> Vec<Check> {
-    let response = Client::new(globals)
-        .and_then(|client| client.call::<Vec<CertificateView>>(&Call::get("/v1/certificates")));
+    let response = Client::new(globals).and_then(|client| client.call(ListCertificates {}));
     let rows = response.unwrap_or_default();
     if rows.is_empty() {
         return Vec::new();
@@ -221,7 +220,7 @@ fn certificate(row: &CertificateView) -> Option<Check> {
 /// Checks that the daemon has this binary's version. After an update it needs a restart.
 fn version(globals: &Globals) -> Option<Check> {
     let client = Client::new(globals).ok()?;
-    let server: VersionView = client.call(&Call::get("/v1/version")).ok()?;
+    let server = client.call(GetVersion {}).ok()?;
     let (ours, theirs) = (crate::version::VERSION, server.version);
     Some(match theirs == ours {
         true => Check::ok("version", theirs),

@@ -5,11 +5,11 @@ mod deployment;
 mod replica;
 mod route;
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, show, state};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{DeploymentSummary, NetworkView, ReplicaRow, VolumeView};
+use jaco_endpoints::{ListDeployments, ListNetworks, ListReplicas, ListVolumes, ReplicasQuery};
 
 /// show stored deployments, replicas, routes, certificates, volumes and networks
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -87,7 +87,7 @@ pub(crate) fn run(globals: &Globals, verb: Get) -> Outcome {
 }
 
 fn deployments(globals: &Globals, client: &Client) -> Outcome {
-    let rows: Vec<DeploymentSummary> = client.call(&Call::get("/v1/deployments"))?;
+    let rows = client.call(ListDeployments {})?;
     show(globals, &rows, || {
         let headings = ["DEPLOYMENT", "REVISION", "PREVIOUS", "STATUS", "SERVICES"];
         let mut table = Table::new(&headings);
@@ -106,13 +106,9 @@ fn deployments(globals: &Globals, client: &Client) -> Outcome {
 }
 
 fn replicas(globals: &Globals, client: &Client, verb: Replicas) -> Outcome {
-    let call = Call::get("/v1/replicas")
-        .with_some("deployment", verb.deployment)
-        .with_some("service", verb.service)
-        .with_some("node", verb.node)
-        .with_some("state", verb.state)
-        .with("all", verb.all);
-    let rows: Vec<ReplicaRow> = client.call(&call)?;
+    let Replicas { deployment, service, node, state: wanted, all } = verb;
+    let query = ReplicasQuery { target: None, deployment, service, node, state: wanted, all };
+    let rows = client.call(ListReplicas { query })?;
     show(globals, &rows, || {
         let headings =
             ["REPLICA_ID", "DEPLOYMENT", "SERVICE", "STATE", "HOST", "RESTARTS", "IMAGE"];
@@ -134,7 +130,7 @@ fn replicas(globals: &Globals, client: &Client, verb: Replicas) -> Outcome {
 }
 
 pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
-    let rows: Vec<VolumeView> = client.call(&Call::get("/v1/volumes"))?;
+    let rows = client.call(ListVolumes {})?;
     show(globals, &rows, || {
         let mut table = Table::new(&["VOLUME", "DEPLOYMENT", "NODE", "DRIVER", "IN_USE", "NOTE"]);
         for row in &rows {
@@ -157,7 +153,7 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
 }
 
 fn networks(globals: &Globals, client: &Client) -> Outcome {
-    let rows: Vec<NetworkView> = client.call(&Call::get("/v1/networks"))?;
+    let rows = client.call(ListNetworks {})?;
     show(globals, &rows, || {
         let mut table = Table::new(&["NETWORK", "DEPLOYMENT", "NODE", "SUBNET", "USED"]);
         for row in &rows {

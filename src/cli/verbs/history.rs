@@ -1,9 +1,10 @@
 //! `jaco history`: lists the retained revisions of a deployment.
 
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, show, state};
 use crate::cli::{Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::GetHistory;
 use jaco_model::view::RevisionView;
 
 /// list the retained revisions of a deployment, newest first
@@ -17,8 +18,7 @@ pub(crate) struct History {
 
 pub(crate) fn run(globals: &Globals, verb: &History) -> Outcome {
     let client = Client::new(globals)?;
-    let call = Call::get(format!("/v1/deployments/{}/history", escape(&verb.deployment)));
-    let mut revisions: Vec<RevisionView> = client.call(&call)?;
+    let mut revisions = client.call(GetHistory { name: verb.deployment.clone() })?;
     for revision in &mut revisions {
         client.block_on(failed_revision::add_log_tail(&client, &mut revision.failure));
     }

@@ -1,16 +1,15 @@
 //! `jaco image`: manages images that are distributed to the nodes without a registry.
 
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::docker::{Docker, missing_image};
 use crate::cli::output::{Table, notice, short_id, show};
 use crate::cli::prompt::confirm_removal;
 use crate::cli::{Failure, Globals, Outcome, time, upload};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{ImageView, PruneRequest, PrunedView, PushRequest};
+use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};
+use jaco_model::view::{ImageView, PruneRequest, PushRequest};
 use jaco_model::{ErrorCode, Fault};
 use std::io::{self, IsTerminal};
-
-const PATH: &str = "/v1/images";
 
 /// manage the images stored in the cluster
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -85,10 +84,9 @@ pub(crate) fn run(globals: &Globals, verb: &Image) -> Outcome {
     match &verb.verb {
         Verb::Push(verb) => list(globals, &push(globals, &client, verb)?),
         Verb::Load(Load { input }) => list(globals, &load(&client, input)?),
-        Verb::Ls(Ls {}) => list(globals, &client.call::<Vec<_>>(&Call::get(PATH).slow())?),
+        Verb::Ls(Ls {}) => list(globals, &client.call(ListImages {})?),
         Verb::Rm(Rm { image }) => {
-            let removed: PrunedView =
-                client.call(&Call::delete(format!("{PATH}/{}", escape(image))).slow())?;
+            let removed = client.call(RemoveImage { name: image.clone() })?;
             let rest = if removed.removed.is_empty() {
                 "; the image is kept for a revision or another tag"
             } else {
@@ -107,17 +105,16 @@ fn push(globals: &Globals, client: &Client, verb: &Push) -> Result<Vec<ImageView
     }
     let (docker, mut rows) = (Docker { client, host: verb.docker_host.as_deref() }, Vec::new());
     let own = docker.images(&verb.images.iter().map(String::as_str).collect());
+    let store = |body| client.call(PushImage { body });
     for reference in &verb.images {
         notice(globals, &format!("Pushing {reference}"));
-        let upload = || store(client, &PushRequest::Archive(docker.upload(reference)?));
+        let upload = || store(PushRequest::Archive(docker.upload(reference)?));
         rows.extend(match own.get(reference).map(|it| it.id.clone()) {
             // Let `docker save` report the problem with the engine or the name.
             None if docker.host.is_some() => upload(),
             // Upload only if the node's own engine does not have the image.
-            id => match store(
-                client,
-                &PushRequest::Engine { reference: reference.clone(), id: id.clone() },
-            ) {
+            id => match store(PushRequest::Engine { reference: reference.clone(), id: id.clone() })
+            {
                 Err(failure) if id.is_some() && missing_image(&failure).is_some() => upload(),
                 stored => stored,
             },
@@ -138,11 +135,7 @@ fn load(client: &Client, input: &str) -> Result<Vec<ImageView>, Failure> {
             upload::content(client, std::fs::File::open(path).map_err(read_error)?)
         }
     };
-    store(client, &PushRequest::Archive(archive?))
-}
-
-fn store(client: &Client, request: &PushRequest) -> Result<Vec<ImageView>, Failure> {
-    client.call(&Call::post(PATH, request).slow())
+    client.call(PushImage { body: PushRequest::Archive(archive?) })
 }
 
 fn prune(globals: &Globals, client: &Client, verb: &Prune) -> Result<(), Failure> {
@@ -154,8 +147,8 @@ fn prune(globals: &Globals, client: &Client, verb: &Prune) -> Result<(), Failure
             "the stored images that no retained revision uses",
         )?;
     }
-    let request = PruneRequest { all_unused: verb.all_unused, before, dry_run: verb.dry_run };
-    let removed: PrunedView = client.call(&Call::post(format!("{PATH}/prune"), &request).slow())?;
+    let body = PruneRequest { all_unused: verb.all_unused, before, dry_run: verb.dry_run };
+    let removed = client.call(PruneImages { body })?;
     let action = if verb.dry_run { "Would remove" } else { "Removed" };
     let lines = removed.removed.iter().map(|digest| format!("{action} {digest}\n"));
     show(globals, &removed, || {

@@ -1,14 +1,14 @@
 //! `jaco logs`: prints the container logs of replicas.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{eprint_line, show_item};
 use crate::cli::stream::for_each_item;
 use crate::cli::time::{now, parse_time_flag};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{ErrorBody, LogLine};
+use jaco_endpoints::{GetLogs, LogsQuery};
+use jaco_model::view::{LogItem, LogLine};
 use regex_lite::Regex;
-use serde::Deserialize;
 
 /// show the logs of replicas
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -43,29 +43,21 @@ pub(crate) struct Logs {
     no_prefix: bool,
 }
 
-/// An item of the log stream. An error for one replica does not end the stream.
-#[derive(Debug, Deserialize)]
-#[serde(untagged)]
-enum Item {
-    Log(LogLine),
-    Failed(ErrorBody),
-}
-
 pub(crate) fn run(globals: &Globals, verb: Logs) -> Outcome {
     let grep = verb.grep.as_deref().map(Regex::new).transpose();
     let grep = grep.map_err(|error| Failure::usage(format!("--grep: {error}")))?;
     if verb.follow && verb.previous {
         return Err(Failure::usage("--previous cannot be combined with --follow"));
     }
-    let call = call(&verb, now())?;
+    let query = query(&verb, now())?;
     let client = Client::new(globals)?;
     let mut failed = false;
-    for_each_item(&client, &call, |item| match item {
-        Item::Log(line) if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) => {
+    for_each_item(&client, GetLogs { query }, |item| match item {
+        LogItem::Log(line) if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) => {
             show_item(globals, &line, || text(&verb, &line));
         }
-        Item::Log(_) => {}
-        Item::Failed(body) => {
+        LogItem::Log(_) => {}
+        LogItem::Failed(body) => {
             failed = true;
             eprint_line(&format!("Error: {}", body.error));
         }
@@ -73,20 +65,21 @@ pub(crate) fn run(globals: &Globals, verb: Logs) -> Outcome {
     if failed { Err(Failure::Silent(1)) } else { Ok(0) }
 }
 
-fn call(verb: &Logs, now: u64) -> Result<Call, Failure> {
+fn query(verb: &Logs, now: u64) -> Result<LogsQuery, Failure> {
     let tail = match verb.tail.as_str() {
         "all" => None,
         number => Some(number.parse::<u64>().map_err(|_| {
             Failure::usage(format!("--tail: {number} is neither a number nor all"))
         })?),
     };
-    Ok(Call::get("/v1/logs")
-        .with("target", &verb.target)
-        .with("follow", verb.follow)
-        .with("previous", verb.previous)
-        .with_some("since", parse_time_flag("--since", verb.since.as_deref(), now)?)
-        .with_some("until", parse_time_flag("--until", verb.until.as_deref(), now)?)
-        .with_some("tail", tail))
+    Ok(LogsQuery {
+        target: verb.target.clone(),
+        follow: verb.follow,
+        previous: verb.previous,
+        since: parse_time_flag("--since", verb.since.as_deref(), now)?,
+        until: parse_time_flag("--until", verb.until.as_deref(), now)?,
+        tail,
+    })
 }
 
 /// Formats a line as `[<replica>@<host>] <text>`.
@@ -128,12 +121,12 @@ mod tests {
     #[test]
     fn an_error_in_the_stream_is_recognised() {
         let fault = r#"{"error":{"code":"docker_error","message":"x"}}"#;
-        assert!(matches!(serde_json::from_str(fault).unwrap(), Item::Failed(_)));
+        assert!(matches!(serde_json::from_str(fault).unwrap(), LogItem::Failed(_)));
     }
 
     #[test]
     fn a_tail_is_a_number_or_all() {
-        assert!(call(&parse(&["shop", "--tail", "10"]), 0).is_ok());
-        assert!(call(&parse(&["shop", "--tail", "ten"]), 0).is_err());
+        assert!(query(&parse(&["shop", "--tail", "10"]), 0).is_ok());
+        assert!(query(&parse(&["shop", "--tail", "ten"]), 0).is_err());
     }
 }

@@ -1,15 +1,13 @@
 //! `jaco network`: the networks of the cluster, which deployments join with `external: true`.
 
 use super::secrets_configs::labels;
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, show};
 use crate::cli::prompt::confirm_removal;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{CreateClusterNetwork, ListClusterNetworks, RemoveClusterNetwork};
 use jaco_model::entity::ClusterNetwork;
-use jaco_model::view::{ClusterNetworkView, RemovedView};
-
-const PATH: &str = "/v1/cluster/networks";
 
 /// manage networks shared between deployments
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -60,13 +58,13 @@ pub(crate) fn run(globals: &Globals, verb: &Network) -> Outcome {
     let client = Client::new(globals)?;
     match &verb.verb {
         Verb::Create(Create { name, internal, label }) => {
-            let network =
+            let body =
                 ClusterNetwork { name: name.clone(), internal: *internal, labels: labels(label) };
-            let created: ClusterNetworkView = client.call(&Call::post(PATH, &network))?;
+            let created = client.call(CreateClusterNetwork { body })?;
             show(globals, &created, || format!("Created network {name}\n"));
         }
         Verb::Ls(Ls {}) => {
-            let rows: Vec<ClusterNetworkView> = client.call(&Call::get(PATH))?;
+            let rows = client.call(ListClusterNetworks {})?;
             let mut table = Table::new(&["NAME", "DEPLOYMENTS", "BLOCKS"]);
             rows.iter().for_each(|it| {
                 table.row([it.name.clone(), it.deployments.join(","), it.blocks.join(",")])
@@ -75,8 +73,7 @@ pub(crate) fn run(globals: &Globals, verb: &Network) -> Outcome {
         }
         Verb::Rm(Rm { name }) => {
             confirm_removal(globals, "network rm", &format!("network {name}"))?;
-            let removed: RemovedView =
-                client.call(&Call::delete(format!("{PATH}/{}", escape(name))))?;
+            let removed = client.call(RemoveClusterNetwork { name: name.clone() })?;
             show(globals, &removed, || format!("Removed network {name}\n"));
         }
     }

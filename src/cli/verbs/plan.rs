@@ -1,7 +1,8 @@
 //! `jaco plan`: previews an apply.
 
-use crate::cli::client::{Call, Client};
-use crate::cli::manifest::{InputFlags, input_flags, load_valid, warn_from_server};
+use crate::cli::client::Client;
+use crate::cli::input_flags::{InputFlags, with_input_flags};
+use crate::cli::manifest::{load_valid, warn_from_server};
 use crate::cli::output::show;
 use crate::cli::upload;
 use crate::cli::verbs::apply::resolve_image;
@@ -10,55 +11,33 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::VolumeChoice;
 use jaco_model::view::{ChangeView, PlanRequest, PlanView};
 
-/// show what an apply would do
-#[derive(Clone, Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "plan")]
-pub(crate) struct Plan {
-    /// directory, compose file, jaco.yaml, or - for standard input (default: .)
-    #[argh(positional, arg_name = "PATH")]
-    path: Option<String>,
-    /// compose file; repeat to merge several
-    #[argh(option, short = 'f')]
-    compose: Vec<String>,
-    /// overlay file
-    #[argh(option)]
-    jaco: Option<String>,
-    /// deployment name
-    #[argh(option)]
-    name: Option<String>,
-    /// enable a compose profile
-    #[argh(option)]
-    profile: Vec<String>,
-    /// file of variables for interpolation
-    #[argh(option)]
-    env_file: Vec<String>,
-    /// variable for interpolation: KEY=VALUE, or KEY from the environment
-    #[argh(option)]
-    env: Vec<String>,
-    /// treat warnings as errors
-    #[argh(switch)]
-    strict: bool,
-    /// derive routes from labels for Traefik, Caddy or nginx-proxy
-    #[argh(switch)]
-    routes_from_labels: bool,
-    /// resolve image tags to digests: always, changed or never (default: always)
-    #[argh(option, default = "String::from(\"always\")")]
-    resolve_image: String,
-    /// plan as if this node were gone; repeatable
-    #[argh(option)]
-    without_node: Vec<String>,
-    /// exit 5 when something would change
-    #[argh(switch)]
-    exit_code: bool,
-    /// exit 5 when downtime is expected or cannot be estimated
-    #[argh(switch)]
-    fail_if_downtime: bool,
-    /// plan as `apply --adopt-volumes` would act
-    #[argh(switch)]
-    adopt_volumes: bool,
-    /// plan as `apply --new-volumes` would act
-    #[argh(switch)]
-    new_volumes: bool,
+with_input_flags! {
+    /// show what an apply would do
+    #[derive(Clone, Debug, FromArgs, ArgsInfo)]
+    #[argh(subcommand, name = "plan")]
+    pub(crate) struct Plan {
+        /// directory, compose file, jaco.yaml, or - for standard input (default: .)
+        #[argh(positional, arg_name = "PATH")]
+        path: Option<String>,
+        /// resolve image tags to digests: always, changed or never (default: always)
+        #[argh(option, default = "String::from(\"always\")")]
+        resolve_image: String,
+        /// plan as if this node were gone; repeatable
+        #[argh(option)]
+        without_node: Vec<String>,
+        /// exit 5 when something would change
+        #[argh(switch)]
+        exit_code: bool,
+        /// exit 5 when downtime is expected or cannot be estimated
+        #[argh(switch)]
+        fail_if_downtime: bool,
+        /// plan as `apply --adopt-volumes` would act
+        #[argh(switch)]
+        adopt_volumes: bool,
+        /// plan as `apply --new-volumes` would act
+        #[argh(switch)]
+        new_volumes: bool,
+    }
 }
 
 /// Exit code when the condition of `--exit-code` or `--fail-if-downtime` is met.
@@ -68,7 +47,7 @@ pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
     let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, false])?;
     let plan = request_plan(
         globals,
-        &input_flags!(verb),
+        &verb.input_flags(verb.path.as_ref()),
         &verb.resolve_image,
         volumes,
         verb.without_node,
@@ -109,7 +88,7 @@ fn request_plan(
         resolve_image: resolve_image(resolve)?,
     };
     let plan: PlanView = loop {
-        match client.call(&Call::post("/v1/plan", &request)) {
+        match client.call(jaco_endpoints::Plan { body: request.clone() }) {
             Ok(plan) => break plan,
             Err(failure) => {
                 upload::missing_path(&client, &checked, &mut request.documents, failure)?

@@ -1,12 +1,13 @@
 //! `jaco ps`: lists replicas in one table.
 
 use super::status::stale_text;
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, eprint_line, show, state};
 use crate::cli::time::{format_elapsed, now};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{ClusterView, ReplicaRow};
+use jaco_endpoints::{GetCluster, ListReplicas, ReplicasQuery};
+use jaco_model::view::ReplicaRow;
 
 /// list replicas with their images, ports and uptime
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -25,14 +26,12 @@ pub(crate) struct Ps {
 
 pub(crate) fn run(globals: &Globals, verb: Ps) -> Outcome {
     let client = Client::new(globals)?;
-    let call = Call::get("/v1/replicas")
-        .with_some("target", verb.target)
-        .with_some("node", verb.node)
-        .with("all", verb.all);
-    let rows: Vec<ReplicaRow> = client.call(&call)?;
+    let Ps { target, node, all } = verb;
+    let query = ReplicasQuery { target, node, all, ..Default::default() };
+    let rows = client.call(ListReplicas { query })?;
     show(globals, &rows, || text(globals, &rows, now()));
     // The response is a list, so it has no place for warnings. The rows are useful without them.
-    let cluster: ClusterView = client.call_once(&Call::get("/v1/cluster")).unwrap_or_default();
+    let cluster = client.call_once(GetCluster {}).unwrap_or_default();
     stale_text(&cluster.warnings).lines().for_each(eprint_line);
     Ok(0)
 }

@@ -1,16 +1,15 @@
 //! `jaco registry`: the cluster's credentials for private registries.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, show};
 use crate::cli::prompt::read_hidden;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{ListCredentials, LoginQuery, RemoveCredential, StoreCredential};
 use jaco_model::entity::CredentialKey;
 use jaco_model::spec::SecretText;
-use jaco_model::view::{self, CredentialView, RemovedView};
+use jaco_model::view;
 use std::io::{self, IsTerminal};
-
-const PATH: &str = "/v1/registries";
 
 /// manage the credentials for private registries
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -73,20 +72,20 @@ pub(crate) fn run(globals: &Globals, verb: Registry) -> Outcome {
     let client = Client::new(globals)?;
     match verb.verb {
         Verb::Login(Login { registry, username, password_stdin, no_verify }) => {
-            let login = view::Login { registry, username, secret: password(password_stdin)? };
-            let created: CredentialView =
-                client.call(&Call::post(PATH, &login).with("no_verify", no_verify).slow())?;
+            let body = view::Login { registry, username, secret: password(password_stdin)? };
+            let created = client.call(StoreCredential { query: LoginQuery { no_verify }, body })?;
             show(globals, &created, || {
                 format!("Stored credential for {} (user {})\n", created.registry, created.username)
             });
         }
         Verb::Logout(Logout { registry, deployment }) => {
-            let key = CredentialKey { registry, deployment: deployment.as_deref().map(Into::into) };
-            let removed: RemovedView = client.call(&Call::post(format!("{PATH}/logout"), &key))?;
+            let body =
+                CredentialKey { registry, deployment: deployment.as_deref().map(Into::into) };
+            let removed = client.call(RemoveCredential { body })?;
             show(globals, &removed, || format!("Removed credential for {}\n", removed.name));
         }
         Verb::Ls(Ls {}) | Verb::List(List {}) => {
-            let rows: Vec<CredentialView> = client.call(&Call::get(PATH))?;
+            let rows = client.call(ListCredentials {})?;
             let mut table = Table::new(&["REGISTRY", "USERNAME", "UPDATED", "SCOPE"]);
             for it in rows.clone() {
                 table.row([

@@ -1,11 +1,11 @@
 //! `jaco restart`: replaces containers with an unchanged spec, or restarts them in place.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::show;
 use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{RestartRequest, RestartedView, WaitFor};
+use jaco_model::view::{RestartRequest, WaitFor};
 
 /// replace the containers of a deployment, service or replica in a rolling restart
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -28,8 +28,8 @@ pub(crate) struct Restart {
 pub(crate) fn run(globals: &Globals, verb: &Restart) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
     let client = Client::new(globals)?;
-    let request = RestartRequest { target: verb.target.clone(), in_place: verb.in_place };
-    let restarted: RestartedView = client.call(&Call::post("/v1/restart", &request))?;
+    let body = RestartRequest { target: verb.target.clone(), in_place: verb.in_place };
+    let restarted = client.call(jaco_endpoints::Restart { body })?;
     if !verb.detach {
         let wanted = WaitSpec::new(&restarted.deployment, WaitFor::Active, limit);
         if let Some(error) = follow(globals, &client, &wanted)?.error {

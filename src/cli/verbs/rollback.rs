@@ -1,12 +1,13 @@
 //! `jaco rollback`: applies an earlier revision as a new one.
 
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{notice, show};
 use crate::cli::progress::parse_timeout;
 use crate::cli::verbs::apply::finish;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{AppliedView, RevisionView, RollbackRequest};
+use jaco_endpoints::GetHistory;
+use jaco_model::view::{RevisionView, RollbackRequest};
 
 /// restore the previous or a given revision as a new revision
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -38,10 +39,9 @@ pub(crate) fn run(globals: &Globals, verb: &Rollback) -> Outcome {
     if verb.dry_run {
         return preview(globals, &client, verb);
     }
-    let path = format!("/v1/deployments/{}/rollback", escape(&verb.deployment));
-    let request =
+    let body =
         RollbackRequest { to: verb.to, expect_revision: None, discard_writes: verb.discard_writes };
-    let applied: AppliedView = client.call(&Call::post(path, &request))?;
+    let applied = client.call(jaco_endpoints::Rollback { name: verb.deployment.clone(), body })?;
     let restored = applied.restored_revision.unwrap_or_default();
     let headline =
         format!("Rolled back to revision: {restored} (now revision {})", applied.revision);
@@ -54,8 +54,7 @@ pub(crate) fn run(globals: &Globals, verb: &Rollback) -> Outcome {
 
 /// Prints the revision that would be restored, using the same checks as the server.
 fn preview(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
-    let call = Call::get(format!("/v1/deployments/{}/history", escape(&verb.deployment)));
-    let revisions: Vec<RevisionView> = client.call(&call)?;
+    let revisions = client.call(GetHistory { name: verb.deployment.clone() })?;
     let wanted = match verb.to {
         Some(number) => revisions.iter().find(|revision| revision.revision == number),
         // The history is sorted newest first.

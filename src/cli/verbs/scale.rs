@@ -1,11 +1,11 @@
 //! `jaco scale`: overrides the replica counts from the files.
 
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::show;
 use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{ScaleRequest, ScaledView, WaitFor};
+use jaco_model::view::{ScaleRequest, WaitFor};
 use std::collections::BTreeMap;
 
 /// set replica counts; they apply until the count in the files changes
@@ -35,8 +35,10 @@ pub(crate) fn run(globals: &Globals, verb: &Scale) -> Outcome {
     }
     let client = Client::new(globals)?;
     for (deployment, services) in wanted {
-        let path = format!("/v1/deployments/{}/scale", escape(&deployment));
-        let scaled: ScaledView = client.call(&Call::post(path, &ScaleRequest { services }))?;
+        let scaled = client.call(jaco_endpoints::Scale {
+            name: deployment.clone(),
+            body: ScaleRequest { services },
+        })?;
         let lines = scaled.services.iter().map(|service| {
             format!("Scaled {deployment}/{}: {} -> {}\n", service.name, service.from, service.to)
         });

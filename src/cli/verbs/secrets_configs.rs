@@ -1,16 +1,20 @@
 //! Subcommands shared by `jaco secret` and `jaco config`.
 
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::manifest::OsFiles;
 use crate::cli::output::{Table, show, yaml};
 use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::prompt::{confirm_removal, read_hidden};
 use crate::cli::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{
+    CreateConfig, CreateSecret, GetConfig, GetConfigValue, GetSecret, ListConfigs, ListSecrets,
+    ObjectQuery, RemoveConfig, RemoveSecret, RotateConfig, RotateSecret,
+};
 use jaco_manifest::Files;
 use jaco_model::entity::Object;
 use jaco_model::spec::ObjectKind;
-use jaco_model::view::{ObjectRequest, ObjectView, RemovedView, WaitFor};
+use jaco_model::view::{ObjectRequest, WaitFor};
 use jaco_model::{ContentId, ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
@@ -126,21 +130,23 @@ impl<'a> Objects<'a> {
 
     pub(super) fn create(&self, verb: &Create) -> Outcome {
         let content = self.upload(verb.file.as_deref(), verb.from_env.as_deref())?;
-        let request =
+        let body =
             ObjectRequest { content, labels: labels(&verb.label), no_roll: false, revoke: false };
-        let created: ObjectView = self.client.call(
-            &Call::post(self.path(&verb.name, ""), &request)
-                .with_some("deployment", verb.deployment.as_ref()),
-        )?;
+        let (name, query) = (verb.name.clone(), scope(&verb.deployment));
+        let created = match self.kind {
+            ObjectKind::Secret => self.client.call(CreateSecret { name, query, body })?,
+            ObjectKind::Config => self.client.call(CreateConfig { name, query, body })?,
+        };
         show(self.globals, &created, || format!("Created {} {}\n", self.kind, created.name));
         Ok(0)
     }
 
     pub(super) fn list(&self, verb: &Ls) -> Outcome {
-        let rows: Vec<ObjectView> = self.client.call(
-            &Call::get(format!("/v1/{}s", self.kind))
-                .with_some("deployment", verb.deployment.as_ref()),
-        )?;
+        let query = scope(&verb.deployment);
+        let rows = match self.kind {
+            ObjectKind::Secret => self.client.call(ListSecrets { query })?,
+            ObjectKind::Config => self.client.call(ListConfigs { query })?,
+        };
         let mut table = Table::new(&["NAME", "SCOPE", "VERSION", "UPDATED", "USED_BY", "IN_USE"]);
         for row in rows.clone() {
             let scope = row.deployment.unwrap_or_else(|| "cluster".to_owned());
@@ -158,17 +164,18 @@ impl<'a> Objects<'a> {
     }
 
     pub(super) fn inspect(&self, verb: &Inspect) -> Outcome {
-        let view: ObjectView = self.client.call(
-            &Call::get(self.path(&verb.name, "")).with_some("deployment", verb.deployment.as_ref()),
-        )?;
+        let (name, query) = (verb.name.clone(), scope(&verb.deployment));
+        let view = match self.kind {
+            ObjectKind::Secret => self.client.call(GetSecret { name, query })?,
+            ObjectKind::Config => self.client.call(GetConfig { name, query })?,
+        };
         show(self.globals, &view, || yaml(&view));
         Ok(0)
     }
 
     pub(super) fn cat(&self, verb: &Cat) -> Outcome {
-        let call = Call::get(self.path(&verb.name, "/value"))
-            .with_some("deployment", verb.deployment.as_ref());
-        let value = self.client.block_on(self.client.fetch_bytes(&call))?;
+        let (name, query) = (verb.name.clone(), scope(&verb.deployment));
+        let value = self.client.call(GetConfigValue { name, query })?;
         io::stdout()
             .write_all(&value)
             .and_then(|()| io::stdout().flush())
@@ -178,16 +185,13 @@ impl<'a> Objects<'a> {
 
     pub(super) fn rotate(&self, verb: &Rotate) -> Outcome {
         let content = self.upload(verb.file.as_deref(), verb.from_env.as_deref())?;
-        let request = ObjectRequest {
-            content,
-            labels: BTreeMap::new(),
-            no_roll: verb.no_roll,
-            revoke: verb.revoke,
+        let Rotate { no_roll, revoke, .. } = *verb;
+        let body = ObjectRequest { content, labels: BTreeMap::new(), no_roll, revoke };
+        let (name, query) = (verb.name.clone(), scope(&verb.deployment));
+        let view = match self.kind {
+            ObjectKind::Secret => self.client.call(RotateSecret { name, query, body })?,
+            ObjectKind::Config => self.client.call(RotateConfig { name, query, body })?,
         };
-        let view: ObjectView = self.client.call(
-            &Call::post(self.path(&verb.name, "/rotate"), &request)
-                .with_some("deployment", verb.deployment.as_ref()),
-        )?;
         show(self.globals, &view, || {
             format!("Stored version {} of {} {}\n", view.version, self.kind, view.name)
         });
@@ -209,17 +213,15 @@ impl<'a> Objects<'a> {
     }
 
     pub(super) fn remove(&self, verb: &Rm) -> Outcome {
-        let (kind, name) = (self.kind, &verb.name);
+        let (kind, name) = (self.kind, verb.name.clone());
         confirm_removal(self.globals, &format!("{kind} rm"), &format!("{kind} {name}"))?;
-        let call = Call::delete(self.path(name, "")).with("force", verb.force);
-        let removed: RemovedView =
-            self.client.call(&call.with_some("deployment", verb.deployment.as_ref()))?;
-        show(self.globals, &removed, || format!("Removed {kind} {name}\n"));
+        let query = ObjectQuery { force: verb.force, ..scope(&verb.deployment) };
+        let removed = match self.kind {
+            ObjectKind::Secret => self.client.call(RemoveSecret { name, query })?,
+            ObjectKind::Config => self.client.call(RemoveConfig { name, query })?,
+        };
+        show(self.globals, &removed, || format!("Removed {kind} {}\n", verb.name));
         Ok(0)
-    }
-
-    fn path(&self, name: &str, action: &str) -> String {
-        format!("/v1/{}s/{}{action}", self.kind, escape(name))
     }
 
     fn upload(&self, file: Option<&str>, variable: Option<&str>) -> Result<ContentId, Failure> {
@@ -242,6 +244,10 @@ impl<'a> Objects<'a> {
         };
         upload::content(&self.client, value.map_err(read_error)?.as_slice())
     }
+}
+
+fn scope(deployment: &Option<String>) -> ObjectQuery {
+    ObjectQuery { deployment: deployment.as_deref().map(Into::into), force: false }
 }
 
 /// Lists the versions that are in use, such as `1,2`.

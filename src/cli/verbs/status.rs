@@ -1,10 +1,11 @@
 //! `jaco status`: the current state of deployments, replicas, routes and certificates.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, notice, print, short_id, show, state, yaml};
 use crate::cli::stream::for_each_item;
 use crate::cli::{Format, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{GetStatus, StatusQuery};
 use jaco_model::view::{
     CertificateView, DeploymentRow, ReplicaRow, StatusView, Warning, WrittenFileRow,
 };
@@ -30,10 +31,10 @@ pub(crate) struct Status {
 
 pub(crate) fn run(globals: &Globals, verb: Status) -> Outcome {
     let client = Client::new(globals)?;
-    let call = Call::get("/v1/status").with_some("target", verb.target).with("all", verb.all);
-    let call = call.with("consistent", verb.consistent);
-    if !verb.watch {
-        let mut view: StatusView = client.call(&call)?;
+    let Status { target, all, watch, consistent } = verb;
+    let call = GetStatus { query: StatusQuery { target, all, watch, consistent } };
+    if !watch {
+        let mut view = client.call(call)?;
         // Fetching logs may wait for other nodes, so it is skipped for several deployments.
         if let [only] = view.deployments.as_mut_slice() {
             client.block_on(failed_revision::add_log_tail(&client, &mut only.failure));
@@ -45,7 +46,7 @@ pub(crate) fn run(globals: &Globals, verb: Status) -> Outcome {
         return Ok(0);
     }
     let mut first = true;
-    for_each_item(&client, &call.with("watch", true), |view: StatusView| {
+    for_each_item(&client, call, |view: StatusView| {
         snapshot(globals, &view, first);
         first = false;
     })

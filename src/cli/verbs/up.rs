@@ -3,15 +3,17 @@
 
 mod embedded;
 
-use crate::cli::client::{Call, Client, escape};
-use crate::cli::manifest::{Checked, InputFlags, load_valid};
+use crate::cli::client::Client;
+use crate::cli::input_flags::InputFlags;
+use crate::cli::manifest::{Checked, load_valid};
 use crate::cli::output::{notice, print};
 use crate::cli::progress::{WaitSpec, follow, parse_timeout};
 use crate::cli::{Failure, Globals, Outcome};
 use crate::cli::{build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use embedded::Embedded;
-use jaco_model::view::{AppliedView, ApplyRequest, ClusterView, LogLine, RevisionView, WaitFor};
+use jaco_endpoints::{DeleteDeployment, GetCluster, GetHistory, GetLogs, LogsQuery};
+use jaco_model::view::{AppliedView, ApplyRequest, LogItem, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 use sha2::{Digest, Sha256};
 use std::io;
@@ -66,7 +68,7 @@ pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
 /// Returns true if a cluster member runs on this host. A second member would overwrite its firewall
 /// rules.
 fn has_member(client: &Client) -> Result<bool, Failure> {
-    match client.call_once::<ClusterView>(&Call::get("/v1/cluster")) {
+    match client.call_once(GetCluster {}) {
         Ok(cluster) => Ok(cluster.initialized),
         Err(Failure::Fault(body)) if body.error.code == ErrorCode::Unreachable => Ok(false),
         Err(failure) => Err(failure),
@@ -190,8 +192,7 @@ impl Session {
 
 /// Returns the time of a deployment's last apply, or `None` if it does not exist.
 fn last_applied_at(client: &Client, name: &str) -> Result<Option<String>, Failure> {
-    let call = Call::get(format!("/v1/deployments/{}/history", escape(name)));
-    match client.call::<Vec<RevisionView>>(&call) {
+    match client.call(GetHistory { name: name.to_owned() }) {
         Ok(revisions) => Ok(revisions.into_iter().next().map(|newest| newest.applied_at)),
         Err(failure) => match failure.fault().map(|fault| fault.code) {
             Some(ErrorCode::DeploymentNotFound) => Ok(None),
@@ -222,26 +223,25 @@ impl OwnershipFile {
 }
 
 async fn follow_logs(client: &Client, name: &str) -> Outcome {
-    let call = Call::get("/v1/logs").with("target", name).with("follow", true).with("tail", 20);
-    let mut lines = client.lines(&call).await?;
-    while let Some(line) = lines.next::<LogLine>().await? {
-        print(&format!("[{}] {}\n", line.replica, line.line));
+    let query =
+        LogsQuery { target: name.to_owned(), follow: true, tail: Some(20), ..Default::default() };
+    let mut lines = client.lines(GetLogs { query }).await?;
+    while let Some(item) = lines.next().await? {
+        match item {
+            LogItem::Log(line) => print(&format!("[{}] {}\n", line.replica, line.line)),
+            LogItem::Failed(body) => return Err(body.into()),
+        }
     }
     Ok(0)
 }
 
 /// Waits up to 10 s for the node to be ready. The API is up before the engine is connected.
 fn wait_for_engine(client: &Client) -> Result<(), Failure> {
-    let ready = |view: &serde_json::Value| {
-        let mut nodes = view["nodes"].as_array().into_iter().flatten();
-        nodes.any(|node| node["status"] == "ready")
-    };
     for _ in 0..100 {
-        let view: serde_json::Value = client.call(&Call::get("/v1/cluster"))?;
-        if ready(&view) {
+        if client.call(GetCluster {})?.nodes.iter().any(|node| node.status == "ready") {
             return Ok(());
         }
-        client.block_on(async { tokio::time::sleep(Duration::from_millis(100)).await });
+        client.pause(Duration::from_millis(100));
     }
     Err(Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
         .with("op", "connect")
@@ -252,8 +252,7 @@ fn wait_for_engine(client: &Client) -> Result<(), Failure> {
 /// Stops and removes the containers, keeping volumes and state. A second Ctrl-C ends the wait.
 fn remove(globals: &Globals, client: &Client, name: &str) -> Result<(), Failure> {
     notice(globals, "Stopping and removing the containers…");
-    let call = Call::delete(format!("/v1/deployments/{}", escape(name)));
-    match client.call::<serde_json::Value>(&call) {
+    match client.call(DeleteDeployment { name: name.to_owned(), query: Default::default() }) {
         Ok(_) => {}
         // Nothing was applied, so nothing is left.
         Err(Failure::Fault(body)) if body.error.code == ErrorCode::DeploymentNotFound => {

@@ -1,6 +1,7 @@
 //! `jaco validate`: checks the files; no daemon is required.
 
-use crate::cli::manifest::{InputFlags, Rules, check, input_flags};
+use crate::cli::input_flags::{InputFlags, with_input_flags};
+use crate::cli::manifest::{Rules, check};
 use crate::cli::output::{Table, eprint_line, notice, print, show};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -8,38 +9,16 @@ use jaco_manifest::{Field, Problem, Problems};
 use jaco_model::Fault;
 use serde::Serialize;
 
-/// check the files, against the cluster's rules if a daemon runs; -v shows how each field is
-/// treated
-#[derive(Clone, Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "validate")]
-pub(crate) struct Validate {
-    /// directory, compose file, jaco.yaml, or - for standard input (default: .)
-    #[argh(positional, arg_name = "PATH")]
-    path: Option<String>,
-    /// compose file; repeat to merge several
-    #[argh(option, short = 'f')]
-    compose: Vec<String>,
-    /// overlay file
-    #[argh(option)]
-    jaco: Option<String>,
-    /// deployment name
-    #[argh(option)]
-    name: Option<String>,
-    /// enable a compose profile
-    #[argh(option)]
-    profile: Vec<String>,
-    /// file of variables for interpolation
-    #[argh(option)]
-    env_file: Vec<String>,
-    /// variable for interpolation: KEY=VALUE, or KEY from the environment
-    #[argh(option)]
-    env: Vec<String>,
-    /// treat warnings as errors
-    #[argh(switch)]
-    strict: bool,
-    /// derive routes from labels for Traefik, Caddy or nginx-proxy
-    #[argh(switch)]
-    routes_from_labels: bool,
+with_input_flags! {
+    /// check the files, against the cluster's rules if a daemon runs; -v shows how each field
+    /// is treated
+    #[derive(Clone, Debug, FromArgs, ArgsInfo)]
+    #[argh(subcommand, name = "validate")]
+    pub(crate) struct Validate {
+        /// directory, compose file, jaco.yaml, or - for standard input (default: .)
+        #[argh(positional, arg_name = "PATH")]
+        path: Option<String>,
+    }
 }
 
 /// JSON output of `validate`.
@@ -65,7 +44,7 @@ struct FieldRow {
 }
 
 pub(crate) fn run(globals: &Globals, verb: Validate) -> Outcome {
-    let flags = input_flags!(verb);
+    let flags = verb.input_flags(verb.path.as_ref());
     let report = report(globals, &flags);
     if globals.output == Format::Table {
         print_report(globals, &report);

@@ -1,10 +1,10 @@
 //! `jaco version`: prints the versions of this binary and the daemon.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::show;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::VersionView;
+use jaco_endpoints::GetVersion;
 
 /// print the version; --full adds commit, build date and the daemon's version
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -20,7 +20,7 @@ pub(crate) fn run(globals: &Globals, verb: &Version) -> Outcome {
     if verb.full {
         let client = Client::new(globals)?;
         // The client's version is still printed if the daemon is unreachable.
-        let server = client.call::<VersionView>(&Call::get("/v1/version"));
+        let server = client.call(GetVersion {});
         view.server_version = server.ok().map(|server| server.version);
     }
     show(globals, &view, || match verb.full {

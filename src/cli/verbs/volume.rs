@@ -1,12 +1,13 @@
 //! `jaco volume`: lists, adopts and removes named volumes.
 
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::show;
 use crate::cli::prompt::confirm_removal;
 use crate::cli::verbs::get;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{AdoptVolumeRequest, RemovedVolumeView, VolumeView};
+use jaco_endpoints::{AdoptVolume, RemoveVolume, VolumeQuery};
+use jaco_model::view::{AdoptVolumeRequest, RemovedVolumeView};
 
 /// list named volumes, adopt those of removed nodes, and remove unused ones
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -65,9 +66,8 @@ pub(crate) fn run(globals: &Globals, verb: &Volume) -> Outcome {
 }
 
 fn adopt(globals: &Globals, verb: &Adopt) -> Outcome {
-    let request = AdoptVolumeRequest { node: verb.node.clone(), from: verb.from.clone() };
-    let call = Call::post(format!("/v1/volumes/{}/adopt", escape(&verb.name)), &request);
-    let view: VolumeView = Client::new(globals)?.call(&call)?;
+    let body = AdoptVolumeRequest { node: verb.node.clone(), from: verb.from.clone() };
+    let view = Client::new(globals)?.call(AdoptVolume { name: verb.name.clone(), body })?;
     show(globals, &view, || format!("Adopted volume {} on {}\n", view.name, view.host));
     Ok(0)
 }
@@ -75,8 +75,8 @@ fn adopt(globals: &Globals, verb: &Adopt) -> Outcome {
 fn remove(globals: &Globals, verb: &Rm) -> Outcome {
     confirm_removal(globals, "volume rm", &format!("the data in {}", verb.name))?;
     let client = Client::new(globals)?;
-    let call = Call::delete(format!("/v1/volumes/{}", escape(&verb.name)));
-    let removed: RemovedVolumeView = client.call(&call.with_some("node", verb.node.as_ref()))?;
+    let query = VolumeQuery { node: verb.node.clone() };
+    let removed = client.call(RemoveVolume { name: verb.name.clone(), query })?;
     let RemovedVolumeView { name, host, data_kept } = &removed;
     let note = if *data_kept { " from the cluster; its data stays on that host" } else { "" };
     show(globals, &removed, || format!("Removed volume {name} of {host}{note}\n"));

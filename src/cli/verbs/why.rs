@@ -1,6 +1,6 @@
 //! `jaco why`: prints a chain of checks and highlights the first that fails.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::show;
 use crate::cli::{Failure, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
@@ -36,15 +36,7 @@ pub(crate) struct Why {
 pub(crate) fn run(globals: &Globals, verb: &Why) -> Outcome {
     let question = question(&verb.words, verb.from.as_deref())?;
     let client = Client::new(globals)?;
-    let call = Call::get("/v1/why")
-        .with_some("subject", question.subject)
-        .with_some("node", question.node)
-        .with_some("name", question.name)
-        .with_some("route", question.route)
-        .with_some("cert", question.cert)
-        .with_some("from", question.from)
-        .with_some("to", question.to);
-    let mut view: WhyView = client.call(&call)?;
+    let mut view = client.call(jaco_endpoints::Why { query: question })?;
     client.block_on(failed_revision::add_log_tail(&client, &mut view.failure));
     show(globals, &view, || text(globals, &view) + &failed_revision::text(&view.failure));
     Ok(0)

@@ -1,6 +1,6 @@
 //! `jaco cluster reset-keys`: gives up the content that no node can decrypt.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{eprint_line, show};
 use crate::cli::prompt::confirm_removal;
 use crate::cli::{Globals, Outcome};
@@ -18,10 +18,8 @@ pub(super) struct ResetKeys {
 
 pub(super) fn run(globals: &Globals, verb: &ResetKeys) -> Outcome {
     let client = Client::new(globals)?;
-    let send = |dry_run| {
-        let call = Call::post("/v1/cluster/keys/reset", &ResetKeysRequest { dry_run });
-        client.call::<ResetKeysView>(&call)
-    };
+    let send =
+        |dry_run| client.call(jaco_endpoints::ResetKeys { body: ResetKeysRequest { dry_run } });
     if verb.dry_run {
         let view = send(true)?;
         show(globals, &view, || list("Would give up", &view));

@@ -1,9 +1,10 @@
 //! `jaco cluster get` and `jaco cluster set`: cluster-wide settings.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, notice, show};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{ChangeSettings, GetSettings};
 use jaco_model::view::{ChangeSettingsRequest, SettingsView};
 
 /// show the cluster-wide settings
@@ -26,7 +27,7 @@ pub(super) struct Set {
 
 pub(super) fn get(globals: &Globals, verb: Get) -> Outcome {
     let client = Client::new(globals)?;
-    let mut view: SettingsView = client.call(&Call::get("/v1/cluster/settings"))?;
+    let mut view = client.call(GetSettings {})?;
     if let Some(key) = verb.key {
         view.settings.retain(|known, _| *known == key);
         if view.settings.is_empty() {
@@ -39,9 +40,9 @@ pub(super) fn get(globals: &Globals, verb: Get) -> Outcome {
 }
 
 pub(super) fn set(globals: &Globals, verb: Set) -> Outcome {
-    let request = changes(&verb.changes)?;
+    let body = changes(&verb.changes)?;
     let client = Client::new(globals)?;
-    let view: SettingsView = client.call(&Call::post("/v1/cluster/settings", &request))?;
+    let view = client.call(ChangeSettings { body })?;
     print(globals, &view);
     let need_restart = view.settings.iter().filter(|(_, setting)| setting.at_restart);
     let need_restart: Vec<&str> = need_restart.map(|(key, _)| key.as_str()).collect();

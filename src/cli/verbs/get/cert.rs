@@ -1,10 +1,11 @@
 //! `jaco get certs` and `jaco get cert`.
 
 use super::key_values;
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, show, state};
 use crate::cli::{Globals, Outcome, time};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{GetCertificate, ListCertificates};
 use jaco_model::view::CertificateView;
 
 /// list ingress certificates
@@ -23,7 +24,7 @@ pub(super) struct Cert {
 
 /// Runs `get certs`.
 pub(super) fn list(globals: &Globals, client: &Client) -> Outcome {
-    let rows: Vec<CertificateView> = client.call(&Call::get("/v1/certificates"))?;
+    let rows = client.call(ListCertificates {})?;
     show(globals, &rows, || table(globals, &rows, time::now()));
     Ok(0)
 }
@@ -31,8 +32,7 @@ pub(super) fn list(globals: &Globals, client: &Client) -> Outcome {
 /// Runs `get cert`.
 pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Cert) -> Outcome {
     let Some(domain) = &verb.domain else { return list(globals, client) };
-    let path = format!("/v1/certificates/{}", escape(domain));
-    let view: CertificateView = client.call(&Call::get(path))?;
+    let view = client.call(GetCertificate { domain: domain.clone() })?;
     show(globals, &view, || details(globals, &view, time::now()));
     Ok(0)
 }

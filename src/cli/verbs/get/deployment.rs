@@ -1,10 +1,11 @@
 //! `jaco get deployment`: one revision of a deployment, with its documents.
 
 use super::key_values;
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, show, state};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{DeploymentQuery, GetDeployment};
 use jaco_model::view::{DeploymentView, ServiceSummary};
 
 /// show one deployment with its services and documents
@@ -23,10 +24,8 @@ pub(super) struct Deployment {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Deployment) -> Outcome {
-    let call = Call::get(format!("/v1/deployments/{}", escape(&verb.deployment)))
-        .with_some("revision", verb.revision)
-        .with("reveal", verb.reveal);
-    let view: DeploymentView = client.call(&call)?;
+    let query = DeploymentQuery { revision: verb.revision, reveal: verb.reveal };
+    let view = client.call(GetDeployment { name: verb.deployment.clone(), query })?;
     show(globals, &view, || text(globals, &view));
     Ok(0)
 }

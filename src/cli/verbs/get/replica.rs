@@ -1,11 +1,12 @@
 //! `jaco get replica`: one replica with its dependencies and state history.
 
 use super::key_values;
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, show, state, upper};
 use crate::cli::verbs::status::reason;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::GetReplica;
 use jaco_model::view::{DependencyView, ReplicaDetail, TransitionView};
 use std::collections::BTreeMap;
 
@@ -19,8 +20,7 @@ pub(super) struct Replica {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Replica) -> Outcome {
-    let view: ReplicaDetail =
-        client.call(&Call::get(format!("/v1/replicas/{}", escape(&verb.id))))?;
+    let view = client.call(GetReplica { id: verb.id.clone() })?;
     show(globals, &view, || text(globals, &view));
     Ok(0)
 }

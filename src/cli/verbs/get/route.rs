@@ -1,10 +1,11 @@
 //! `jaco get routes` and `jaco get route`.
 
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, show};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{RouteRow, RouteView};
+use jaco_endpoints::{GetRoute, ListRoutes, RoutesQuery};
+use jaco_model::view::RouteRow;
 
 /// list routes
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -25,8 +26,7 @@ pub(super) struct Route {
 }
 
 pub(super) fn list(globals: &Globals, client: &Client, verb: Routes) -> Outcome {
-    let rows: Vec<RouteRow> =
-        client.call(&Call::get("/v1/routes").with_some("domain", verb.domain))?;
+    let rows = client.call(ListRoutes { query: RoutesQuery { domain: verb.domain } })?;
     show(globals, &rows, || {
         let headings = ["DOMAIN", "PATH", "DEPLOYMENT", "SERVICE", "PORT", "TLS", "STRIP_PATH"];
         let mut table = Table::new(&headings);
@@ -47,8 +47,7 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: Routes) -> Outcome 
 }
 
 pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Route) -> Outcome {
-    let path = format!("/v1/routes/{}", escape(&verb.domain));
-    let view: RouteView = client.call(&Call::get(path))?;
+    let view = client.call(GetRoute { domain: verb.domain.clone() })?;
     show(globals, &view, || {
         let mut table =
             Table::new(&["PATH", "SERVICE", "PORT", "TLS", "STRIP", "FALLBACK", "READY"]);

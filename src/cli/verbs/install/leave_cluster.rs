@@ -2,13 +2,14 @@
 
 use super::Uninstall;
 use super::purge_plan::{Kind, POLL_INTERVAL, PurgePlan};
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::notice;
 use crate::cli::progress::{WaitSpec, follow};
 use crate::cli::{Failure, Globals};
 use crate::install;
+use jaco_endpoints::{DeleteDeployment, DeleteQuery, GetCluster, RemoveNode};
 use jaco_kit::Clock;
-use jaco_model::view::{ClusterView, RemoveNodeRequest, WaitFor};
+use jaco_model::view::{RemoveNodeRequest, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::path::Path;
 
@@ -112,17 +113,15 @@ impl PurgePlan {
     }
 
     fn request_removal(&self, client: &Client, force: bool) -> Result<(), Failure> {
-        let call = format!("/v1/nodes/{}/remove", escape(&self.host));
-        let response =
-            client.call::<serde_json::Value>(&Call::post(call, &RemoveNodeRequest { force }));
-        response.map(drop)
+        let body = RemoveNodeRequest { force };
+        client.call(RemoveNode { name: self.host.clone(), body }).map(drop)
     }
 }
 
 /// Returns true if the daemon has deleted its membership and has since exited or restarted.
 fn has_left(client: &Client, data_dir: &Path) -> bool {
     !install::is_member(data_dir)
-        && match client.call_once::<ClusterView>(&Call::get("/v1/cluster")) {
+        && match client.call_once(GetCluster {}) {
             Ok(view) => !view.initialized,
             Err(failure) => {
                 failure.fault().is_some_and(|fault| fault.code == ErrorCode::Unreachable)
@@ -133,8 +132,7 @@ fn has_left(client: &Client, data_dir: &Path) -> bool {
 /// Deletes a deployment through the daemon, so that its replicas stop in the right order.
 fn delete(globals: &Globals, client: &Client, name: &str, volumes: bool) -> Result<(), Failure> {
     notice(globals, &format!("Deleting deployment {name}"));
-    let call = Call::delete(format!("/v1/deployments/{}", escape(name)));
-    let _: serde_json::Value = client.call(&call.with("volumes", volumes))?;
+    client.call(DeleteDeployment { name: name.to_owned(), query: DeleteQuery { volumes } })?;
     let wanted = WaitSpec::new(name, WaitFor::Deleted, DELETE_TIMEOUT);
     follow(globals, client, &wanted)?.error.map_or(Ok(()), |error| Err(error.into()))
 }

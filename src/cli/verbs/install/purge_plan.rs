@@ -3,12 +3,13 @@
 //! If other members remain, this node leaves as with `node remove` and they keep the deployments.
 //! Deployments are deleted only when the last member is purged.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::{Failure, Globals};
 use crate::daemon::config::Config;
 use crate::install;
+use jaco_endpoints::{GetCluster, ListDeployments, ListVolumes};
 use jaco_kit::Clock;
-use jaco_model::view::{ClusterView, DeploymentSummary, NodeView, VolumeView};
+use jaco_model::view::{ClusterView, NodeView, VolumeView};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ pub(super) fn plan(globals: &Globals, config: &Config) -> Result<PurgePlan, Fail
         if !install::is_member(&config.data_dir) {
             break Kind::NoCluster;
         }
-        match client.call_once::<ClusterView>(&Call::get("/v1/cluster")) {
+        match client.call_once(GetCluster {}) {
             Ok(view) if !view.initialized => break Kind::NoCluster,
             Ok(view) if view.leader.is_some() || clock.mono().0 > ELECTION_TIMEOUT.0 => {
                 host = own_name(&view, &host).unwrap_or(host);
@@ -88,11 +89,11 @@ pub(super) fn plan(globals: &Globals, config: &Config) -> Result<PurgePlan, Fail
     let mut purge_plan = PurgePlan { host, kind, volumes: Vec::new() };
     match &mut purge_plan.kind {
         Kind::LastMember { deployments } => {
-            let found: Vec<DeploymentSummary> = client.call(&Call::get("/v1/deployments"))?;
+            let found = client.call(ListDeployments {})?;
             deployments.extend(found.into_iter().map(|deployment| deployment.name));
         }
         Kind::Leave { .. } => {
-            purge_plan.volumes = client.call(&Call::get("/v1/volumes"))?;
+            purge_plan.volumes = client.call(ListVolumes {})?;
             purge_plan.volumes.retain(|volume| volume.host == purge_plan.host);
         }
         Kind::NoCluster | Kind::CannotLeave { .. } => {}

@@ -1,14 +1,15 @@
 //! `jaco node issue-join-token`, `join` and `rejoin`.
 
 use super::list::members;
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{eprint_line, notice, show};
 use crate::cli::progress::parse_timeout;
 use crate::cli::verbs::doctor::warn_about_firewall;
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{JoinCluster, RejoinCluster};
 use jaco_kit::Clock;
-use jaco_model::view::{JoinRequest, JoinTokenRequest, JoinTokenView, JoinView, NodeView};
+use jaco_model::view::{JoinRequest, JoinTokenRequest, JoinView, NodeView};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_peers::pki::JoinToken;
 use serde::Serialize;
@@ -64,8 +65,8 @@ pub(super) fn issue(globals: &Globals, verb: &IssueJoinToken) -> Outcome {
         Failure::usage(format!("--ttl: {} is not a duration such as 1h or 7d", verb.ttl))
     })?;
     let client = Client::new(globals)?;
-    let request = JoinTokenRequest { ttl_ms: Some(ttl.0) };
-    let view: JoinTokenView = client.call(&Call::post("/v1/nodes/join-tokens", &request))?;
+    let body = JoinTokenRequest { ttl_ms: Some(ttl.0) };
+    let view = client.call(jaco_endpoints::IssueJoinToken { body })?;
     show(globals, &view, || {
         let mut text = format!("Run on the new node:\n  {}\n", view.command);
         for other in &view.alternatives {
@@ -87,8 +88,7 @@ pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
     let token = token(&verb)?;
     let client = Client::new(&globals.with_min_timeout(JOIN_TIMEOUT))?;
     warn_about_firewall(globals);
-    let request = JoinRequest { peer: verb.peer, token };
-    let view: JoinView = client.call(&Call::post("/v1/cluster/join", &request))?;
+    let view = client.call(JoinCluster { body: JoinRequest { peer: verb.peer, token } })?;
     // Enable the unit first: the node is already a member, even if the wait is interrupted.
     if !verb.no_systemd_enable {
         crate::install::enable(globals);
@@ -104,7 +104,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) fn rejoin(globals: &Globals, verb: &Rejoin) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
     let client = Client::new(&globals.with_min_timeout(JOIN_TIMEOUT))?;
-    let view: JoinView = client.call(&Call::post("/v1/cluster/rejoin", &()))?;
+    let view = client.call(RejoinCluster {})?;
     finish(globals, view, limit)?;
     Ok(0)
 }

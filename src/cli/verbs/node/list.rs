@@ -1,18 +1,19 @@
 //! `jaco node list`.
 
-use crate::cli::client::{Call, Client};
+use crate::cli::client::Client;
 use crate::cli::output::{Table, show, state, upper};
 use crate::cli::{Failure, Globals, Outcome};
-use jaco_model::view::{NodeView, NodesView};
+use jaco_endpoints::ListNodes;
+use jaco_model::view::NodeView;
 
 /// Fetches the nodes without retries, for callers that poll.
 pub(super) fn members(client: &Client) -> Result<Vec<NodeView>, Failure> {
-    Ok(client.call_once::<NodesView>(&Call::get("/v1/nodes"))?.nodes)
+    Ok(client.call_once(ListNodes {})?.nodes)
 }
 
 pub(super) fn list(globals: &Globals) -> Outcome {
     let client = Client::new(globals)?;
-    let nodes: NodesView = client.call(&Call::get("/v1/nodes"))?;
+    let nodes = client.call(ListNodes {})?;
     show(globals, &nodes, || {
         let mut table = Table::new(&[
             "HOSTNAME",

@@ -1,15 +1,16 @@
 //! Node maintenance: `jaco node cordon`, `uncordon`, `drain`, `label` and `inspect`.
 
 use super::list::members;
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{notice, show, yaml};
 use crate::cli::time::parse_duration_flag;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_kit::Clock;
-use jaco_model::view::{
-    DrainNodeRequest, LabelNodeRequest, NodeView, ReplicaRow, RestartRequest, RestartedView,
+use jaco_endpoints::{
+    CordonNode, DrainNode, LabelNode, ListReplicas, ReplicasQuery, Restart, UncordonNode,
 };
+use jaco_kit::Clock;
+use jaco_model::view::{DrainNodeRequest, LabelNodeRequest, NodeView, RestartRequest};
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 
@@ -75,32 +76,24 @@ pub(crate) struct Inspect {
     host: String,
 }
 
-fn call(host: &str, action: &str) -> String {
-    format!("/v1/nodes/{}/{action}", escape(host))
-}
-
-/// Posts a node action that has no parameters.
-fn change(globals: &Globals, host: &str, action: &str, done: &str) -> Outcome {
-    let client = Client::new(globals)?;
-    let node: NodeView = client.call(&Call::post(call(host, action), &serde_json::json!({})))?;
-    show(globals, &node, || format!("{done} node {host}\n"));
+pub(super) fn cordon(globals: &Globals, verb: &Cordon) -> Outcome {
+    let node = Client::new(globals)?.call(CordonNode { name: verb.host.clone() })?;
+    show(globals, &node, || format!("Cordoned node {}\n", verb.host));
     Ok(0)
 }
 
-pub(super) fn cordon(globals: &Globals, verb: &Cordon) -> Outcome {
-    change(globals, &verb.host, "cordon", "Cordoned")
-}
-
 pub(super) fn uncordon(globals: &Globals, verb: &Uncordon) -> Outcome {
-    change(globals, &verb.host, "uncordon", "Uncordoned")
+    let node = Client::new(globals)?.call(UncordonNode { name: verb.host.clone() })?;
+    show(globals, &node, || format!("Uncordoned node {}\n", verb.host));
+    Ok(0)
 }
 
 pub(super) fn drain(globals: &Globals, verb: &Drain) -> Outcome {
     let limit = parse_duration_flag("--deadline", &verb.deadline)?;
     let host = &verb.host;
     let client = Client::new(globals)?;
-    let request = DrainNodeRequest { force: verb.force };
-    let mut node: NodeView = client.call(&Call::post(call(host, "drain"), &request))?;
+    let body = DrainNodeRequest { force: verb.force };
+    let mut node = client.call(DrainNode { name: host.clone(), body })?;
     let clock = Clock::new();
     let mut last_printed = u32::MAX;
     while !verb.detach && node.replicas > 0 {
@@ -130,7 +123,8 @@ fn count(replicas: u32) -> String {
 
 /// Builds the drain timeout error, which lists the remaining replicas.
 fn drain_timeout_error(client: &Client, host: &str) -> Result<Fault, Failure> {
-    let rows: Vec<ReplicaRow> = client.call(&Call::get("/v1/replicas").with("node", host))?;
+    let query = ReplicasQuery { node: Some(host.to_owned()), ..Default::default() };
+    let rows = client.call(ListReplicas { query })?;
     let left: Vec<&str> = rows.iter().map(|row| row.id.as_str()).collect();
     let message = format!("{host} is not empty yet; it stays cordoned and the drain continues");
     let fault = Fault::new(ErrorCode::DrainTimeout, message).with("host", host);
@@ -164,15 +158,15 @@ pub(super) fn label(globals: &Globals, verb: &Label) -> Outcome {
         return Err(Failure::usage("label needs at least one KEY=VALUE or KEY-"));
     }
     let client = Client::new(globals)?;
-    let node: NodeView = client.call(&Call::post(call(&verb.host, "labels"), &request))?;
+    let node = client.call(LabelNode { name: verb.host.clone(), body: request })?;
     show(globals, &node, || {
         let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
         format!("Labels of {}: {}\n", verb.host, labels.collect::<Vec<_>>().join(", "))
     });
     for replica in &node.constraint_violated {
         if verb.apply_now {
-            let request = RestartRequest { target: replica.clone(), in_place: false };
-            let _: RestartedView = client.call(&Call::post("/v1/restart", &request))?;
+            let body = RestartRequest { target: replica.clone(), in_place: false };
+            client.call(Restart { body })?;
             notice(globals, &format!("Moving {replica}"));
         } else {
             notice(

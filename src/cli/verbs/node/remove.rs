@@ -1,14 +1,15 @@
 //! `jaco node remove`.
 
 use super::list::members;
-use crate::cli::client::{Call, Client, escape};
+use crate::cli::client::Client;
 use crate::cli::output::{eprint_line, show};
 use crate::cli::prompt::ask_yes_no;
 use crate::cli::time::parse_duration_flag;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::RemoveNode;
 use jaco_kit::Clock;
-use jaco_model::view::{RemoveNodeRequest, RemovedNodeView};
+use jaco_model::view::RemoveNodeRequest;
 use jaco_model::{ErrorCode, Fault};
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -44,9 +45,8 @@ pub(super) fn remove(globals: &Globals, verb: &Remove) -> Outcome {
         }
     }
     let client = Client::new(globals)?;
-    let call = format!("/v1/nodes/{}/remove", escape(host));
-    let request = RemoveNodeRequest { force: verb.force };
-    let mut response: RemovedNodeView = client.call(&Call::post(call, &request))?;
+    let body = RemoveNodeRequest { force: verb.force };
+    let mut response = client.call(RemoveNode { name: host.clone(), body })?;
     if !verb.detach {
         let clock = Clock::new();
         loop {

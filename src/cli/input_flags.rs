@@ -1,0 +1,67 @@
+//! The flags that select a deployment's files, shared by the verbs that read them.
+
+/// The values of the input flags. Fields are named after their flags.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct InputFlags {
+    pub(crate) path: Option<String>,
+    pub(crate) compose: Vec<String>,
+    pub(crate) jaco: Option<String>,
+    pub(crate) name: Option<String>,
+    pub(crate) profile: Vec<String>,
+    pub(crate) env_file: Vec<String>,
+    pub(crate) env: Vec<String>,
+    pub(crate) strict: bool,
+    pub(crate) routes_from_labels: bool,
+}
+
+/// Declares a verb with the input flags before its own, because argh cannot nest a struct of flags.
+macro_rules! with_input_flags {
+    ($(#[$($attribute:tt)*])* pub(crate) struct $verb:ident { $($own:tt)* }) => {
+        $(#[$($attribute)*])*
+        pub(crate) struct $verb {
+            /// compose file; repeat to merge several
+            #[argh(option, short = 'f')]
+            compose: Vec<String>,
+            /// overlay file
+            #[argh(option)]
+            jaco: Option<String>,
+            /// deployment name
+            #[argh(option)]
+            name: Option<String>,
+            /// enable a compose profile
+            #[argh(option)]
+            profile: Vec<String>,
+            /// file of variables for interpolation
+            #[argh(option)]
+            env_file: Vec<String>,
+            /// variable for interpolation: KEY=VALUE, or KEY from the environment
+            #[argh(option)]
+            env: Vec<String>,
+            /// treat warnings as errors
+            #[argh(switch)]
+            strict: bool,
+            /// derive routes from labels for Traefik, Caddy or nginx-proxy
+            #[argh(switch)]
+            routes_from_labels: bool,
+            $($own)*
+        }
+
+        impl $verb {
+            fn input_flags(&self, path: Option<&String>) -> $crate::cli::input_flags::InputFlags {
+                $crate::cli::input_flags::InputFlags {
+                    path: path.cloned(),
+                    compose: self.compose.clone(),
+                    jaco: self.jaco.clone(),
+                    name: self.name.clone(),
+                    profile: self.profile.clone(),
+                    env_file: self.env_file.clone(),
+                    env: self.env.clone(),
+                    strict: self.strict,
+                    routes_from_labels: self.routes_from_labels,
+                }
+            }
+        }
+    };
+}
+
+pub(crate) use with_input_flags;
