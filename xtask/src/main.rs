@@ -10,6 +10,7 @@
     reason = "a command line tool's output is its product"
 )]
 
+mod api;
 mod bench;
 mod ci;
 mod demo;

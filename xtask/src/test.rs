@@ -23,6 +23,9 @@ pub(crate) struct Test {
     /// run only the compatibility tests with earlier releases
     #[argh(switch)]
     releases: bool,
+    /// check the OpenAPI document and a lab node against it instead; installs tools from PyPI
+    #[argh(switch)]
+    api: bool,
     /// run only tests whose name contains one of these
     #[argh(positional)]
     filters: Vec<String>,
@@ -41,7 +44,7 @@ const RELEASES: &str = "release";
 impl Test {
     /// Returns the options that select all tests.
     pub(crate) fn all() -> Self {
-        Self { engines: false, releases: false, filters: Vec::new(), kernel: false }
+        Self { engines: false, releases: false, api: false, filters: Vec::new(), kernel: false }
     }
 
     pub(crate) fn run(self) -> Result<ExitCode> {
@@ -57,6 +60,9 @@ impl Test {
     ) -> Result<ExitCode> {
         if self.kernel {
             return crate::kernel::test(&self.filters);
+        }
+        if self.api {
+            return crate::api::test().map(|()| ExitCode::SUCCESS);
         }
         if self.releases {
             self.filters.push(RELEASES.to_owned());

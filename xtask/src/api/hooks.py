@@ -1,0 +1,82 @@
+"""Schemathesis hooks of `cargo xtask test --api`."""
+
+import atexit
+import json
+
+import schemathesis
+
+SHOP = {"name": "shop"}
+NODE = {"name": "node-1"}
+COMPOSE = "services: {web: {image: 'jaco-probe:dev', pull_policy: never, stop_grace_period: 1s}}"
+DOCUMENTS = {"documents": {"name": "spare", "compose": COMPOSE}}
+
+# Requests that name existing objects, so that successful replies are checked too.
+EXAMPLES = {
+    "Apply": {"body": DOCUMENTS},
+    "Plan": {"body": DOCUMENTS},
+    "GetDeployment": {"path_parameters": SHOP},
+    "DeleteDeployment": {"path_parameters": {"name": "spare"}},
+    "GetHistory": {"path_parameters": SHOP},
+    "Scale": {"path_parameters": SHOP, "body": {"services": {"web": 1}}},
+    "Wait": {"path_parameters": SHOP},
+    "GetReplica": {"path_parameters": {"id": "shop-web-0"}},
+    "Restart": {"body": {"target": "shop", "in_place": True}},
+    "GetLogs": {"query": {"target": "shop"}},
+    "Why": {"query": {"subject": "shop-web-0"}},
+    "LabelNode": {"path_parameters": NODE, "body": {"set": {"zone": "a"}}},
+    "CordonNode": {"path_parameters": NODE},
+    "UncordonNode": {"path_parameters": NODE},
+    "CreateClusterNetwork": {"body": {"name": "shared"}},
+    "RemoveClusterNetwork": {"path_parameters": {"name": "shared"}},
+    "GetRoute": {"path_parameters": {"domain": "shop.test"}},
+    "GetCertificate": {"path_parameters": {"domain": "shop.test"}},
+    "GetSecret": {"path_parameters": SHOP},
+    "GetConfig": {"path_parameters": SHOP},
+    "GetConfigValue": {"path_parameters": SHOP},
+    "PushImage": {"body": {"engine": {"reference": "jaco-probe:dev"}}},
+    "StoreCredential": {
+        "query": {"no_verify": "true"},
+        "body": {"registry": "registry.test", "username": "user", "secret": "secret"},
+    },
+    "RemoveCredential": {"body": {"registry": "registry.test"}},
+}
+
+# Whether each operation has had a successful reply.
+succeeded = {}
+
+
+def name_of(operation):
+    return operation.definition.raw["operationId"]
+
+
+@schemathesis.hook
+def before_add_examples(context, examples):
+    example = EXAMPLES.get(name_of(context.operation))
+    if example:
+        examples.append(context.operation.Case(**example))
+
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    """Makes every stream end by itself."""
+    if name_of(case.operation) == "Wait":
+        case.query = {**(case.query or {}), "timeout_ms": 50}
+    for endless in ("follow", "watch"):
+        if case.query and endless in case.query:
+            case.query[endless] = "false"
+
+
+@schemathesis.deserializer("application/x-ndjson")
+def lines(context, response):
+    return [json.loads(line) for line in response.content.splitlines()]
+
+
+@schemathesis.hook
+def after_call(context, case, response):
+    name = name_of(case.operation)
+    succeeded[name] = succeeded.get(name, False) or response.status_code < 300
+
+
+@atexit.register
+def report():
+    print("Only errors were checked for:", *sorted(it for it in succeeded if not succeeded[it]))
