@@ -1,58 +1,47 @@
 //! `GET /v1/audit`: filters and follows the audit log.
 
-use crate::context::Api;
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use crate::stream::{ndjson, next_state};
-use actix_web::HttpResponse;
-use actix_web::web::{Data, Query};
-use futures_util::stream;
+use crate::stream::{Watched, next_state};
+use futures_util::{StreamExt, stream};
+use jaco_endpoints::{AuditQuery, ListAudit};
 use jaco_model::entity::{AuditEvent, AuditType};
-use serde::Deserialize;
+use jaco_state::State;
+use std::sync::Arc;
 
-/// Query of `GET /v1/audit`; times in milliseconds since the Unix epoch.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AuditQuery {
-    since: Option<u64>,
-    until: Option<u64>,
-    /// Comma-separated types.
-    #[serde(rename = "type")]
-    kinds: Option<String>,
-    identity: Option<String>,
-    #[serde(default)]
-    follow: bool,
-}
-
-impl AuditQuery {
-    fn wants(&self, event: &AuditEvent) -> bool {
-        let has_type = |list| AuditType::parse_list(list).any(|kind| kind == event.kind);
-        self.since.is_none_or(|since| event.ts.0 >= since)
-            && self.until.is_none_or(|until| event.ts.0 < until)
-            && self.kinds.as_deref().is_none_or(has_type)
-            && self.identity.as_deref().is_none_or(|who| who == event.identity.as_str())
-    }
-}
-
-/// `GET /v1/audit`; with `follow` one event per line as they happen.
-pub(crate) async fn list(api: Data<Api>, query: Query<AuditQuery>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let events = state.audit().filter(|event| query.wants(event));
-    if !query.follow {
-        return Ok(HttpResponse::Ok().json(events.collect::<Vec<_>>()));
-    }
-    let query = query.into_inner();
-    let states = api.states.clone();
-    let batches = stream::unfold((states, 0, true), move |(mut states, after, first)| {
-        let query = query.clone();
-        async move {
-            if !first {
+impl Handle for ListAudit {
+    async fn handle(
+        self,
+        api: Arc<Api>,
+        _: RequestContext,
+    ) -> ApiResult<Watched<Vec<AuditEvent>, AuditEvent>> {
+        let state = api.state()?;
+        if !self.query.follow {
+            return Ok(Watched::Once(events(&state, &self.query, 0)));
+        }
+        let start = (api.states.clone(), self.query, None);
+        let batches = stream::unfold(start, |(mut states, query, after)| async move {
+            if after.is_some() {
                 next_state(&mut states).await?;
             }
             let state = states.borrow_and_update().clone();
-            let events = state.audit().filter(|event| event.raft_index > after);
-            let events: Vec<_> = events.filter(|event| query.wants(event)).cloned().collect();
-            Some((stream::iter(events), (states, state.applied_index, false)))
-        }
-    });
-    Ok(ndjson(futures_util::StreamExt::flatten(batches)))
+            let events = events(&state, &query, after.unwrap_or(0));
+            Some((stream::iter(events), (states, query, Some(state.applied_index))))
+        });
+        Ok(Watched::Stream(batches.flatten().boxed_local()))
+    }
+}
+
+/// Returns the matching events that follow the log index `after`.
+fn events(state: &State, query: &AuditQuery, after: u64) -> Vec<AuditEvent> {
+    let is_wanted = |event: &&AuditEvent| {
+        let has_type = |list| AuditType::parse_list(list).any(|kind| kind == event.kind);
+        event.raft_index > after
+            && query.since.is_none_or(|since| event.ts.0 >= since)
+            && query.until.is_none_or(|until| event.ts.0 < until)
+            && query.kinds.as_deref().is_none_or(has_type)
+            && query.identity.as_deref().is_none_or(|who| who == event.identity.as_str())
+    };
+    state.audit().filter(is_wanted).cloned().collect()
 }

@@ -1,12 +1,12 @@
 //! Handlers for `/v1/certificates`, with one row per domain that is served over TLS.
 
 use crate::certificate_cache::CertificateCache;
-use crate::context::Api;
+use crate::context::{Api, Handle};
 use crate::custom_certificate::custom_leaf;
+use crate::request::RequestContext;
 use crate::response::{ApiResult, rfc3339};
 use crate::target::suggest;
-use actix_web::HttpResponse;
-use actix_web::web::{Data, Path};
+use jaco_endpoints::{GetCertificate, ListCertificates};
 use jaco_model::entity::CaKind;
 use jaco_model::pem_bundle::Leaf;
 use jaco_model::spec::{DeploymentSpec, TlsMode};
@@ -20,24 +20,25 @@ use jaco_state::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// `GET /v1/certificates`
-pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    Ok(HttpResponse::Ok().json(rows(&state, None, &api.certificate_cache, api.now())))
+impl Handle for ListCertificates {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<CertificateView>> {
+        let state = api.state()?;
+        Ok(rows(&state, None, &api.certificate_cache, api.now()))
+    }
 }
 
-/// `GET /v1/certificates/{domain}`
-pub(crate) async fn inspect(api: Data<Api>, domain: Path<String>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let domain = domain.into_inner();
-    let rows = rows(&state, None, &api.certificate_cache, api.now());
-    if let Some(row) = rows.iter().find(|row| row.domain == domain) {
-        return Ok(HttpResponse::Ok().json(row));
+impl Handle for GetCertificate {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<CertificateView> {
+        let (state, domain) = (api.state()?, self.domain);
+        let rows = rows(&state, None, &api.certificate_cache, api.now());
+        if let Some(row) = rows.iter().find(|row| row.domain == domain) {
+            return Ok(row.clone());
+        }
+        let message = format!("no route is served with a certificate for \"{domain}\"");
+        let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "certificate");
+        let domains = rows.iter().map(|row| row.domain.as_str());
+        Err(suggest(fault.with("name", &domain), &domain, domains).into())
     }
-    let message = format!("no route is served with a certificate for \"{domain}\"");
-    let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "certificate");
-    let domains = rows.iter().map(|row| row.domain.as_str());
-    Err(suggest(fault.with("name", &domain), &domain, domains).into())
 }
 
 /// Lists the certificates that routes need, sorted by domain and optionally for one deployment.

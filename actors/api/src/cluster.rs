@@ -3,81 +3,68 @@
 use crate::admission::Admission;
 use crate::backend::{Membership, PeerReachability};
 use crate::cluster_handle::catching_up;
-use crate::context::Api;
+use crate::context::{Api, Handle};
 use crate::nodes;
-use crate::request::{RequestContext, parse_body};
+use crate::request::RequestContext;
 use crate::response::{ApiResult, rfc3339};
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data};
+use jaco_endpoints::{GetCluster, InitCluster, JoinCluster, RaiseLevel, RejoinCluster};
 use jaco_model::command::Command;
 use jaco_model::entity::{Node, NodeStatus};
-use jaco_model::view::{ClusterView, FeatureView, JoinRequest, QuorumView, RaisedView};
+use jaco_model::view::{ClusterView, FeatureView, InitView, JoinView, QuorumView, RaisedView};
 use jaco_model::{NodeId, level};
 use jaco_state::State;
 use std::sync::Arc;
 
-/// `GET /v1/cluster`; also works before `cluster init`.
-pub(crate) async fn inspect(api: Data<Api>) -> ApiResult<HttpResponse> {
-    let membership = api.membership.borrow().clone();
-    let leader = match membership {
-        Membership::Uninitialized => {
-            return Ok(HttpResponse::Ok().json(ClusterView::default()));
-        }
-        Membership::CatchingUp => return Err(catching_up()),
-        Membership::Failed(fault) => return Err(fault.into()),
-        Membership::Member { leader, .. } => leader,
-    };
-    let state = api.states.borrow().clone();
-    let Admission { bind_paths: free_bind_paths, requires_label, .. } =
-        api.config.admission.clone();
-    let contacts = api.backend.peer_reachability();
-    let features = features(&state, api.config.auto_feature_level);
-    let key_error = api.content.key_error().await.map(Into::into);
-    let view = cluster_view(&state, leader.as_ref(), &contacts);
-    let (features, warnings) = (Some(features), api.missing_leader().into_iter().collect());
-    let view =
-        ClusterView { free_bind_paths, requires_label, features, warnings, key_error, ..view };
-    Ok(HttpResponse::Ok().json(view))
+impl Handle for GetCluster {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ClusterView> {
+        let membership = api.membership.borrow().clone();
+        let leader = match membership {
+            Membership::Uninitialized => return Ok(ClusterView::default()),
+            Membership::CatchingUp => return Err(catching_up()),
+            Membership::Failed(fault) => return Err(fault.into()),
+            Membership::Member { leader, .. } => leader,
+        };
+        let state = api.states.borrow().clone();
+        let Admission { bind_paths: free_bind_paths, requires_label, .. } =
+            api.config.admission.clone();
+        let contacts = api.backend.peer_reachability();
+        let features = features(&state, api.config.auto_feature_level);
+        let key_error = api.content.key_error().await.map(Into::into);
+        let view = cluster_view(&state, leader.as_ref(), &contacts);
+        let (features, warnings) = (Some(features), api.missing_leader().into_iter().collect());
+        Ok(ClusterView { free_bind_paths, requires_label, features, warnings, key_error, ..view })
+    }
 }
 
-/// `POST /v1/cluster/init`
-pub(crate) async fn init(
-    api: Data<Api>,
-    context: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let request: jaco_model::view::InitRequest = parse_body(&bytes)?;
-    let context = context.with_body(&request);
-    let init = async { api.backend.init(request.name).await };
-    Ok(HttpResponse::Ok().json(api.change_membership(&context, init).await?))
+impl Handle for InitCluster {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<InitView> {
+        let request = request.with_body(&self.body);
+        let init = async { api.backend.init(self.body.name).await };
+        api.change_membership(&request, init).await
+    }
 }
 
-/// `POST /v1/cluster/join`
-pub(crate) async fn join(
-    api: Data<Api>,
-    context: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let request: JoinRequest = parse_body(&bytes)?;
-    let context = context.with_body(&request);
-    let join = async { api.backend.join(request).await };
-    Ok(HttpResponse::Ok().json(api.change_membership(&context, join).await?))
+impl Handle for JoinCluster {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<JoinView> {
+        let request = request.with_body(&self.body);
+        let join = async { api.backend.join(self.body).await };
+        api.change_membership(&request, join).await
+    }
 }
 
-/// `POST /v1/cluster/rejoin`
-pub(crate) async fn rejoin(api: Data<Api>, context: RequestContext) -> ApiResult<HttpResponse> {
-    let rejoin = async { api.backend.rejoin().await };
-    Ok(HttpResponse::Ok().json(api.change_membership(&context, rejoin).await?))
+impl Handle for RejoinCluster {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<JoinView> {
+        let rejoin = async { api.backend.rejoin().await };
+        api.change_membership(&request, rejoin).await
+    }
 }
 
-/// `POST /v1/cluster/features`
-pub(crate) async fn raise_level(
-    api: Data<Api>,
-    request: RequestContext,
-) -> ApiResult<HttpResponse> {
-    let level = level::NEWEST;
-    api.write(&request, async { Ok((Command::RaiseFeatureLevel { level }, ())) }).await?;
-    Ok(HttpResponse::Ok().json(RaisedView { level }))
+impl Handle for RaiseLevel {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RaisedView> {
+        let level = level::NEWEST;
+        api.write(&request, async { Ok((Command::RaiseFeatureLevel { level }, ())) }).await?;
+        Ok(RaisedView { level })
+    }
 }
 
 fn cluster_view(

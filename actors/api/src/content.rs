@@ -1,23 +1,25 @@
 //! Uploads to the content store.
 
-use crate::context::Api;
-use crate::request::parse_body;
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data};
-use jaco_model::view::{ContentRequest, ContentView};
+use jaco_endpoints::{AddChunk, AddContent};
+use jaco_model::view::ContentView;
+use std::sync::Arc;
 
-/// `POST /v1/content/chunks`
-pub(crate) async fn add_chunk(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
-    api.require_member()?;
-    let id = api.content.add_chunk(bytes.into()).await?;
-    Ok(HttpResponse::Ok().json(ContentView { id }))
+impl Handle for AddChunk {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ContentView> {
+        api.require_member()?;
+        let id = api.content.add_chunk(self.body.0).await?;
+        Ok(ContentView { id })
+    }
 }
 
-/// `POST /v1/content`
-pub(crate) async fn add(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
-    api.require_member()?;
-    let ContentRequest { chunks } = parse_body(&bytes)?;
-    let id = api.content.add(chunks).await?;
-    Ok(HttpResponse::Ok().json(ContentView { id }))
+impl Handle for AddContent {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ContentView> {
+        api.require_member()?;
+
+        let id = api.content.add(self.body.chunks).await?;
+        Ok(ContentView { id })
+    }
 }

@@ -1,9 +1,22 @@
-//! [`Api`]: the state that all handlers share.
+//! [`Handle`], the form of a handler, and [`Api`], the state that all handlers share.
 
 use crate::certificate_cache::CertificateCache;
 use crate::cluster_handle::Cluster;
 use crate::idempotency::LastMembershipChange;
+use crate::request::RequestContext;
+use crate::response::{ApiResult, Respond};
+use jaco_endpoints::Endpoint;
 use std::ops::Deref;
+use std::sync::Arc;
+
+/// The handler of an endpoint. It runs only for a caller who may call that endpoint.
+pub(crate) trait Handle: Endpoint<Reply: Respond> {
+    async fn handle(
+        self,
+        api: Arc<Api>,
+        request: RequestContext,
+    ) -> ApiResult<<Self::Reply as Respond>::Output>;
+}
 
 /// The cluster, and the values that the server keeps between requests.
 pub(crate) struct Api {

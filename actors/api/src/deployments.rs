@@ -3,136 +3,123 @@
 //! Creating and updating are in `apply.rs`, waiting is in `wait.rs`.
 
 use crate::cluster_handle::Cluster;
-use crate::context::Api;
-use crate::request::{RequestContext, parse_body};
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::{ApiResult, rfc3339, unexpected_reply};
 use crate::target::find_deployment;
 use crate::volumes;
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data, Path, Query};
-use jaco_model::command::{Command, Reply, Rollback};
+use jaco_endpoints::{
+    Apply, DeleteDeployment, GetDeployment, GetHistory, ListDeployments, Plan, Rollback, Scale,
+};
+use jaco_model::command::{self, Command, Reply};
 use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionRecord};
 use jaco_model::spec::{PlacementPolicy, REPLICAS_MAX, ServiceMode};
 use jaco_model::view::{
-    AppliedView, DeletedView, DeploymentSummary, DeploymentView, RevisionView, RollbackRequest,
-    ScaleRequest, ScaledService, ScaledView, ServiceSummary, Warning,
+    AppliedView, DeletedView, DeploymentSummary, DeploymentView, PlanView, RevisionView,
+    ScaledService, ScaledView, ServiceSummary, Warning,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, WallMs};
 use jaco_state::State;
-use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-/// `POST /v1/deployments`
-pub(crate) async fn apply(
-    api: Data<Api>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    Ok(HttpResponse::Ok().json(crate::apply::apply(&api, request, parse_body(&bytes)?).await?))
+impl Handle for Apply {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
+        crate::apply::apply(&api, request, self.body).await
+    }
 }
 
-/// `POST /v1/plan`
-pub(crate) async fn plan(api: Data<Api>, bytes: Bytes) -> ApiResult<HttpResponse> {
-    Ok(HttpResponse::Ok().json(crate::apply::plan(&api, parse_body(&bytes)?).await?))
+impl Handle for Plan {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<PlanView> {
+        crate::apply::plan(&api, self.body).await
+    }
 }
 
-/// `GET /v1/deployments`
-pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let summaries = state.deployments.values().map(|deployment| DeploymentSummary {
-        name: deployment.name.to_string(),
-        revision: deployment.revision.0,
-        applied_revision: deployment.revision.0,
-        previous_revision: deployment.previous.map(|revision| revision.0),
-        state: status_name(&state, &deployment.name),
-        status: status_name(&state, &deployment.name),
-        services: state
-            .current(&deployment.name)
-            .map(|record| record.spec.services.keys().map(ToString::to_string).collect())
-            .unwrap_or_default(),
-    });
-    Ok(HttpResponse::Ok().json(summaries.collect::<Vec<_>>()))
-}
-
-/// Query of `GET /v1/deployments/{name}`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct DeploymentQuery {
-    revision: Option<u64>,
-    #[serde(default)]
-    reveal: bool,
-}
-
-/// `GET /v1/deployments/{name}`
-pub(crate) async fn inspect(
-    api: Data<Api>,
-    name: Path<String>,
-    query: Query<DeploymentQuery>,
-) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let name = find_deployment(&state, &name)?;
-    let Some(deployment) = state.deployments.get(&name) else {
-        return Err(Fault::new(ErrorCode::Internal, "the deployment vanished").into());
-    };
-    let number = query.revision.map_or(deployment.revision, Revision);
-    let record =
-        state.revision(&name, number).ok_or_else(|| no_revision(&state, deployment, number))?;
-    let (compose_yaml, compose_masked) = redact(&record.documents.compose, query.reveal);
-    let (jaco_yaml, jaco_masked) = redact(&record.documents.jaco, query.reveal);
-    Ok(HttpResponse::Ok().json(DeploymentView {
-        name: name.to_string(),
-        revision: number.0,
-        applied_revision: number.0,
-        previous_revision: deployment.previous.map(|revision| revision.0),
-        state: status_name(&state, &deployment.name),
-        status: status_name(&state, &deployment.name),
-        services: services(&state, deployment, record),
-        jaco_yaml,
-        compose_yaml,
-        env_masked: compose_masked || jaco_masked,
-        files: crate::files::mounted(&state, &record.spec),
-        origin_directory: deployment.origin.directory.clone(),
-        origin_user: deployment.origin.user.clone(),
-        origin_repository: deployment.origin.repository.clone(),
-    }))
-}
-
-/// `GET /v1/deployments/{name}/history`; newest first.
-pub(crate) async fn history(api: Data<Api>, name: Path<String>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let name = find_deployment(&state, &name)?;
-    let kept = state.revisions.iter().filter(|((deployment, _), _)| *deployment == name);
-    let mut views: Vec<RevisionView> = kept.map(|(_, record)| revision(&state, record)).collect();
-    views.reverse();
-    Ok(HttpResponse::Ok().json(views))
-}
-
-/// `POST /v1/deployments/{name}/rollback`
-pub(crate) async fn rollback(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: RollbackRequest = parse_body(&bytes)?;
-    let started = api.now();
-    let prepare = async {
+impl Handle for ListDeployments {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<DeploymentSummary>> {
         let state = api.state()?;
-        let deployment = find_deployment(&state, &name)?;
-        crate::files::collect_writes(&api, Some(&deployment)).await;
-        let command = Command::Rollback(Rollback {
-            deployment: deployment.clone(),
-            to: params.to.map(Revision),
-            cause: None,
-            discard_writes: params.discard_writes
-                && state.feature_level() >= jaco_model::level::WRITTEN_FILES,
-            expected_revision: params.expect_revision.map(Revision),
+        let summaries = state.deployments.values().map(|deployment| DeploymentSummary {
+            name: deployment.name.to_string(),
+            revision: deployment.revision.0,
+            applied_revision: deployment.revision.0,
+            previous_revision: deployment.previous.map(|revision| revision.0),
+            state: status_name(&state, &deployment.name),
+            status: status_name(&state, &deployment.name),
+            services: state
+                .current(&deployment.name)
+                .map(|record| record.spec.services.keys().map(ToString::to_string).collect())
+                .unwrap_or_default(),
         });
-        let warnings = restored_versions(&api.preview(&command)?, &deployment);
-        Ok((command, (deployment, warnings)))
-    };
-    let (reply, (deployment, warnings)) = api.write(&request.with_body(&params), prepare).await?;
-    Ok(HttpResponse::Ok().json(applied(&api, &deployment, reply, warnings, started)?))
+        Ok(summaries.collect())
+    }
+}
+
+impl Handle for GetDeployment {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<DeploymentView> {
+        let GetDeployment { name, query } = self;
+        let state = api.state()?;
+        let name = find_deployment(&state, &name)?;
+        let Some(deployment) = state.deployments.get(&name) else {
+            return Err(Fault::new(ErrorCode::Internal, "the deployment vanished").into());
+        };
+        let number = query.revision.map_or(deployment.revision, Revision);
+        let record =
+            state.revision(&name, number).ok_or_else(|| no_revision(&state, deployment, number))?;
+        let (compose_yaml, compose_masked) = redact(&record.documents.compose, query.reveal);
+        let (jaco_yaml, jaco_masked) = redact(&record.documents.jaco, query.reveal);
+        Ok(DeploymentView {
+            name: name.to_string(),
+            revision: number.0,
+            applied_revision: number.0,
+            previous_revision: deployment.previous.map(|revision| revision.0),
+            state: status_name(&state, &deployment.name),
+            status: status_name(&state, &deployment.name),
+            services: services(&state, deployment, record),
+            jaco_yaml,
+            compose_yaml,
+            env_masked: compose_masked || jaco_masked,
+            files: crate::files::mounted(&state, &record.spec),
+            origin_directory: deployment.origin.directory.clone(),
+            origin_user: deployment.origin.user.clone(),
+            origin_repository: deployment.origin.repository.clone(),
+        })
+    }
+}
+
+impl Handle for GetHistory {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<RevisionView>> {
+        let state = api.state()?;
+        let name = find_deployment(&state, &self.name)?;
+        let kept = state.revisions.iter().filter(|((deployment, _), _)| *deployment == name);
+        let mut views: Vec<RevisionView> =
+            kept.map(|(_, record)| revision(&state, record)).collect();
+        views.reverse();
+        Ok(views)
+    }
+}
+
+impl Handle for Rollback {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
+        let started = api.now();
+        let prepare = async {
+            let state = api.state()?;
+            let deployment = find_deployment(&state, &self.name)?;
+            crate::files::collect_writes(&api, Some(&deployment)).await;
+            let command = Command::Rollback(command::Rollback {
+                deployment: deployment.clone(),
+                to: self.body.to.map(Revision),
+                cause: None,
+                discard_writes: self.body.discard_writes
+                    && state.feature_level() >= jaco_model::level::WRITTEN_FILES,
+                expected_revision: self.body.expect_revision.map(Revision),
+            });
+            let warnings = restored_versions(&api.preview(&command)?, &deployment);
+            Ok((command, (deployment, warnings)))
+        };
+        let (reply, (deployment, warnings)) =
+            api.write(&request.with_body(&self.body), prepare).await?;
+        applied(&api, &deployment, reply, warnings, started)
+    }
 }
 
 /// Warns of each external secret and config that the current revision has taken back to an earlier
@@ -149,71 +136,59 @@ pub(crate) fn restored_versions(state: &State, deployment: &DeploymentName) -> V
     earlier.into_iter().flatten().map(warning).collect()
 }
 
-/// `POST /v1/deployments/{name}/scale`
-pub(crate) async fn scale(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: ScaleRequest = parse_body(&bytes)?;
-    let prepare = async {
-        let deployment = find_deployment(&*api.state()?, &name)?;
-        // Checked here, because all versions must apply a log entry in the same way.
-        if let Some((service, replicas)) = params.services.iter().find(|(_, n)| **n > REPLICAS_MAX)
-        {
-            let message = format!("replicas must be between 0 and {REPLICAS_MAX}, got {replicas}");
-            let fault = Fault::new(ErrorCode::ValidationFailed, message).with("service", service);
-            return Err(fault.with("field", "replicas").with("reason", "range").into());
-        }
-        let services = params.services.iter().map(|(name, n)| (ServiceName::new(name), *n));
-        Ok((Command::Scale { deployment, services: services.collect() }, ()))
-    };
-    let (reply, ()) = api.write(&request.with_body(&params), prepare).await?;
-    let Reply::Scaled { services } = reply else {
-        return Err(unexpected_reply());
-    };
-    let services = services.into_iter();
-    let services =
-        services.map(|(name, (from, to))| ScaledService { name: name.to_string(), from, to });
-    let view = ScaledView { deployment: name.into_inner(), services: services.collect() };
-    Ok(HttpResponse::Ok().json(view))
+impl Handle for Scale {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ScaledView> {
+        let prepare = async {
+            let deployment = find_deployment(&*api.state()?, &self.name)?;
+            // Checked here, because all versions must apply a log entry in the same way.
+            if let Some((service, replicas)) =
+                self.body.services.iter().find(|(_, n)| **n > REPLICAS_MAX)
+            {
+                let message =
+                    format!("replicas must be between 0 and {REPLICAS_MAX}, got {replicas}");
+                let fault =
+                    Fault::new(ErrorCode::ValidationFailed, message).with("service", service);
+                return Err(fault.with("field", "replicas").with("reason", "range").into());
+            }
+            let services = self.body.services.iter().map(|(name, n)| (ServiceName::new(name), *n));
+            Ok((Command::Scale { deployment, services: services.collect() }, ()))
+        };
+        let (reply, ()) = api.write(&request.with_body(&self.body), prepare).await?;
+        let Reply::Scaled { services } = reply else {
+            return Err(unexpected_reply());
+        };
+        let services = services.into_iter();
+        let services =
+            services.map(|(name, (from, to))| ScaledService { name: name.to_string(), from, to });
+        Ok(ScaledView { deployment: self.name, services: services.collect() })
+    }
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct DeleteQuery {
-    #[serde(default)]
-    volumes: bool,
-}
-
-/// `DELETE /v1/deployments/{name}`
-pub(crate) async fn delete(
-    api: Data<Api>,
-    name: Path<String>,
-    query: Query<DeleteQuery>,
-    request: RequestContext,
-) -> ApiResult<HttpResponse> {
-    let prepare = async {
-        let state = api.state()?;
-        // A retry without a receipt is recognised by its command, even if the deployment is gone.
-        let deployment = match state.requests.contains_key(&request.id) {
-            true => DeploymentName::new(name.as_str()),
-            false => find_deployment(&state, &name)?,
+impl Handle for DeleteDeployment {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<DeletedView> {
+        let DeleteDeployment { name, query } = self;
+        let prepare = async {
+            let state = api.state()?;
+            // A retry without a receipt is recognised by its command, even if the deployment is gone.
+            let deployment = match state.requests.contains_key(&request.id) {
+                true => DeploymentName::new(name.as_str()),
+                false => find_deployment(&state, &name)?,
+            };
+            let held =
+                state.volumes.values().filter(|it| query.volumes && it.deployment == deployment);
+            let (kept, removed): (Vec<_>, Vec<_>) =
+                held.map(|it| volumes::view(&state, it)).partition(|it| it.adopted);
+            let view = DeletedView {
+                deployment: deployment.to_string(),
+                deleted: true,
+                volumes_removed: removed.into_iter().map(|it| it.name).collect(),
+                volumes_kept: kept,
+            };
+            Ok((Command::Delete { deployment, volumes: query.volumes }, view))
         };
-        let held = state.volumes.values().filter(|it| query.volumes && it.deployment == deployment);
-        let (kept, removed): (Vec<_>, Vec<_>) =
-            held.map(|it| volumes::view(&state, it)).partition(|it| it.adopted);
-        let view = DeletedView {
-            deployment: deployment.to_string(),
-            deleted: true,
-            volumes_removed: removed.into_iter().map(|it| it.name).collect(),
-            volumes_kept: kept,
-        };
-        Ok((Command::Delete { deployment, volumes: query.volumes }, view))
-    };
-    let (_, view) = api.write(&request, prepare).await?;
-    Ok(HttpResponse::Accepted().json(view))
+        let (_, view) = api.write(&request, prepare).await?;
+        Ok(view)
+    }
 }
 
 /// Builds the response of `apply` and `rollback`.

@@ -1,18 +1,14 @@
-//! Ends a streamed response when its client is gone.
+//! Detects that the client of a streamed response is gone.
 //!
 //! actix notices a closed connection only when it writes, so a silent stream would keep its peer
 //! streams and engine connections. actix could instead abort at the end of the client's input, but
 //! that would also cut off clients that only half-close, and interrupt commands in progress.
 
-use actix_web::body::{BodySize, BodyStream, BoxBody, MessageBody};
-use actix_web::dev::{ServiceRequest, ServiceResponse};
-use actix_web::middleware::Next;
+use actix_web::HttpRequest;
 use actix_web::rt::net::UnixStream;
-use futures_util::{StreamExt, stream};
 use std::any::Any;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::pin::Pin;
 use std::rc::Rc;
 use tokio::io::Interest;
 
@@ -27,14 +23,6 @@ impl ClientSocket {
         Some(ClientSocket(Rc::new(socket)))
     }
 
-    /// Completes when the client has closed both directions.
-    async fn hangup(self) {
-        if self.wait_until_closed().await.is_err() {
-            // The next write still ends the stream.
-            std::future::pending().await
-        }
-    }
-
     async fn wait_until_closed(&self) -> io::Result<()> {
         let socket = UnixStream::from_std(self.0.try_clone()?.into())?;
         while !socket.ready(Interest::WRITABLE).await?.is_write_closed() {
@@ -46,27 +34,24 @@ impl ClientSocket {
     }
 }
 
-/// Middleware that drops a streamed body as soon as its client hangs up.
-pub(crate) async fn end_with_client(
-    request: ServiceRequest,
-    next: Next<BoxBody>,
-) -> actix_web::Result<ServiceResponse> {
-    let client = request.conn_data::<ClientSocket>().cloned();
-    Ok(next.call(request).await?.map_body(|_, mut body| match client {
-        Some(client) if body.size() == BodySize::Stream => {
-            let chunks = stream::poll_fn(move |context| Pin::new(&mut body).poll_next(context));
-            BoxBody::new(BodyStream::new(chunks.take_until(client.hangup())))
+/// Completes when the client has closed both directions.
+pub(crate) fn hangup(http: &HttpRequest) -> impl Future<Output = ()> + use<> {
+    let socket = http.conn_data::<ClientSocket>().cloned();
+    async move {
+        match socket {
+            Some(socket) if socket.wait_until_closed().await.is_ok() => {}
+            // The next write still ends the stream.
+            _ => std::future::pending().await,
         }
-        _ => body,
-    }))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::stream::ndjson;
-    use actix_web::middleware::from_fn;
     use actix_web::{App, HttpServer, web};
+    use futures_util::{StreamExt, stream};
     use std::os::linux::net::SocketAddrExt;
     use std::os::unix::net::{self, SocketAddr, UnixListener};
     use std::time::Duration;
@@ -79,18 +64,17 @@ mod tests {
         let address = SocketAddr::from_abstract_name(name).unwrap();
         let lines = watch::Sender::new("first");
         let source = lines.clone();
-        let follow = move || {
+        let follow = move |http: HttpRequest| {
             let mut lines = source.subscribe();
             lines.mark_changed();
-            std::future::ready(ndjson(stream::unfold(lines, |mut lines| async move {
+            let lines = stream::unfold(lines, |mut lines| async move {
                 lines.changed().await.ok()?;
                 let line = *lines.borrow();
                 Some((line, lines))
-            })))
+            });
+            std::future::ready(ndjson(lines.boxed_local(), &http))
         };
-        let app = move || {
-            App::new().wrap(from_fn(end_with_client)).default_service(web::to(follow.clone()))
-        };
+        let app = move || App::new().default_service(web::to(follow.clone()));
         let server = HttpServer::new(app).workers(1).on_connect(crate::server::describe_connection);
         let listener = UnixListener::bind_addr(&address).unwrap();
         actix_web::rt::spawn(server.disable_signals().listen_uds(listener).unwrap().run());

@@ -1,15 +1,41 @@
-//! Handlers for `/healthz` and `/v1/version`, which need no cluster.
+//! Handlers that describe the daemon itself and need no cluster.
 
-use crate::context::Api;
-use actix_web::HttpResponse;
-use actix_web::web::Data;
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
+use crate::response::ApiResult;
+use actix_web::web::Bytes;
+use jaco_endpoints::{GetHealth, GetMetrics, GetOpenApi, GetVersion, OPENAPI};
+use jaco_model::view::VersionView;
+use jaco_model::{ErrorCode, Fault};
+use std::sync::Arc;
 
-/// `GET /healthz`: succeeds as long as the process serves requests.
-pub(crate) async fn health() -> HttpResponse {
-    HttpResponse::Ok().body("ok\n")
+/// The body of a successful health check.
+pub(crate) const HEALTHY: &str = "ok\n";
+
+impl Handle for GetHealth {
+    async fn handle(self, _: Arc<Api>, _: RequestContext) -> ApiResult<Bytes> {
+        Ok(HEALTHY.into())
+    }
 }
 
-/// `GET /v1/version`
-pub(crate) async fn version(api: Data<Api>) -> HttpResponse {
-    HttpResponse::Ok().json(api.config.version.clone())
+impl Handle for GetVersion {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<VersionView> {
+        Ok(api.config.version.clone())
+    }
+}
+
+impl Handle for GetOpenApi {
+    async fn handle(self, _: Arc<Api>, _: RequestContext) -> ApiResult<Bytes> {
+        Ok(OPENAPI.into())
+    }
+}
+
+impl Handle for GetMetrics {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Bytes> {
+        let text = api.backend.metrics().ok_or_else(|| {
+            Fault::new(ErrorCode::NotFound, "metrics are switched off (`metrics.enabled`)")
+                .with("kind", "call")
+        })?;
+        Ok(text.into())
+    }
 }

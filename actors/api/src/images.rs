@@ -1,100 +1,92 @@
 //! Handlers for the images in the content store.
 
-use crate::context::Api;
-use crate::request::{RequestContext, parse_body};
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data, Path};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::StoredImage;
 use jaco_model::image::familiar;
-use jaco_model::view::{ImageView, PruneRequest, PrunedView, PushRequest};
+use jaco_model::view::{ImageView, PrunedView, PushRequest};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_state::State;
+use std::sync::Arc;
 
 /// Images whose holders are queried concurrently.
 const AT_ONCE: usize = 16;
 
-/// `GET /v1/images`
-pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let mut rows = stream::iter(state.images.values())
-        .map(|it| views(&api, it))
-        .buffered(AT_ONCE)
-        .try_concat()
-        .await?;
-    rows.sort_by(|a, b| a.reference.cmp(&b.reference));
-    Ok(HttpResponse::Ok().json(rows))
-}
-
-/// `POST /v1/images`
-pub(crate) async fn push(
-    api: Data<Api>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    api.require_member()?;
-    let params: PushRequest = parse_body(&bytes)?;
-    let request = request.with_body(&params);
-    let prepare = async {
-        let (images, mut rows) = (&api.images, Vec::new());
-        let stored = match params {
-            PushRequest::Engine { reference, id } => {
-                vec![images.push(&reference, id.as_deref()).await?]
-            }
-            PushRequest::Archive(content) => images.load(content).await?,
-        };
-        // An archive may hold several images. The last command completes the request.
-        let mut last = None;
-        for image in stored {
-            rows.extend(views(&api, &image).await?);
-            if let Some(earlier) = last.replace(ResourceChange::StoreImage(image)) {
-                api.propose_extra(&request, earlier.into()).await?;
-            }
-        }
-        Ok((last.unwrap_or(ResourceChange::RemoveImages(Vec::new())).into(), rows))
-    };
-    let (_, rows) = api.write(&request, prepare).await?;
-    Ok(HttpResponse::Ok().json(rows))
-}
-
-/// `DELETE /v1/images/{name}`
-pub(crate) async fn remove(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-) -> ApiResult<HttpResponse> {
-    let (state, name) = (api.state()?, name.into_inner());
-    let prepare = async {
-        let Some(image) = state.image_by_reference(&name) else {
-            let fault =
-                Fault::new(ErrorCode::NotFound, format!("the cluster stores no image {name}"));
-            return Err(fault.with("kind", "image").with("name", &name).into());
-        };
-        let command = ResourceChange::RemoveImageName(name.clone()).into();
-        let is_gone = !api.preview(&command)?.images.contains_key(&image.digest);
-        Ok((command, pruned(&state, Vec::from_iter(is_gone.then(|| image.digest.clone())))))
-    };
-    let (_, view) = api.write(&request, prepare).await?;
-    release(&api, &state, view).await
-}
-
-/// `POST /v1/images/prune`
-pub(crate) async fn prune(
-    api: Data<Api>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let (state, params) = (api.state()?, parse_body::<PruneRequest>(&bytes)?);
-    let unused = state.unused_images(WallMs(params.before.unwrap_or(u64::MAX)), params.all_unused);
-    let view = pruned(&state, unused.clone());
-    if params.dry_run {
-        return Ok(HttpResponse::Ok().json(view));
+impl Handle for ListImages {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<ImageView>> {
+        let state = api.state()?;
+        let mut rows = stream::iter(state.images.values())
+            .map(|it| views(&api, it))
+            .buffered(AT_ONCE)
+            .try_concat()
+            .await?;
+        rows.sort_by(|a, b| a.reference.cmp(&b.reference));
+        Ok(rows)
     }
-    let prepare = async { Ok((ResourceChange::RemoveImages(unused).into(), view)) };
-    let (_, view) = api.write(&request.with_body(&params), prepare).await?;
-    release(&api, &state, view).await
+}
+
+impl Handle for PushImage {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<ImageView>> {
+        api.require_member()?;
+        let request = request.with_body(&self.body);
+        let prepare = async {
+            let (images, mut rows) = (&api.images, Vec::new());
+            let stored = match self.body {
+                PushRequest::Engine { reference, id } => {
+                    vec![images.push(&reference, id.as_deref()).await?]
+                }
+                PushRequest::Archive(content) => images.load(content).await?,
+            };
+            // An archive may hold several images. The last command completes the request.
+            let mut last = None;
+            for image in stored {
+                rows.extend(views(&api, &image).await?);
+                if let Some(earlier) = last.replace(ResourceChange::StoreImage(image)) {
+                    api.propose_extra(&request, earlier.into()).await?;
+                }
+            }
+            Ok((last.unwrap_or(ResourceChange::RemoveImages(Vec::new())).into(), rows))
+        };
+        let (_, rows) = api.write(&request, prepare).await?;
+        Ok(rows)
+    }
+}
+
+impl Handle for RemoveImage {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<PrunedView> {
+        let (state, name) = (api.state()?, self.name);
+        let prepare = async {
+            let Some(image) = state.image_by_reference(&name) else {
+                let fault =
+                    Fault::new(ErrorCode::NotFound, format!("the cluster stores no image {name}"));
+                return Err(fault.with("kind", "image").with("name", &name).into());
+            };
+            let command = ResourceChange::RemoveImageName(name.clone()).into();
+            let is_gone = !api.preview(&command)?.images.contains_key(&image.digest);
+            Ok((command, pruned(&state, Vec::from_iter(is_gone.then(|| image.digest.clone())))))
+        };
+        let (_, view) = api.write(&request, prepare).await?;
+        release(&api, &state, view).await
+    }
+}
+
+impl Handle for PruneImages {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<PrunedView> {
+        let (state, params) = (api.state()?, self.body);
+        let unused =
+            state.unused_images(WallMs(params.before.unwrap_or(u64::MAX)), params.all_unused);
+        let view = pruned(&state, unused.clone());
+        if params.dry_run {
+            return Ok(view);
+        }
+        let prepare = async { Ok((ResourceChange::RemoveImages(unused).into(), view)) };
+        let (_, view) = api.write(&request.with_body(&params), prepare).await?;
+        release(&api, &state, view).await
+    }
 }
 
 fn pruned(before: &State, removed: Vec<String>) -> PrunedView {
@@ -103,10 +95,10 @@ fn pruned(before: &State, removed: Vec<String>) -> PrunedView {
 }
 
 /// Lets the nodes free the space of removed images soon, and responds.
-async fn release(api: &Api, before: &State, view: PrunedView) -> ApiResult<HttpResponse> {
+async fn release(api: &Api, before: &State, view: PrunedView) -> ApiResult<PrunedView> {
     let images = view.removed.iter().filter_map(|digest| before.images.get(digest));
     api.images.release(images.map(|it| it.content.clone()).collect()).await;
-    Ok(HttpResponse::Ok().json(view))
+    Ok(view)
 }
 
 async fn views(api: &Api, image: &StoredImage) -> ApiResult<Vec<ImageView>> {

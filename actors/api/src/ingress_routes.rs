@@ -1,52 +1,46 @@
 //! Handlers for `/v1/routes`: the HTTP routes of the ingress.
 
-use crate::context::Api;
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::target::suggest;
-use actix_web::HttpResponse;
-use actix_web::web::{Data, Path, Query};
+use jaco_endpoints::{GetRoute, ListRoutes};
 use jaco_model::entity::{Desired, Instance};
 use jaco_model::spec::{DeploymentSpec, RouteSpec, TlsMode};
 use jaco_model::view::{RouteEntry, RouteRow, RouteView, UpstreamRow};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::{DeploymentRoute, State, domain_owner};
-use serde::Deserialize;
+use std::sync::Arc;
 
-/// Query of `GET /v1/routes`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct RoutesQuery {
-    domain: Option<String>,
+impl Handle for ListRoutes {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<RouteRow>> {
+        let state = api.state()?;
+        let mut rows = rows(&state, None);
+        if let Some(domain) = self.query.domain {
+            rows.retain(|row| row.domain == domain);
+        }
+        Ok(rows)
+    }
 }
 
-/// `GET /v1/routes`
-pub(crate) async fn list(api: Data<Api>, wanted: Query<RoutesQuery>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let mut rows = rows(&state, None);
-    if let Some(domain) = wanted.into_inner().domain {
-        rows.retain(|row| row.domain == domain);
+impl Handle for GetRoute {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<RouteView> {
+        let (state, domain) = (api.state()?, self.domain);
+        let mut all = routed(&state, None);
+        all.retain(|(_, route)| route.domain == domain);
+        if all.is_empty() {
+            let message = format!("no route has the domain \"{domain}\"");
+            let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "route");
+            let known = routed(&state, None);
+            let domains = known.iter().map(|(_, route)| route.domain.as_str());
+            return Err(suggest(fault.with("name", &domain), &domain, domains).into());
+        }
+        let owner = domain_owner(&all).map(|(spec, _)| spec.name.to_string()).unwrap_or_default();
+        // The longest path is tried first.
+        all.sort_by(|(_, a), (_, b)| (b.path.len(), &a.path).cmp(&(a.path.len(), &b.path)));
+        let routes = all.iter().map(|(spec, route)| entry(&state, spec, route, &owner)).collect();
+        Ok(RouteView { domain, routes })
     }
-    Ok(HttpResponse::Ok().json(rows))
-}
-
-/// `GET /v1/routes/{domain}`
-pub(crate) async fn inspect(api: Data<Api>, domain: Path<String>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let domain = domain.into_inner();
-    let mut all = routed(&state, None);
-    all.retain(|(_, route)| route.domain == domain);
-    if all.is_empty() {
-        let message = format!("no route has the domain \"{domain}\"");
-        let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "route");
-        let known = routed(&state, None);
-        let domains = known.iter().map(|(_, route)| route.domain.as_str());
-        return Err(suggest(fault.with("name", &domain), &domain, domains).into());
-    }
-    let owner = domain_owner(&all).map(|(spec, _)| spec.name.to_string()).unwrap_or_default();
-    // The longest path is tried first.
-    all.sort_by(|(_, a), (_, b)| (b.path.len(), &a.path).cmp(&(a.path.len(), &b.path)));
-    let routes = all.iter().map(|(spec, route)| entry(&state, spec, route, &owner)).collect();
-    Ok(HttpResponse::Ok().json(RouteView { domain, routes }))
 }
 
 /// All routes, or those of a deployment, by domain and path.

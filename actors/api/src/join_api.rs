@@ -4,13 +4,15 @@
 //! use it to find out whether they were removed.
 
 use crate::backend::BoxFuture;
-use crate::health;
-use crate::response::{ApiError, ApiResult, bad_body, unknown_endpoint};
+use crate::health::HEALTHY;
+use crate::request::read_body;
+use crate::response::{ApiError, ApiResult, unknown_endpoint};
 use crate::server::Error;
 use actix_web::dev::Server;
 use actix_web::web::{self, Data, Payload};
 use actix_web::{App, HttpResponse, HttpServer};
-use jaco_model::{ErrorCode, Fault};
+use jaco_endpoints::{ADMIT_PATH, Endpoint, GetHealth, STANDING_PATH, bad_request};
+use jaco_model::Fault;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,9 +44,9 @@ pub fn serve_join_api(
     let server = HttpServer::new(move || {
         App::new()
             .app_data(service.clone())
-            .route("/healthz", web::get().to(health::health))
-            .route("/v1/cluster/admit", web::post().to(admit))
-            .route("/v1/cluster/standing", web::post().to(standing))
+            .route(GetHealth::ROUTE.path, web::get().to(|| async { HEALTHY }))
+            .route(ADMIT_PATH, web::post().to(admit))
+            .route(STANDING_PATH, web::post().to(standing))
             .default_service(web::to(unknown_endpoint))
     })
     .workers(1)
@@ -62,29 +64,20 @@ pub fn serve_join_api(
 /// Timeout for reading a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `POST /v1/cluster/admit`
 async fn admit(service: Data<dyn JoinService>, payload: Payload) -> ApiResult<HttpResponse> {
     let request = read(payload).await?;
     json_response(service.admit(request).await)
 }
 
-/// `POST /v1/cluster/standing`
 async fn standing(service: Data<dyn JoinService>, payload: Payload) -> ApiResult<HttpResponse> {
     let request = read(payload).await?;
     json_response(service.membership_status(request).await)
 }
 
 /// Reads the body with limits on size and time, because the caller is not authenticated yet.
-async fn read(payload: Payload) -> ApiResult<Vec<u8>> {
-    match tokio::time::timeout(BODY_TIMEOUT, payload.to_bytes_limited(BODY_MAX)).await {
-        Ok(Ok(Ok(body))) => Ok(body.to_vec()),
-        Ok(Ok(Err(error))) => Err(bad_body(&error)),
-        Ok(Err(_)) => {
-            let fault = Fault::new(ErrorCode::LimitExceeded, "the request is too large");
-            Err(fault.with("limit", BODY_MAX).into())
-        }
-        Err(_) => Err(bad_body(&"timed out while reading it")),
-    }
+async fn read(payload: Payload) -> Result<Vec<u8>, Fault> {
+    let body = tokio::time::timeout(BODY_TIMEOUT, read_body(payload, BODY_MAX)).await;
+    body.map_err(|_| bad_request("body", &"timed out while reading it"))?
 }
 
 fn json_response(response: Result<Vec<u8>, Fault>) -> ApiResult<HttpResponse> {

@@ -1,45 +1,44 @@
 //! `POST /v1/cluster/keys/reset`: gives up the content that no member can decrypt any more.
 
-use crate::context::Api;
-use crate::request::{RequestContext, parse_body};
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data};
+use jaco_endpoints::ResetKeys;
 use jaco_model::WallMs;
 use jaco_model::command::ResourceChange;
-use jaco_model::view::{ResetKeysRequest, ResetKeysView};
+use jaco_model::view::ResetKeysView;
 use jaco_state::State;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-/// `POST /v1/cluster/keys/reset`
-pub(crate) async fn reset(
-    api: Data<Api>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: ResetKeysRequest = parse_body(&bytes)?;
-    let (state, store) = (api.read(true).await?, &api.content);
-    let view =
-        ResetKeysView { reset: !params.dry_run, lost: Vec::from_iter(stored_content(&state)) };
-    if params.dry_run {
-        store.check_keys_lost().await?;
-        return Ok(HttpResponse::Ok().json(view));
-    }
-    let request = request.with_body(&params);
-    let prepare = async {
-        store.reset_keys().await?;
-        // Revisions keep naming their files and images, which the next apply stores again.
-        let objects = state.objects.keys().cloned();
-        let objects = objects.map(|key| ResourceChange::RemoveObject { key, force: true });
-        let credentials = state.credentials.keys().cloned().map(ResourceChange::RemoveCredential);
-        for change in objects.chain(credentials) {
-            api.propose_extra(&request, change.into()).await?;
+impl Handle for ResetKeys {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ResetKeysView> {
+        let (state, store) = (api.read(true).await?, &api.content);
+        let view = ResetKeysView {
+            reset: !self.body.dry_run,
+            lost: Vec::from_iter(stored_content(&state)),
+        };
+        if self.body.dry_run {
+            store.check_keys_lost().await?;
+            return Ok(view);
         }
-        let images = state.unused_images(WallMs(u64::MAX), true);
-        Ok((ResourceChange::RemoveImages(images).into(), view))
-    };
-    let (_, view) = api.write(&request, prepare).await?;
-    Ok(HttpResponse::Ok().json(view))
+        let request = request.with_body(&self.body);
+        let prepare = async {
+            store.reset_keys().await?;
+            // Revisions keep naming their files and images, which the next apply stores again.
+            let objects = state.objects.keys().cloned();
+            let objects = objects.map(|key| ResourceChange::RemoveObject { key, force: true });
+            let credentials =
+                state.credentials.keys().cloned().map(ResourceChange::RemoveCredential);
+            for change in objects.chain(credentials) {
+                api.propose_extra(&request, change.into()).await?;
+            }
+            let images = state.unused_images(WallMs(u64::MAX), true);
+            Ok((ResourceChange::RemoveImages(images).into(), view))
+        };
+        let (_, view) = api.write(&request, prepare).await?;
+        Ok(view)
+    }
 }
 
 /// Names everything that the state refers to in the content store.

@@ -5,8 +5,9 @@
 //! socket, whose callers count as local administrators. Only the join API and the metrics are
 //! served over TCP.
 //!
-//! `server` maps paths to handlers, which are in one file per resource. The types that handlers
-//! share are in `context`, `request` and `response`.
+//! The endpoints are declared in `jaco_endpoints`. `dispatch` takes a request to its handler, and
+//! the handlers are in one file per resource. The types that they share are in `context`,
+//! `request` and `response`.
 
 #![forbid(unsafe_code)]
 
@@ -23,22 +24,21 @@ mod content;
 mod context;
 mod custom_certificate;
 mod deployments;
+mod dispatch;
 mod files;
 mod hangup;
 mod health;
 mod idempotency;
 mod images;
 mod ingress_routes;
-#[cfg(test)]
-#[path = "../../../tests/interface/mod.rs"]
-mod interface;
+
 mod join_api;
 mod keys;
 mod logs;
-mod metrics;
+
 mod networks;
 mod nodes;
-mod openapi;
+
 mod progress;
 mod registries;
 mod replicas;
@@ -52,6 +52,8 @@ mod stream;
 mod target;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 mod volumes;
 mod wait;
 mod why;

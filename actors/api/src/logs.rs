@@ -1,79 +1,50 @@
 //! `GET /v1/logs`: the lines of many replicas, merged as they arrive.
 
 use crate::backend::{LogQuery, LogStream};
-use crate::context::Api;
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use crate::stream::ndjson;
+use crate::stream::LineStream;
 use crate::target::Target;
-use actix_web::HttpResponse;
-use actix_web::web::{Data, Query};
 use futures_util::stream::{self, SelectAll, StreamExt};
+use jaco_endpoints::{GetLogs, LogsQuery};
 use jaco_model::entity::Instance;
-use jaco_model::view::{ErrorBody, LogLine};
+use jaco_model::view::{ErrorBody, LogItem, LogLine};
 use jaco_model::{ErrorCode, Fault, InstanceId, WallMs};
 use jaco_state::State;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Query of `GET /v1/logs`; times in milliseconds since the Unix epoch.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct LogsQuery {
-    target: String,
-    #[serde(default)]
-    follow: bool,
-    since: Option<u64>,
-    until: Option<u64>,
-    tail: Option<u64>,
-    #[serde(default)]
-    previous: bool,
-}
-
-/// One line of the response.
-#[derive(Debug, Serialize)]
-#[serde(untagged)]
-enum Line {
-    Log(LogLine),
-    Failed(ErrorBody),
-}
-
-impl From<Result<LogLine, Fault>> for Line {
-    fn from(line: Result<LogLine, Fault>) -> Line {
-        match line {
-            Ok(line) => Line::Log(line),
-            Err(error) => Line::Failed(ErrorBody { error, errors: Vec::new() }),
+impl Handle for GetLogs {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<LogItem>> {
+        let query = self.query;
+        if query.previous && query.follow {
+            let fault =
+                Fault::new(ErrorCode::ValidationFailed, "previous cannot be combined with follow");
+            return Err(fault.with("field", "previous").with("reason", "conflict").into());
         }
+        let state = api.state()?;
+        let target = Target::parse(&state, &query.target)?;
+        let wanted = LogQuery {
+            follow: query.follow,
+            since: query.since.map(WallMs),
+            until: query.until.map(WallMs),
+            tail: query.tail,
+        };
+        let mut merged = MergedLogs::new(api.clone(), target, wanted);
+        merged.add_instances(&state, query.previous);
+        if merged.known.is_empty() && !query.follow {
+            return Err(no_container(&query).into());
+        }
+        let lines = if query.follow {
+            merged.follow(api.states.clone()).left_stream()
+        } else {
+            merged.lines.right_stream()
+        };
+        let failed = |error| LogItem::Failed(ErrorBody { error, errors: Vec::new() });
+        Ok(lines.map(move |line| line.map_or_else(failed, LogItem::Log)).boxed_local())
     }
-}
-
-/// `GET /v1/logs`
-pub(crate) async fn logs(api: Data<Api>, query: Query<LogsQuery>) -> ApiResult<HttpResponse> {
-    if query.previous && query.follow {
-        let fault =
-            Fault::new(ErrorCode::ValidationFailed, "previous cannot be combined with follow");
-        return Err(fault.with("field", "previous").with("reason", "conflict").into());
-    }
-    let state = api.state()?;
-    let target = Target::parse(&state, &query.target)?;
-    let wanted = LogQuery {
-        follow: query.follow,
-        since: query.since.map(WallMs),
-        until: query.until.map(WallMs),
-        tail: query.tail,
-    };
-    let mut merged = MergedLogs::new(api.clone(), target, wanted);
-    merged.add_instances(&state, query.previous);
-    if merged.known.is_empty() && !query.follow {
-        return Err(no_container(&query).into());
-    }
-    let lines = if query.follow {
-        merged.follow(api.states.clone()).left_stream()
-    } else {
-        merged.lines.right_stream()
-    };
-    Ok(ndjson(lines.map(Line::from)))
 }
 
 /// The error for a target that has no container to read from.
@@ -87,7 +58,7 @@ fn no_container(query: &LogsQuery) -> Fault {
 /// The merged logs of all instances of a target. While following, new instances are added
 /// automatically.
 struct MergedLogs {
-    api: Data<Api>,
+    api: Arc<Api>,
     target: Target,
     query: LogQuery,
     known: BTreeSet<InstanceId>,
@@ -95,7 +66,7 @@ struct MergedLogs {
 }
 
 impl MergedLogs {
-    fn new(api: Data<Api>, target: Target, query: LogQuery) -> MergedLogs {
+    fn new(api: Arc<Api>, target: Target, query: LogQuery) -> MergedLogs {
         MergedLogs { api, target, query, known: BTreeSet::new(), lines: SelectAll::new() }
     }
 

@@ -1,28 +1,31 @@
 //! Handlers for `/v1/networks`, and for `/v1/cluster/networks`, which deployments can share.
 
-use crate::context::Api;
-use crate::request::{RequestContext, parse_body};
-use crate::response::ApiResult;
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data, Path};
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
+use crate::response::{ApiResult, unexpected_reply};
+use jaco_endpoints::{
+    CreateClusterNetwork, ListClusterNetworks, ListNetworks, RemoveClusterNetwork,
+};
 use jaco_model::command::ResourceChange;
-use jaco_model::entity::{Block, ClusterNetwork, Instance, Scope};
+use jaco_model::entity::{Block, Instance, Scope};
 use jaco_model::view::{ClusterNetworkView, NetworkView, RemovedView};
 use jaco_state::State;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-/// `GET /v1/networks`
-pub(crate) async fn list_in_use(api: Data<Api>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let mut views = BTreeMap::new();
-    for instance in state.instances.values() {
-        for network in instance.status.addresses.keys() {
-            let view = empty_view(&state, instance, network);
-            let key = (view.name.clone(), view.deployment.clone(), view.host.clone());
-            views.entry(key).or_insert(view).used += 1;
+impl Handle for ListNetworks {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<NetworkView>> {
+        let state = api.state()?;
+        let mut views = BTreeMap::new();
+        for instance in state.instances.values() {
+            for network in instance.status.addresses.keys() {
+                let view = empty_view(&state, instance, network);
+                let key = (view.name.clone(), view.deployment.clone(), view.host.clone());
+                views.entry(key).or_insert(view).used += 1;
+            }
         }
+        Ok(views.into_values().collect())
     }
-    Ok(HttpResponse::Ok().json(views.into_values().collect::<Vec<_>>()))
 }
 
 /// Describes one network of an instance on its node, with no addresses counted.
@@ -39,38 +42,30 @@ fn empty_view(state: &State, instance: &Instance, network: &str) -> NetworkView 
     }
 }
 
-/// `GET /v1/cluster/networks`
-pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
-    Ok(HttpResponse::Ok().json(views(&*api.state()?).collect::<Vec<_>>()))
+impl Handle for ListClusterNetworks {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<ClusterNetworkView>> {
+        Ok(views(&*api.state()?).collect())
+    }
 }
 
-/// `POST /v1/cluster/networks`
-pub(crate) async fn create(
-    api: Data<Api>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    api.require_member()?;
-    let network: ClusterNetwork = parse_body(&bytes)?;
-    let prepare = async {
-        let command = ResourceChange::CreateNetwork(network.clone()).into();
-        let view = views(&api.preview(&command)?).find(|it| it.name == network.name);
-        Ok((command, view))
-    };
-    let (_, view) = api.write(&request.with_body(&network), prepare).await?;
-    Ok(HttpResponse::Ok().json(view))
+impl Handle for CreateClusterNetwork {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ClusterNetworkView> {
+        let prepare = async {
+            let command = ResourceChange::CreateNetwork(self.body.clone()).into();
+            let view = views(&api.preview(&command)?).find(|it| it.name == self.body.name);
+            Ok((command, view))
+        };
+        let (_, view) = api.write(&request.with_body(&self.body), prepare).await?;
+        view.ok_or_else(unexpected_reply)
+    }
 }
 
-/// `DELETE /v1/cluster/networks/{name}`
-pub(crate) async fn remove(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-) -> ApiResult<HttpResponse> {
-    let name = name.into_inner();
-    let change = ResourceChange::RemoveNetwork(name.clone());
-    api.write(&request, async { Ok((change.into(), ())) }).await?;
-    Ok(HttpResponse::Ok().json(RemovedView { name }))
+impl Handle for RemoveClusterNetwork {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedView> {
+        let change = ResourceChange::RemoveNetwork(self.name.clone());
+        api.write(&request, async { Ok((change.into(), ())) }).await?;
+        Ok(RemovedView { name: self.name })
+    }
 }
 
 fn views(state: &State) -> impl Iterator<Item = ClusterNetworkView> {

@@ -1,127 +1,104 @@
 //! Handlers for `/v1/nodes`: list, join tokens, remove, cordon, drain and labels.
 
 use crate::backend::PeerReachability;
-use crate::context::Api;
-use crate::request::{RequestContext, parse_body, random_id};
+use crate::context::{Api, Handle};
+use crate::request::{RequestContext, random_id};
 use crate::response::{ApiResult, rfc3339};
 use crate::target::suggest;
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data, Path};
+use jaco_endpoints::{
+    CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, RemoveNode, UncordonNode,
+};
 use jaco_model::command::{Command, NodeAction};
 use jaco_model::entity::{Drain, Leaving, Node};
 use jaco_model::view::{
-    CapacityView, DrainNodeRequest, JoinTokenRequest, JoinTokenView, LabelNodeRequest,
-    MeshNodeView, NodeView, NodesView, RemoveNodeRequest, RemovedNodeView,
+    CapacityView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
+    RemovedNodeView,
 };
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Default lifetime of a join token.
 const TOKEN_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 const TOKEN_TTL_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// `GET /v1/nodes`
-pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let contacts = api.backend.peer_reachability();
-    Ok(HttpResponse::Ok().json(NodesView { nodes: rows(&state, &contacts) }))
-}
-
-/// `POST /v1/nodes/join-tokens`
-pub(crate) async fn issue_join_token(
-    api: Data<Api>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: JoinTokenRequest = parse_body(&bytes)?;
-    api.require_member()?;
-    let ttl = params.ttl_ms.map_or(TOKEN_TTL, Duration::from_millis);
-    if ttl.is_zero() || ttl > TOKEN_TTL_MAX {
-        let message = "the lifetime of a join token must be above 0 and at most 30 days";
-        let fault = Fault::new(ErrorCode::ValidationFailed, message);
-        return Err(fault.with("field", "ttl").with("reason", "range").into());
+impl Handle for ListNodes {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<NodesView> {
+        let state = api.state()?;
+        let contacts = api.backend.peer_reachability();
+        Ok(NodesView { nodes: rows(&state, &contacts) })
     }
-    // Without a receipt, a retry cannot find the first token, and gets a new one.
-    let request = match api.state()?.feature_level() >= level::RECEIPTS {
-        true => request.with_body(&params),
-        false => RequestContext::new(request.caller)?,
-    };
-    let prepare = async {
-        let seed = random_id()?;
-        let (view, command) = api.backend.join_token(seed, ttl).await?;
-        Ok((command, (seed, view.expires_at)))
-    };
-    let (_, (seed, expires_at)) = api.write(&request, prepare).await?;
-    let (view, _) = api.backend.join_token(seed, ttl).await?;
-    Ok(HttpResponse::Ok().json(JoinTokenView { expires_at, ..view }))
 }
 
-/// `POST /v1/nodes/{name}/remove`; the removal continues after the response.
-pub(crate) async fn remove(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: RemoveNodeRequest = parse_body(&bytes)?;
-    let prepare = async {
-        let node = find_node(&*api.state()?, &name)?.id.clone();
-        let leaving = if params.force { Leaving::Force } else { Leaving::Drain };
-        if !params.force {
-            crate::files::collect_writes(&api, None).await;
-            // The node may hold the only copy of some content.
-            api.content.evacuate(&node).await?;
+impl Handle for IssueJoinToken {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<JoinTokenView> {
+        api.require_member()?;
+        let ttl = self.body.ttl_ms.map_or(TOKEN_TTL, Duration::from_millis);
+        if ttl.is_zero() || ttl > TOKEN_TTL_MAX {
+            let message = "the lifetime of a join token must be above 0 and at most 30 days";
+            let fault = Fault::new(ErrorCode::ValidationFailed, message);
+            return Err(fault.with("field", "ttl").with("reason", "range").into());
         }
-        Ok((Command::RemoveNode { node, leaving }, ()))
-    };
-    api.write(&request.with_body(&params), prepare).await?;
-    let host = name.into_inner();
-    let response = RemovedNodeView { host: host.clone(), hostname: host, removed: false };
-    Ok(HttpResponse::Accepted().json(response))
+        // Without a receipt, a retry cannot find the first token, and gets a new one.
+        let request = match api.state()?.feature_level() >= level::RECEIPTS {
+            true => request.with_body(&self.body),
+            false => RequestContext::new(request.caller)?,
+        };
+        let prepare = async {
+            let seed = random_id()?;
+            let (view, command) = api.backend.join_token(seed, ttl).await?;
+            Ok((command, (seed, view.expires_at)))
+        };
+        let (_, (seed, expires_at)) = api.write(&request, prepare).await?;
+        let (view, _) = api.backend.join_token(seed, ttl).await?;
+        Ok(JoinTokenView { expires_at, ..view })
+    }
 }
 
-/// `POST /v1/nodes/{name}/cordon`
-pub(crate) async fn cordon(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-) -> ApiResult<HttpResponse> {
-    manage(&api, &name, request, NodeAction::Cordon).await
+impl Handle for RemoveNode {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedNodeView> {
+        let prepare = async {
+            let node = find_node(&*api.state()?, &self.name)?.id.clone();
+            let leaving = if self.body.force { Leaving::Force } else { Leaving::Drain };
+            if !self.body.force {
+                crate::files::collect_writes(&api, None).await;
+                // The node may hold the only copy of some content.
+                api.content.evacuate(&node).await?;
+            }
+            Ok((Command::RemoveNode { node, leaving }, ()))
+        };
+        api.write(&request.with_body(&self.body), prepare).await?;
+        Ok(RemovedNodeView { host: self.name.clone(), hostname: self.name, removed: false })
+    }
 }
 
-/// `POST /v1/nodes/{name}/uncordon`
-pub(crate) async fn uncordon(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-) -> ApiResult<HttpResponse> {
-    manage(&api, &name, request, NodeAction::Uncordon).await
+impl Handle for CordonNode {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<NodeView> {
+        manage(&api, &self.name, request, NodeAction::Cordon).await
+    }
 }
 
-/// `POST /v1/nodes/{name}/drain`; the replicas move after the response.
-pub(crate) async fn drain(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: DrainNodeRequest = parse_body(&bytes)?;
-    let drain = if params.force { Drain::Stop } else { Drain::Move };
-    crate::files::collect_writes(&api, None).await;
-    manage(&api, &name, request, NodeAction::Drain { drain }).await
+impl Handle for UncordonNode {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<NodeView> {
+        manage(&api, &self.name, request, NodeAction::Uncordon).await
+    }
 }
 
-/// `POST /v1/nodes/{name}/labels`
-pub(crate) async fn label(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let LabelNodeRequest { set, remove } = parse_body(&bytes)?;
-    manage(&api, &name, request, NodeAction::Label { set, remove }).await
+impl Handle for DrainNode {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<NodeView> {
+        let drain = if self.body.force { Drain::Stop } else { Drain::Move };
+        crate::files::collect_writes(&api, None).await;
+        manage(&api, &self.name, request, NodeAction::Drain { drain }).await
+    }
+}
+
+impl Handle for LabelNode {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<NodeView> {
+        let LabelNodeRequest { set, remove } = self.body;
+        manage(&api, &self.name, request, NodeAction::Label { set, remove }).await
+    }
 }
 
 /// Proposes `action` and responds with the updated node.
@@ -130,7 +107,7 @@ async fn manage(
     name: &str,
     request: RequestContext,
     action: NodeAction,
-) -> ApiResult<HttpResponse> {
+) -> ApiResult<NodeView> {
     let request = request.with_body(&action);
     let prepare = async {
         let node = find_node(&*api.state()?, name)?.id.clone();
@@ -139,7 +116,7 @@ async fn manage(
         Ok((command, row(&after, find_node(&after, name)?, &api.backend.peer_reachability())))
     };
     let (_, member) = api.write(&request, prepare).await?;
-    Ok(HttpResponse::Ok().json(member))
+    Ok(member)
 }
 
 pub(crate) fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node> {

@@ -1,96 +1,84 @@
 //! Handlers for `/v1/replicas` and `/v1/restart`.
 
-use crate::context::Api;
-use crate::request::{RequestContext, parse_body};
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult, rfc3339, unexpected_reply};
 use crate::target::{Target, find_deployment, suggest};
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data, Path, Query};
+use jaco_endpoints::{GetReplica, ListReplicas, ReplicasQuery, Restart};
 use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{Instance, InstanceState, Replica, Slot, Transition};
 use jaco_model::spec::{Condition, PortSpec, Protocol, ServiceSpec};
 use jaco_model::view::{
-    DependencyView, PlacementView, ReplicaDetail, ReplicaRow, RestartRequest, RestartedView,
-    TransitionView,
+    DependencyView, PlacementView, ReplicaDetail, ReplicaRow, RestartedView, TransitionView,
 };
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{State, assess, assess_instance};
-use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-/// Query of `GET /v1/replicas`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ReplicasQuery {
-    target: Option<String>,
-    deployment: Option<String>,
-    service: Option<String>,
-    node: Option<String>,
-    state: Option<String>,
-    #[serde(default)]
-    all: bool,
+impl Handle for ListReplicas {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<ReplicaRow>> {
+        let query = self.query;
+        let (state, _) = api.shown(api.state()?);
+        if let Some(deployment) = &query.deployment {
+            find_deployment(&state, deployment)?;
+        }
+        let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
+        let mut found = rows(&state, target.as_ref(), query.all);
+        found.retain(|row| matches(&query, row));
+        Ok(found)
+    }
 }
 
-impl ReplicasQuery {
-    fn wants(&self, row: &ReplicaRow) -> bool {
-        let is = |wanted: &Option<String>, is: &str| {
-            wanted.as_deref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(is))
+impl Handle for GetReplica {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ReplicaDetail> {
+        let id = self.id;
+        let (state, _) = api.shown(api.state()?);
+        let by_instance = id.parse::<jaco_model::InstanceId>().ok();
+        let replica = state.replicas.get(id.as_str()).or_else(|| {
+            by_instance.as_ref().and_then(|instance| state.replicas.get(&instance.replica))
+        });
+        let replica = replica.ok_or_else(|| no_such_replica(&state, &id))?;
+        let instances: Vec<&Instance> =
+            state.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past).collect();
+        let shown = match by_instance.filter(|instance| *instance.replica.as_str() != *id.as_str())
+        {
+            Some(wanted) => instances.iter().find(|instance| instance.id == wanted).copied(),
+            None => assess(&state, replica).instance,
         };
-        is(&self.deployment, &row.deployment)
-            && is(&self.service, &row.service)
-            && is(&self.node, &row.host)
-            && is(&self.state, &row.state)
+        Ok(detail(&state, replica, shown))
     }
 }
 
-/// `GET /v1/replicas`
-pub(crate) async fn list(api: Data<Api>, query: Query<ReplicasQuery>) -> ApiResult<HttpResponse> {
-    let (state, _) = api.shown(api.state()?);
-    if let Some(deployment) = &query.deployment {
-        find_deployment(&state, deployment)?;
+impl Handle for Restart {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RestartedView> {
+        let prepare = async {
+            let state = api.state()?;
+            let target = Target::parse(&state, &self.body.target)?;
+            let deployment =
+                target.deployment(&state).map(|name| name.to_string()).unwrap_or_default();
+            Ok((
+                Command::Restart { target: target.restart(), in_place: self.body.in_place },
+                deployment,
+            ))
+        };
+        let (reply, deployment) = api.write(&request.with_body(&self.body), prepare).await?;
+        let Reply::Restarted { instances } = reply else {
+            return Err(unexpected_reply());
+        };
+        let restarted = instances.iter().map(ToString::to_string).collect();
+        Ok(RestartedView { deployment, restarted })
     }
-    let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
-    let mut found = rows(&state, target.as_ref(), query.all);
-    found.retain(|row| query.wants(row));
-    Ok(HttpResponse::Ok().json(found))
 }
 
-/// `GET /v1/replicas/{id}`: a replica by id, or one of its instances.
-pub(crate) async fn inspect(api: Data<Api>, id: Path<String>) -> ApiResult<HttpResponse> {
-    let (state, _) = api.shown(api.state()?);
-    let by_instance = id.parse::<jaco_model::InstanceId>().ok();
-    let replica = state.replicas.get(id.as_str()).or_else(|| {
-        by_instance.as_ref().and_then(|instance| state.replicas.get(&instance.replica))
-    });
-    let replica = replica.ok_or_else(|| no_such_replica(&state, &id))?;
-    let instances: Vec<&Instance> =
-        state.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past).collect();
-    let shown = match by_instance.filter(|instance| *instance.replica.as_str() != *id.as_str()) {
-        Some(wanted) => instances.iter().find(|instance| instance.id == wanted).copied(),
-        None => assess(&state, replica).instance,
+fn matches(query: &ReplicasQuery, row: &ReplicaRow) -> bool {
+    let is = |wanted: &Option<String>, is: &str| {
+        wanted.as_deref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(is))
     };
-    Ok(HttpResponse::Ok().json(detail(&state, replica, shown)))
-}
-
-/// `POST /v1/restart`
-pub(crate) async fn restart(
-    api: Data<Api>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: RestartRequest = parse_body(&bytes)?;
-    let prepare = async {
-        let state = api.state()?;
-        let target = Target::parse(&state, &params.target)?;
-        let deployment = target.deployment(&state).map(|name| name.to_string()).unwrap_or_default();
-        Ok((Command::Restart { target: target.restart(), in_place: params.in_place }, deployment))
-    };
-    let (reply, deployment) = api.write(&request.with_body(&params), prepare).await?;
-    let Reply::Restarted { instances } = reply else {
-        return Err(unexpected_reply());
-    };
-    let restarted = instances.iter().map(ToString::to_string).collect();
-    Ok(HttpResponse::Ok().json(RestartedView { deployment, restarted }))
+    is(&query.deployment, &row.deployment)
+        && is(&query.service, &row.service)
+        && is(&query.node, &row.host)
+        && is(&query.state, &row.state)
 }
 
 /// Lists the replicas of a target, sorted by deployment, service and slot.

@@ -1,16 +1,14 @@
-//! Extracts the caller, the idempotency key and the JSON body from a request.
+//! Extracts the caller, the idempotency key and the body from a request.
 
 use crate::caller::Caller;
-use crate::response::{ApiError, ApiResult, bad_body};
-use actix_web::dev::Payload;
+use actix_web::HttpRequest;
+use actix_web::http::Method;
 use actix_web::http::header::HeaderValue;
-use actix_web::web::Bytes;
-use actix_web::{FromRequest, HttpRequest};
+use actix_web::web::Payload;
+use jaco_endpoints::bad_request;
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault, RequestId};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use std::future::{Ready, ready};
 
 /// The caller of a request, and the id that makes a retry idempotent.
 #[derive(Clone, Debug)]
@@ -28,6 +26,14 @@ impl RequestContext {
         Ok(RequestContext { caller, id: random_id()?, digest: None })
     }
 
+    pub(crate) fn of(http: &HttpRequest) -> Result<RequestContext, Fault> {
+        let caller = http.conn_data::<Caller>().cloned().unwrap_or_default();
+        let key = http.headers().get("Idempotency-Key").filter(|_| http.method() != Method::GET);
+        let Some(key) = key else { return RequestContext::new(caller) };
+        let digest = digest_of(&(http.method().as_str(), http.path(), http.query_string()));
+        Ok(RequestContext { caller, id: parse_key(key)?, digest: Some(digest) })
+    }
+
     /// Adds the parsed body to the digest, which covers method, path and query. The digest is stored
     /// in the state, so `body` must not hold a secret that the state lacks.
     #[must_use]
@@ -37,34 +43,17 @@ impl RequestContext {
     }
 }
 
-impl FromRequest for RequestContext {
-    type Error = ApiError;
-    type Future = Ready<Result<RequestContext, ApiError>>;
-
-    fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
-        let caller = request.conn_data::<Caller>().cloned().unwrap_or_default();
-        let target = (request.method().as_str(), request.path(), request.query_string());
-        let context = match request.headers().get("Idempotency-Key") {
-            Some(key) => parse_key(key).map(|id| RequestContext {
-                caller,
-                id,
-                digest: Some(digest_of(&target)),
-            }),
-            None => RequestContext::new(caller),
-        };
-        ready(context.map_err(ApiError::from))
-    }
-}
-
 fn digest_of(value: &impl Serialize) -> String {
     // Serialisation cannot fail, because the value was parsed from text.
     blake3::hash(&serde_json::to_vec(value).unwrap_or_default()).to_string()
 }
 
-/// Reads a JSON body; an empty one counts as `{}`.
-pub(crate) fn parse_body<T: DeserializeOwned>(bytes: &Bytes) -> ApiResult<T> {
-    let text: &[u8] = if bytes.is_empty() { b"{}" } else { bytes };
-    serde_json::from_slice(text).map_err(|error| bad_body(&error))
+/// Reads a body of at most `limit` bytes.
+pub(crate) async fn read_body(payload: Payload, limit: usize) -> Result<Vec<u8>, Fault> {
+    let too_large =
+        |_| Fault::new(ErrorCode::LimitExceeded, "the request is too large").with("limit", limit);
+    let body = payload.to_bytes_limited(limit).await.map_err(too_large)?;
+    body.map(Vec::from).map_err(|error| bad_request("body", &error))
 }
 
 pub(crate) fn random_id() -> Result<RequestId, Fault> {

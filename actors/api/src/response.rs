@@ -1,9 +1,14 @@
-//! Error responses and the result type of handlers.
+//! Turns the result of a handler into a response.
 
+use crate::stream::{LineStream, Watched, ndjson};
 use actix_web::http::StatusCode;
-use actix_web::{HttpRequest, HttpResponse, ResponseError};
+use actix_web::web::Bytes;
+use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder, ResponseError};
+use jaco_endpoints::Route;
+use jaco_endpoints::reply::{Json, JsonOrLines, Lines, Raw};
 use jaco_model::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault, WallMs};
+use serde::Serialize;
 use std::fmt;
 
 /// An error response: the first fault, plus the full list if a manifest has several.
@@ -58,9 +63,51 @@ impl ResponseError for ApiError {
 
 pub(crate) type ApiResult<T> = Result<T, ApiError>;
 
-/// The error for a request body that cannot be parsed.
-pub(crate) fn bad_body(error: &dyn fmt::Display) -> ApiError {
-    Fault::new(ErrorCode::ParseFailed, format!("the request body is not valid: {error}")).into()
+/// The server's side of a kind of reply.
+pub(crate) trait Respond {
+    /// The value that a handler returns.
+    type Output;
+
+    fn respond(output: Self::Output, route: Route, http: &HttpRequest) -> HttpResponse;
+}
+
+impl<T: Serialize> Respond for Json<T> {
+    type Output = T;
+
+    fn respond(value: T, route: Route, _: &HttpRequest) -> HttpResponse {
+        success(route).json(value)
+    }
+}
+
+impl Respond for Raw {
+    type Output = Bytes;
+
+    fn respond(bytes: Bytes, route: Route, _: &HttpRequest) -> HttpResponse {
+        success(route).content_type(route.media_type).body(bytes)
+    }
+}
+
+impl<L: Serialize + 'static> Respond for Lines<L> {
+    type Output = LineStream<L>;
+
+    fn respond(lines: LineStream<L>, _: Route, http: &HttpRequest) -> HttpResponse {
+        ndjson(lines, http)
+    }
+}
+
+impl<T: Serialize, L: Serialize + 'static> Respond for JsonOrLines<T, L> {
+    type Output = Watched<T, L>;
+
+    fn respond(output: Watched<T, L>, route: Route, http: &HttpRequest) -> HttpResponse {
+        match output {
+            Watched::Once(value) => success(route).json(value),
+            Watched::Stream(lines) => ndjson(lines, http),
+        }
+    }
+}
+
+fn success(route: Route) -> HttpResponseBuilder {
+    HttpResponse::build(StatusCode::from_u16(route.status).unwrap_or(StatusCode::OK))
 }
 
 /// The error for a reply that does not match the command, which is a bug.

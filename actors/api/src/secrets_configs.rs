@@ -1,138 +1,165 @@
 //! Handlers for `/v1/secrets` and `/v1/configs`.
 
-use crate::context::Api;
-use crate::request::{RequestContext, parse_body};
-use crate::response::{ApiError, ApiResult, bad_body};
-use actix_web::dev::Payload;
-use actix_web::web::{Bytes, Data, Query};
-use actix_web::{FromRequest, HttpRequest, HttpResponse};
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
+use crate::response::ApiResult;
+use actix_web::web::Bytes;
+use jaco_endpoints::{
+    CreateConfig, CreateSecret, GetConfig, GetConfigValue, GetSecret, ListConfigs, ListSecrets,
+    ObjectQuery, RemoveConfig, RemoveSecret, RotateConfig, RotateSecret,
+};
 use jaco_model::command::{Reply, ResourceChange};
 use jaco_model::entity::{Object, ObjectKey, ObjectUser};
+use jaco_model::spec::ObjectKind::{Config, Secret};
 use jaco_model::spec::{OBJECT_MAX, ObjectKind};
 use jaco_model::view::{ObjectRequest, ObjectView, RemovedView};
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault};
-use serde::Deserialize;
-use std::future::{Ready, ready};
+use jaco_model::{ContentId, ErrorCode, Fault};
+use std::sync::Arc;
 
-/// Query of all endpoints in this file.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ObjectQuery {
-    deployment: Option<DeploymentName>,
-    #[serde(default)]
-    force: bool,
-}
-
-/// The secret or config that the request's path and query select.
-pub(crate) struct ObjectRef {
-    key: ObjectKey,
-    force: bool,
-}
-
-impl FromRequest for ObjectRef {
-    type Error = ApiError;
-    type Future = Ready<ApiResult<ObjectRef>>;
-
-    fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
-        let is_secret = request.match_pattern().is_some_and(|it| it.starts_with("/v1/secrets"));
-        let kind = if is_secret { ObjectKind::Secret } else { ObjectKind::Config };
-        let name = request.match_info().query("name").to_owned();
-        let query = Query::from_query(request.query_string()).map_err(|error| bad_body(&error));
-        ready(query.map(|Query(ObjectQuery { deployment, force })| ObjectRef {
-            key: ObjectKey { kind, name, deployment },
-            force,
-        }))
+impl Handle for ListSecrets {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<ObjectView>> {
+        list(&api, Secret, self.query)
     }
 }
 
-/// `GET /v1/secrets`, `GET /v1/configs`
-pub(crate) async fn list(
-    api: Data<Api>,
-    ObjectRef { key, .. }: ObjectRef,
-) -> ApiResult<HttpResponse> {
+impl Handle for GetSecret {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ObjectView> {
+        inspect(&api, &key(Secret, self.name, self.query))
+    }
+}
+
+impl Handle for CreateSecret {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ObjectView> {
+        create(&api, request, key(Secret, self.name, self.query), self.body).await
+    }
+}
+
+impl Handle for RotateSecret {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ObjectView> {
+        rotate(&api, request, key(Secret, self.name, self.query), self.body).await
+    }
+}
+
+impl Handle for RemoveSecret {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedView> {
+        remove(&api, request, self.query.force, key(Secret, self.name, self.query)).await
+    }
+}
+
+impl Handle for ListConfigs {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<ObjectView>> {
+        list(&api, Config, self.query)
+    }
+}
+
+impl Handle for GetConfig {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ObjectView> {
+        inspect(&api, &key(Config, self.name, self.query))
+    }
+}
+
+impl Handle for CreateConfig {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ObjectView> {
+        create(&api, request, key(Config, self.name, self.query), self.body).await
+    }
+}
+
+impl Handle for RotateConfig {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ObjectView> {
+        rotate(&api, request, key(Config, self.name, self.query), self.body).await
+    }
+}
+
+impl Handle for RemoveConfig {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedView> {
+        remove(&api, request, self.query.force, key(Config, self.name, self.query)).await
+    }
+}
+
+impl Handle for GetConfigValue {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Bytes> {
+        let content = api.state()?.object(&key(Config, self.name, self.query))?.content.clone();
+        Ok(api.content.read(content, OBJECT_MAX).await?.into())
+    }
+}
+
+fn key(kind: ObjectKind, name: String, query: ObjectQuery) -> ObjectKey {
+    ObjectKey { kind, name, deployment: query.deployment }
+}
+
+fn list(api: &Api, kind: ObjectKind, query: ObjectQuery) -> ApiResult<Vec<ObjectView>> {
+    let (state, of) = (api.state()?, query.deployment);
+    let listed = state
+        .objects
+        .values()
+        .filter(|it| it.key.kind == kind && (of.is_none() || it.key.deployment == of));
+    Ok(listed.map(|it| view(it, &state.object_users(it))).collect())
+}
+
+fn inspect(api: &Api, key: &ObjectKey) -> ApiResult<ObjectView> {
     let state = api.state()?;
-    let listed = state.objects.values().filter(|it| {
-        it.key.kind == key.kind && (key.deployment.is_none() || it.key.deployment == key.deployment)
-    });
-    let views = listed.map(|it| view(it, &state.object_users(it)));
-    Ok(HttpResponse::Ok().json(views.collect::<Vec<_>>()))
+    let object = state.object(key)?;
+    Ok(view(object, &state.object_users(object)))
 }
 
-/// `GET /v1/secrets/{name}`, `GET /v1/configs/{name}`
-pub(crate) async fn inspect(api: Data<Api>, named: ObjectRef) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let object = state.object(&named.key)?;
-    Ok(HttpResponse::Ok().json(view(object, &state.object_users(object))))
-}
-
-/// `GET /v1/configs/{name}/value`
-pub(crate) async fn value(api: Data<Api>, named: ObjectRef) -> ApiResult<HttpResponse> {
-    let content = api.state()?.object(&named.key)?.content.clone();
-    let value = api.content.read(content, OBJECT_MAX).await?;
-    Ok(HttpResponse::Ok().content_type("application/octet-stream").body(value))
-}
-
-/// `POST /v1/secrets/{name}`, `POST /v1/configs/{name}`
-pub(crate) async fn create(
-    api: Data<Api>,
-    named: ObjectRef,
+async fn create(
+    api: &Api,
     request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: ObjectRequest = parse_body(&bytes)?;
-    let request = request.with_body(&params);
-    let ObjectRequest { content, labels, .. } = params;
+    key: ObjectKey,
+    body: ObjectRequest,
+) -> ApiResult<ObjectView> {
+    let request = request.with_body(&body);
+    let ObjectRequest { content, labels, .. } = body;
     let change =
-        ResourceChange::CreateObject { key: named.key.clone(), content: content.clone(), labels };
-    store(api, named, &request, &content, change).await
+        ResourceChange::CreateObject { key: key.clone(), content: content.clone(), labels };
+    store(api, &key, &request, &content, change).await
 }
 
-/// `POST /v1/secrets/{name}/rotate`, `POST /v1/configs/{name}/rotate`
-pub(crate) async fn rotate(
-    api: Data<Api>,
-    named: ObjectRef,
+async fn rotate(
+    api: &Api,
     request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: ObjectRequest = parse_body(&bytes)?;
-    let request = request.with_body(&params);
-    let ObjectRequest { content, no_roll, revoke, .. } = params;
+    key: ObjectKey,
+    body: ObjectRequest,
+) -> ApiResult<ObjectView> {
+    let request = request.with_body(&body);
+    let ObjectRequest { content, no_roll, revoke, .. } = body;
     if revoke && no_roll {
         let message =
             "a revoked version cannot stay in use: `revoke` and `no_roll` exclude each other";
         let fault = Fault::new(ErrorCode::ValidationFailed, message);
         return Err(fault.with("field", "revoke").with("reason", "conflict").into());
     }
-    let (key, roll) = (named.key.clone(), !no_roll);
-    let change = ResourceChange::RotateObject { key, content: content.clone(), roll, revoke };
-    store(api, named, &request, &content, change).await
+    let roll = !no_roll;
+    let change =
+        ResourceChange::RotateObject { key: key.clone(), content: content.clone(), roll, revoke };
+    store(api, &key, &request, &content, change).await
 }
 
-/// `DELETE /v1/secrets/{name}`, `DELETE /v1/configs/{name}`
-pub(crate) async fn remove(
-    api: Data<Api>,
-    ObjectRef { key, force }: ObjectRef,
+async fn remove(
+    api: &Api,
     request: RequestContext,
-) -> ApiResult<HttpResponse> {
+    force: bool,
+    key: ObjectKey,
+) -> ApiResult<RemovedView> {
     let name = key.name.clone();
     let change = ResourceChange::RemoveObject { key, force };
     api.write(&request, async { Ok((change.into(), ())) }).await?;
-    Ok(HttpResponse::Ok().json(RemovedView { name }))
+    Ok(RemovedView { name })
 }
 
-/// Proposes a change that gives an object this `content`, and responds with the object.
+/// Proposes a change that gives an object this `content`, and returns the object.
 async fn store(
-    api: Data<Api>,
-    named: ObjectRef,
+    api: &Api,
+    key: &ObjectKey,
     request: &RequestContext,
     content: &ContentId,
     change: ResourceChange,
-) -> ApiResult<HttpResponse> {
-    let prepare = async { accept(&api, content).await.map(|()| (change.into(), ())) };
+) -> ApiResult<ObjectView> {
+    let prepare = async { accept(api, content).await.map(|()| (change.into(), ())) };
     match api.write(request, prepare).await? {
-        (Reply::Stored { object, users }, ()) => Ok(HttpResponse::Ok().json(view(&object, &users))),
+        (Reply::Stored { object, users }, ()) => Ok(view(&object, &users)),
         // Below feature level 6, the reply is empty.
-        _ => inspect(api, named).await,
+        _ => inspect(api, key),
     }
 }
 

@@ -1,33 +1,29 @@
 //! Handlers for `/v1/cluster/settings`.
 
 use crate::backend::InventoryRequest;
-use crate::context::Api;
-use crate::request::{RequestContext, parse_body};
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data};
 use futures_util::future::join_all;
+use jaco_endpoints::{ChangeSettings, GetSettings};
 use jaco_model::command::Command;
 use jaco_model::entity::{Ipam, NodeStatus};
 use jaco_model::view::{ChangeSettingsRequest, SettingView, SettingsView};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
+use std::sync::Arc;
 
-/// `GET /v1/cluster/settings`
-pub(crate) async fn settings(api: Data<Api>) -> ApiResult<HttpResponse> {
-    let view = show(&api, &*api.state()?)?;
-    Ok(HttpResponse::Ok().json(view))
+impl Handle for GetSettings {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<SettingsView> {
+        show(&api, &*api.state()?)
+    }
 }
 
-/// `POST /v1/cluster/settings`; responds with the settings that the request names.
-pub(crate) async fn change(
-    api: Data<Api>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: ChangeSettingsRequest = parse_body(&bytes)?;
-    let (_, view) = api.write(&request.with_body(&params), prepare(&api, params)).await?;
-    Ok(HttpResponse::Ok().json(view))
+impl Handle for ChangeSettings {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<SettingsView> {
+        let (_, view) = api.write(&request.with_body(&self.body), prepare(&api, self.body)).await?;
+        Ok(view)
+    }
 }
 
 async fn prepare(api: &Api, params: ChangeSettingsRequest) -> ApiResult<(Command, SettingsView)> {

@@ -1,56 +1,47 @@
 //! `GET /v1/status`: deployments, replicas, routes and certificates in one response.
 
-use crate::context::Api;
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use crate::stream::{POLL_EVERY, ndjson, next_state_within};
+use crate::stream::{POLL_EVERY, Watched, next_state_within};
 use crate::target::Target;
 use crate::{certificates, ingress_routes, replicas};
-use actix_web::HttpResponse;
-use actix_web::web::{Data, Query};
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
+use jaco_endpoints::GetStatus;
 use jaco_model::entity::{Deployment, RolloutState};
 use jaco_model::view::{DeploymentRow, RolloutView, StatusView};
 use jaco_state::State;
-use serde::Deserialize;
 use std::sync::Arc;
 
-/// Query of `GET /v1/status`.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct StatusQuery {
-    target: Option<String>,
-    #[serde(default)]
-    all: bool,
-    #[serde(default)]
-    watch: bool,
-    #[serde(default)]
-    consistent: bool,
-}
-
-/// `GET /v1/status`; with `watch` one snapshot per change, at most five per second.
-pub(crate) async fn status(api: Data<Api>, query: Query<StatusQuery>) -> ApiResult<HttpResponse> {
-    let state = api.read(query.consistent).await?;
-    let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
-    let view = status_view(state, target.as_ref(), query.all, &api);
-    if !query.watch {
-        return Ok(HttpResponse::Ok().json(view));
-    }
-    let states = api.states.clone();
-    let all = query.all;
-    let snapshots = stream::unfold((states, None), move |(mut states, last)| {
-        let (target, api) = (target.clone(), api.clone());
-        async move {
-            loop {
-                let state = states.borrow_and_update().clone();
-                let view = status_view(state, target.as_ref(), all, &api);
-                if last.as_ref() != Some(&view) {
-                    return Some((view.clone(), (states, Some(view))));
-                }
-                next_state_within(&mut states, POLL_EVERY).await?;
-            }
+impl Handle for GetStatus {
+    async fn handle(
+        self,
+        api: Arc<Api>,
+        _: RequestContext,
+    ) -> ApiResult<Watched<StatusView, StatusView>> {
+        let query = self.query;
+        let state = api.read(query.consistent).await?;
+        let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
+        if !query.watch {
+            return Ok(Watched::Once(status_view(state, target.as_ref(), query.all, &api)));
         }
-    });
-    Ok(ndjson(snapshots))
+        let states = api.states.clone();
+        let all = query.all;
+        let snapshots = stream::unfold((states, None), move |(mut states, last)| {
+            let (target, api) = (target.clone(), api.clone());
+            async move {
+                loop {
+                    let state = states.borrow_and_update().clone();
+                    let view = status_view(state, target.as_ref(), all, &api);
+                    if last.as_ref() != Some(&view) {
+                        return Some((view.clone(), (states, Some(view))));
+                    }
+                    next_state_within(&mut states, POLL_EVERY).await?;
+                }
+            }
+        });
+        Ok(Watched::Stream(snapshots.boxed_local()))
+    }
 }
 
 /// The status of everything, or of a target.

@@ -1,8 +1,11 @@
 //! Streaming responses, with one JSON object per line (NDJSON).
 
-use actix_web::HttpResponse;
+use crate::hangup::hangup;
 use actix_web::web::Bytes;
-use futures_util::{Stream, StreamExt};
+use actix_web::{HttpRequest, HttpResponse};
+use futures_util::StreamExt;
+use futures_util::stream::LocalBoxStream;
+use jaco_endpoints::reply::NDJSON;
 use jaco_state::State;
 use serde::Serialize;
 use std::convert::Infallible;
@@ -10,19 +13,27 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Streams `values` as NDJSON. Values that fail to serialise are skipped; the API's types never
-/// fail.
-pub(crate) fn ndjson<T, S>(values: S) -> HttpResponse
-where
-    T: Serialize + 'static,
-    S: Stream<Item = T> + 'static,
-{
+/// The lines of a streamed reply.
+pub(crate) type LineStream<L> = LocalBoxStream<'static, L>;
+
+/// The reply of an endpoint that streams only on request.
+pub(crate) enum Watched<T, L> {
+    Once(T),
+    Stream(LineStream<L>),
+}
+
+/// Streams `values` until they end or the client hangs up. Values that fail to serialise are
+/// skipped; the API's types never fail.
+pub(crate) fn ndjson<L: Serialize + 'static>(
+    values: LineStream<L>,
+    http: &HttpRequest,
+) -> HttpResponse {
     let lines = values.filter_map(|value| async move {
         let mut line = serde_json::to_vec(&value).ok()?;
         line.push(b'\n');
         Some(Ok::<_, Infallible>(Bytes::from(line)))
     });
-    HttpResponse::Ok().content_type("application/x-ndjson").streaming(lines)
+    HttpResponse::Ok().content_type(NDJSON).streaming(lines.take_until(hangup(http)))
 }
 
 /// Waits for a state change, then debounces so that a burst counts once. Returns `None` at

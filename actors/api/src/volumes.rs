@@ -3,71 +3,54 @@
 //! A host path of a removed node counts as a volume while a replica waits for it.
 
 use crate::backend::InventoryRequest;
-use crate::context::Api;
+use crate::context::{Api, Handle};
 use crate::nodes::find_node;
-use crate::request::{RequestContext, parse_body};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use actix_web::HttpResponse;
-use actix_web::web::{Bytes, Data, Path, Query};
+use jaco_endpoints::{AdoptVolume, ListVolumes, RemoveVolume};
 use jaco_model::command::Command;
 use jaco_model::entity::{Instance, Node, Volume};
-use jaco_model::view::{AdoptVolumeRequest, RemovedVolumeView, VolumeView};
+use jaco_model::view::{RemovedVolumeView, VolumeView};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_state::{LostData, State, host_of};
-use serde::Deserialize;
+use std::sync::Arc;
 
-/// `GET /v1/volumes`
-pub(crate) async fn list(api: Data<Api>) -> ApiResult<HttpResponse> {
-    Ok(HttpResponse::Ok().json(Vec::from_iter(all(&*api.state()?).map(|(_, view)| view))))
+impl Handle for ListVolumes {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<VolumeView>> {
+        Ok(Vec::from_iter(all(&*api.state()?).map(|(_, view)| view)))
+    }
 }
 
-/// Query of `DELETE /v1/volumes/{name}`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct VolumeQuery {
-    /// Selects the volume on this node, which may have left the cluster.
-    node: Option<String>,
+impl Handle for RemoveVolume {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedVolumeView> {
+        let prepare = async {
+            let state = api.state()?;
+            let (node, view) = select(all(&state), &self.name, self.query.node.as_deref(), "node")?;
+            let VolumeView { name, host, adopted, lost, .. } = view;
+            let command = Command::RemoveVolume { name: name.clone(), node: Some(node) };
+            Ok((command, RemovedVolumeView { name, host, data_kept: adopted || lost }))
+        };
+        let (_, view) = api.write(&request, prepare).await?;
+        Ok(view)
+    }
 }
 
-/// `DELETE /v1/volumes/{name}`
-pub(crate) async fn remove(
-    api: Data<Api>,
-    name: Path<String>,
-    query: Query<VolumeQuery>,
-    request: RequestContext,
-) -> ApiResult<HttpResponse> {
-    let prepare = async {
-        let state = api.state()?;
-        let (node, view) = select(all(&state), &name, query.node.as_deref(), "node")?;
-        let VolumeView { name, host, adopted, lost, .. } = view;
-        let command = Command::RemoveVolume { name: name.clone(), node: Some(node) };
-        Ok((command, RemovedVolumeView { name, host, data_kept: adopted || lost }))
-    };
-    let (_, view) = api.write(&request, prepare).await?;
-    Ok(HttpResponse::Accepted().json(view))
-}
-
-/// `POST /v1/volumes/{name}/adopt`
-pub(crate) async fn adopt(
-    api: Data<Api>,
-    name: Path<String>,
-    request: RequestContext,
-    bytes: Bytes,
-) -> ApiResult<HttpResponse> {
-    let params: AdoptVolumeRequest = parse_body(&bytes)?;
-    let prepare = async {
-        let state = api.state()?;
-        let to = find_node(&state, &params.node)?;
-        let (from, view) = select_lost(&state, &name, params.from.as_deref())?;
-        check_present(&api, to, &view).await?;
-        let command = Command::AdoptVolume { name: view.name.clone(), from, to: to.id.clone() };
-        let after = api.preview(&command)?;
-        let record = after.volumes.get(&(view.name.clone(), to.id.clone()));
-        let adopted = record.is_some_and(|it| after.is_adopted(it));
-        Ok((command, VolumeView { host: to.name.to_string(), lost: false, adopted, ..view }))
-    };
-    let (_, view) = api.write(&request.with_body(&params), prepare).await?;
-    Ok(HttpResponse::Ok().json(view))
+impl Handle for AdoptVolume {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<VolumeView> {
+        let prepare = async {
+            let state = api.state()?;
+            let to = find_node(&state, &self.body.node)?;
+            let (from, view) = select_lost(&state, &self.name, self.body.from.as_deref())?;
+            check_present(&api, to, &view).await?;
+            let command = Command::AdoptVolume { name: view.name.clone(), from, to: to.id.clone() };
+            let after = api.preview(&command)?;
+            let record = after.volumes.get(&(view.name.clone(), to.id.clone()));
+            let adopted = record.is_some_and(|it| after.is_adopted(it));
+            Ok((command, VolumeView { host: to.name.to_string(), lost: false, adopted, ..view }))
+        };
+        let (_, view) = api.write(&request.with_body(&self.body), prepare).await?;
+        Ok(view)
+    }
 }
 
 /// Rejects a node without the data, on which the replica would start empty. A path that the node

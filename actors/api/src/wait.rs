@@ -1,63 +1,44 @@
 //! `GET /v1/deployments/{name}/wait`: streams the progress of a change until it succeeds or fails.
 
-use crate::context::Api;
+use crate::context::{Api, Handle};
 use crate::deployments::status_name;
 use crate::progress::service_progress;
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use crate::stream::{POLL_EVERY, ndjson, next_state_within};
+use crate::stream::{LineStream, POLL_EVERY, next_state_within};
 use crate::target::{find_deployment, find_service};
-use actix_web::HttpResponse;
-use actix_web::web::{Data, Path, Query};
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
+use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::Clock;
 use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
 use jaco_model::view::{Progress, ServiceProgress, WaitFor};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_state::{Goal, State};
-use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct WaitQuery {
-    /// The revision whose change is followed; the current one when left out.
-    revision: Option<u64>,
-    #[serde(default, rename = "for")]
-    goal: WaitFor,
-    /// Timeout in milliseconds; 0 disables it.
-    #[serde(default)]
-    timeout_ms: u64,
-    /// Only this service.
-    service: Option<String>,
-}
-
-/// `GET /v1/deployments/{name}/wait`
-pub(crate) async fn wait(
-    api: Data<Api>,
-    name: Path<String>,
-    query: Query<WaitQuery>,
-) -> ApiResult<HttpResponse> {
-    let state = api.state()?;
-    let query = query.into_inner();
-    let name = match find_deployment(&state, &name) {
-        Err(_) if query.goal == WaitFor::Deleted => DeploymentName::new(name.as_str()),
-        known => known?,
-    };
-    let service = query.service.as_deref().filter(|_| query.goal != WaitFor::Deleted);
-    let service = service.map(|service| find_service(&state, &name, service)).transpose()?;
-    let current = state.deployments.get(&name).map(|deployment| deployment.revision);
-    let watcher = Watcher {
-        revision: query.revision.map(Revision).or(current).unwrap_or_default(),
-        clock: Clock::new(),
-        name,
-        service,
-        query,
-        api: api.clone(),
-        rolled_back: None,
-    };
-    Ok(ndjson(watcher.lines(api.states.clone())))
+impl Handle for Wait {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<Progress>> {
+        let (state, Wait { name, query }) = (api.state()?, self);
+        let name = match find_deployment(&state, &name) {
+            Err(_) if query.goal == WaitFor::Deleted => DeploymentName::new(name.as_str()),
+            known => known?,
+        };
+        let service = query.service.as_deref().filter(|_| query.goal != WaitFor::Deleted);
+        let service = service.map(|service| find_service(&state, &name, service)).transpose()?;
+        let current = state.deployments.get(&name).map(|deployment| deployment.revision);
+        let watcher = Watcher {
+            revision: query.revision.map(Revision).or(current).unwrap_or_default(),
+            clock: Clock::new(),
+            name,
+            service,
+            query,
+            api: api.clone(),
+            rolled_back: None,
+        };
+        Ok(watcher.lines(api.states.clone()).boxed_local())
+    }
 }
 
 /// Follows one change of one deployment.
@@ -67,7 +48,7 @@ struct Watcher {
     revision: Revision,
     query: WaitQuery,
     clock: Clock,
-    api: Data<Api>,
+    api: Arc<Api>,
     /// The failure that caused a rollback. It is reported once the rollback has finished.
     rolled_back: Option<Fault>,
 }

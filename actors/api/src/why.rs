@@ -1,20 +1,22 @@
 //! `GET /v1/why`: explains why the actual state differs from the desired one.
 
-use crate::context::Api;
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
 use crate::response::ApiResult;
-use actix_web::HttpResponse;
-use actix_web::web::{Data, Query};
+use jaco_endpoints::Why;
 use jaco_model::Fault;
-use jaco_model::view::{WhyQuestion, WhyStep, WhyView};
+use jaco_model::view::{WhyStep, WhyView};
+use std::sync::Arc;
 
-/// `GET /v1/why`
-pub(crate) async fn why(api: Data<Api>, question: Query<WhyQuestion>) -> ApiResult<HttpResponse> {
-    let (state, stale) = api.shown(api.state()?);
-    let mut view = api.backend.why(state, question.into_inner()).await?;
-    if let Some(cause) = stale {
-        put_first(&mut view, &cause);
+impl Handle for Why {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<WhyView> {
+        let (state, stale) = api.shown(api.state()?);
+        let mut view = api.backend.why(state, self.query).await?;
+        if let Some(cause) = stale {
+            put_first(&mut view, &cause);
+        }
+        Ok(view)
     }
-    Ok(HttpResponse::Ok().json(view))
 }
 
 /// Makes the missing leader the first broken step, because the others rest on an old state.

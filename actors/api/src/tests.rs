@@ -1,0 +1,104 @@
+//! Tests of the handlers: requests pass the real routes to a [`TestDaemon`], without a socket.
+
+mod deployments;
+mod every_endpoint;
+mod resources;
+
+use crate::context::Api;
+use crate::dispatch::Router;
+use crate::response::unknown_endpoint;
+use crate::testing::TestDaemon;
+use actix_web::body::{BoxBody, MessageBody};
+use actix_web::dev::ServiceResponse;
+use actix_web::test::{self, TestRequest};
+use actix_web::{App, web};
+use jaco_endpoints::reply::{Streamed, Whole};
+use jaco_endpoints::{Apply, Endpoint, Request, Role, visit_all};
+use jaco_model::view::{AppliedView, ApplyRequest, DocumentsRequest, ErrorBody};
+use jaco_model::{ErrorCode, Fault};
+use serde::de::DeserializeOwned;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+
+/// A daemon with its API, and one of its callers.
+struct Server {
+    daemon: Arc<TestDaemon>,
+    api: Arc<Api>,
+    role: Role,
+    /// The idempotency key of the following requests.
+    key: Option<&'static str>,
+}
+
+impl Server {
+    fn of(daemon: Arc<TestDaemon>) -> Server {
+        Server { api: Arc::new(Api::new(daemon.cluster())), daemon, role: Role::Local, key: None }
+    }
+
+    /// Returns a cluster of the nodes `a` and `b` with the deployment `shop`.
+    async fn with_shop() -> Server {
+        let server = Server::of(TestDaemon::member_of(&["a", "b"]));
+        server.apply("nginx:1").await;
+        server
+    }
+
+    async fn apply(&self, image: &str) -> AppliedView {
+        let compose = format!(
+            "services: {{web: {{image: '{image}', environment: {{PASSWORD: hunter2}}, \
+             x-jaco: {{routes: [{{domain: shop.example.com, port: 80}}]}}}}}}"
+        );
+        let documents = DocumentsRequest { name: "shop".into(), compose, ..Default::default() };
+        self.call(Apply { body: ApplyRequest { documents, ..Default::default() } }).await.unwrap()
+    }
+
+    async fn call<E>(&self, call: E) -> Result<<E::Reply as Whole>::Value, Fault>
+    where
+        E: Endpoint<Reply: Whole>,
+    {
+        let response = self.send(call.encode()).await?;
+        assert_eq!(response.status(), E::ROUTE.status);
+        Ok(E::Reply::decode(&test::read_body(response).await).unwrap())
+    }
+
+    /// Returns the code of the error that the call must fail with.
+    async fn refusal(&self, call: impl Endpoint) -> ErrorCode {
+        self.send(call.encode()).await.unwrap_err().code
+    }
+
+    async fn lines<E>(&self, call: E) -> Lines<<E::Reply as Streamed>::Line>
+    where
+        E: Endpoint<Reply: Streamed>,
+    {
+        Lines(self.send(call.encode()).await.unwrap().into_body(), Default::default())
+    }
+
+    async fn send(&self, request: Request) -> Result<ServiceResponse, Fault> {
+        let method = request.route.method.as_str().parse().unwrap();
+        let mut http = TestRequest::with_uri(&request.uri()).method(method);
+        if let Some(key) = self.key {
+            http = http.insert_header(("Idempotency-Key", key));
+        }
+        let (api, role) = (self.api.clone(), self.role);
+        let app = App::new().configure(|config| visit_all(&mut Router { config, api, role }));
+        let app = test::init_service(app.default_service(web::to(unknown_endpoint))).await;
+        let response = test::call_service(&app, http.set_payload(request.body).to_request()).await;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let ErrorBody { error, .. } = test::read_body_json(response).await;
+        assert_eq!(status, error.code.http_status());
+        Err(error)
+    }
+}
+
+/// A streamed body, in which each chunk is one line.
+struct Lines<L>(BoxBody, std::marker::PhantomData<L>);
+
+impl<L: DeserializeOwned> Lines<L> {
+    async fn next(&mut self) -> Option<L> {
+        let line = poll_fn(|context| Pin::new(&mut self.0).poll_next(context)).await?.unwrap();
+        assert!(line.ends_with(b"\n"));
+        Some(serde_json::from_slice(&line).unwrap())
+    }
+}
