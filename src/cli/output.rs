@@ -3,6 +3,8 @@
 use super::{Format, Globals};
 use jaco_manifest::node::{Entry, Node, Position, Value};
 use serde::Serialize;
+use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io::{ErrorKind, Write};
 
 /// Prints to standard output. If the pipe is closed, the program exits quietly like a Unix filter.
@@ -85,19 +87,33 @@ fn node(value: serde_json::Value) -> Node {
 
 /// A table: headings in capitals, two spaces between columns, `-` for empty cells.
 #[derive(Debug)]
-pub(crate) struct Table {
+pub(crate) struct Table<'a, T> {
+    items: &'a [T],
+    /// The headings, then one row for each item.
     rows: Vec<Vec<String>>,
 }
 
-impl Table {
-    pub(crate) fn new(headings: &[&str]) -> Table {
-        Table { rows: vec![headings.iter().map(|text| (*text).to_owned()).collect()] }
+impl<'a, T> Table<'a, T> {
+    pub(crate) fn of(items: &'a [T]) -> Self {
+        Table { items, rows: vec![Vec::new(); items.len() + 1] }
     }
 
-    /// Adds a row, which must have one cell per heading.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        let dash = |cell: String| if cell.is_empty() { "-".to_owned() } else { one_line(&cell) };
-        self.rows.push(cells.into_iter().map(dash).collect());
+    pub(crate) fn column<C: Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.optional(heading, |item| Some(cell(item)))
+    }
+
+    /// Adds a column in which some items have no value.
+    pub(crate) fn optional<C: Display>(
+        mut self,
+        heading: &str,
+        cell: impl Fn(&'a T) -> Option<C>,
+    ) -> Self {
+        self.rows[0].push(heading.to_owned());
+        for (row, item) in self.rows[1..].iter_mut().zip(self.items) {
+            let text = cell(item).map(|it| it.to_string()).filter(|it| !it.is_empty());
+            row.push(one_line(text.as_deref().unwrap_or("-")));
+        }
+        self
     }
 
     /// Renders the table. The last column is not padded.
@@ -107,12 +123,8 @@ impl Table {
 
     /// Renders the table with each line truncated to `limit` columns.
     pub(crate) fn fit(&self, limit: Option<usize>) -> String {
-        let columns = self.rows.iter().map(Vec::len).max().unwrap_or_default();
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| visible_width(cell)).max().unwrap_or_default()
-        };
-        let widths: Vec<usize> = (0..columns).map(width).collect();
+        let width = |column: usize| self.rows.iter().map(|row| visible_width(&row[column])).max();
+        let widths: Vec<usize> = (0..self.rows[0].len()).filter_map(width).collect();
         let mut text = String::new();
         for row in &self.rows {
             let mut line = String::new();
@@ -166,6 +178,11 @@ fn one_line(cell: &str) -> String {
     cell.split(['\n', '\r']).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
+/// Formats each entry as `key=value`.
+pub(crate) fn pairs(map: &BTreeMap<String, String>, separator: &str) -> String {
+    Vec::from_iter(map.iter().map(|(key, value)| format!("{key}={value}"))).join(separator)
+}
+
 /// Formats an enum value for tables: `rolled_back` becomes `ROLLED_BACK`.
 pub(crate) fn upper(word: &str) -> String {
     word.to_uppercase()
@@ -191,16 +208,15 @@ mod tests {
 
     #[test]
     fn columns_line_up_and_empty_cells_show_a_dash() {
-        let mut table = Table::new(&["NAME", "STATE"]);
-        table.row(["shop-web-0".to_owned(), "RUNNING".to_owned()]);
-        table.row(["x".to_owned(), String::new()]);
+        let items = [("shop-web-0", "RUNNING"), ("x", "")];
+        let table = Table::of(&items).column("NAME", |it| it.0).column("STATE", |it| it.1);
         assert_eq!(table.text(), "NAME        STATE\nshop-web-0  RUNNING\nx           -\n");
     }
 
     #[test]
     fn lines_are_cut_to_the_terminal_without_breaking_colours() {
-        let mut table = Table::new(&["NAME", "STATE"]);
-        table.row(["web".to_owned(), "\u{1b}[32mRUNNING\u{1b}[0m".to_owned()]);
+        let items = [("web", "\u{1b}[32mRUNNING\u{1b}[0m")];
+        let table = Table::of(&items).column("NAME", |it| it.0).column("STATE", |it| it.1);
         assert_eq!(table.fit(Some(7)), "NAME  S\nweb   \u{1b}[32mRUNNING\u{1b}[0m\n");
         assert_eq!(table.fit(Some(4)), "NAME\nweb \n");
     }

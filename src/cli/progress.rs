@@ -36,38 +36,29 @@ impl WaitResult {
 const RECONNECT_FOR: Duration = Duration::from_secs(60);
 const RECONNECT_EVERY: Duration = Duration::from_millis(250);
 
-/// The target, condition and timeout of a wait.
-#[derive(Clone, Debug)]
-pub(crate) struct WaitSpec {
-    pub(crate) deployment: String,
-    /// Restricts the wait to one service.
-    pub(crate) service: Option<String>,
-    /// The revision whose rollout is followed.
-    pub(crate) revision: Option<u64>,
-    pub(crate) goal: WaitFor,
-    /// Timeout; 0 waits forever.
-    pub(crate) limit: Millis,
+/// Returns a wait for `goal` on a whole deployment. A `limit` of 0 waits forever.
+pub(crate) fn wait_for(name: &str, goal: WaitFor, revision: Option<u64>, limit: Millis) -> Wait {
+    let query = WaitQuery { goal, revision, timeout_ms: limit.0, service: None };
+    Wait { name: name.to_owned(), query }
 }
 
-impl WaitSpec {
-    /// Waits for `goal` on a whole deployment, regardless of its revision.
-    pub(crate) fn new(deployment: &str, goal: WaitFor, limit: Millis) -> WaitSpec {
-        WaitSpec { deployment: deployment.to_owned(), service: None, revision: None, goal, limit }
-    }
+/// Like [`follow`], but fails unless the goal is reached.
+pub(crate) fn reach(globals: &Globals, client: &Client, wanted: &Wait) -> Result<(), Failure> {
+    follow(globals, client, wanted)?.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// Waits and shows progress. Ctrl-C ends the wait, but not the rollout.
 pub(crate) fn follow(
     globals: &Globals,
     client: &Client,
-    wanted: &WaitSpec,
+    wanted: &Wait,
 ) -> Result<WaitResult, Failure> {
     client.block_on(async {
         tokio::select! {
             ended = read_across_restarts(globals, client, wanted) => ended,
             () = client.interrupted() => {
                 eprint_line(&format!(
-                    "The operation continues; follow it with: jaco wait {}", wanted.deployment
+                    "The operation continues; follow it with: jaco wait {}", wanted.name
                 ));
                 Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
             }
@@ -79,10 +70,10 @@ pub(crate) fn follow(
 async fn read_across_restarts(
     globals: &Globals,
     client: &Client,
-    wanted: &WaitSpec,
+    wanted: &Wait,
 ) -> Result<WaitResult, Failure> {
     let (clock, mut display) = (Clock::new(), Display::new(globals));
-    let mut rest = wanted.clone();
+    let (mut rest, limit) = (wanted.clone(), wanted.query.timeout_ms);
     let mut lost_at = None;
     loop {
         let failure = match read(&mut display, client, &rest).await {
@@ -95,12 +86,12 @@ async fn read_across_restarts(
         if std::mem::take(&mut display.has_received) {
             lost_at = Some(now);
         }
-        let is_late = wanted.limit.0 > 0 && now.0 >= wanted.limit.0;
+        let is_late = limit > 0 && now.0 >= limit;
         // `lost_at` is `None` if the daemon never responded, which is reported immediately.
         if is_late || lost_at.is_none_or(|at| now.since(at) > RECONNECT_FOR) {
             return Err(failure);
         }
-        rest.limit = Millis(wanted.limit.0.saturating_sub(now.0));
+        rest.query.timeout_ms = limit.saturating_sub(now.0);
         tokio::time::sleep(RECONNECT_EVERY).await;
     }
 }
@@ -108,16 +99,9 @@ async fn read_across_restarts(
 async fn read(
     display: &mut Display,
     client: &Client,
-    wanted: &WaitSpec,
+    wanted: &Wait,
 ) -> Result<WaitResult, Failure> {
-    let WaitSpec { deployment, service, revision, goal, limit } = wanted;
-    let query = WaitQuery {
-        revision: *revision,
-        goal: *goal,
-        timeout_ms: limit.0,
-        service: service.clone(),
-    };
-    let mut lines = client.lines(Wait { name: deployment.clone(), query }).await?;
+    let mut lines = client.lines(wanted.clone()).await?;
     loop {
         let Some(progress) = lines.next().await? else {
             return Err(Fault::new(

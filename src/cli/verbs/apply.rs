@@ -5,7 +5,7 @@ use crate::cli::docker::{Docker, missing_image};
 use crate::cli::input_flags::with_input_flags;
 use crate::cli::manifest::{Checked, load_valid, warn_from_server};
 use crate::cli::output::{eprint_line, json, notice, print, yaml};
-use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::progress::{follow, parse_timeout, wait_for};
 use crate::cli::prompt::{ask_yes_no, has_terminal};
 use crate::cli::{Failure, Format, Globals, Outcome, build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
@@ -203,13 +203,7 @@ pub(crate) fn finish(
     }
     let mut code = 0;
     if let Some(limit) = limit {
-        let wanted = WaitSpec {
-            deployment: applied.deployment.clone(),
-            service: None,
-            revision: Some(applied.revision),
-            goal: WaitFor::Active,
-            limit,
-        };
+        let wanted = wait_for(&applied.deployment, WaitFor::Active, Some(applied.revision), limit);
         let clock = jaco_kit::Clock::new();
         let ended = follow(globals, client, &wanted)?;
         let waited_ms = clock.mono().0 as f64;

@@ -1,7 +1,7 @@
 //! `jaco audit`: lists and follows audit events.
 
 use crate::cli::client::Client;
-use crate::cli::output::{Table, print, show, show_item};
+use crate::cli::output::{Table, pairs, print, show, show_item};
 use crate::cli::stream::for_each_item;
 use crate::cli::time::{now, parse_time_flag};
 use crate::cli::{Failure, Format, Globals, Outcome};
@@ -85,17 +85,17 @@ pub(crate) fn run(globals: &Globals, verb: Audit) -> Outcome {
 }
 
 fn text(globals: &Globals, rows: &[Row]) -> String {
-    let mut table = Table::new(&["TYPE", "TS", "IDENTITY", "PAYLOAD"]);
-    for row in rows {
-        table.row([row.kind.clone(), row.ts.clone(), row.identity.clone(), payload(row)]);
-    }
-    table.fit(globals.width())
+    Table::of(rows)
+        .column("TYPE", |it| &it.kind)
+        .column("TS", |it| &it.ts)
+        .column("IDENTITY", |it| &it.identity)
+        .column("PAYLOAD", payload)
+        .fit(globals.width())
 }
 
 /// Formats the payload as `key=value` pairs, sorted by key.
 fn payload(row: &Row) -> String {
-    let pairs = row.payload.iter().map(|(key, value)| format!("{key}={value}"));
-    pairs.collect::<Vec<_>>().join(" ")
+    pairs(&row.payload, " ")
 }
 
 /// Formats a row with fixed column widths, because a stream's rows are not known in advance.

@@ -2,7 +2,7 @@
 
 use crate::cli::client::Client;
 use crate::cli::output::{eprint_line, show};
-use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::progress::{parse_timeout, reach, wait_for};
 use crate::cli::prompt::{ask_yes_no, has_terminal};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -38,10 +38,7 @@ pub(crate) fn run(globals: &Globals, verb: &Delete) -> Outcome {
         let query = DeleteQuery { volumes: verb.volumes };
         let mut response = client.call(DeleteDeployment { name: name.clone(), query })?;
         if !verb.detach {
-            let wanted = WaitSpec::new(name, WaitFor::Deleted, limit);
-            if let Some(error) = follow(globals, &client, &wanted)?.error {
-                return Err(error.into());
-            }
+            reach(globals, &client, &wait_for(name, WaitFor::Deleted, None, limit))?;
         }
         response.deleted = !verb.detach;
         let done = if verb.detach { "Deleting" } else { "Deleted" };

@@ -102,17 +102,13 @@ pub(super) fn warn_about_firewall(globals: &Globals) {
 }
 
 fn table(report: &Report) -> String {
-    let mut table = Table::new(&["CHECK", "NODE", "RESULT", "MESSAGE"]);
-    for check in &report.checks {
-        let hint = check.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
-        table.row([
-            check.id.to_owned(),
-            check.node.clone(),
-            upper(check.result),
-            format!("{}{hint}", check.message),
-        ]);
-    }
-    table.text()
+    let hint = |it: &Check| it.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
+    Table::of(&report.checks)
+        .column("CHECK", |it| it.id)
+        .column("NODE", |it| &it.node)
+        .column("RESULT", |it| upper(it.result))
+        .column("MESSAGE", |it| format!("{}{}", it.message, hint(it)))
+        .text()
 }
 
 /// Checks the daemon, its cluster and the engines through the API.
@@ -296,10 +292,10 @@ fn configuration(globals: &Globals, path: Option<&str>) -> Outcome {
         show(globals, &Settings { ok: true, settings: loaded.effective }, String::new);
         return Ok(0);
     }
-    let mut table = Table::new(&["KEY", "VALUE", "ORIGIN"]);
-    for Effective { key, value, origin } in loaded.effective {
-        table.row([key.to_owned(), value, origin]);
-    }
+    let table = Table::of(&loaded.effective)
+        .column("KEY", |it| it.key)
+        .column("VALUE", |it| &it.value)
+        .column("ORIGIN", |it| &it.origin);
     print(&table.text());
     Ok(0)
 }

@@ -88,20 +88,13 @@ pub(crate) fn run(globals: &Globals, verb: Get) -> Outcome {
 
 fn deployments(globals: &Globals, client: &Client) -> Outcome {
     let rows = client.call(ListDeployments {})?;
-    show(globals, &rows, || {
-        let headings = ["DEPLOYMENT", "REVISION", "PREVIOUS", "STATUS", "SERVICES"];
-        let mut table = Table::new(&headings);
-        for row in &rows {
-            table.row([
-                row.name.clone(),
-                row.applied_revision.to_string(),
-                row.previous_revision.map(|revision| revision.to_string()).unwrap_or_default(),
-                state(globals, &row.status),
-                row.services.join(", "),
-            ]);
-        }
-        table.fit(globals.width())
-    });
+    let table = Table::of(&rows)
+        .column("DEPLOYMENT", |it| &it.name)
+        .column("REVISION", |it| it.applied_revision)
+        .optional("PREVIOUS", |it| it.previous_revision)
+        .column("STATUS", |it| state(globals, &it.status))
+        .column("SERVICES", |it| it.services.join(", "));
+    show(globals, &rows, || table.fit(globals.width()));
     Ok(0)
 }
 
@@ -109,64 +102,42 @@ fn replicas(globals: &Globals, client: &Client, verb: Replicas) -> Outcome {
     let Replicas { deployment, service, node, state: wanted, all } = verb;
     let query = ReplicasQuery { target: None, deployment, service, node, state: wanted, all };
     let rows = client.call(ListReplicas { query })?;
-    show(globals, &rows, || {
-        let headings =
-            ["REPLICA_ID", "DEPLOYMENT", "SERVICE", "STATE", "HOST", "RESTARTS", "IMAGE"];
-        let mut table = Table::new(&headings);
-        for row in &rows {
-            table.row([
-                row.id.clone(),
-                row.deployment.clone(),
-                row.service.clone(),
-                state(globals, &row.state),
-                row.host.clone(),
-                row.restart_count.to_string(),
-                row.image.clone(),
-            ]);
-        }
-        table.fit(globals.width())
-    });
+    let table = Table::of(&rows)
+        .column("REPLICA_ID", |it| &it.id)
+        .column("DEPLOYMENT", |it| &it.deployment)
+        .column("SERVICE", |it| &it.service)
+        .column("STATE", |it| state(globals, &it.state))
+        .column("HOST", |it| &it.host)
+        .column("RESTARTS", |it| it.restart_count)
+        .column("IMAGE", |it| &it.image);
+    show(globals, &rows, || table.fit(globals.width()));
     Ok(0)
 }
 
 pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
     let rows = client.call(ListVolumes {})?;
-    show(globals, &rows, || {
-        let mut table = Table::new(&["VOLUME", "DEPLOYMENT", "NODE", "DRIVER", "IN_USE", "NOTE"]);
-        for row in &rows {
-            table.row([
-                row.name.clone(),
-                row.deployment.clone(),
-                row.host.clone(),
-                row.driver.clone(),
-                row.in_use_by.join(", "),
-                match (row.lost, row.adopted) {
-                    (true, _) => "node removed".to_owned(),
-                    (false, true) => "adopted".to_owned(),
-                    (false, false) => String::new(),
-                },
-            ]);
-        }
-        table.fit(globals.width())
-    });
+    let table = Table::of(&rows)
+        .column("VOLUME", |it| &it.name)
+        .column("DEPLOYMENT", |it| &it.deployment)
+        .column("NODE", |it| &it.host)
+        .column("DRIVER", |it| &it.driver)
+        .column("IN_USE", |it| it.in_use_by.join(", "))
+        .optional("NOTE", |it| {
+            it.lost.then_some("node removed").or(it.adopted.then_some("adopted"))
+        });
+    show(globals, &rows, || table.fit(globals.width()));
     Ok(0)
 }
 
 fn networks(globals: &Globals, client: &Client) -> Outcome {
     let rows = client.call(ListNetworks {})?;
-    show(globals, &rows, || {
-        let mut table = Table::new(&["NETWORK", "DEPLOYMENT", "NODE", "SUBNET", "USED"]);
-        for row in &rows {
-            table.row([
-                row.name.clone(),
-                row.deployment.clone(),
-                row.host.clone(),
-                row.subnet.clone().unwrap_or_default(),
-                row.used.to_string(),
-            ]);
-        }
-        table.fit(globals.width())
-    });
+    let table = Table::of(&rows)
+        .column("NETWORK", |it| &it.name)
+        .column("DEPLOYMENT", |it| &it.deployment)
+        .column("NODE", |it| &it.host)
+        .optional("SUBNET", |it| it.subnet.as_ref())
+        .column("USED", |it| it.used);
+    show(globals, &rows, || table.fit(globals.width()));
     Ok(0)
 }
 

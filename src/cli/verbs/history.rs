@@ -22,22 +22,15 @@ pub(crate) fn run(globals: &Globals, verb: &History) -> Outcome {
     for revision in &mut revisions {
         client.block_on(failed_revision::add_log_tail(&client, &mut revision.failure));
     }
-    show(globals, &revisions, || {
-        let mut table =
-            Table::new(&["REVISION", "APPLIED_AT", "IDENTITY", "STATUS", "USER", "CHANGE"]);
-        for revision in &revisions {
-            table.row([
-                revision.revision.to_string(),
-                revision.applied_at.clone(),
-                revision.identity.clone(),
-                state(globals, &revision.status),
-                revision.os_user.clone().unwrap_or_default(),
-                change(revision),
-            ]);
-        }
-        let failures = revisions.iter().map(|revision| failed_revision::text(&revision.failure));
-        table.text() + &failures.collect::<String>()
-    });
+    let table = Table::of(&revisions)
+        .column("REVISION", |it| it.revision)
+        .column("APPLIED_AT", |it| &it.applied_at)
+        .column("IDENTITY", |it| &it.identity)
+        .column("STATUS", |it| state(globals, &it.status))
+        .optional("USER", |it| it.os_user.as_ref())
+        .column("CHANGE", change);
+    let failures = revisions.iter().map(|revision| failed_revision::text(&revision.failure));
+    show(globals, &revisions, || table.text() + &failures.collect::<String>());
     Ok(0)
 }
 

@@ -158,17 +158,12 @@ fn prune(globals: &Globals, client: &Client, verb: &Prune) -> Result<(), Failure
 }
 
 fn list(globals: &Globals, rows: &[ImageView]) {
-    let mut table = Table::new(&["REFERENCE", "DIGEST", "SIZE", "NODES", "USED_BY"]);
-    for it in rows {
-        let digest = short_id(globals, it.digest.trim_start_matches("sha256:"));
-        table.row([
-            it.reference.clone(),
-            digest,
-            megabytes(it.size_bytes),
-            it.nodes.join(","),
-            it.used_by.join(","),
-        ]);
-    }
+    let table = Table::of(rows)
+        .column("REFERENCE", |it| &it.reference)
+        .column("DIGEST", |it| short_id(globals, it.digest.trim_start_matches("sha256:")))
+        .column("SIZE", |it| megabytes(it.size_bytes))
+        .column("NODES", |it| it.nodes.join(","))
+        .column("USED_BY", |it| it.used_by.join(","));
     show(globals, &rows, || table.fit(globals.width()));
 }
 

@@ -65,10 +65,10 @@ pub(crate) fn run(globals: &Globals, verb: &Network) -> Outcome {
         }
         Verb::Ls(Ls {}) => {
             let rows = client.call(ListClusterNetworks {})?;
-            let mut table = Table::new(&["NAME", "DEPLOYMENTS", "BLOCKS"]);
-            rows.iter().for_each(|it| {
-                table.row([it.name.clone(), it.deployments.join(","), it.blocks.join(",")])
-            });
+            let table = Table::of(&rows)
+                .column("NAME", |it| &it.name)
+                .column("DEPLOYMENTS", |it| it.deployments.join(","))
+                .column("BLOCKS", |it| it.blocks.join(","));
             show(globals, &rows, || table.fit(globals.width()));
         }
         Verb::Rm(Rm { name }) => {

@@ -37,21 +37,16 @@ pub(crate) fn run(globals: &Globals, verb: Ps) -> Outcome {
 }
 
 fn text(globals: &Globals, rows: &[ReplicaRow], now: u64) -> String {
-    let headings = ["REPLICA_ID", "SERVICE", "STATE", "HOST", "IMAGE", "UP", "RESTARTS", "PORTS"];
-    let mut table = Table::new(&headings);
-    for row in rows {
-        table.row([
-            row.id.clone(),
-            row.service.clone(),
-            state(globals, &row.state),
-            row.host.clone(),
-            row.image.clone(),
-            up(row, now),
-            row.restart_count.to_string(),
-            row.ports.join(", "),
-        ]);
-    }
-    table.fit(globals.width())
+    Table::of(rows)
+        .column("REPLICA_ID", |it| &it.id)
+        .column("SERVICE", |it| &it.service)
+        .column("STATE", |it| state(globals, &it.state))
+        .column("HOST", |it| &it.host)
+        .column("IMAGE", |it| &it.image)
+        .column("UP", |it| up(it, now))
+        .column("RESTARTS", |it| it.restart_count)
+        .column("PORTS", |it| it.ports.join(", "))
+        .fit(globals.width())
 }
 
 /// Formats the container's uptime, or an empty string if it is not running.

@@ -86,15 +86,11 @@ pub(crate) fn run(globals: &Globals, verb: Registry) -> Outcome {
         }
         Verb::Ls(Ls {}) | Verb::List(List {}) => {
             let rows = client.call(ListCredentials {})?;
-            let mut table = Table::new(&["REGISTRY", "USERNAME", "UPDATED", "SCOPE"]);
-            for it in rows.clone() {
-                table.row([
-                    it.registry,
-                    it.username,
-                    it.updated_at,
-                    it.deployment.unwrap_or_else(|| "cluster".to_owned()),
-                ]);
-            }
+            let table = Table::of(&rows)
+                .column("REGISTRY", |it| &it.registry)
+                .column("USERNAME", |it| &it.username)
+                .column("UPDATED", |it| &it.updated_at)
+                .column("SCOPE", |it| it.deployment.as_deref().unwrap_or("cluster"));
             show(globals, &rows, || table.fit(globals.width()));
         }
     }

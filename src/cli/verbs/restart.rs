@@ -2,7 +2,7 @@
 
 use crate::cli::client::Client;
 use crate::cli::output::show;
-use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::progress::{parse_timeout, reach, wait_for};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{RestartRequest, WaitFor};
@@ -31,10 +31,7 @@ pub(crate) fn run(globals: &Globals, verb: &Restart) -> Outcome {
     let body = RestartRequest { target: verb.target.clone(), in_place: verb.in_place };
     let restarted = client.call(jaco_endpoints::Restart { body })?;
     if !verb.detach {
-        let wanted = WaitSpec::new(&restarted.deployment, WaitFor::Active, limit);
-        if let Some(error) = follow(globals, &client, &wanted)?.error {
-            return Err(error.into());
-        }
+        reach(globals, &client, &wait_for(&restarted.deployment, WaitFor::Active, None, limit))?;
     }
     let done = if verb.detach { "Restarting" } else { "Restarted" };
     show(globals, &restarted, || {

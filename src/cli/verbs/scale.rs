@@ -2,7 +2,7 @@
 
 use crate::cli::client::Client;
 use crate::cli::output::show;
-use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::progress::{parse_timeout, reach, wait_for};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ScaleRequest, WaitFor};
@@ -44,11 +44,7 @@ pub(crate) fn run(globals: &Globals, verb: &Scale) -> Outcome {
         });
         let lines: String = lines.collect();
         if !verb.detach {
-            let wanted = WaitSpec::new(&deployment, WaitFor::Active, limit);
-            let ended = follow(globals, &client, &wanted)?;
-            if let Some(error) = ended.error {
-                return Err(error.into());
-            }
+            reach(globals, &client, &wait_for(&deployment, WaitFor::Active, None, limit))?;
         }
         show(globals, &scaled, || lines);
     }

@@ -3,7 +3,7 @@
 use crate::cli::client::Client;
 use crate::cli::manifest::OsFiles;
 use crate::cli::output::{Table, show, yaml};
-use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::progress::{follow, parse_timeout, wait_for};
 use crate::cli::prompt::{confirm_removal, read_hidden};
 use crate::cli::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
@@ -147,18 +147,13 @@ impl<'a> Objects<'a> {
             ObjectKind::Secret => self.client.call(ListSecrets { query })?,
             ObjectKind::Config => self.client.call(ListConfigs { query })?,
         };
-        let mut table = Table::new(&["NAME", "SCOPE", "VERSION", "UPDATED", "USED_BY", "IN_USE"]);
-        for row in rows.clone() {
-            let scope = row.deployment.unwrap_or_else(|| "cluster".to_owned());
-            table.row([
-                row.name,
-                scope,
-                row.version.to_string(),
-                row.updated_at,
-                row.used_by.join(","),
-                versions(&row.versions_in_use),
-            ]);
-        }
+        let table = Table::of(&rows)
+            .column("NAME", |it| &it.name)
+            .column("SCOPE", |it| it.deployment.as_deref().unwrap_or("cluster"))
+            .column("VERSION", |it| it.version)
+            .column("UPDATED", |it| &it.updated_at)
+            .column("USED_BY", |it| it.used_by.join(","))
+            .column("IN_USE", |it| versions(&it.versions_in_use));
         show(self.globals, &rows, || table.fit(self.globals.width()));
         Ok(0)
     }
@@ -200,13 +195,8 @@ impl<'a> Objects<'a> {
         for (deployment, revision) in
             view.revisions.into_iter().filter(|_| !verb.detach && !verb.no_roll)
         {
-            let wanted = WaitSpec {
-                deployment,
-                service: None,
-                revision: Some(revision),
-                goal: WaitFor::Active,
-                limit: parse_timeout("10m")?,
-            };
+            let wanted =
+                wait_for(&deployment, WaitFor::Active, Some(revision), parse_timeout("10m")?);
             failure = failure.or(follow(self.globals, &self.client, &wanted)?.error);
         }
         failure.map_or(Ok(0), |fault| Err(fault.into()))

@@ -6,9 +6,7 @@ use crate::cli::stream::for_each_item;
 use crate::cli::{Format, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetStatus, StatusQuery};
-use jaco_model::view::{
-    CertificateView, DeploymentRow, ReplicaRow, StatusView, Warning, WrittenFileRow,
-};
+use jaco_model::view::{CertificateView, DeploymentRow, StatusView, Warning, WrittenFileRow};
 use std::collections::BTreeMap;
 
 /// show the status of deployments, replicas, routes and certificates
@@ -73,32 +71,31 @@ fn snapshot(globals: &Globals, view: &StatusView, first: bool) {
 /// Renders each table under its title.
 fn text(globals: &Globals, view: &StatusView) -> String {
     let width = globals.width();
-    let mut deployments =
-        Table::new(&["DEPLOYMENT", "REVISION", "PREVIOUS", "STATUS", "DETAILS", "REPLICAS"]);
-    for row in &view.deployments {
-        deployments.row(deployment(globals, row));
-    }
-    let headings = ["REPLICA_ID", "STATE", "HOST", "CONTAINER_ID", "LAST_HEALTH_AT", "REASON"];
-    let mut replicas = Table::new(&headings);
-    for row in &view.replicas {
-        replicas.row(replica(globals, row));
-    }
-    let headings = ["DOMAIN", "PATH", "DEPLOYMENT", "SERVICE", "PORT", "TLS", "READY"];
-    let mut routes = Table::new(&headings);
-    for row in &view.routes {
-        routes.row([
-            row.domain.clone(),
-            row.path.clone(),
-            row.deployment.clone(),
-            row.service.clone(),
-            row.port.map(|port| port.to_string()).unwrap_or_default(),
-            row.tls.clone(),
-            format!("{}/{}", row.ready_replicas, row.total_replicas),
-        ]);
-    }
+    let deployments = Table::of(&view.deployments)
+        .column("DEPLOYMENT", |it| &it.name)
+        .column("REVISION", |it| it.applied_revision)
+        .optional("PREVIOUS", |it| it.previous_revision)
+        .column("STATUS", |it| state(globals, &it.status))
+        .column("DETAILS", details_and_rollout)
+        .column("REPLICAS", |it| format!("{}/{}", it.running, it.wanted));
+    let replicas = Table::of(&view.replicas)
+        .column("REPLICA_ID", |it| &it.id)
+        .column("STATE", |it| state(globals, &it.state))
+        .column("HOST", |it| &it.host)
+        .column("CONTAINER_ID", |it| short_id(globals, &it.container_id))
+        .optional("LAST_HEALTH_AT", |it| it.last_health_at.as_ref())
+        .column("REASON", |it| reason(it.code.as_deref(), it.message.as_deref(), &it.details));
+    let routes = Table::of(&view.routes)
+        .column("DOMAIN", |it| &it.domain)
+        .column("PATH", |it| &it.path)
+        .column("DEPLOYMENT", |it| &it.deployment)
+        .column("SERVICE", |it| &it.service)
+        .optional("PORT", |it| it.port)
+        .column("TLS", |it| &it.tls)
+        .column("READY", |it| format!("{}/{}", it.ready_replicas, it.total_replicas));
     let certs = match view.certs.is_empty() {
         true => String::new(),
-        false => format!("\nCerts:\n{}", certs(globals, &view.certs).fit(width)),
+        false => format!("\nCerts:\n{}", certs(globals, &view.certs)),
     };
     let files = written_files(&view.written_files);
     let mut failures: String =
@@ -147,20 +144,15 @@ fn written_files(rows: &[WrittenFileRow]) -> String {
     title.to_owned() + &rows.iter().map(line).collect::<String>()
 }
 
-fn certs(globals: &Globals, rows: &[CertificateView]) -> Table {
-    let mut table =
-        Table::new(&["DOMAIN", "ENVIRONMENT", "NOT_AFTER", "LAST_RENEWAL_AT", "STATE", "REASON"]);
-    for row in rows {
-        table.row([
-            row.domain.clone(),
-            row.environment.clone(),
-            row.not_after.clone().unwrap_or_default(),
-            row.last_renewal_at.clone().unwrap_or_default(),
-            state(globals, &row.state),
-            certificate_reason(row),
-        ]);
-    }
-    table
+fn certs(globals: &Globals, rows: &[CertificateView]) -> String {
+    Table::of(rows)
+        .column("DOMAIN", |it| &it.domain)
+        .column("ENVIRONMENT", |it| &it.environment)
+        .optional("NOT_AFTER", |it| it.not_after.as_ref())
+        .optional("LAST_RENEWAL_AT", |it| it.last_renewal_at.as_ref())
+        .column("STATE", |it| state(globals, &it.state))
+        .column("REASON", certificate_reason)
+        .fit(globals.width())
 }
 
 /// Formats the REASON column: the covering wildcard, the last error and the next attempt.
@@ -179,20 +171,13 @@ pub(super) fn alarms(certs: &[CertificateView]) -> impl Iterator<Item = String> 
     })
 }
 
-fn deployment(globals: &Globals, row: &DeploymentRow) -> [String; 6] {
+fn details_and_rollout(row: &DeploymentRow) -> String {
     let mut details = details(&row.status_details);
     if let Some(rollout) = &row.rollout {
         let step = format!("rollout={}/{}", rollout.step, rollout.total);
         details = if details.is_empty() { step } else { format!("{details} {step}") };
     }
-    [
-        row.name.clone(),
-        row.applied_revision.to_string(),
-        row.previous_revision.map(|revision| revision.to_string()).unwrap_or_default(),
-        state(globals, &row.status),
-        details,
-        format!("{}/{}", row.running, row.wanted),
-    ]
+    details
 }
 
 /// Formats the bare reason first, then the other details as `key=value`.
@@ -201,17 +186,6 @@ fn details(details: &BTreeMap<String, String>) -> String {
     let others = details.iter().filter(|(key, _)| *key != "reason");
     let others = others.map(|(key, value)| format!("{key}={value}"));
     reason.into_iter().chain(others).collect::<Vec<_>>().join(" ")
-}
-
-fn replica(globals: &Globals, row: &ReplicaRow) -> [String; 6] {
-    [
-        row.id.clone(),
-        state(globals, &row.state),
-        row.host.clone(),
-        short_id(globals, &row.container_id),
-        row.last_health_at.clone().unwrap_or_default(),
-        reason(row.code.as_deref(), row.message.as_deref(), &row.details),
-    ]
 }
 
 /// Formats `<code>`, `<code> (exit N)` or `<code>: <message>`.
@@ -231,6 +205,7 @@ pub(super) fn reason(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_model::view::ReplicaRow;
 
     fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()

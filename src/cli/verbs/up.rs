@@ -7,7 +7,7 @@ use crate::cli::client::Client;
 use crate::cli::input_flags::InputFlags;
 use crate::cli::manifest::{Checked, load_valid};
 use crate::cli::output::{notice, print};
-use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::progress::{parse_timeout, reach, wait_for};
 use crate::cli::{Failure, Globals, Outcome};
 use crate::cli::{build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
@@ -158,20 +158,11 @@ impl Session {
     /// Follows the rollout, then the logs until Ctrl-C.
     fn follow_until_interrupt(&self, globals: &Globals, client: &Client, revision: u64) -> Outcome {
         let name = &self.checked.documents.name;
-        let wanted = WaitSpec {
-            deployment: name.to_owned(),
-            service: None,
-            revision: Some(revision),
-            goal: WaitFor::Active,
-            limit: parse_timeout("10m")?,
-        };
-        let ended = match follow(globals, client, &wanted) {
+        let wanted = wait_for(name, WaitFor::Active, Some(revision), parse_timeout("10m")?);
+        match reach(globals, client, &wanted) {
             // Ctrl-C during the rollout is a normal exit.
             Err(Failure::Silent(_)) => return Ok(0),
             other => other?,
-        };
-        if let Some(error) = ended.error {
-            return Err(error.into());
         }
         notice(globals, "Following the logs; Ctrl-C stops and removes the containers.");
         client.block_on(async {
@@ -260,9 +251,7 @@ fn remove(globals: &Globals, client: &Client, name: &str) -> Result<(), Failure>
         }
         Err(failure) => return Err(failure),
     }
-    let wanted = WaitSpec::new(name, WaitFor::Deleted, STOP_TIMEOUT);
-    let ended = follow(globals, client, &wanted)?;
-    ended.error.map_or(Ok(()), |error| Err(error.into()))
+    reach(globals, client, &wait_for(name, WaitFor::Deleted, None, STOP_TIMEOUT))
 }
 
 /// Returns the project's state directory, by default `$XDG_STATE_HOME/jaco/up/<directory>`.

@@ -126,11 +126,11 @@ fn print_report(globals: &Globals, report: &Report) {
         }
     }
     if globals.verbose {
-        let mut table = Table::new(&["LINE", "FIELD", "TREATMENT", "NOTE"]);
-        for field in &report.fields {
-            let FieldRow { path, treatment, note, file, line } = field;
-            table.row([format!("{file}:{line}"), path.clone(), treatment.clone(), note.clone()]);
-        }
+        let table = Table::of(&report.fields)
+            .column("LINE", |it| format!("{}:{}", it.file, it.line))
+            .column("FIELD", |it| &it.path)
+            .column("TREATMENT", |it| &it.treatment)
+            .column("NOTE", |it| &it.note);
         print(&table.text());
     }
 }

@@ -2,11 +2,11 @@
 
 use crate::cli::client::Client;
 use crate::cli::output::{print, show};
-use crate::cli::progress::{WaitSpec, follow, parse_timeout};
+use crate::cli::progress::{follow, parse_timeout, wait_for};
 use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_model::ErrorCode;
 use jaco_model::view::WaitFor;
-use jaco_model::{ErrorCode, Millis};
 use serde::Serialize;
 
 /// wait until a deployment or service reaches a condition
@@ -45,13 +45,9 @@ pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
         Some((deployment, service)) => (deployment, Some(service.to_owned())),
         None => (verb.target.as_str(), None),
     };
-    let wanted = WaitSpec {
-        deployment: deployment.to_owned(),
-        service,
-        revision,
-        goal,
-        limit: parse_timeout(&verb.timeout)?,
-    };
+    let limit = parse_timeout(&verb.timeout)?;
+    let mut wanted = wait_for(deployment, goal, revision, limit);
+    wanted.query.service = service;
     let client = Client::new(globals)?;
     let clock = jaco_kit::Clock::new();
     let mut ended = follow(globals, &client, &wanted)?;
@@ -59,9 +55,10 @@ pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
     // active without them.
     let is_short = ended.services.iter().any(|service| service.running < service.wanted);
     if goal == WaitFor::Active && revision.is_none() && ended.error.is_none() && is_short {
-        let left = wanted.limit.0.saturating_sub(clock.mono().0).max(1);
-        let limit = Millis(if wanted.limit.0 == 0 { 0 } else { left });
-        ended = follow(globals, &client, &WaitSpec { goal: WaitFor::Healthy, limit, ..wanted })?;
+        let left = limit.0.saturating_sub(clock.mono().0).max(1);
+        wanted.query.timeout_ms = if limit.0 == 0 { 0 } else { left };
+        wanted.query.goal = WaitFor::Healthy;
+        ended = follow(globals, &client, &wanted)?;
     }
     let response = WaitReport {
         target: verb.target.clone(),

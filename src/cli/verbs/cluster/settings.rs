@@ -84,11 +84,10 @@ fn changes(words: &[String]) -> Result<ChangeSettingsRequest, Failure> {
 }
 
 fn print(globals: &Globals, view: &SettingsView) {
-    show(globals, view, || {
-        let mut table = Table::new(&["KEY", "VALUE", "SOURCE"]);
-        for (key, setting) in &view.settings {
-            table.row([key.clone(), setting.value.clone(), setting.source.clone()]);
-        }
-        table.text()
-    });
+    let settings = Vec::from_iter(&view.settings);
+    let table = Table::of(&settings)
+        .column("KEY", |(key, _)| key)
+        .column("VALUE", |(_, it)| &it.value)
+        .column("SOURCE", |(_, it)| &it.source);
+    show(globals, view, || table.text());
 }

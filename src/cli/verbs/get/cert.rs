@@ -38,21 +38,15 @@ pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Cert) -> Outco
 }
 
 fn table(globals: &Globals, rows: &[CertificateView], now: u64) -> String {
-    let headings =
-        ["DOMAIN", "STATE", "ENVIRONMENT", "ISSUER", "NOT_AFTER", "NEXT_ATTEMPT", "LAST_ERROR"];
-    let mut table = Table::new(&headings);
-    for row in rows {
-        table.row([
-            row.domain.clone(),
-            state(globals, &row.state),
-            row.environment.clone(),
-            row.issuer.clone().unwrap_or_default(),
-            format_time(row.not_after.as_deref(), now),
-            format_time(row.next_attempt_at.as_deref(), now),
-            row.last_error.clone().unwrap_or_default(),
-        ]);
-    }
-    table.fit(globals.width())
+    Table::of(rows)
+        .column("DOMAIN", |it| &it.domain)
+        .column("STATE", |it| state(globals, &it.state))
+        .column("ENVIRONMENT", |it| &it.environment)
+        .optional("ISSUER", |it| it.issuer.as_ref())
+        .column("NOT_AFTER", |it| format_time(it.not_after.as_deref(), now))
+        .column("NEXT_ATTEMPT", |it| format_time(it.next_attempt_at.as_deref(), now))
+        .optional("LAST_ERROR", |it| it.last_error.as_ref())
+        .fit(globals.width())
 }
 
 fn details(globals: &Globals, view: &CertificateView, now: u64) -> String {

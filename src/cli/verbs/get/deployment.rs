@@ -40,19 +40,14 @@ fn text(globals: &Globals, view: &DeploymentView) -> String {
         ("Applied from", view.origin_directory.clone()),
         ("Applied by", view.origin_user.clone()),
     ]);
-    let headings = ["SERVICE", "REPLICAS", "PLACEMENT", "HOSTS", "NETWORKS", "IMAGE", "DIGEST"];
-    let mut table = Table::new(&headings);
-    for service in &view.services {
-        table.row([
-            service.name.clone(),
-            replicas(service),
-            service.placement.clone(),
-            service.hosts.join(", "),
-            service.networks.join(", "),
-            service.image.clone(),
-            service.digest.clone(),
-        ]);
-    }
+    let table = Table::of(&view.services)
+        .column("SERVICE", |it| &it.name)
+        .column("REPLICAS", replicas)
+        .column("PLACEMENT", |it| &it.placement)
+        .column("HOSTS", |it| it.hosts.join(", "))
+        .column("NETWORKS", |it| it.networks.join(", "))
+        .column("IMAGE", |it| &it.image)
+        .column("DIGEST", |it| &it.digest);
     text.push_str(&format!("\nServices:\n{}", table.fit(globals.width())));
     for (name, document) in [("jaco.yaml", &view.jaco_yaml), ("compose.yaml", &view.compose_yaml)] {
         if !document.is_empty() {

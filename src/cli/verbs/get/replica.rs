@@ -2,7 +2,7 @@
 
 use super::key_values;
 use crate::cli::client::Client;
-use crate::cli::output::{Table, show, state, upper};
+use crate::cli::output::{Table, pairs, show, state, upper};
 use crate::cli::verbs::status::reason;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -27,9 +27,6 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Replica) -> Outcome
 
 fn text(globals: &Globals, view: &ReplicaDetail) -> String {
     let row = &view.row;
-    let pairs = |map: &BTreeMap<String, String>| {
-        map.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ")
-    };
     let mut text = key_values(&[
         ("Replica", row.id.clone()),
         ("Instance", row.instance.clone()),
@@ -45,7 +42,7 @@ fn text(globals: &Globals, view: &ReplicaDetail) -> String {
         ("Restarts", row.restart_count.to_string()),
         ("Started at", row.started_at.clone().unwrap_or_default()),
         ("Last health at", row.last_health_at.clone().unwrap_or_default()),
-        ("Addresses", pairs(&row.ips)),
+        ("Addresses", pairs(&row.ips, ", ")),
         ("Ports", row.ports.join(", ")),
     ]);
     if !view.placement.rejected.is_empty() {
@@ -61,42 +58,32 @@ fn text(globals: &Globals, view: &ReplicaDetail) -> String {
         text.push_str(&format!("\nHistory:\n{}", history(&view.state_history)));
     }
     if !view.past.is_empty() {
-        let mut table = Table::new(&["INSTANCE", "STATE", "REVISION", "REASON"]);
-        for row in &view.past {
-            let why = reason(row.code.as_deref(), row.message.as_deref(), &row.details);
-            let revision = row.revision.to_string();
-            table.row([row.instance.clone(), state(globals, &row.state), revision, why]);
-        }
+        let table = Table::of(&view.past)
+            .column("INSTANCE", |it| &it.instance)
+            .column("STATE", |it| state(globals, &it.state))
+            .column("REVISION", |it| it.revision)
+            .column("REASON", |it| reason(it.code.as_deref(), it.message.as_deref(), &it.details));
         text.push_str(&format!("\nEarlier instances:\n{}", table.fit(globals.width())));
     }
     text
 }
 
 fn dependencies(list: &[DependencyView]) -> String {
-    let mut table = Table::new(&["SERVICE", "CONDITION", "SATISFIED", "STATE"]);
-    for item in list {
-        let satisfied = if item.satisfied { "yes" } else { "no" };
-        table.row([
-            item.service.clone(),
-            item.condition.clone(),
-            satisfied.to_owned(),
-            upper(&item.state),
-        ]);
-    }
-    table.fit(None)
+    Table::of(list)
+        .column("SERVICE", |it| &it.service)
+        .column("CONDITION", |it| &it.condition)
+        .column("SATISFIED", |it| if it.satisfied { "yes" } else { "no" })
+        .column("STATE", |it| upper(&it.state))
+        .text()
 }
 
 fn history(list: &[TransitionView]) -> String {
-    let mut table = Table::new(&["TIME", "FROM", "TO", "REASON"]);
-    for step in list {
-        table.row([
-            step.ts.clone(),
-            upper(&step.from),
-            upper(&step.to),
-            reason(step.code.as_deref(), step.message.as_deref(), &BTreeMap::new()),
-        ]);
-    }
-    table.fit(None)
+    Table::of(list)
+        .column("TIME", |it| &it.ts)
+        .column("FROM", |it| upper(&it.from))
+        .column("TO", |it| upper(&it.to))
+        .column("REASON", |it| reason(it.code.as_deref(), it.message.as_deref(), &BTreeMap::new()))
+        .text()
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use crate::cli::output::{Table, show};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetRoute, ListRoutes, RoutesQuery};
-use jaco_model::view::RouteRow;
 
 /// list routes
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -27,49 +26,30 @@ pub(super) struct Route {
 
 pub(super) fn list(globals: &Globals, client: &Client, verb: Routes) -> Outcome {
     let rows = client.call(ListRoutes { query: RoutesQuery { domain: verb.domain } })?;
-    show(globals, &rows, || {
-        let headings = ["DOMAIN", "PATH", "DEPLOYMENT", "SERVICE", "PORT", "TLS", "STRIP_PATH"];
-        let mut table = Table::new(&headings);
-        for row in &rows {
-            table.row([
-                row.domain.clone(),
-                row.path.clone(),
-                row.deployment.clone(),
-                row.service.clone(),
-                port(row),
-                row.tls.clone(),
-                yes_no(row.strip_path),
-            ]);
-        }
-        table.fit(globals.width())
-    });
+    let table = Table::of(&rows)
+        .column("DOMAIN", |it| &it.domain)
+        .column("PATH", |it| &it.path)
+        .column("DEPLOYMENT", |it| &it.deployment)
+        .column("SERVICE", |it| &it.service)
+        .optional("PORT", |it| it.port)
+        .column("TLS", |it| &it.tls)
+        .column("STRIP_PATH", |it| yes_no(it.strip_path));
+    show(globals, &rows, || table.fit(globals.width()));
     Ok(0)
 }
 
 pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Route) -> Outcome {
     let view = client.call(GetRoute { domain: verb.domain.clone() })?;
-    show(globals, &view, || {
-        let mut table =
-            Table::new(&["PATH", "SERVICE", "PORT", "TLS", "STRIP", "FALLBACK", "READY"]);
-        for entry in &view.routes {
-            let row = &entry.row;
-            table.row([
-                row.path.clone(),
-                row.service.clone(),
-                port(row),
-                row.tls.clone(),
-                yes_no(row.strip_path),
-                yes_no(entry.catch_all),
-                format!("{}/{}", row.ready_replicas, row.total_replicas),
-            ]);
-        }
-        format!("Routes for {}:\n{}", view.domain, table.fit(globals.width()))
-    });
+    let table = Table::of(&view.routes)
+        .column("PATH", |it| &it.row.path)
+        .column("SERVICE", |it| &it.row.service)
+        .optional("PORT", |it| it.row.port)
+        .column("TLS", |it| &it.row.tls)
+        .column("STRIP", |it| yes_no(it.row.strip_path))
+        .column("FALLBACK", |it| yes_no(it.catch_all))
+        .column("READY", |it| format!("{}/{}", it.row.ready_replicas, it.row.total_replicas));
+    show(globals, &view, || format!("Routes for {}:\n{}", view.domain, table.fit(globals.width())));
     Ok(0)
-}
-
-fn port(row: &RouteRow) -> String {
-    row.port.map(|port| port.to_string()).unwrap_or_default()
 }
 
 fn yes_no(value: bool) -> String {

@@ -4,7 +4,7 @@ use super::Uninstall;
 use super::purge_plan::{Kind, POLL_INTERVAL, PurgePlan};
 use crate::cli::client::Client;
 use crate::cli::output::notice;
-use crate::cli::progress::{WaitSpec, follow};
+use crate::cli::progress::{reach, wait_for};
 use crate::cli::{Failure, Globals};
 use crate::install;
 use jaco_endpoints::{DeleteDeployment, DeleteQuery, GetCluster, RemoveNode};
@@ -133,6 +133,5 @@ fn has_left(client: &Client, data_dir: &Path) -> bool {
 fn delete(globals: &Globals, client: &Client, name: &str, volumes: bool) -> Result<(), Failure> {
     notice(globals, &format!("Deleting deployment {name}"));
     client.call(DeleteDeployment { name: name.to_owned(), query: DeleteQuery { volumes } })?;
-    let wanted = WaitSpec::new(name, WaitFor::Deleted, DELETE_TIMEOUT);
-    follow(globals, client, &wanted)?.error.map_or(Ok(()), |error| Err(error.into()))
+    reach(globals, client, &wait_for(name, WaitFor::Deleted, None, DELETE_TIMEOUT))
 }

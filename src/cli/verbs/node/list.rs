@@ -1,7 +1,7 @@
 //! `jaco node list`.
 
 use crate::cli::client::Client;
-use crate::cli::output::{Table, show, state, upper};
+use crate::cli::output::{Table, pairs, show, state, upper};
 use crate::cli::{Failure, Globals, Outcome};
 use jaco_endpoints::ListNodes;
 use jaco_model::view::NodeView;
@@ -14,30 +14,15 @@ pub(super) fn members(client: &Client) -> Result<Vec<NodeView>, Failure> {
 pub(super) fn list(globals: &Globals) -> Outcome {
     let client = Client::new(globals)?;
     let nodes = client.call(ListNodes {})?;
-    show(globals, &nodes, || {
-        let mut table = Table::new(&[
-            "HOSTNAME",
-            "ADDRESS",
-            "STATUS",
-            "SCHEDULABLE",
-            "SUFFRAGE",
-            "VERSION",
-            "LABELS",
-        ]);
-        for node in &nodes.nodes {
-            let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
-            table.row([
-                node.hostname.clone(),
-                node.address.clone(),
-                status_cell(globals, node),
-                node.schedulable.to_string(),
-                upper(&node.suffrage),
-                node.version.clone(),
-                labels.collect::<Vec<_>>().join(","),
-            ]);
-        }
-        table.text()
-    });
+    let table = Table::of(&nodes.nodes)
+        .column("HOSTNAME", |it| &it.hostname)
+        .column("ADDRESS", |it| &it.address)
+        .column("STATUS", |it| status_cell(globals, it))
+        .column("SCHEDULABLE", |it| it.schedulable)
+        .column("SUFFRAGE", |it| upper(&it.suffrage))
+        .column("VERSION", |it| &it.version)
+        .column("LABELS", |it| pairs(&it.labels, ","));
+    show(globals, &nodes, || table.text());
     Ok(0)
 }
 

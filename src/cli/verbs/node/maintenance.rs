@@ -2,7 +2,7 @@
 
 use super::list::members;
 use crate::cli::client::Client;
-use crate::cli::output::{notice, show, yaml};
+use crate::cli::output::{notice, pairs, show, yaml};
 use crate::cli::time::parse_duration_flag;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -159,10 +159,7 @@ pub(super) fn label(globals: &Globals, verb: &Label) -> Outcome {
     }
     let client = Client::new(globals)?;
     let node = client.call(LabelNode { name: verb.host.clone(), body: request })?;
-    show(globals, &node, || {
-        let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
-        format!("Labels of {}: {}\n", verb.host, labels.collect::<Vec<_>>().join(", "))
-    });
+    show(globals, &node, || format!("Labels of {}: {}\n", verb.host, pairs(&node.labels, ", ")));
     for replica in &node.constraint_violated {
         if verb.apply_now {
             let body = RestartRequest { target: replica.clone(), in_place: false };
