@@ -7,11 +7,11 @@ use crate::filter;
 use crate::pass::Pass;
 use crate::reconcile_service::Service;
 use crate::requirements;
+use crate::scale::loads;
 use crate::slot_view::SlotView;
 use jaco_model::entity::{Node, RolloutState};
 use jaco_model::spec::{NetworkMode, PlacementPolicy, UpdateOrder};
-use jaco_model::{Millis, NodeId, WallMs};
-use std::collections::BTreeMap;
+use jaco_model::{Millis, WallMs};
 use std::time::Duration;
 
 /// Minimum uptime of a destination node.
@@ -29,10 +29,7 @@ impl<'a> Pass<'a> {
         if service.spec.placement.policy != PlacementPolicy::Spread || !self.may_move(service) {
             return;
         }
-        let mut loads: BTreeMap<&NodeId, u32> = BTreeMap::new();
-        for instance in service.slots.iter().filter_map(|slot| slot.current) {
-            *loads.entry(&instance.node).or_default() += 1;
-        }
+        let loads = loads(&service.slots);
         let Some((fullest, most)) = loads.iter().max_by_key(|(_, load)| **load) else { return };
         if *most < 2 {
             return;

@@ -9,10 +9,10 @@
 //! Tested by `tests/testdata/32_leftovers.txt`.
 
 use crate::pass::Pass;
-use crate::slot_view::{SlotView, is_alive};
+use crate::slot_view::SlotView;
 use jaco_model::command::Step;
 use jaco_model::entity::Instance;
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
+use jaco_model::{ErrorCode, Fault, level};
 
 impl<'a> Pass<'a> {
     /// Removes a slot whose instances are all retired and on down nodes, or records why it stays.
@@ -42,15 +42,5 @@ impl<'a> Pass<'a> {
             );
         }
         self.await_lease(instance).filter(|_| spec.singleton || instance.status.leased)
-    }
-
-    /// Returns true if a service has instances that its dependencies can wait for.
-    pub(crate) fn has_reachable_instances(
-        &self,
-        deployment: &DeploymentName,
-        service: &ServiceName,
-    ) -> bool {
-        let mut instances = self.state.instances_of_service(&(deployment.clone(), service.clone()));
-        instances.any(|instance| is_alive(self.state, &instance.node))
     }
 }

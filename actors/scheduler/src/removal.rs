@@ -5,7 +5,7 @@
 use crate::dependencies;
 use crate::pass::Pass;
 use crate::reconcile_service::shared;
-use crate::slot_view::{DesiredSpec, SlotView};
+use crate::slot_view::{DesiredSpec, SlotView, is_alive};
 use jaco_model::command::Step;
 use jaco_model::entity::{Deployment, RevisionRecord};
 use jaco_model::spec::DeploymentSpec;
@@ -20,13 +20,7 @@ impl<'a> Pass<'a> {
         let current = self.state.current(name).map(|record| &*record.spec);
         let mut is_empty = true;
         for service in &services {
-            let others = services.iter().filter(|other| *other != service);
-            let held = current.is_some_and(|spec| {
-                others.clone().any(|other| {
-                    dependencies::depends_on(spec, other, service)
-                        && self.has_reachable_instances(name, other)
-                })
-            });
+            let held = self.has_dependent(name, service, &services, |_| current);
             is_empty &= !held && self.remove_all(name, service);
         }
         if is_empty {
@@ -40,19 +34,28 @@ impl<'a> Pass<'a> {
         let mut gone = self.state.services_with_replicas(name);
         gone.retain(|service| !record.spec.services.contains_key(service));
         for service in &gone {
-            let held = gone.iter().any(|other| {
-                other != service
-                    && self.last_spec(name, other).is_some_and(|spec| {
-                        dependencies::depends_on(spec, other, service)
-                            && self.has_reachable_instances(name, other)
-                    })
-            });
-            if held {
+            if self.has_dependent(name, service, &gone, |other| self.last_spec(name, other)) {
                 self.unsettled = true;
             } else {
                 self.remove_all(name, service);
             }
         }
+    }
+
+    /// Returns true if another of the `leaving` services depends on `service` and still runs.
+    fn has_dependent<'s>(
+        &self,
+        deployment: &DeploymentName,
+        service: &ServiceName,
+        leaving: impl IntoIterator<Item = &'s ServiceName>,
+        spec_of: impl Fn(&ServiceName) -> Option<&'a DeploymentSpec>,
+    ) -> bool {
+        leaving.into_iter().filter(|other| *other != service).any(|other| {
+            let mut instances =
+                self.state.instances_of_service(&(deployment.clone(), other.clone()));
+            spec_of(other).is_some_and(|spec| dependencies::depends_on(spec, other, service))
+                && instances.any(|instance| is_alive(self.state, &instance.node))
+        })
     }
 
     /// Drains a service's slots and removes the empty ones. Returns true if no instance is left.
@@ -69,12 +72,7 @@ impl<'a> Pass<'a> {
             }
             self.remove_abandoned(&slot);
         }
-        !self.has_instances(deployment, service)
-    }
-
-    fn has_instances(&self, deployment: &DeploymentName, service: &ServiceName) -> bool {
-        let key = (deployment.clone(), service.clone());
-        self.state.instances_of_service(&key).next().is_some()
+        self.state.instances_of_service(&key).next().is_none()
     }
 
     /// Returns the spec of the revision that the instances of a removed service run.

@@ -161,7 +161,8 @@ fn count(slots: &[SlotView<'_>]) -> u32 {
     u32::try_from(slots.len()).unwrap_or(u32::MAX)
 }
 
-fn loads<'a>(slots: &[SlotView<'a>]) -> BTreeMap<&'a NodeId, u32> {
+/// Counts the active instances on each node.
+pub(crate) fn loads<'a>(slots: &[SlotView<'a>]) -> BTreeMap<&'a NodeId, u32> {
     let mut loads = BTreeMap::new();
     for instance in slots.iter().flat_map(SlotView::active) {
         *loads.entry(&instance.node).or_insert(0) += 1;
