@@ -181,16 +181,22 @@ fn a_connection_is_held_until_the_successor_serves() {
     assert_eq!(fixture.counts().no_upstream, 0);
 }
 
-#[test]
-fn a_connection_beyond_the_limit_is_reset() {
-    let options = PortOptions { max_connections: Some(1), ..PortOptions::default() };
-    let fixture = Fixture::new(Protocol::Tcp, options);
+/// Opens the only connection that the fixture allows, and checks that a second one is reset.
+fn reach_limit(fixture: &Fixture) -> TcpStream {
     fixture.echo(2);
     fixture.serve(&[2]);
     let mut first = fixture.connect();
     read_bytes(&mut first, 1);
     let error = fixture.connect().read(&mut [0]).expect_err("no end of stream");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+    first
+}
+
+#[test]
+fn a_connection_beyond_the_limit_is_reset() {
+    let options = PortOptions { max_connections: Some(1), ..PortOptions::default() };
+    let fixture = Fixture::new(Protocol::Tcp, options);
+    let _first = reach_limit(&fixture);
     assert_eq!(fixture.counts().refused, 1);
 }
 
@@ -198,12 +204,7 @@ fn a_connection_beyond_the_limit_is_reset() {
 fn all_ports_together_have_a_limit() {
     let l4 = L4::start_with(1).expect("a balancer");
     let fixture = Fixture::with(l4, Protocol::Tcp, PortOptions::default());
-    fixture.echo(2);
-    fixture.serve(&[2]);
-    let mut first = fixture.connect();
-    read_bytes(&mut first, 1);
-    let error = fixture.connect().read(&mut [0]).expect_err("no end of stream");
-    assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+    let first = reach_limit(&fixture);
     drop(first);
     let clock = Clock::new();
     while fixture.counts().active > 0 {
