@@ -2,44 +2,46 @@
 
 use crate::engine::Engine;
 use crate::error::fault;
-use jaco_runtime_core::EngineFault;
+use jaco_runtime_core::{Connections, EngineFault};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// `TCP_LISTEN` and `TCP_ESTABLISHED` of linux/net/tcp_states.h.
-const LISTEN: &str = "0A";
-const ESTABLISHED: &str = "01";
+/// `TCP_LISTEN`, and `TCP_ESTABLISHED` and `TCP_SYN_RECV`, of linux/net/tcp_states.h.
+const LISTEN: &[&str] = &["0A"];
+const OPEN: &[&str] = &["01", "03"];
 /// Prefix of an IPv4-mapped IPv6 address (RFC 4291, 2.5.5.2) in the table's notation, on
 /// little-endian and on big-endian machines.
 const MAPPED: [&str; 2] = ["0000000000000000FFFF0000", "00000000000000000000FFFF"];
 
 impl Engine {
-    /// Counts established TCP connections from matching addresses to `ports`, or to all listening
-    /// ports if `ports` is empty.
+    /// Counts open TCP connections from matching addresses to `ports`, or to all listening ports if
+    /// `ports` is empty.
     pub(crate) async fn connections(
         &self,
         container: &str,
         ports: &BTreeSet<u16>,
         from: impl Fn(Ipv4Addr) -> bool,
-    ) -> Result<u32, EngineFault> {
-        let table = self.socket_table(container).await?;
+    ) -> Result<Connections, EngineFault> {
+        // The counter comes last, so that it includes a connection that the tables have missed.
+        let table = self.network_tables(container, &["tcp", "tcp6", "snmp"]).await?;
         let ports = if ports.is_empty() { &listening(&table) } else { ports };
-        Ok(established(&table, ports, from))
+        let accepted = passive_opens(&table).unwrap_or_default();
+        Ok(Connections { open: open(&table, ports, from), accepted })
     }
 
     /// The TCP ports that a container listens on, without those on loopback.
     pub(crate) async fn open_ports(&self, container: &str) -> Result<BTreeSet<u16>, EngineFault> {
-        Ok(listening(&self.socket_table(container).await?))
+        Ok(listening(&self.network_tables(container, &["tcp", "tcp6"]).await?))
     }
 
-    /// The TCP sockets of both address families, as in proc_pid_net(5).
-    async fn socket_table(&self, container: &str) -> Result<String, EngineFault> {
+    /// Concatenates files of proc_pid_net(5).
+    async fn network_tables(&self, container: &str, names: &[&str]) -> Result<String, EngineFault> {
         const OP: &str = "read sockets";
         let found = self.query_client().inspect_container(container, None).await;
         let found = found.map_err(|error| fault(OP, &error))?;
         let pid = found.state.and_then(|state| state.pid).unwrap_or_default();
         let mut lines = String::new();
-        for table in ["tcp", "tcp6"] {
+        for &table in names {
             let path = format!("/proc/{pid}/net/{table}");
             match tokio::fs::read_to_string(&path).await {
                 Ok(text) => lines += &text,
@@ -55,20 +57,34 @@ impl Engine {
     }
 }
 
-/// The sockets of a table in one state: local address, local port and peer address.
-fn sockets<'a>(table: &'a str, state: &'a str) -> impl Iterator<Item = (&'a str, u16, &'a str)> {
+/// The sockets of a table in these states: local address, local port and peer address.
+fn sockets<'a>(
+    table: &'a str,
+    states: &'a [&str],
+) -> impl Iterator<Item = (&'a str, u16, &'a str)> {
     table.lines().filter_map(move |line| {
         let mut fields = line.split_ascii_whitespace().skip(1);
         let (local, port) = fields.next()?.rsplit_once(':')?;
         let (peer, _) = fields.next()?.rsplit_once(':')?;
-        (fields.next()? == state).then_some((local, u16::from_str_radix(port, 16).ok()?, peer))
+        states.contains(&fields.next()?).then_some((
+            local,
+            u16::from_str_radix(port, 16).ok()?,
+            peer,
+        ))
     })
 }
 
-fn established(table: &str, ports: &BTreeSet<u16>, from: impl Fn(Ipv4Addr) -> bool) -> u32 {
-    let counted = sockets(table, ESTABLISHED)
+fn open(table: &str, ports: &BTreeSet<u16>, from: impl Fn(Ipv4Addr) -> bool) -> u32 {
+    let counted = sockets(table, OPEN)
         .filter(|(_, port, peer)| ports.contains(port) && address(peer).is_some_and(&from));
     u32::try_from(counted.count()).unwrap_or(u32::MAX)
+}
+
+/// Reads `tcpPassiveOpens` (RFC 4022) from a line of names and a line of values.
+fn passive_opens(table: &str) -> Option<u64> {
+    let mut lines = table.lines().filter(|it| it.starts_with("Tcp:")).map(|it| it.split(' '));
+    let mut counters = lines.next()?.zip(lines.next()?);
+    counters.find(|(name, _)| *name == "PassiveOpens")?.1.parse().ok()
 }
 
 /// The listening ports that are reachable over IPv4. Of IPv6 sockets, only those on `::` qualify.
@@ -120,11 +136,27 @@ mod tests {
     fn established_connections_from_the_ingress_are_counted() {
         let gateway = BTreeSet::from([Ipv4Addr::new(10, 80, 32, 1)]);
         let ports = BTreeSet::from([8080]);
-        assert_eq!(established(TABLE, &ports, |it| gateway.contains(&it)), 1);
-        assert_eq!(established(TABLE6, &ports, |it| gateway.contains(&it)), 1);
+        assert_eq!(open(TABLE, &ports, |it| gateway.contains(&it)), 1);
+        assert_eq!(open(TABLE6, &ports, |it| gateway.contains(&it)), 1);
         let both = BTreeSet::from([Ipv4Addr::new(10, 80, 32, 1), Ipv4Addr::new(10, 80, 32, 3)]);
-        assert_eq!(established(TABLE, &BTreeSet::from([8080, 8081]), |it| both.contains(&it)), 3);
-        assert_eq!(established(TABLE, &ports, |_| false), 0);
-        assert_eq!(established("nonsense\n\n: : 01", &ports, |it| gateway.contains(&it)), 0);
+        assert_eq!(open(TABLE, &BTreeSet::from([8080, 8081]), |it| both.contains(&it)), 3);
+        assert_eq!(open(TABLE, &ports, |_| false), 0);
+        assert_eq!(open("nonsense\n\n: : 01", &ports, |it| gateway.contains(&it)), 0);
+    }
+
+    #[test]
+    fn a_connection_in_its_handshake_is_open() {
+        let table = "0: 0220500A:1F90 0120500A:C350 03\n";
+        assert_eq!(open(table, &[8080].into(), |_| true), 1);
+    }
+
+    #[test]
+    fn the_counter_of_accepted_connections_is_found_after_the_sockets() {
+        let snmp = "Ip: Forwarding DefaultTTL\nIp: 1 64\n\
+                    Tcp: RtoAlgorithm MaxConn ActiveOpens PassiveOpens AttemptFails\n\
+                    Tcp: 1 -1 7 475 0\n";
+        let table = [TABLE, TABLE6, snmp].concat();
+        assert_eq!((passive_opens(&table), passive_opens(TABLE)), (Some(475), None));
+        assert_eq!(listening(&table), [8080].into());
     }
 }

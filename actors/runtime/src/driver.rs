@@ -10,7 +10,9 @@ use crate::processes;
 use crate::watch::{Deliver, watch};
 use jaco_model::spec::{FileMount, Hook, ProbeCheck};
 use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis};
-use jaco_runtime_core::{Effect, EngineFault, Input, Processes, PullFault, PullReason, Writer};
+use jaco_runtime_core::{
+    Connections, Effect, EngineFault, Input, Processes, PullFault, PullReason, Writer,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -210,7 +212,7 @@ impl Inner {
         ports: &BTreeSet<u16>,
         from: &BTreeSet<Ipv4Addr>,
         is_outside: impl Fn(Ipv4Addr) -> bool,
-    ) -> Result<u32, EngineFault> {
+    ) -> Result<Connections, EngineFault> {
         let is_client =
             |peer: Ipv4Addr| from.contains(&peer) || !peer.is_loopback() && is_outside(peer);
         self.engine("count connections")?.connections(container, ports, is_client).await

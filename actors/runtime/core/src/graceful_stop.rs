@@ -3,7 +3,7 @@
 use crate::lifecycle::Context;
 use crate::operations::Subject;
 use crate::task::{Phase, Task};
-use crate::{Effect, EngineFault, ExecOutcome};
+use crate::{Connections, Effect, EngineFault, ExecOutcome};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::Millis;
 use jaco_model::entity::Desired;
@@ -13,6 +13,10 @@ use std::time::Duration;
 
 /// Interval between connection counts while draining.
 const COUNT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The longest time for which new connections prolong a drain. They come from a node that is late
+/// in moving its traffic, but those of a sidecar or a health check look the same.
+const ARRIVALS_MAX: Duration = Duration::from_secs(5);
 
 /// Time to wait for the `die` event after a stop before starting again. A later event would be
 /// mistaken for the exit of the new process.
@@ -32,6 +36,8 @@ pub(crate) struct GracefulStop {
     step: Step,
     /// Start of the grace period.
     began: Mono,
+    /// [`Connections::accepted`] of the last count.
+    accepted: Option<u64>,
 }
 
 /// The action that follows the stop.
@@ -90,12 +96,12 @@ enum Step {
 
 impl GracefulStop {
     pub(crate) fn new(after: AfterStop, now: Mono) -> GracefulStop {
-        GracefulStop { after, step: Step::Begin, began: now }
+        GracefulStop { after, step: Step::Begin, began: now, accepted: None }
     }
 
     /// Resumes a stop that a restart of the engine or the daemon interrupted. Skips the hooks.
     pub(crate) fn resumed(after: AfterStop, now: Mono) -> GracefulStop {
-        GracefulStop { after, step: Step::Again, began: now }
+        GracefulStop { step: Step::Again, ..GracefulStop::new(after, now) }
     }
 
     /// Changes what follows the stop, keeping its progress.
@@ -190,7 +196,7 @@ impl Task {
         Some(Phase::Stopping(GracefulStop { step, ..stop }))
     }
 
-    /// The minimum and maximum time between retirement and the stop signal, or `None` to skip
+    /// The times from retirement to the first count and to the latest stop signal, or `None` to skip
     /// draining.
     fn drain_times(&self, cx: &Context<'_>) -> Option<(Duration, Duration)> {
         let most = self.service.drain_timeout.std();
@@ -198,9 +204,11 @@ impl Task {
             Some((cx.settings.drain + DNS_TTL, most))
         } else if self.drain_causes_downtime(cx) {
             self.routed_ports().next().map(|_| (SHORT_DRAIN_MIN, most.min(SHORT_DRAIN_MAX)))
+        } else if self.serving_siblings(cx).next().is_some() {
+            // It takes two counts to see that no new connections arrive.
+            Some((cx.settings.drain.saturating_sub(COUNT_INTERVAL), most))
         } else {
-            (self.is_exposed() || self.serving_siblings(cx).next().is_some())
-                .then_some((cx.settings.drain, most))
+            self.is_exposed().then_some((cx.settings.drain, most))
         }
     }
 
@@ -269,11 +277,11 @@ impl Task {
         Step::Count { op, limit }
     }
 
-    /// Handles a connection count. A failed count ends the drain.
+    /// Handles a connection count. Without counts, the drain ends after its minimum time.
     pub(crate) fn counted(
         &mut self,
         op: OpId,
-        result: &Result<u32, EngineFault>,
+        result: &Result<Connections, EngineFault>,
         cx: &mut Context<'_>,
     ) {
         let Phase::Stopping(stop) = self.phase.clone() else { return };
@@ -282,13 +290,19 @@ impl Task {
             return;
         }
         let now = cx.now.mono;
-        self.phase = Phase::Stopping(match result {
-            Ok(0) | Err(_) => stop.drained(now),
-            Ok(_) => GracefulStop {
-                step: Step::Drain { until: now.plus(COUNT_INTERVAL).min(limit), limit },
-                ..stop
-            },
-        });
+        let age = now.since(stop.began);
+        let accepted = result.as_ref().ok().map(|it| it.accepted);
+        // Short requests are rarely open during a count, but the stop would still hit one.
+        let may_get_more = match accepted {
+            Some(_) => accepted != stop.accepted && age < ARRIVALS_MAX,
+            None => age < cx.settings.drain,
+        };
+        let is_in_use = result.as_ref().is_ok_and(|it| it.open > 0)
+            || may_get_more && self.serving_siblings(cx).next().is_some();
+        let step = Step::Drain { until: now.plus(COUNT_INTERVAL).min(limit), limit };
+        let stop =
+            if is_in_use { GracefulStop { step, accepted, ..stop } } else { stop.drained(now) };
+        self.phase = Phase::Stopping(stop);
     }
 
     /// Runs the hook at `index`. Stops the container if no hook or no grace time is left.

@@ -100,8 +100,7 @@ pub enum Input {
     /// Outcome of [`crate::Effect::CountConnections`].
     Counted {
         op: OpId,
-        /// Established connections.
-        result: Result<u32, EngineFault>,
+        result: Result<Connections, EngineFault>,
     },
     /// Outcome of [`crate::Effect::ListPorts`].
     PortsListed {
@@ -190,6 +189,15 @@ impl EngineFacts {
         let last = if self.has_live_restore { self.booted_at_ms } else { self.started_at_ms };
         container.started_at_ms.is_some_and(|started| started < last)
     }
+}
+
+/// The inbound TCP connections of a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Connections {
+    /// Those of the requested clients that are established or in their handshake.
+    pub open: u32,
+    /// All that its network namespace has accepted so far, from any client.
+    pub accepted: u64,
 }
 
 /// The kernel's view of the containers while the engine does not respond.

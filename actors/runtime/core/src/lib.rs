@@ -46,8 +46,8 @@ pub use effect::{
     BridgePlan, ContainerPlan, Effect, Endpoint, NetworkPlan, PlannedMount, VolumePlan,
 };
 pub use input::{
-    ContainerFacts, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Health, Input, Observation,
-    ObservedNetwork, ObservedVolume, Processes, PullFault, PullReason,
+    Connections, ContainerFacts, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Health, Input,
+    Observation, ObservedNetwork, ObservedVolume, Processes, PullFault, PullReason,
 };
 pub use jaco_state::ownership::{DataMount, SHARE_LABEL, Writer};
 pub use labels::Label;

@@ -54,8 +54,8 @@ pub struct Settings {
     /// Time that a replica must stay ready before its restart back-off is reset.
     pub backoff_reset_after: Duration,
     /// Minimum drain time of a retired replica, in which the ingress on every node stops sending it
-    /// new traffic. The stop signal follows once its connections have closed, or after the
-    /// service's `drain_timeout`.
+    /// new traffic. The stop signal follows once its connections have closed and no new ones arrive,
+    /// or after the service's `drain_timeout`.
     pub drain: Duration,
     /// JACO's firewall isolates deployments, and containers wait for [`crate::Input::Isolation`].
     /// If false, only the engine's own isolation applies.

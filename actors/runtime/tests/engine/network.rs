@@ -2,7 +2,9 @@
 
 use crate::harness::{CLUSTER, Harness, probe_plan, texts};
 use jaco_model::spec::ContainerSpec;
-use jaco_runtime_core::{BridgePlan, ContainerPlan, Effect, Endpoint, Input, Label, NetworkPlan};
+use jaco_runtime_core::{
+    BridgePlan, Connections, ContainerPlan, Effect, Endpoint, Input, Label, NetworkPlan,
+};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -172,7 +174,7 @@ impl Drop for OpenConnection {
     }
 }
 
-async fn count(harness: &mut Harness, container: &str, port: u16, from: Ipv4Addr) -> u32 {
+async fn count(harness: &mut Harness, container: &str, port: u16, from: Ipv4Addr) -> Connections {
     let (container, ports, from) = (container.to_owned(), [port].into(), [from].into());
     let input = harness
         .run(|op| Effect::CountConnections { op, container, ports, from, outside: None })
@@ -189,26 +191,27 @@ async fn connections_of_a_container_are_counted() {
     plan.endpoints = at("shop-web-0.g1", 9).endpoints;
     let id = harness.start(plan).await;
     let gateway = Ipv4Addr::new(10, 80, 32, 1);
-    assert_eq!(count(&mut harness, &id, 8080, gateway).await, 0);
+    assert_eq!(count(&mut harness, &id, 8080, gateway).await.open, 0);
     // The server may not listen yet: then the shell ends at once and another one tries.
     let mut held = Vec::new();
     for _ in 0..100 {
         held.push(OpenConnection::open(&harness, "10.80.32.9", 8080));
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-        if count(&mut harness, &id, 8080, gateway).await > 0 {
+        if count(&mut harness, &id, 8080, gateway).await.open > 0 {
             break;
         }
     }
-    assert_eq!(count(&mut harness, &id, 8080, gateway).await, 1);
-    assert_eq!(count(&mut harness, &id, 8081, gateway).await, 0);
-    assert_eq!(count(&mut harness, &id, 8080, Ipv4Addr::new(10, 80, 32, 2)).await, 0);
+    assert_eq!(count(&mut harness, &id, 8080, gateway).await.open, 1);
+    assert_eq!(count(&mut harness, &id, 8081, gateway).await.open, 0);
+    assert_eq!(count(&mut harness, &id, 8080, Ipv4Addr::new(10, 80, 32, 2)).await.open, 0);
     drop(held);
     for _ in 0..100 {
-        if count(&mut harness, &id, 8080, gateway).await == 0 {
+        if count(&mut harness, &id, 8080, gateway).await.open == 0 {
             break;
         }
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
-    assert_eq!(count(&mut harness, &id, 8080, gateway).await, 0);
+    let closed = count(&mut harness, &id, 8080, gateway).await;
+    assert!(closed.open == 0 && closed.accepted > 0, "{closed:?}");
     harness.lab.down().unwrap();
 }

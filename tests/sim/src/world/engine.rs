@@ -9,8 +9,8 @@ use crate::queue::{MILLI, Micros, SECOND};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{
-    Effect, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Input, Processes, PullFault,
-    PullReason,
+    Connections, Effect, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Input, Processes,
+    PullFault, PullReason,
 };
 use jaco_wiring::Delivery;
 use std::collections::BTreeMap;
@@ -196,7 +196,9 @@ impl World {
                 let result = Ok(ExecOutcome { exit_code: 0, output: String::new() });
                 quiet(Input::Executed { op: *op, result })
             }
-            Effect::CountConnections { op, .. } => quiet(Input::Counted { op: *op, result: Ok(0) }),
+            Effect::CountConnections { op, .. } => {
+                quiet(Input::Counted { op: *op, result: Ok(Connections::default()) })
+            }
             Effect::ListPorts { op, container } => {
                 let instance = engine.inspect(container).and_then(|facts| facts.instance);
                 let listens = instance.is_none_or(|id| crate::client::listens(&id.replica));

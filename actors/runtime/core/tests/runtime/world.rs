@@ -10,8 +10,8 @@ use jaco_model::entity::{Capacity, Desired, Platform};
 use jaco_model::event::Event;
 use jaco_model::{ClusterId, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_runtime_core::{
-    Effect, EngineEvent, EngineFacts, ExecOutcome, Host, Input, Processes, PullFault, PullReason,
-    RuntimeCore, Settings,
+    Connections, Effect, EngineEvent, EngineFacts, ExecOutcome, Host, Input, Processes, PullFault,
+    PullReason, RuntimeCore, Settings,
 };
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +62,8 @@ pub(crate) struct World {
     /// Creates issued over the current connection.
     creations: BTreeSet<OpId>,
     requests: u128,
+    /// Connections that containers have accepted.
+    accepted: u64,
 }
 
 fn new_core(settings: &Settings, seed: u64) -> RuntimeCore {
@@ -116,6 +118,7 @@ impl World {
             reported: BTreeSet::new(),
             creations: BTreeSet::new(),
             requests: 0,
+            accepted: 0,
         };
         world.write(fixture::init());
         world
@@ -352,7 +355,11 @@ impl World {
                 Some(Input::Executed { op, result })
             }
             Effect::CountConnections { op, .. } => {
-                let result = Ok(u32::from(self.fails("drain")));
+                self.accepted += u64::from(self.fails("arrivals"));
+                let found =
+                    Connections { open: self.fails("drain").into(), accepted: self.accepted };
+                let error = self.fails("count").then(|| retryable_error("read sockets", "hidepid"));
+                let result = error.map_or(Ok(found), Err);
                 Some(Input::Counted { op, result })
             }
             Effect::ListPorts { op, .. } => {
