@@ -35,11 +35,9 @@ impl Task {
                 self.update_container(facts);
                 self.checks.set_paused(facts.paused, cx.now.mono);
                 if !facts.running {
-                    let code = facts.exit_code.unwrap_or_default();
-                    self.exited(code, cx.now, cx.settings);
+                    self.exited(facts.exit_code.unwrap_or_default(), cx);
                 } else if self.confirm_disconnected() {
-                    self.phase =
-                        Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono));
+                    self.phase = Phase::stop(AfterStop::Recreate, cx.now);
                 }
             }
             // A create whose response was lost may have left a container behind.
@@ -77,11 +75,7 @@ impl Task {
     ) {
         let Some(facts) = facts else {
             self.forget_container();
-            self.phase = match before {
-                InstanceState::Completed => Phase::Ended { completed: true },
-                InstanceState::Failed => Phase::Ended { completed: false },
-                _ => Phase::Idle,
-            };
+            self.phase = Phase::without_container(before);
             return;
         };
         if before == InstanceState::Draining || !self.is_wanted() {
@@ -175,7 +169,7 @@ impl Task {
             InstanceState::Completed => self.phase = Phase::Ended { completed: true },
             InstanceState::Failed if !is_revived => self.phase = Phase::Ended { completed: false },
             // A restart of the daemon must not cut the back-off of a crash loop short.
-            _ if is_looping || !restarts => self.exited(code, cx.now, cx.settings),
+            _ if is_looping || !restarts => self.exited(code, cx),
             _ => {
                 let fault = exit_fault(code, facts.oom_killed, self.restarts);
                 self.exit_code = Some(code);

@@ -1,6 +1,6 @@
 //! Applies operation results and container events to an instance.
 
-use crate::graceful_stop::{AfterStop, GracefulStop};
+use crate::graceful_stop::AfterStop;
 use crate::health::Checks;
 use crate::lifecycle::{Context, engine_fault};
 use crate::operations::Subject;
@@ -9,7 +9,6 @@ use crate::task::{Container, Phase, Task};
 use crate::{ContainerFacts, Effect, EngineEvent, EngineFault, ExecOutcome, Health, PullFault};
 use jaco_kit_core::{Now, OpId};
 use jaco_model::{ErrorCode, Fault};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Exit code assumed when the real one is unknown: 128 + SIGKILL.
@@ -41,18 +40,8 @@ impl Task {
         self.phase = match result {
             Ok((id, volumes)) => {
                 self.has_anonymous_volumes = !volumes.is_empty();
-                cx.resources.add_anonymous(
-                    &(self.instance.deployment.clone(), self.instance.service.clone()),
-                    volumes,
-                );
-                self.container = Some(Container {
-                    id,
-                    running: false,
-                    oom_killed: false,
-                    ended: None,
-                    started_at_ms: None,
-                    addresses: BTreeMap::new(),
-                });
+                cx.resources.add_anonymous(&self.service_key(), volumes);
+                self.container = Some(Container { id, ..Container::default() });
                 self.retries.start_failures = 0;
                 self.clear_fault(&[
                     ErrorCode::DockerError,
@@ -63,10 +52,7 @@ impl Task {
             }
             Err(fault) if fault.is_address_conflict() => {
                 // A foreign container has the address. Retry at once with another.
-                cx.addresses.quarantine(
-                    cx.now.mono,
-                    std::mem::take(&mut self.reserved_addresses).into_iter(),
-                );
+                self.give_up_addresses(cx);
                 Phase::Preparing
             }
             Err(fault) => {
@@ -75,6 +61,11 @@ impl Task {
                 self.create_failed(&fault, cx.now)
             }
         };
+    }
+
+    fn give_up_addresses(&mut self, cx: &mut Context<'_>) {
+        let addresses = std::mem::take(&mut self.reserved_addresses);
+        cx.addresses.quarantine(cx.now.mono, addresses.into_iter());
     }
 
     /// Handles the result of a start, stop or removal.
@@ -130,9 +121,8 @@ impl Task {
     fn start_failed(&mut self, fault: &EngineFault, cx: &mut Context<'_>) -> Phase {
         if fault.is_address_conflict() && !self.reserved_addresses.is_empty() {
             // Addresses are fixed at creation, so changing them takes a new container.
-            cx.addresses
-                .quarantine(cx.now.mono, std::mem::take(&mut self.reserved_addresses).into_iter());
-            return Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono));
+            self.give_up_addresses(cx);
+            return Phase::stop(AfterStop::Recreate, cx.now);
         }
         if fault.op == EngineFault::CONNECT {
             // The engine is at fault, so this is neither an attempt nor a restart.
@@ -141,9 +131,7 @@ impl Task {
             return Phase::Backoff { until: self.retries.retry_at(cx.now.mono, None) };
         }
         self.retries.start_failures += 1;
-        let reported = engine_fault(fault);
-        match self.decide_restart(UNKNOWN_EXIT_CODE, Duration::ZERO, reported, cx.now, cx.settings)
-        {
+        match self.decide_restart(UNKNOWN_EXIT_CODE, Duration::ZERO, engine_fault(fault), cx) {
             RestartDecision::RestartAfter(wait) => Phase::Backoff { until: cx.now.mono.plus(wait) },
             RestartDecision::Completed
             | RestartDecision::Failed
@@ -192,11 +180,7 @@ impl Task {
                     self.update_container(&facts);
                     self.phase = Phase::Verifying { since: cx.now.mono };
                     if !facts.running {
-                        self.exited(
-                            facts.exit_code.unwrap_or(UNKNOWN_EXIT_CODE),
-                            cx.now,
-                            cx.settings,
-                        );
+                        self.exited(facts.exit_code.unwrap_or(UNKNOWN_EXIT_CODE), cx);
                     }
                 }
                 Ok(None) => self.container_removed(cx),
@@ -258,7 +242,7 @@ impl Task {
             | Phase::Inspecting { .. }
             | Phase::Verifying { .. }
             | Phase::Ready { .. }
-            | Phase::Degraded { .. } => self.exited(code, cx.now, cx.settings),
+            | Phase::Degraded { .. } => self.exited(code, cx),
             Phase::Starting { .. } => {
                 self.container.iter_mut().for_each(|container| container.ended = Some(code));
             }
@@ -280,9 +264,9 @@ impl Task {
     }
 
     /// Handles an exit that this core did not request.
-    pub(crate) fn exited(&mut self, code: i64, now: Now, settings: &crate::Settings) {
+    pub(crate) fn exited(&mut self, code: i64, cx: &Context<'_>) {
         let ready = match self.phase {
-            Phase::Ready { since } => now.mono.since(since),
+            Phase::Ready { since } => cx.now.mono.since(since),
             _ => Duration::ZERO,
         };
         let oom_killed = self.container.as_ref().is_some_and(|c| c.oom_killed);
@@ -290,8 +274,8 @@ impl Task {
         self.exit_code = Some(code);
         let fault = exit_fault(code, oom_killed, self.restarts);
         let fault = if self.is_signalled { interrupted(fault) } else { fault };
-        self.phase = match self.decide_restart(code, ready, fault, now, settings) {
-            RestartDecision::RestartAfter(wait) => Phase::Backoff { until: now.mono.plus(wait) },
+        self.phase = match self.decide_restart(code, ready, fault, cx) {
+            RestartDecision::RestartAfter(wait) => Phase::Backoff { until: cx.now.mono.plus(wait) },
             RestartDecision::Completed => Phase::Ended { completed: true },
             RestartDecision::Failed | RestartDecision::Exhausted(_) => {
                 Phase::Ended { completed: false }
@@ -314,7 +298,7 @@ impl Task {
             | Phase::Ready { .. }
             | Phase::Degraded { .. } => {
                 // Back off, to avoid a tight loop with a tool that keeps removing the container.
-                self.exited(self.exit_code.unwrap_or(UNKNOWN_EXIT_CODE), cx.now, cx.settings);
+                self.exited(self.exit_code.unwrap_or(UNKNOWN_EXIT_CODE), cx);
             }
             Phase::Unseen { .. }
             | Phase::Idle

@@ -1,7 +1,7 @@
 //! Launches an instance after its pull: ensures networks and volumes, allocates addresses, then
 //! creates and starts the container.
 
-use crate::graceful_stop::{AfterStop, GracefulStop};
+use crate::graceful_stop::AfterStop;
 use crate::lifecycle::Context;
 use crate::networks_volumes::Availability;
 use crate::operations::Subject;
@@ -68,7 +68,7 @@ impl Task {
             let strict = cx.bridge_config.has_firewall;
             found.push(cx.resources.ensure_network(&plan, cx.attached, strict, cx.ops));
         }
-        for (_, plan) in plan::volumes(cluster, cx.state, &self.instance, spec, &self.service) {
+        for plan in plan::volumes(cluster, cx.state, &self.instance, spec, &self.service) {
             found.push(cx.resources.ensure_volume(&plan, cx.ops));
         }
         found
@@ -145,7 +145,7 @@ impl Task {
         // A check that has just passed hands its start permit on.
         let owns_data = self.data_check.take_passed();
         if cx.namespaces.host_status(self) == HostStatus::Replaced {
-            return Some(Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono)));
+            return Some(Phase::stop(AfterStop::Recreate, cx.now));
         }
         // Ids sort by replica, then generation, so a predecessor comes directly before this one.
         let mut older = cx.active.range(..self.id());
@@ -160,7 +160,7 @@ impl Task {
             return None;
         }
         if self.loses_network(cx) {
-            return Some(Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono)));
+            return Some(Phase::stop(AfterStop::Recreate, cx.now));
         }
         // A guest joins the namespaces of its host's current run.
         match cx.namespaces.hosts(self) {

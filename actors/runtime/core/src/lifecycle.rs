@@ -2,7 +2,7 @@
 
 use crate::address_allocator::AddressAllocator;
 use crate::bridge::BridgeConfig;
-use crate::graceful_stop::{AfterStop, GracefulStop};
+use crate::graceful_stop::AfterStop;
 use crate::health::HealthStatus;
 use crate::lease::Lease;
 use crate::networks_volumes::Resources;
@@ -106,7 +106,7 @@ impl Task {
             | Phase::Degraded { .. }
             | Phase::Backoff { .. }
             | Phase::Ended { .. } => Some(match self.container {
-                Some(_) => Phase::Stopping(GracefulStop::new(AfterStop::Retire, cx.now.mono)),
+                Some(_) => Phase::stop(AfterStop::Retire, cx.now),
                 None => Phase::Gone,
             }),
         }
@@ -219,8 +219,7 @@ impl Task {
         if forbidden || cx.now.mono < due {
             return None;
         }
-        let key = (self.instance.deployment.clone(), self.instance.service.clone());
-        if let Some(left) = cx.restart_budgets.get_mut(&key) {
+        if let Some(left) = cx.restart_budgets.get_mut(&self.service_key()) {
             *left = left.checked_sub(1)?;
         }
         self.is_health_restart = true;
@@ -239,7 +238,7 @@ impl Task {
         // may be gone.
         if self.retries.start_failures >= 2 && self.container.is_some() {
             self.restarts += 1;
-            return Some(Phase::Stopping(GracefulStop::new(AfterStop::Recreate, cx.now.mono)));
+            return Some(Phase::stop(AfterStop::Recreate, cx.now));
         }
         Some(self.start_again())
     }
@@ -260,7 +259,7 @@ impl Task {
             HostStatus::Replaced => AfterStop::Recreate,
         };
         self.fault = None;
-        Some(Phase::Stopping(GracefulStop::new(after, cx.now.mono)))
+        Some(Phase::stop(after, cx.now))
     }
 
     pub(crate) fn lease_has_expired(&self, cx: &Context<'_>) -> bool {
@@ -274,9 +273,7 @@ impl Task {
         self.fault = None;
         self.is_health_restart = false;
         match self.running() {
-            Some(_) => {
-                Phase::Stopping(GracefulStop::new(AfterStop::Restart(Duration::ZERO), cx.now.mono))
-            }
+            Some(_) => Phase::stop(AfterStop::Restart(Duration::ZERO), cx.now),
             None => self.start_again(),
         }
     }
@@ -306,13 +303,13 @@ impl Task {
 
     /// Stops a running container that has failed. The restart policy decides what follows.
     pub(crate) fn fail(&mut self, fault: Fault, cx: &mut Context<'_>) -> Phase {
-        let after = match self.decide_restart(1, Duration::ZERO, fault, cx.now, cx.settings) {
+        let after = match self.decide_restart(1, Duration::ZERO, fault, cx) {
             RestartDecision::RestartAfter(wait) => AfterStop::Restart(wait),
             RestartDecision::Completed
             | RestartDecision::Failed
             | RestartDecision::Exhausted(_) => AfterStop::End,
         };
-        Phase::Stopping(GracefulStop::new(after, cx.now.mono))
+        Phase::stop(after, cx.now)
     }
 
     /// Applies the restart policy and records the reason in `self.fault`.
@@ -321,8 +318,7 @@ impl Task {
         code: i64,
         ready: Duration,
         fault: Fault,
-        now: Now,
-        settings: &Settings,
+        cx: &Context<'_>,
     ) -> RestartDecision {
         // A server exits with 0 when it is signalled, even by a host shutdown that the engine does
         // not see. That must not count as completion.
@@ -331,13 +327,13 @@ impl Task {
             || (policy.condition == RestartCondition::UnlessCompleted
                 && !self.listening.is_empty());
         let succeeded = code == 0 && !was_stopped;
-        let decision = self.retries.after_exit(policy, succeeded, ready, settings);
+        let decision = self.retries.after_exit(policy, succeeded, ready, cx.settings);
         if matches!(decision, RestartDecision::RestartAfter(_)) {
             self.retries.record_cause(&fault);
         }
         self.fault = match decision {
             RestartDecision::RestartAfter(wait) => {
-                Some(fault.with("next_attempt_at", wall_time_after(now, wait)))
+                Some(fault.with("next_attempt_at", wall_time_after(cx.now, wait)))
             }
             RestartDecision::Completed => None,
             RestartDecision::Failed => Some(fault),

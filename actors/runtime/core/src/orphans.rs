@@ -66,7 +66,8 @@ impl Orphans {
             let container = id.clone();
             let subject = Subject::Orphan(id.clone());
             orphan.step = match orphan.step {
-                Step::Begin => Step::Stop(ops.issue(subject, |op| Effect::Stop {
+                Step::Retry(at) if now < at => continue,
+                Step::Begin | Step::Retry(_) => Step::Stop(ops.issue(subject, |op| Effect::Stop {
                     op,
                     container,
                     grace: GRACE,
@@ -74,12 +75,7 @@ impl Orphans {
                 Step::Stopped => {
                     Step::Remove(ops.issue(subject, |op| Effect::Remove { op, container }))
                 }
-                Step::Retry(at) if now >= at => Step::Stop(ops.issue(subject, |op| Effect::Stop {
-                    op,
-                    container,
-                    grace: GRACE,
-                })),
-                step => step,
+                Step::Stop(_) | Step::Remove(_) => continue,
             };
         }
     }

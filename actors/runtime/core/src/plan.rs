@@ -6,12 +6,12 @@ use crate::{ContainerPlan, Endpoint, Label, NetworkPlan, PlannedMount, VolumePla
 use jaco_model::entity::{Instance, RevisionRecord, Slot};
 use jaco_model::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountKind, NetworkAttachment, NetworkMode, PortMode,
-    PortSpec, ServiceSpec,
+    PortSpec, ServiceSpec, VolumeSpec,
 };
 use jaco_model::{ClusterId, DeploymentName};
 use jaco_model::{level, name};
 use jaco_state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 /// Containers whose namespaces a container shares, by engine id.
@@ -102,31 +102,22 @@ pub(crate) fn networks(
     attached(container).map(plan).collect()
 }
 
-/// The named volumes of an instance with their compose keys.
+/// Plans the named volumes of an instance.
 pub(crate) fn volumes(
     cluster: &ClusterId,
     state: &State,
     instance: &Instance,
     spec: &DeploymentSpec,
     service: &ServiceSpec,
-) -> Vec<(String, VolumePlan)> {
-    let mut plans = BTreeMap::new();
-    for mount in &service.container.mounts {
-        let MountKind::Volume { volume: key, .. } = &mount.kind else { continue };
+) -> Vec<VolumePlan> {
+    let plan = |key: &str| {
         let wanted = spec.volumes.get(key).cloned().unwrap_or_default();
-        let wanted = state.task(instance, service).volume(&wanted).into_owned();
-        let mut labels = wanted.labels.clone();
+        let VolumeSpec { external, driver, driver_opts, mut labels, .. } =
+            state.task(instance, service).volume(&wanted).into_owned();
         labels.extend(own_labels(cluster, &instance.deployment, Label::Volume, key));
-        let plan = VolumePlan {
-            name: volume_name(instance, spec, key),
-            external: wanted.external,
-            driver: wanted.driver,
-            driver_opts: wanted.driver_opts,
-            labels,
-        };
-        plans.insert(key.clone(), plan);
-    }
-    plans.into_iter().collect()
+        VolumePlan { name: volume_name(instance, spec, key), external, driver, driver_opts, labels }
+    };
+    service.mounted_volumes().collect::<BTreeSet<_>>().into_iter().map(plan).collect()
 }
 
 /// The engine's name of each network of an instance, by compose key.

@@ -129,8 +129,7 @@ impl Task {
         &'a self,
         cx: &'a Context<'_>,
     ) -> impl Iterator<Item = &'a Arc<Instance>> {
-        let key = (self.instance.deployment.clone(), self.instance.service.clone());
-        cx.state.instances_of_service(&key).filter(|other| {
+        cx.state.instances_of_service(&self.service_key()).filter(|other| {
             other.id != *self.id()
                 && other.desired == Desired::Run
                 && jaco_state::shown_state(cx.state, other).is_ready()

@@ -2,7 +2,7 @@
 
 use crate::data_guard::DataCheck;
 use crate::engine_outage::Outage;
-use crate::graceful_stop::GracefulStop;
+use crate::graceful_stop::{AfterStop, GracefulStop};
 use crate::health::Checks;
 use crate::restart_policy::RestartState;
 use crate::{ContainerFacts, plan};
@@ -10,6 +10,7 @@ use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord};
 use jaco_model::spec::{Isolation, NetworkMode, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, InstanceId, ServiceName, WallMs};
+use jaco_state::ServiceKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use std::time::Duration;
 /// | `Waiting` | pending | back-off over → `Idle` |
 /// | `Preparing` | pulling | networks and volumes exist, start permit free → `Creating` |
 /// | `Creating` | starting | created → `Created`; error → `Waiting`, if permanent → `Ended` |
-/// | `Created` | starting | a stop-first predecessor has ended, lease valid, data free → `Starting` |
+/// | `Created` | starting | a stop-first predecessor has ended, lease valid, data recorded and free → `Starting` |
 /// | `Starting` | starting | started → `PostStart`, `Inspecting`; error → `Backoff`, `Stopping` |
 /// | `PostStart` | starting | last `post_start` exited with 0 → `Inspecting`; else → `Stopping` |
 /// | `Inspecting` | starting | running → `Verifying`; exited or gone → `Backoff` or `Ended` |
@@ -107,6 +108,22 @@ pub(crate) enum Phase {
     Gone,
 }
 
+impl Phase {
+    /// The phase of an instance that has no container and was last reported in `state`.
+    pub(crate) fn without_container(state: InstanceState) -> Phase {
+        match state {
+            InstanceState::Completed => Phase::Ended { completed: true },
+            InstanceState::Failed => Phase::Ended { completed: false },
+            _ => Phase::Idle,
+        }
+    }
+
+    /// Begins a graceful stop.
+    pub(crate) fn stop(after: AfterStop, now: Now) -> Phase {
+        Phase::Stopping(GracefulStop::new(after, now.mono))
+    }
+}
+
 /// The part of an instance's status whose changes trigger a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Status {
@@ -140,7 +157,7 @@ impl Status {
 }
 
 /// The container of an instance.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Container {
     /// The engine's id.
     pub(crate) id: String,
@@ -249,6 +266,10 @@ impl Task {
 
     pub(crate) fn id(&self) -> &InstanceId {
         &self.instance.id
+    }
+
+    pub(crate) fn service_key(&self) -> ServiceKey {
+        (self.instance.deployment.clone(), self.instance.service.clone())
     }
 
     /// Returns true if the instance should be running.
@@ -427,16 +448,6 @@ impl Task {
         self.phase = Phase::Unseen { last: Box::new(self.view()), after_outage: true };
         self.outage = Outage::new(has_open_start);
         self.retries.refund();
-    }
-
-    /// Skips `Unseen` for an instance placed after the engine was observed. An existing container
-    /// with its name is handled as an orphan.
-    pub(crate) fn skip_adoption(&mut self) {
-        self.phase = match self.instance.status.state {
-            InstanceState::Completed => Phase::Ended { completed: true },
-            InstanceState::Failed => Phase::Ended { completed: false },
-            _ => Phase::Idle,
-        };
     }
 
     /// Clears the fault if it has one of these codes.

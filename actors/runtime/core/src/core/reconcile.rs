@@ -39,9 +39,10 @@ impl RuntimeCore {
             );
             let known = self.node.is_engine_observed();
             if let Some(mut task) = Task::new(instance.clone(), record.clone(), retries) {
-                // The last observation found no container of it that could be adopted.
+                // The last observation found no container of it that could be adopted. One with
+                // its name is an orphan.
                 if known {
-                    task.skip_adoption();
+                    task.phase = Phase::without_container(instance.status.state);
                 }
                 task.changed_at = self.input_count;
                 self.tasks.insert(instance.id.clone(), task);
