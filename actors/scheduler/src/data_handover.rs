@@ -136,12 +136,6 @@ fn is_single(service: &ServiceSpec) -> bool {
 fn share_folder(a: &ServiceSpec, b: &ServiceSpec) -> bool {
     [(a, b), (b, a)].iter().any(|(writer, other)| {
         let mut sources = other.container.mounts.iter().filter_map(Mount::bind_source);
-        sources.any(|source| local_folders(writer).any(|folder| is_nested(folder, source)))
+        sources.any(|source| writer.local_folders().any(|folder| is_nested(folder, source)))
     })
-}
-
-/// Returns the writable host directories, unless the manifest declares them equal on all nodes.
-pub(crate) fn local_folders(service: &ServiceSpec) -> impl Iterator<Item = &str> {
-    let mounts = service.container.mounts.iter().filter(|_| service.data_folder().is_some());
-    mounts.filter_map(Mount::host_folder)
 }

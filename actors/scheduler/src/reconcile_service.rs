@@ -1,7 +1,6 @@
 //! Reconciliation of one service: its view during a pass, and the order of the decisions.
 
 use crate::capacity::NodeIndex;
-use crate::data_handover::local_folders;
 use crate::dependencies;
 use crate::lost_data;
 use crate::pass::Pass;
@@ -102,9 +101,8 @@ impl<'a> Service<'a> {
         self.selector.get_or_insert_with(|| {
             let mut selector = NodeSelector::new(cluster, demand, n_wanted);
             selector.linked = linked;
-            selector.folders = local_folders(demand.spec)
-                .map(|folder| (folder, folder_holders(state, demand.deployment_spec, folder)))
-                .collect();
+            let held = |folder| (folder, folder_holders(state, demand.deployment_spec, folder));
+            selector.folders = demand.spec.local_folders().map(held).collect();
             selector.written_files = state.written_files_of(&self.deployment.name, self.spec);
             selector.has_anonymous_volumes =
                 self.record.with_anonymous_volumes.contains(&self.spec.name);

@@ -16,6 +16,10 @@ pub enum InjectedBug {
     AlwaysInProgress,
     /// A container starts on data that another service is still leaving.
     DataAlwaysShared,
+    /// A container starts before the state records its data.
+    DataAlwaysRecorded,
+    /// A wait for health ends whatever the replicas do.
+    AlwaysHealthy,
 }
 
 thread_local! {

@@ -1,7 +1,7 @@
-//! Delays the start of a container while another one owns its data. The rule is
-//! [`jaco_state::ownership`].
+//! Delays the start of a container while the state does not record its data, or another container
+//! owns the data. The rules are in [`jaco_state::ownership`].
 //!
-//! Tested by `tests/testdata/25_data_owner.txt`.
+//! Tested by `tests/testdata/25_data_owner.txt` and `29_recorded_data.txt`.
 
 use crate::lifecycle::{Context, engine_fault};
 use crate::operations::Subject;
@@ -48,6 +48,13 @@ impl DataCheck {
 }
 
 impl Task {
+    /// Returns true if a first start has to wait for the report of its data. A restart never waits,
+    /// so it needs no leader.
+    pub(crate) fn awaits_record(&self, cx: &Context<'_>) -> bool {
+        self.started_at.is_none()
+            && !self.data_user().is_recorded(cx.state, &self.instance, self.has_anonymous_volumes)
+    }
+
     /// Returns true if the container has data to check, and lists the node's writers when due.
     pub(crate) fn awaits_data_check(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(container) = self.container.as_ref().map(|it| it.id.clone()) else { return false };
@@ -97,7 +104,7 @@ impl Task {
         self.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::InUse)
     }
 
-    fn data_user(&self) -> DataUser<'_> {
+    pub(crate) fn data_user(&self) -> DataUser<'_> {
         DataUser { spec: &self.record.spec, service: &self.service, slot: &self.instance.slot }
     }
 }

@@ -1,7 +1,6 @@
 //! Finds the networks and volumes that can be removed, and volume changes that need a report.
 
 use crate::networks_volumes::Resources;
-use crate::plan;
 use crate::task::{Phase, Task};
 use jaco_model::command::VolumeReport;
 use jaco_model::entity::Scope;
@@ -67,26 +66,11 @@ pub(crate) fn unreported_volumes(
         .filter(|(name, _)| resources.lacks_volume(name))
         .collect();
     for task in present(tasks).filter(|task| task.listed) {
-        let (spec, container) = (&task.record.spec, &task.service.container);
-        for mount in &container.mounts {
-            let Some(name) = plan::mounted_volume(&task.instance, spec, mount) else { continue };
-            let jaco_model::spec::MountKind::Volume { volume: key, .. } = &mount.kind else {
-                continue;
-            };
-            let wanted = spec.volumes.get(key).cloned().unwrap_or_default();
-            let known = state.volumes.contains_key(&(name.clone(), node.clone()));
-            if known || wanted.external || !resources.has_volume(&name) {
-                continue;
-            }
-            let report = VolumeReport {
-                name: name.clone(),
-                deployment: task.instance.deployment.clone(),
-                key: key.clone(),
-                driver: wanted.driver,
-                present: true,
-            };
-            reports.insert(name, report);
-        }
+        // A container proves that its volumes exist, even those that an observation does not list.
+        let exists = |it: &VolumeReport| task.container.is_some() || resources.has_volume(&it.name);
+        let user = task.data_user();
+        let created = user.unrecorded_volumes(state, node).filter(exists);
+        reports.extend(created.map(|it| (it.name.clone(), it)));
     }
     reports
 }

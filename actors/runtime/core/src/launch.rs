@@ -155,6 +155,7 @@ impl Task {
         if self.is_staged
             || self.awaits_firewall(cx)
             || self.awaits_lease(cx)
+            || self.awaits_record(cx)
             || !owns_data && cx.ops.launches() >= cx.settings.max_concurrent_starts
         {
             return None;

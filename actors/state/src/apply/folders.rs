@@ -7,7 +7,7 @@ use crate::{State, host_of};
 use jaco_model::entity::{Instance, Node, Slot, Tombstone, WrittenFolder};
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 
-/// Moves the records of a started instance's directories to its node.
+/// Moves the records of an instance's directories to its node.
 pub(super) fn record(tx: &mut Tx<'_>, instance: &Instance) {
     for folder in written_by(tx.state, instance) {
         move_to(tx, &folder, &instance.node);
@@ -17,8 +17,7 @@ pub(super) fn record(tx: &mut Tx<'_>, instance: &Instance) {
 /// Returns the records for the tombstone of `node`. Its last instances may have started below
 /// feature level 6, or before another service wrote to the same path on another node.
 pub(super) fn left_on(state: &State, node: &Node) -> Vec<WrittenFolder> {
-    let empty = state.replicas.values().filter(|it| state.instances_of(&it.id).next().is_none());
-    let last = empty.filter_map(|it| it.past.last()).filter(|it| it.node == node.id);
+    let last = state.last_of_empty_slots().filter(|it| it.node == node.id);
     let mut folders: Vec<_> = last.flat_map(|it| written_by(state, it)).collect();
     for folder in &node.folders {
         if !folders.iter().any(|it| it.is_same(folder)) {

@@ -55,7 +55,9 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     if report.has_anonymous_volumes {
         super::volume::record_anonymous(tx, &instance);
     }
-    if from.has_process() || report.state.has_process() {
+    // A first start waits for the report of its container, which may still be `pending`.
+    let is_created = report.container_id.is_some() && instance.status.container_id.is_none();
+    if is_created || from.has_process() != report.state.has_process() {
         super::folders::record(tx, &instance);
     }
     let instance =

@@ -3,6 +3,7 @@
 use super::converged::{is_converged, is_service_converged};
 use super::{Assessment, Verdict, assess, host_of, wanted_count};
 use crate::State;
+use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{Desired, InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::view::WaitFor;
@@ -27,6 +28,7 @@ impl Goal<'_> {
                 Some(service) => is_service_converged(state, name, service.clone(), revision),
                 None => is_converged(state, name, revision),
             },
+            WaitFor::Healthy if is_injected(InjectedBug::AlwaysHealthy) => true,
             WaitFor::Running | WaitFor::Healthy => self.services(state).all(|service| {
                 let replicas = self.replicas(state, service);
                 // A surplus replica must not make up for one that is off.

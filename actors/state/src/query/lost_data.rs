@@ -3,7 +3,7 @@
 use crate::ownership::holds_data;
 use crate::{State, host_of};
 use jaco_model::entity::{Instance, Node, Slot, Volume, WrittenFolder};
-use jaco_model::spec::{Mount, ServiceSpec};
+use jaco_model::spec::ServiceSpec;
 use jaco_model::template::Task;
 use jaco_model::{DeploymentName, NodeId, NodeName, Revision, name};
 use std::collections::BTreeSet;
@@ -50,16 +50,18 @@ impl State {
         slot: &Slot,
         instance: Option<&Instance>,
     ) -> Vec<WrittenFolder> {
-        if service.data_folder().is_none() {
-            return Vec::new();
-        }
         let node = Node::new(node.clone(), NodeName::new(host_of(self, node)), 0);
         let task = Task { deployment, service, slot, node: Some(&node), instance };
-        let folders = service.container.mounts.iter().filter_map(Mount::host_folder);
-        let paths = folders.map(|folder| name::normalise_path(&task.storage_text(folder)));
+        let paths = service.local_folders().map(|it| name::normalise_path(&task.storage_text(it)));
         let record =
             |path| WrittenFolder { path, slot: slot.clone(), deployment: deployment.clone() };
         paths.filter(|path| holds_data(path)).map(record).collect()
+    }
+
+    /// Returns the last instance of each slot that is empty now.
+    pub(crate) fn last_of_empty_slots(&self) -> impl Iterator<Item = &Instance> {
+        let empty = self.replicas.values().filter(|it| self.instances_of(&it.id).next().is_none());
+        empty.filter_map(|it| it.past.last())
     }
 
     /// Returns the member on which a host directory was last written.

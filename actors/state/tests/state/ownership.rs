@@ -1,12 +1,17 @@
 //! The rule of one owner: who may start beside whom on one volume or host path.
 
-use crate::fixture::{Harness, add, apply_command, instance, place, schedule, service};
-use jaco_model::command::Command;
-use jaco_model::entity::Slot;
-use jaco_model::spec::ServiceSpec;
-use jaco_model::{NodeId, WallMs};
+use crate::feature_level::raise_level;
+use crate::fixture::{
+    Harness, START, add, apply_command, apply_request, instance, instance_report, node, place,
+    schedule, service,
+};
+use jaco_model::command::{Command, InstanceReport};
+use jaco_model::entity::{InstanceState, Node, NodeStatus, Slot};
+use jaco_model::spec::{Mount, MountKind, ServiceSpec, VolumeSpec};
+use jaco_model::{NodeId, WallMs, level};
 use jaco_state::ownership::Access::{Shared, Tolerated, Wait};
 use jaco_state::ownership::{Access, Claim, DataMount, DataUser, SHARE_LABEL, Writer};
+use std::sync::Arc;
 
 /// Parses `name` or `name:path`.
 fn parse(word: &str) -> ServiceSpec {
@@ -182,4 +187,63 @@ fn a_path_with_a_template_is_the_path_of_its_replica() {
         apply(&mut harness, "shop", new);
         assert_eq!(access(&harness, ("shop", "new"), None, old_db(&harness)), expected, "{new}");
     }
+}
+
+/// Builds a revision of `shop` whose only service writes to a volume of this file system type.
+fn on_volume(name: &str, file_system: &str) -> Command {
+    let mut spec = service(name, 1);
+    let kind = MountKind::Volume { volume: "pg".to_owned(), no_copy: false, subpath: None };
+    spec.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only: false });
+    let (name, driver) = ("jaco_shop_pg".to_owned(), "local".to_owned());
+    let driver_opts = [("type".to_owned(), file_system.to_owned())].into();
+    let mut request = apply_request("shop", vec![spec]);
+    let volume = VolumeSpec { name, driver, driver_opts, ..VolumeSpec::default() };
+    request.spec.volumes.insert("pg".to_owned(), volume);
+    Command::Apply(Box::new(request))
+}
+
+#[test]
+fn a_start_waits_for_a_writer_of_a_network_volume_on_another_node() {
+    for (file_system, name, status, waits) in [
+        ("nfs", "renamed", NodeStatus::Ready, true),
+        ("nfs", "renamed", NodeStatus::Down, false),
+        ("nfs", "db", NodeStatus::Ready, false),
+        ("ext4", "renamed", NodeStatus::Ready, false),
+    ] {
+        let mut harness = Harness::initialised();
+        harness.run(on_volume("db", file_system)).unwrap();
+        harness.run(schedule(vec![add("shop", "db", 0), place("shop-db-0", 1, "n1", 1)])).unwrap();
+        harness.run(on_volume(name, file_system)).unwrap();
+        let mut state = harness.state;
+        for member in [Node { status, ..node("n1", "alpha") }, node("n2", "beta")] {
+            state.nodes.insert(member.id.clone(), Arc::new(member));
+        }
+        let spec = &*state.current(&"shop".into()).unwrap().spec;
+        let service = spec.services.values().next().unwrap();
+        let user = DataUser { spec, service, slot: &Slot::Index(0) };
+        let container = &Writer { mounts: user.mounts(), ..Writer::default() };
+        let claim =
+            Claim { state: &state, node: &"n2".into(), user, current: Some(spec), container };
+        assert_eq!(
+            claim.blocker(&[]).map(|fault| fault.message).as_deref(),
+            waits.then_some("container shop-db-0.g1 on alpha writes to volume jaco_shop_pg"),
+            "{name} on {file_system}, beside a node that is {status:?}"
+        );
+    }
+}
+
+#[test]
+fn the_first_report_of_a_container_records_its_directory() {
+    let mut harness = running("db:/srv/pg");
+    raise_level(&mut harness, level::NEWEST);
+    let mut recorded_after = |container_id| {
+        let report =
+            instance_report(instance("shop-db-0.g1"), InstanceState::Pending, WallMs(START));
+        let instances = vec![InstanceReport { container_id, ..report }];
+        harness.run(Command::Report { node: "n1".into(), instances, volumes: Vec::new() }).unwrap();
+        let folders = &harness.state.nodes[&NodeId::from("n1")].folders;
+        folders.iter().map(|it| it.path.clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(recorded_after(None), [""; 0]);
+    assert_eq!(recorded_after(Some("c1".to_owned())), ["/srv/pg"]);
 }

@@ -115,11 +115,16 @@ impl ServiceSpec {
         })
     }
 
-    /// Returns the writable host directory that pins replicas to their node, if any. A set
-    /// `on_node_loss.grace` declares that the directory is the same on all nodes.
+    /// Returns the writable host directories that pin replicas to their node. A set
+    /// `on_node_loss.grace` declares that they are the same on all nodes.
+    pub fn local_folders(&self) -> impl Iterator<Item = &str> {
+        let mounts = self.container.mounts.iter().filter(|_| self.on_node_loss.grace.is_none());
+        mounts.filter_map(|mount| mount.host_folder())
+    }
+
+    /// Returns the first of [`ServiceSpec::local_folders`].
     pub fn data_folder(&self) -> Option<&str> {
-        let mut folders = self.container.mounts.iter().filter_map(|mount| mount.host_folder());
-        folders.next().filter(|_| self.on_node_loss.grace.is_none())
+        self.local_folders().next()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::fixture::{CLUSTER, START};
 use jaco_model::InstanceId;
-use jaco_model::spec::ServiceSpec;
+use jaco_model::spec::{MountKind, ServiceSpec};
 use jaco_runtime_core::{
     ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, Health, Label,
     NetworkPlan, Observation, ObservedNetwork, ObservedVolume, PlannedMount, Writer,
@@ -122,7 +122,13 @@ impl FakeEngine {
             container.has_check = true;
             container.facts.healthcheck_limit = jaco_model::Millis::secs(100);
         }
-        Ok((id, Vec::new()))
+        let is_kept = |it: &&PlannedMount| {
+            plan.keeps_anonymous_volumes && it.mount.kind == MountKind::Anonymous
+        };
+        let name = |it: &PlannedMount| format!("{}{}", plan.instance.replica, it.mount.target);
+        let anonymous: Vec<_> = plan.mounts.iter().filter(is_kept).map(name).collect();
+        container.facts.has_anonymous_volumes = !anonymous.is_empty();
+        Ok((id, anonymous))
     }
 
     /// Adds a container without the core's involvement.

@@ -70,6 +70,12 @@ fn adjust(spec: &mut ServiceSpec, key: &str, value: &str) {
             target: "/data".to_owned(),
             read_only: false,
         }),
+        "folder" => spec.container.mounts.push(fixtures::bind(value)),
+        "anonymous" => spec.container.mounts.push(Mount {
+            kind: MountKind::Anonymous,
+            target: "/data".to_owned(),
+            read_only: false,
+        }),
         "published" => spec.ports.push(fixtures::port(8_080, value.parse().ok())),
         "drain" => spec.drain_timeout = seconds(),
         "dns" => spec.container.dns.push(value.to_owned()),

@@ -42,6 +42,20 @@ fn a_container_is_recreated_only_after_its_removal_has_finished() {
     assert!(last("  create ") > last("  remove ") + 1.0, "{output}");
 }
 
+#[test]
+fn a_first_start_waits_until_its_data_is_recorded() {
+    for data in ["volume=pg", "folder=/srv/pg", "anonymous"] {
+        let cut_off = format!(
+            "node joins\nservice db {data}\napply\nengine up\nrun 1\nfail propose 99\n\
+             place shop-db-0.g1\nrun 20\ndaemon restart\nrun 20"
+        );
+        let output = Script::play(&cut_off);
+        assert!(output.contains("  create ") && !output.contains("  start "), "{output}");
+        let output = Script::play(&format!("{cut_off}\nfail propose 0\nrun 20"));
+        assert!(output.contains("  start "), "{output}");
+    }
+}
+
 struct Script {
     world: World,
     services: Vec<ServiceSpec>,
