@@ -37,9 +37,13 @@ pub enum Bug {
     CompletedServers,
     /// `why` calls every replica that has not started "in progress".
     AlwaysInProgress,
+    /// A wait for health ends whatever the replicas do.
+    AlwaysHealthy,
+    /// A container starts before the state records its data.
+    UnrecordedData,
 }
 
-const ALL: [(Bug, &str); 14] = [
+const ALL: [(Bug, &str); 16] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -54,6 +58,8 @@ const ALL: [(Bug, &str); 14] = [
     (Bug::TwoWriters, "two-writers"),
     (Bug::CompletedServers, "completed-servers"),
     (Bug::AlwaysInProgress, "always-in-progress"),
+    (Bug::AlwaysHealthy, "always-healthy"),
+    (Bug::UnrecordedData, "unrecorded-data"),
 ];
 
 impl Bug {
@@ -77,6 +83,7 @@ impl Bug {
             grows_first: false,
             level: jaco_model::level::NEWEST,
             old_hosts: 0,
+            loses_data_host: false,
             chaos: 30 * SECOND,
             fault_every: 2 * SECOND,
             ..plan
@@ -102,7 +109,10 @@ impl Bug {
             Bug::UnfilteredStarts => plan.slow_kernel = 1_000,
             // The singleton must be running when the first fault comes.
             Bug::NoWatchdog => (plan.first_fault, plan.chaos) = (10 * SECOND, 15 * SECOND),
-            Bug::CompletedServers | Bug::AlwaysInProgress => plan.has_hopeless = true,
+            Bug::CompletedServers | Bug::AlwaysInProgress | Bug::AlwaysHealthy => {
+                plan.has_hopeless = true
+            }
+            Bug::UnrecordedData => plan.loses_data_host = true,
             Bug::RaftIdReused | Bug::LostTables | Bug::TwoWriters => {}
         }
         plan
@@ -117,8 +127,12 @@ impl Bug {
             Bug::RaftIdReused => &[Fault::Wipe],
             Bug::ForgetfulApply => &[Fault::Crash],
             Bug::UnfilteredStarts => &[Fault::Reboot],
-            Bug::LostTables | Bug::TwoWriters => &[Fault::ContainerEnds],
-            Bug::CompletedServers | Bug::AlwaysInProgress => &[Fault::ContainerEnds],
+            Bug::LostTables
+            | Bug::TwoWriters
+            | Bug::CompletedServers
+            | Bug::AlwaysInProgress
+            | Bug::AlwaysHealthy
+            | Bug::UnrecordedData => &[Fault::ContainerEnds],
             Bug::NoWatchdog => &[Fault::DaemonOutage],
         }
     }

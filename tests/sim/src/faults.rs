@@ -31,9 +31,33 @@ impl World {
             self.inject(fault, host);
         }
         // Other faults of the network do not end an outage.
+        self.cut_off_outage();
+    }
+
+    fn cut_off_outage(&mut self) {
         if let Some(lost) = self.outage {
             let others = self.all().into_iter().filter(|other| *other != lost);
             self.cuts.extend(others.flat_map(|other| [(lost, other), (other, lost)]));
+        }
+    }
+
+    /// Called after each operation of an engine. Isolates the host, and often removes it by force,
+    /// between the creation of the database's first container and its start. Random faults rarely
+    /// hit that window.
+    pub(crate) fn lose_first_data_host(&mut self, host: HostId) {
+        let is_due = self.plan.loses_data_host
+            && self.phase == Phase::Chaos
+            && self.outage.is_none()
+            && self.awaits_first_data(host);
+        if is_due && self.random.chance(500) {
+            self.plan.loses_data_host = false;
+            self.trace.note(self.now, &[15, host.number()], || format!("--- {host} is lost"));
+            self.outage = Some(host);
+            self.cut_off_outage();
+            self.prolong_chaos(12, 30);
+            if self.may_remove() && self.random.chance(700) {
+                self.begin_removal(host, Leaving::Force);
+            }
         }
     }
 
@@ -246,12 +270,16 @@ impl World {
         }
     }
 
-    fn remove(&mut self, host: HostId) {
+    fn may_remove(&self) -> bool {
         let members =
             self.hosts.iter().filter(|host| host.membership == Membership::Member).count();
         let leaving = self.ledger.newest.nodes.values().filter(|n| n.leaving.is_some()).count();
         // A removal could leave too few members to outvote a wrong clock.
-        if members > leaving + 2 && !self.has_wrong_clock() {
+        members > leaving + 2 && !self.has_wrong_clock()
+    }
+
+    fn remove(&mut self, host: HostId) {
+        if self.may_remove() {
             let force = self.random.chance(400);
             self.begin_removal(host, if force { Leaving::Force } else { Leaving::Drain });
         }

@@ -187,6 +187,8 @@ pub(crate) struct Plan {
     pub(crate) runs_ahead: bool,
     /// There is a deployment whose replicas never become ready.
     pub(crate) has_hopeless: bool,
+    /// The database's host is lost around the first start of its container.
+    pub(crate) loses_data_host: bool,
 }
 
 impl Plan {
@@ -235,9 +237,11 @@ impl Plan {
             old_hosts: 0,
             runs_ahead: false,
             has_hopeless: false,
+            loses_data_host: false,
         };
         let plan = plan.draw_versions(random);
         let plan = Plan { has_hopeless: plan.level > 1 && random.chance(400), ..plan };
+        let plan = Plan { loses_data_host: random.chance(300), ..plan };
         match bug {
             Some(bug) => bug.favour(plan),
             None => plan,

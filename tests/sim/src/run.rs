@@ -149,6 +149,8 @@ fn inject_state_bug(bug: Option<Bug>) {
         Some(Bug::TwoWriters) => Some(jaco_state::InjectedBug::DataAlwaysShared),
         Some(Bug::CompletedServers) => Some(jaco_state::InjectedBug::CompletedServers),
         Some(Bug::AlwaysInProgress) => Some(jaco_state::InjectedBug::AlwaysInProgress),
+        Some(Bug::AlwaysHealthy) => Some(jaco_state::InjectedBug::AlwaysHealthy),
+        Some(Bug::UnrecordedData) => Some(jaco_state::InjectedBug::DataAlwaysRecorded),
         _ => None,
     });
 }

@@ -5,6 +5,8 @@ use crate::event::HostId;
 use crate::host::Host;
 use crate::world::World;
 
+const DATABASE: &str = "stateful-db-0";
+
 impl World {
     /// The members that run the singleton, once for each container.
     pub(crate) fn singleton_hosts(&self) -> Vec<HostId> {
@@ -17,12 +19,21 @@ impl World {
         if singletons.len() > 1 {
             self.violate(format!("invariant 19: the singleton runs on {singletons:?}"));
         }
-        for host in self.hosts_running("stateful-db-0") {
+        for host in self.hosts_running(DATABASE) {
             let home = *self.data_home.get_or_insert(host);
             if home != host {
-                self.violate(format!("the database runs on {host}, its data is on {home}"));
+                self.violate(format!(
+                    "invariant 29: the database runs on {host}, its data is on {home}"
+                ));
             }
         }
+    }
+
+    /// Returns true if the host has a container of the database, which has not run anywhere yet.
+    pub(crate) fn awaits_first_data(&self, host: HostId) -> bool {
+        let containers = self.host(host).engine.containers();
+        let mut instances = containers.filter_map(|facts| facts.instance.as_ref());
+        self.data_home.is_none() && instances.any(|id| id.replica.as_str() == DATABASE)
     }
 
     /// Ignores removed hosts, because a forced removal asserts that the host is powered off.

@@ -95,6 +95,7 @@ impl World {
         let fails = is_down || self.random.chance(self.plan.engine_faults);
         self.check_engine_op(operation);
         let Done { input, event } = self.execute(host, &operation.effect, fails);
+        self.lose_first_data_host(host);
         let is_connected = self.host(host).connection == operation.connection;
         if let Some((container, event)) = event {
             let has_started = event == EngineEvent::Started;

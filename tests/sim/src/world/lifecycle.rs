@@ -162,6 +162,8 @@ impl World {
                 | Bug::TwoWriters
                 | Bug::CompletedServers
                 | Bug::AlwaysInProgress
+                | Bug::AlwaysHealthy
+                | Bug::UnrecordedData
                 | Bug::LostTables
                 | Bug::NoWatchdog,
             )
