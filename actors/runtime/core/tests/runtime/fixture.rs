@@ -2,7 +2,7 @@
 
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, Step};
-use jaco_model::entity::{Ipam, Node};
+use jaco_model::entity::{Capacity, Ipam, Node, Platform};
 use jaco_model::spec::{
     Healthcheck, HealthcheckTest, Hook, Mount, MountKind, NetworkMode, NetworkSpec, Probe,
     ProbeCheck, ProbeSpec, RestartCondition, ServiceSpec, VolumeSpec,
@@ -10,6 +10,7 @@ use jaco_model::spec::{
 use jaco_model::{
     DeploymentName, Generation, Millis, NodeId, ReplicaId, Revision, ServiceName, WallMs, name,
 };
+use jaco_runtime_core::EngineFacts;
 use std::collections::BTreeMap;
 
 pub(crate) use jaco_fixtures::{START, schedule};
@@ -24,6 +25,18 @@ pub(crate) const DEPLOYMENT: &str = "shop";
 pub(crate) fn init() -> Command {
     let node = Node { joined_at: WallMs(START), ..fixtures::node(NODE, "alpha", 1) };
     fixtures::init(CLUSTER, node, Some(Ipam::default()))
+}
+
+pub(crate) fn engine_facts() -> EngineFacts {
+    EngineFacts {
+        version: "20.10.24".to_owned(),
+        api: "1.41".to_owned(),
+        platform: Platform { os: "linux".to_owned(), arch: "amd64".to_owned() },
+        capacity: Capacity { cpu_milli: 2_000, memory: 1 << 32, generic: BTreeMap::new() },
+        volume_drivers: vec!["local".to_owned()],
+        runtimes: vec!["runc".to_owned()],
+        ..EngineFacts::default()
+    }
 }
 
 /// Parses a service from `name key=value key…`.

@@ -6,7 +6,7 @@ use crate::fixture::{self, CLUSTER, NODE, START};
 use crate::trace;
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::command::Command;
-use jaco_model::entity::{Capacity, Desired, Platform};
+use jaco_model::entity::{Capacity, Desired};
 use jaco_model::event::Event;
 use jaco_model::{ClusterId, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_runtime_core::{
@@ -79,18 +79,6 @@ fn new_core(settings: &Settings, seed: u64) -> RuntimeCore {
     RuntimeCore::new(host, settings.clone(), seed)
 }
 
-fn facts() -> EngineFacts {
-    EngineFacts {
-        version: "20.10.24".to_owned(),
-        api: "1.41".to_owned(),
-        platform: Platform { os: "linux".to_owned(), arch: "amd64".to_owned() },
-        capacity: Capacity { cpu_milli: 2_000, memory: 1 << 32, generic: BTreeMap::new() },
-        volume_drivers: vec!["local".to_owned()],
-        runtimes: vec!["runc".to_owned()],
-        ..EngineFacts::default()
-    }
-}
-
 impl World {
     pub(crate) fn new(latency: Latency) -> World {
         let mut world = World {
@@ -102,7 +90,7 @@ impl World {
             engine: FakeEngine::default(),
             engine_up: false,
             engine_gone: false,
-            engine_facts: facts(),
+            engine_facts: fixture::engine_facts(),
             failing: BTreeMap::new(),
             pull_reason: PullReason::Network,
             probes_pass: true,
@@ -354,14 +342,7 @@ impl World {
                 let result = Ok(ExecOutcome { exit_code, output: String::new() });
                 Some(Input::Executed { op, result })
             }
-            Effect::CountConnections { op, .. } => {
-                self.accepted += u64::from(self.fails("arrivals"));
-                let found =
-                    Connections { open: self.fails("drain").into(), accepted: self.accepted };
-                let error = self.fails("count").then(|| retryable_error("read sockets", "hidepid"));
-                let result = error.map_or(Ok(found), Err);
-                Some(Input::Counted { op, result })
-            }
+            Effect::CountConnections { op, .. } => Some(self.count_connections(op)),
             Effect::ListPorts { op, .. } => {
                 let result = self
                     .open_ports
@@ -371,6 +352,13 @@ impl World {
             }
             other => self.finish(other, alive),
         }
+    }
+
+    fn count_connections(&mut self, op: OpId) -> Input {
+        self.accepted += u64::from(self.fails("arrivals"));
+        let found = Connections { open: self.fails("drain").into(), accepted: self.accepted };
+        let error = self.fails("count").then(|| retryable_error("read sockets", "hidepid"));
+        Input::Counted { op, result: error.map_or(Ok(found), Err) }
     }
 
     fn finish(&mut self, effect: Effect, alive: bool) -> Option<Input> {
