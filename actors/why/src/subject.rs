@@ -3,7 +3,6 @@
 use crate::endpoint::hostname;
 use jaco_model::entity::{Instance, Node, Replica};
 use jaco_model::name::ANY_HOST;
-use jaco_model::suggest::closest;
 use jaco_model::view::WhyQuestion;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId};
 use jaco_state::{State, assess, routed_specs, routes_of_host};
@@ -229,10 +228,7 @@ pub(crate) fn domains(state: &State) -> impl Iterator<Item = String> {
 fn unknown(kind: &str, message: String, text: &str, names: impl Iterator<Item = String>) -> Fault {
     let fault = Fault::new(ErrorCode::NotFound, message).with("kind", kind).with("name", text);
     let names: Vec<String> = names.collect();
-    match closest(text, names.iter().map(String::as_str)) {
-        Some(near) => fault.with("suggestion", near),
-        None => fault,
-    }
+    fault.suggesting(text, names.iter().map(String::as_str))
 }
 
 #[cfg(test)]

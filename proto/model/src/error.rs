@@ -174,6 +174,19 @@ impl Fault {
         self
     }
 
+    /// Adds the candidate that is closest to a misspelt `text`, if any, as the detail `suggestion`.
+    #[must_use]
+    pub fn suggesting<'a>(
+        self,
+        text: &str,
+        candidates: impl IntoIterator<Item = &'a str>,
+    ) -> Fault {
+        match crate::suggest::closest(text, candidates) {
+            Some(near) => self.with("suggestion", near),
+            None => self,
+        }
+    }
+
     pub fn detail(&self, key: &str) -> Option<&str> {
         self.details.get(key).map(String::as_str)
     }

@@ -24,6 +24,7 @@ enum Layer<'a> {
     Wire,
     Endpoints,
     Manifest,
+    Config,
     KitCore,
     Kit,
     State,
@@ -53,6 +54,7 @@ impl<'a> Layer<'a> {
         Some(match parts.as_slice() {
             [] => Self::Root,
             ["proto", "codegen"] => Self::Codegen,
+            ["proto", "config"] => Self::Config,
             ["proto", "model"] => Self::Model,
             ["proto", "wire"] => Self::Wire,
             ["proto", "endpoints"] => Self::Endpoints,
@@ -81,7 +83,7 @@ impl<'a> Layer<'a> {
         match self {
             Self::Model | Self::Wire | Self::Manifest | Self::KitCore | Self::State => true,
             Self::Endpoints | Self::Core(_) | Self::Wiring => true,
-            Self::Kit | Self::Shell(_) | Self::Api | Self::Root => false,
+            Self::Config | Self::Kit | Self::Shell(_) | Self::Api | Self::Root => false,
             Self::Simulator | Self::It | Self::Lab | Self::Probe => false,
             Self::Xtask | Self::Bench | Self::Report | Self::Codegen | Self::Fixtures => false,
         }
@@ -95,6 +97,7 @@ impl<'a> Layer<'a> {
             Self::Codegen | Self::Report => false,
             Self::Fixtures => matches!(other, Self::Model | Self::State | Self::Manifest),
             Self::Wire | Self::Endpoints | Self::Manifest | Self::State => other == Self::Model,
+            Self::Config => matches!(other, Self::Model | Self::Manifest),
             Self::Kit => matches!(other, Self::Model | Self::KitCore),
             Self::Core(_) => shared.contains(&other),
             Self::Shell(name) => {

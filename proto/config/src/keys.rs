@@ -1,0 +1,230 @@
+//! The table of all jacod.yaml keys with their types and defaults.
+
+/// The type and allowed range of a value.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Kind {
+    /// `true` or `false`.
+    Bool,
+    /// A whole number within a range.
+    Int(u64, u64),
+    /// A number within a range.
+    Number(f64, f64),
+    /// One of these words.
+    Enum(&'static [&'static str]),
+    /// A duration within a range, in milliseconds.
+    Duration(u64, u64),
+    /// A size in bytes.
+    Size,
+    /// An absolute path.
+    Path,
+    /// A path of a unix socket: absolute, at most 107 bytes.
+    Socket,
+    /// `unix://` and an absolute path.
+    UnixUrl,
+    /// A node's name.
+    Name,
+    /// `host:port`.
+    HostPort,
+    /// A loopback or private address with a port.
+    PrivatePort,
+    /// A list of `address:port` to listen on.
+    Listeners,
+    /// An IPv4 prefix whose length is within a range.
+    Cidr(u8, u8),
+    /// A list of prefixes or addresses, of IPv4 or IPv6.
+    Cidrs,
+    /// A list of `address[:port]`, IPv6 with a port in brackets.
+    Addresses,
+    /// A list of ports.
+    Ports,
+    /// A list of absolute paths that are not system directories.
+    BindPaths,
+    /// A list of strings.
+    List,
+    /// A map of strings.
+    Map,
+    /// A level, or a map of subsystem to level.
+    Levels,
+    /// Any text.
+    Text,
+    /// A map of DNS providers.
+    Providers,
+}
+
+impl Kind {
+    pub(crate) const fn is_list(self) -> bool {
+        use Kind::{Addresses, BindPaths, Cidrs, List, Listeners, Ports};
+        matches!(self, Listeners | Cidrs | Addresses | Ports | BindPaths | List)
+    }
+}
+
+/// The definition of one configuration key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Key {
+    /// Dotted path, such as `ingress.enabled`.
+    pub(crate) path: &'static str,
+    pub(crate) kind: Kind,
+    /// The default in its text form.
+    pub(crate) default: &'static str,
+}
+
+impl Key {
+    pub(crate) fn is_reserved(&self) -> bool {
+        RESERVED.iter().any(|key| key.path == self.path)
+    }
+}
+
+const fn key(path: &'static str, kind: Kind, default: &'static str) -> Key {
+    Key { path, kind, default }
+}
+
+const MIN: u64 = 60_000;
+const HOUR: u64 = 60 * MIN;
+const DAY: u64 = 24 * HOUR;
+
+/// The keys that have a field in [`crate::Config`].
+const USED: &[Key] = &[
+    key("acme_ca", Kind::Text, ""),
+    key("acme_ca_root", Kind::Path, ""),
+    key("acme_dns", Kind::Providers, "{}"),
+    key("acme_eab.hmac_key_file", Kind::Path, ""),
+    key("acme_eab.key_id", Kind::Text, ""),
+    key("acme_email", Kind::Text, ""),
+    key("acme_enabled", Kind::Bool, "true"),
+    key("acme_skip_staging", Kind::Bool, "false"),
+    key("admission.bind_paths", Kind::BindPaths, "/srv,/mnt,/media"),
+    key("admission.require_label", Kind::Bool, "false"),
+    key("advertise_addr", Kind::Text, ""),
+    key("auto_feature_level", Kind::Bool, "true"),
+    key("block_prefix", Kind::Int(22, 28), "26"),
+    key("cluster_addr", Kind::HostPort, "0.0.0.0:7001"),
+    key("data_dir", Kind::Path, "/var/lib/jaco"),
+    key("dns.forwarders", Kind::Addresses, ""),
+    key("docker_host", Kind::UnixUrl, "unix:///var/run/docker.sock"),
+    key("history_limit", Kind::Int(1, 50), "10"),
+    key("ingress.access_log", Kind::Enum(&["off", "errors", "all"]), "errors"),
+    key("ingress.access_log_file", Kind::Path, ""),
+    key("ingress.connections_per_client", Kind::Int(0, u32::MAX as u64), "0"),
+    key("ingress.enabled", Kind::Bool, "true"),
+    key("ingress.header_timeout", Kind::Duration(1_000, 5 * MIN), "10s"),
+    key("ingress.http_addr", Kind::Listeners, "0.0.0.0:80,[::]:80"),
+    key("ingress.https_addr", Kind::Listeners, "0.0.0.0:443,[::]:443"),
+    key("ingress.idle_timeout", Kind::Duration(1_000, 2 * HOUR), "75s"),
+    key("ingress.max_connections", Kind::Int(0, u32::MAX as u64), "0"),
+    key("ingress.proxy_protocol", Kind::Cidrs, ""),
+    key("ingress.stop_timeout", Kind::Duration(0, 20_000), "5s"),
+    key("ingress.trusted_proxies", Kind::Cidrs, ""),
+    key("ipam_pool", Kind::Cidr(8, 20), "10.80.0.0/12"),
+    key("isolation.block_metadata", Kind::Bool, "false"),
+    key("isolation.host_ports", Kind::Ports, ""),
+    key("listen_addr", Kind::HostPort, "0.0.0.0:7000"),
+    key("log_format", Kind::Enum(&["auto", "journald", "json", "text"]), "auto"),
+    key("log_level", Kind::Levels, "info"),
+    key("metrics.enabled", Kind::Bool, "true"),
+    key("metrics.listen", Kind::PrivatePort, ""),
+    key("node_labels", Kind::Map, "{}"),
+    key("node_name", Kind::Name, ""),
+    key("node_status_interval", Kind::Duration(0, 5 * MIN), "30s"),
+    key("raft_tick", Kind::Duration(50, 500), "100ms"),
+    key("rebalance", Kind::Enum(&["auto", "off"]), "auto"),
+    key("reschedule_grace", Kind::Duration(0, DAY), "0s"),
+    key("reserved.cpus", Kind::Number(0.0, 1_024.0), "0.1"),
+    key("reserved.memory", Kind::Size, "0"),
+    key("socket_group", Kind::Text, "jaco"),
+    key("unix_socket", Kind::Socket, "/var/run/jaco/jaco.sock"),
+    key("wg_port", Kind::Int(1, 65_535), "51820"),
+    key("wireguard.endpoint", Kind::HostPort, ""),
+    key("wireguard.mode", Kind::Enum(&["auto", "kernel", "userspace"]), "auto"),
+    key("wireguard.mtu", Kind::Int(0, 8_920), "0"),
+    key("witness", Kind::List, ""),
+];
+
+/// Keys without effect that earlier releases accept. They are validated, and setting one causes a
+/// warning.
+const RESERVED: &[Key] = &[
+    key("audit.file", Kind::Path, ""),
+    key("audit.max_age", Kind::Duration(DAY, 365 * DAY), "30d"),
+    key("audit.max_events", Kind::Int(1_000, 50_000), "10000"),
+    key("backup.dir", Kind::Path, ""),
+    key("backup.keep", Kind::Int(1, 1_000), "7"),
+    key("backup.recipients", Kind::List, ""),
+    key("backup.schedule", Kind::Text, ""),
+    key("cert.node_ttl", Kind::Duration(DAY, 365 * DAY), "90d"),
+    key("dashboard", Kind::Bool, "true"),
+    key("dns.forwarder_timeout", Kind::Duration(0, 10_000), "2s"),
+    key("dns.ttl", Kind::Duration(0, 5_000), "5s"),
+    key("generic_resources", Kind::List, ""),
+    key("image_gc.enabled", Kind::Bool, "true"),
+    key("image_gc.foreign", Kind::Bool, "false"),
+    key("image_gc.high", Kind::Int(1, 100), "85"),
+    key("image_gc.low", Kind::Int(1, 100), "75"),
+    key("image_gc.min_age", Kind::Duration(0, 365 * DAY), "24h"),
+    key("image_store.enabled", Kind::Bool, "true"),
+    key("image_store.max_size", Kind::Size, "20GiB"),
+    key("otlp.endpoint", Kind::Text, ""),
+    key("otlp.sample", Kind::Number(0.0, 1.0), "1"),
+    key("voter_replace_after", Kind::Duration(30_000, DAY), "5m"),
+];
+
+/// Returns all keys, sorted by path.
+pub(crate) fn all() -> impl Iterator<Item = &'static Key> {
+    let mut all: Vec<_> = USED.iter().chain(RESERVED).collect();
+    all.sort_by_key(|key| key.path);
+    all.into_iter()
+}
+
+pub(crate) fn find(path: &str) -> Option<&'static Key> {
+    all().find(|key| key.path == path)
+}
+
+/// Returns the key that an environment variable such as `JACO_IPAM_POOL` sets. `JACO_SOCKET` and
+/// `JACO_LOG` are short aliases.
+pub(crate) fn of_variable(name: &str) -> Option<&'static Key> {
+    let rest = name.strip_prefix("JACO_")?;
+    let path = match rest {
+        "SOCKET" => "unix_socket",
+        "LOG" => "log_level",
+        _ => {
+            let spelled = |key: &&Key| key.path.replace('.', "_").eq_ignore_ascii_case(rest);
+            return all().find(spelled).filter(|key| key.kind != Kind::Providers);
+        }
+    };
+    find(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dns_providers;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn keys_are_unique() {
+        assert!(all().is_sorted_by(|first, second| first.path < second.path));
+    }
+
+    #[test]
+    fn keys_keep_their_types_and_defaults() {
+        let mut lines = BTreeSet::new();
+        for Key { path, kind, default } in all() {
+            match kind {
+                Kind::Enum(words) => lines.extend(words.iter().map(|w| format!("{path}: {w}"))),
+                kind => drop(lines.insert(format!("{path}: {kind:?}"))),
+            }
+            lines.insert(format!("{path}: {default:?} by default"));
+        }
+        for (kind, own) in dns_providers::KEYS_BY_TYPE {
+            let keys = own.iter().chain(&dns_providers::COMMON_KEYS);
+            lines.extend(keys.map(|key| format!("acme_dns.* of type {kind}: {key}")));
+        }
+        crate::interface::check("configuration.txt", lines);
+    }
+
+    #[test]
+    fn variables_find_their_keys() {
+        assert_eq!(of_variable("JACO_DNS_FORWARDERS").map(|k| k.path), Some("dns.forwarders"));
+        assert_eq!(of_variable("JACO_SOCKET").map(|k| k.path), Some("unix_socket"));
+        assert!(of_variable("JACO_ACME_DNS").is_none());
+        assert!(of_variable("JACO_NOPE").is_none());
+    }
+}
