@@ -34,7 +34,7 @@ mod sys;
 mod why;
 mod witness;
 
-pub(crate) use init::{node_name, uuid_text};
+pub(crate) use init::node_name;
 pub(crate) use logging::start as log;
 pub(crate) use node_files::has_peers;
 pub(crate) use serve::{Options, run};

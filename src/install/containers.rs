@@ -1,7 +1,8 @@
 //! Purges a cluster's containers, networks and optionally volumes from this host.
 
 use super::Purge;
-use crate::daemon::uuid_text;
+use hex::FromHex;
+use jaco_model::ClusterId;
 use jaco_runtime::Engine;
 use std::path::Path;
 
@@ -32,8 +33,8 @@ fn cluster_of(data_dir: &Path) -> Option<String> {
     let markers = ["node/id", "node/left"].map(|name| data_dir.join(name));
     let text = markers.iter().find_map(|path| std::fs::read(path).ok())?;
     let marker: serde_json::Value = serde_json::from_slice(&text).ok()?;
-    let number = u128::from_str_radix(marker["cluster_id"].as_str()?, 16).ok()?;
-    Some(uuid_text(number.to_be_bytes()))
+    let bytes = <[u8; 16]>::from_hex(marker["cluster_id"].as_str()?).ok()?;
+    Some(ClusterId::from_bytes(bytes).to_string())
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use super::{Error, Target, user_and_service};
 use serde::Serialize;
 use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
+use std::path::Path;
 
 /// The change made to a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -104,7 +104,7 @@ impl<'a> FileInstaller<'a> {
             Err(error) => return Err(Error::file(at, error)),
         };
         if action != Action::Kept {
-            let temp = temp_path(at);
+            let temp = at.with_added_extension("tmp");
             remove(&temp)?;
             symlink(to, &temp).map_err(|error| Error::file(&temp, error))?;
             fs::rename(&temp, at).map_err(|error| Error::file(at, error))?;
@@ -119,32 +119,30 @@ impl<'a> FileInstaller<'a> {
             Some(_) => Action::Updated,
             None => Action::Created,
         };
-        if action != Action::Kept {
-            make_parent(to)?;
-            let temp = temp_path(to);
-            fs::write(&temp, bytes).map_err(|error| Error::file(&temp, error))?;
-            self.set_ownership(&temp, mode, owner)?;
-            fs::rename(&temp, to).map_err(|error| Error::file(to, error))?;
-        } else {
+        let group = self.group(owner)?;
+        let set_ownership = |path: &Path| {
+            fs::set_permissions(path, Permissions::from_mode(mode))?;
+            group.map_or(Ok(()), |group| chown(path, Some(0), Some(group)))
+        };
+        let done = if action == Action::Kept {
             // Repair the mode and owner even if the content is unchanged.
-            self.set_ownership(to, mode, owner)?;
-        }
+            set_ownership(to)
+        } else {
+            make_parent(to)?;
+            jaco_kit::write_atomic_with(to, bytes, set_ownership)
+        };
+        done.map_err(|error| Error::file(to, error))?;
         self.record(to, action);
         Ok(())
     }
 
-    fn set_ownership(&self, path: &Path, mode: u32, owner: Owner) -> Result<(), Error> {
-        let set = Permissions::from_mode(mode);
-        fs::set_permissions(path, set).map_err(|error| Error::file(path, error))?;
-        if !self.target.is_live() {
-            return Ok(());
+    /// Returns the group of a file that belongs to root, or `None` if owners are left as they are.
+    fn group(&self, owner: Owner) -> Result<Option<u32>, Error> {
+        match owner {
+            _ if !self.target.is_live() => Ok(None),
+            Owner::Root => Ok(Some(0)),
+            Owner::RootJaco => user_and_service::group_id("jaco").map(Some),
         }
-        let gid = match owner {
-            Owner::Root => 0,
-            Owner::RootJaco => user_and_service::group_id("jaco")?,
-        };
-        let owned = std::os::unix::fs::chown(path, Some(0), Some(gid));
-        owned.map_err(|error| Error::file(path, error))
     }
 
     fn record(&mut self, path: &Path, action: Action) {
@@ -166,13 +164,6 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
 fn make_parent(path: &Path) -> Result<(), Error> {
     let Some(parent) = path.parent() else { return Ok(()) };
     fs::create_dir_all(parent).map_err(|error| Error::file(parent, error))
-}
-
-/// Returns a temporary name in the same directory, so that the rename is atomic.
-fn temp_path(path: &Path) -> PathBuf {
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(".tmp");
-    path.with_file_name(name)
 }
 
 /// Removes a file or symlink. Returns false if it did not exist.

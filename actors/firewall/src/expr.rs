@@ -159,8 +159,7 @@ fn read(item: &[u8]) -> Expr {
     let name = find(item, NAME).map(text).unwrap_or_default();
     let data = find(item, DATA).unwrap_or_default();
     decode(&name, data).unwrap_or_else(|| {
-        let digits: String = data.iter().map(|byte| format!("{byte:02x}")).collect();
-        Expr::Foreign(format!("{name} {digits}").trim_end().to_owned())
+        Expr::Foreign(format!("{name} {}", hex::encode(data)).trim_end().to_owned())
     })
 }
 

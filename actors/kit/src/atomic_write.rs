@@ -9,9 +9,20 @@ use std::path::Path;
 /// Writes a file with mode 0600: writes a temporary file, syncs it, renames it and syncs the
 /// directory, which must exist. Of concurrent writers, one wins.
 pub fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    write_atomic_with(path, bytes, |_| Ok(()))
+}
+
+/// Like [`write_atomic`]. `prepare` gets the temporary path, to set another mode or owner before the
+/// file appears.
+pub fn write_atomic_with(
+    path: &Path,
+    bytes: &[u8],
+    prepare: impl FnOnce(&Path) -> io::Result<()>,
+) -> io::Result<()> {
     let temporary = path.with_added_extension(format!("{:x}.tmp", Entropy.seed()?));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_all());
+    let written =
+        file.write_all(bytes).and_then(|()| prepare(&temporary)).and_then(|()| file.sync_all());
     written.and_then(|()| fs::rename(&temporary, path)).inspect_err(|_| {
         // The first error is the one to report.
         let _ = fs::remove_file(&temporary);
@@ -35,6 +46,8 @@ mod tests {
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         fs::create_dir(&occupied).unwrap();
         write_atomic(&occupied, b"new").unwrap_err();
+        write_atomic_with(&file, b"newer", |_| Err(io::Error::other("no such group"))).unwrap_err();
+        assert_eq!(fs::read(&file).unwrap(), b"new");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);
     }
 }

@@ -15,7 +15,7 @@ mod shell;
 mod supervisor;
 mod tls;
 
-pub use atomic_write::write_atomic;
+pub use atomic_write::{write_atomic, write_atomic_with};
 pub use clock::Clock;
 pub use entropy::{Entropy, host_id};
 pub use mailbox::{MAILBOX_CAPACITY, Mailbox};

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use hex::FromHex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -77,8 +78,8 @@ impl Marker {
         if stored.format != FORMAT {
             return Err(corrupt(&format!("format {}", stored.format), &format!("format {FORMAT}")));
         }
-        let cluster_id = from_hex(&stored.cluster_id)
-            .ok_or_else(|| corrupt(&stored.cluster_id, "16 bytes in hexadecimal"))?;
+        let cluster_id = <[u8; 16]>::from_hex(&stored.cluster_id)
+            .map_err(|_| corrupt(&stored.cluster_id, "16 bytes in hexadecimal"))?;
         let marker = Marker {
             cluster_id,
             epoch: stored.epoch,
@@ -99,7 +100,7 @@ impl Marker {
     pub(crate) fn store(&self, disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
         let stored = Stored {
             format: FORMAT,
-            cluster_id: hex(&self.cluster_id),
+            cluster_id: hex::encode(self.cluster_id),
             epoch: self.epoch,
             node_id: self.node_id.clone(),
             raft_id: self.raft_id,
@@ -125,16 +126,6 @@ impl Marker {
             hasher.update((field.len() as u64).to_le_bytes());
             hasher.update(field);
         }
-        hex(&hasher.finalize())
+        hex::encode(hasher.finalize())
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<[u8; 16]> {
-    let is_plain = text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit());
-    let value = u128::from_str_radix(text, 16).ok().filter(|_| is_plain)?;
-    Some(value.to_be_bytes())
 }

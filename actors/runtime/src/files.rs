@@ -89,7 +89,8 @@ fn replace(path: &Path, text: &str) -> std::io::Result<()> {
         // reach.
         std::fs::set_permissions(directory, std::fs::Permissions::from_mode(0o700))?;
     }
-    let new = path.with_added_extension("new");
-    std::fs::write(&new, text)?;
-    std::fs::rename(new, path)
+    // Processes in the container read it as any user.
+    let publish =
+        |new: &Path| std::fs::set_permissions(new, std::fs::Permissions::from_mode(0o644));
+    jaco_kit::write_atomic_with(path, text.as_bytes(), publish)
 }

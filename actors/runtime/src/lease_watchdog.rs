@@ -48,7 +48,8 @@ impl Watchdog {
         if list.is_empty() {
             return if path.try_exists()? { fs::remove_file(path) } else { Ok(()) };
         }
-        // Replace atomically: the watchdog would read a partial file as empty and exit.
+        // Replace atomically: the watchdog would read a partial file as empty and exit. Not with
+        // `write_atomic`, whose sync would hold back a deadline while the disk stalls.
         let next = path.with_extension("next");
         fs::write(&next, serde_json::to_vec(list)?)?;
         fs::rename(next, path)?;

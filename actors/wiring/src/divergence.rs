@@ -37,7 +37,7 @@ impl EffectRouter {
     }
 
     fn record_checkpoint(&mut self, index: u64) {
-        let hash = self.state.hash().iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(self.state.hash());
         self.checkpoints.local = Some(Checkpoint { index, hash });
     }
 

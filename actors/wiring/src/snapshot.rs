@@ -17,7 +17,7 @@ pub fn encode_state(
     let cluster = state.cluster.as_ref();
     let header = SnapshotHeader {
         feature_level: cluster.map_or(1, |cluster| cluster.feature_level),
-        cluster_id: cluster.map_or([0; 16], |cluster| uuid_bytes(cluster.cluster_id.as_str())),
+        cluster_id: cluster.and_then(|cluster| cluster.cluster_id.to_bytes()).unwrap_or_default(),
         epoch: cluster.map_or(1, |cluster| cluster.epoch),
         index: at.index,
         term: at.term,
@@ -47,27 +47,4 @@ pub fn decode_state(index: u64, bytes: &[u8]) -> Result<State, Error> {
     });
     State::from_sections(&sections.collect::<Vec<_>>())
         .map_err(|source| Error::Snapshot { index, source })
-}
-
-/// Parses the hex digits of a UUID. Skips other characters and pads with zeros.
-fn uuid_bytes(text: &str) -> [u8; 16] {
-    let mut digits = text.chars().filter_map(|c| c.to_digit(16));
-    let mut byte = || {
-        let (high, low) = (digits.next().unwrap_or(0), digits.next().unwrap_or(0));
-        // Two hex digits never exceed a byte.
-        u8::try_from(high << 4 | low).unwrap_or_default()
-    };
-    std::array::from_fn(|_| byte())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::uuid_bytes;
-
-    #[test]
-    fn a_uuid_is_its_bytes() {
-        let bytes = uuid_bytes("00112233-4455-6677-8899-aabbccddeeff");
-        assert_eq!(bytes[1], 0x11);
-        assert_eq!(bytes[15], 0xff);
-    }
 }

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
+use uuid::Uuid;
 
 macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident) => {
@@ -83,6 +84,23 @@ text_id!(
     /// The keyed digest of an item in the content store, as 64 hex digits.
     ContentId
 );
+
+impl ClusterId {
+    /// Returns a version 4 UUID (RFC 9562) made of random bytes, in its binary form.
+    pub const fn generate(random: [u8; 16]) -> [u8; 16] {
+        uuid::Builder::from_random_bytes(random).into_uuid().into_bytes()
+    }
+
+    /// Converts from the binary form, which markers and snapshot headers store.
+    pub fn from_bytes(bytes: [u8; 16]) -> ClusterId {
+        ClusterId(Uuid::from_bytes(bytes).to_string())
+    }
+
+    /// Returns the binary form, or `None` if the text is not a UUID.
+    pub fn to_bytes(&self) -> Option<[u8; 16]> {
+        Uuid::try_parse(&self.0).ok().map(Uuid::into_bytes)
+    }
+}
 
 /// The sequence number of an instance within its slot. Starts at 1 and only increases.
 #[derive(
@@ -208,5 +226,14 @@ mod tests {
         for text in ["", "shop-web-0", "shop-web-0.g", "shop-web-0.gx"] {
             assert_eq!(text.parse::<InstanceId>(), Err(ParseInstanceIdError), "{text}");
         }
+    }
+
+    #[test]
+    fn a_cluster_id_is_a_hyphenated_uuid() {
+        let bytes = ClusterId::generate(std::array::from_fn(|at| 0x11 * at as u8));
+        let id = ClusterId::from_bytes(bytes);
+        assert_eq!(id.as_str(), "00112233-4455-4677-8899-aabbccddeeff");
+        assert_eq!(id.to_bytes(), Some(bytes));
+        assert_eq!(ClusterId::from("00112233-4455").to_bytes(), None);
     }
 }

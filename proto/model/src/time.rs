@@ -1,5 +1,8 @@
 //! Times and durations as the replicated state stores them.
 
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::Offset;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -61,27 +64,39 @@ impl fmt::Display for Millis {
 #[serde(transparent)]
 pub struct WallMs(pub u64);
 
+/// The length of 400 Gregorian years.
+const CALENDAR_CYCLE_MS: u64 = 146_097 * 86_400_000;
+
 impl fmt::Display for WallMs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (year, month, day) = civil_from_days(self.0 / 86_400_000);
-        let secs = self.0 / 1_000 % 86_400;
-        let (hour, minute, second) = (secs / 3_600, secs / 60 % 60, secs % 60);
+        // The calendar repeats after 400 years, and `jiff` ends with the year 9999.
+        let (cycles, ms) = (self.0 / CALENDAR_CYCLE_MS, self.0 % CALENDAR_CYCLE_MS);
+        let at = Timestamp::from_millisecond(ms.cast_signed()).map_err(|_| fmt::Error)?;
+        let at = Offset::UTC.to_datetime(at);
+        let year = i64::from(at.year()) + 400 * cycles.cast_signed();
+        let (month, day) = (at.month(), at.day());
+        let (hour, minute, second) = (at.hour(), at.minute(), at.second());
         write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
     }
 }
 
 impl WallMs {
-    /// Parses an RFC 3339 timestamp from 1970 or later, truncated to milliseconds.
+    /// Returns the start of a day in UTC, if the date exists and is from 1970 to 9999.
+    pub fn from_date(year: u64, month: u64, day: u64) -> Option<WallMs> {
+        let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?);
+        let since_epoch = date.ok()?.duration_since(Date::constant(1970, 1, 1));
+        since_epoch.as_millis().try_into().ok().map(WallMs)
+    }
+
+    /// Parses an RFC 3339 timestamp from 1970 or later, truncated to milliseconds. Unlike the parser
+    /// of `jiff`, it accepts numbers without leading zeros, and counts a leap second.
     pub fn parse_rfc3339(text: &str) -> Option<WallMs> {
         let (date, rest) = text.split_once(['T', 't', ' '])?;
         let (clock, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
         let [year, month, day] = numbers(date, '-')?;
         let (clock, fraction) = clock.split_once('.').unwrap_or((clock, "0"));
         let [hour, minute, second] = numbers(clock, ':')?;
-        let legal = (1970..=9999).contains(&year)
-            && (1..=12).contains(&month)
-            && (1..=days_in(year, month)).contains(&day)
-            && hour < 24
+        let legal = hour < 24
             && minute < 60
             && second <= 60
             && !fraction.is_empty()
@@ -91,7 +106,8 @@ impl WallMs {
         }
         let digits = fraction.bytes().zip([100, 10, 1]);
         let ms: u64 = digits.map(|(digit, weight)| u64::from(digit - b'0') * weight).sum();
-        let secs = days_from_civil(year, month, day) * 86_400 + hour * 3_600 + minute * 60 + second;
+        let secs =
+            WallMs::from_date(year, month, day)?.0 / 1_000 + hour * 3_600 + minute * 60 + second;
         secs.checked_add_signed(-zone_seconds(zone)?)?
             .checked_mul(1_000)?
             .checked_add(ms)
@@ -121,40 +137,6 @@ fn zone_seconds(zone: &str) -> Option<i64> {
     Some(if sign == "-" { -i64::from(secs) } else { i64::from(secs) })
 }
 
-fn days_in(year: u64, month: u64) -> u64 {
-    let is_leap = year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    match month {
-        2 if is_leap => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Howard Hinnant's `days_from_civil` for years from 1970 on.
-fn days_from_civil(year: u64, month: u64, day: u64) -> u64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year / 400;
-    let year_of_era = year % 400;
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
-}
-
-/// Howard Hinnant's `civil_from_days`, for days since 1970-01-01 (Gregorian, proleptic).
-fn civil_from_days(days: u64) -> (u64, u64, u64) {
-    let z = days + 719_468;
-    let era = z / 146_097;
-    let day_of_era = z % 146_097;
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let mp = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * mp + 2) / 5 + 1;
-    let month = if mp < 10 { mp + 3 } else { mp - 9 };
-    (year_of_era + era * 400 + u64::from(month <= 2), month, day)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -172,6 +154,8 @@ mod tests {
             (0, "1970-01-01T00:00:00Z"),
             (951_782_400_000, "2000-02-29T00:00:00Z"),
             (1_795_424_959_999, "2026-11-23T09:09:19Z"),
+            (253_402_300_799_999, "9999-12-31T23:59:59Z"),
+            (u64::MAX, "584556019-04-03T14:25:51Z"),
         ] {
             assert_eq!(WallMs(ms).to_string(), text);
         }
@@ -185,10 +169,21 @@ mod tests {
             ("2026-11-23T09:09:19.999123456Z", 1_795_424_959_999),
             ("2026-11-23T11:09:19+02:00", 1_795_424_959_000),
             ("2026-11-23T03:39:19.5-05:30", 1_795_424_959_500),
+            ("2000-2-28 23:59:60z", 951_782_400_000),
+            ("9999-12-31T23:59:59Z", 253_402_300_799_000),
         ] {
             assert_eq!(WallMs::parse_rfc3339(text), Some(WallMs(ms)), "{text}");
         }
-        for text in ["2026-02-29T00:00:00Z", "2026-01-01", "2026-01-01T25:00:00Z", "soon", ""] {
+        for text in [
+            "2026-02-29T00:00:00Z",
+            "2026-01-01",
+            "2026-01-01T25:00:00Z",
+            "1969-12-31T23:59:59Z",
+            "10000-01-01T00:00:00Z",
+            "2026-13-01T00:00:00Z",
+            "soon",
+            "",
+        ] {
             assert_eq!(WallMs::parse_rfc3339(text), None, "{text}");
         }
     }

@@ -267,7 +267,7 @@ fn state_dir(verb: &Up, project: &Path) -> Result<PathBuf, Failure> {
     let name = jaco_model::name::normalise_deployment_name(&name.unwrap_or_default());
     // The digest of the full path distinguishes projects with the same directory name.
     let digest = Sha256::digest(project.as_os_str().as_encoded_bytes());
-    let digest: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+    let digest = hex::encode(&digest[..4]);
     let name = name.map_or_else(|| digest.clone(), |name| format!("{name}-{digest}"));
     Ok(PathBuf::from(base).join("jaco/up").join(name))
 }

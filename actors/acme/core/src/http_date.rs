@@ -20,8 +20,8 @@ pub fn http_date(text: &str) -> Option<WallMs> {
     if time.next().is_some() || words.next() != Some("GMT") || words.next().is_some() {
         return None;
     }
-    let days = days_before(year) + month_days(year).iter().take(month).sum::<u64>() + day - 1;
-    Some(WallMs((((days * 24 + hour) * 60 + minute) * 60 + second) * 1000))
+    let first = WallMs::from_date(year, month as u64 + 1, 1)?;
+    Some(WallMs(first.0 + ((((day - 1) * 24 + hour) * 60 + minute) * 60 + second) * 1000))
 }
 
 /// Parses `Retry-After` into a delay. An absolute time is measured from the `Date` of the same
@@ -40,21 +40,6 @@ fn number(text: &str, range: std::ops::RangeInclusive<u64>) -> Option<u64> {
     let is_number = !text.is_empty() && text.bytes().all(|digit| digit.is_ascii_digit());
     let number = is_number.then(|| text.parse().ok())??;
     range.contains(&number).then_some(number)
-}
-
-fn is_leap(year: u64) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
-fn month_days(year: u64) -> [u64; 12] {
-    let february = if is_leap(year) { 29 } else { 28 };
-    [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]
-}
-
-/// Days from 1970 to the start of a year.
-fn days_before(year: u64) -> u64 {
-    let leaps = |year: u64| year / 4 - year / 100 + year / 400;
-    (year - 1970) * 365 + leaps(year - 1) - leaps(1969)
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ impl AccessKey {
         let root = format!("AWS4{}", self.secret.reveal()).into_bytes();
         let key = scope.split('/').fold(root, |key, part| mac(&key, part));
         let signed = [ALGORITHM, &time, &scope, &sha256(&canonical)].join("\n");
-        let (id, signature) = (self.id.reveal(), hex(&mac(&key, &signed)));
+        let (id, signature) = (self.id.reveal(), hex::encode(mac(&key, &signed)));
         let authorization = format!(
             "{ALGORITHM} Credential={id}/{scope}, SignedHeaders={SIGNED_HEADERS}, \
              Signature={signature}"
@@ -71,11 +71,7 @@ fn mac(key: &[u8], text: &str) -> Vec<u8> {
 }
 
 fn sha256(text: &str) -> String {
-    hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest::digest(&digest::SHA256, text.as_bytes()))
 }
 
 #[cfg(test)]

@@ -156,7 +156,7 @@ fn value_text(name: &str, value: &[u8]) -> String {
         (Some("family"), [10]) => "IPv6".to_owned(),
         (_, &[one]) => one.to_string(),
         (_, &[a, b]) => u16::from_be_bytes([a, b]).to_string(),
-        (_, bytes) => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
+        (_, bytes) => hex::encode(bytes),
     }
 }
 

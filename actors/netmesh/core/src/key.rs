@@ -2,6 +2,7 @@
 //!
 //! The core only compares and formats keys. All cryptography is in the tunnel.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
@@ -14,45 +15,19 @@ pub struct PublicKey(pub [u8; 32]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidKey;
 
-const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
 impl FromStr for PublicKey {
     type Err = InvalidKey;
 
     fn from_str(text: &str) -> Result<PublicKey, InvalidKey> {
-        let body = text.strip_suffix('=').filter(|body| body.len() == 43).ok_or(InvalidKey)?;
-        let mut bytes = [0; 32];
-        let (mut held, mut bits, mut filled) = (0_u32, 0, 0);
-        for digit in body.bytes() {
-            let value = DIGITS.iter().position(|d| *d == digit).ok_or(InvalidKey)?;
-            held = (held << 6) | u32::try_from(value).map_err(|_| InvalidKey)?;
-            bits += 6;
-            if bits >= 8 {
-                bits -= 8;
-                let byte = bytes.get_mut(filled).ok_or(InvalidKey)?;
-                *byte = u8::try_from((held >> bits) & 0xff).map_err(|_| InvalidKey)?;
-                held &= (1 << bits) - 1;
-                filled += 1;
-            }
-        }
-        // 43 digits encode two spare bits. They must be zero, so that each key has one encoding.
-        if held == 0 { Ok(PublicKey(bytes)) } else { Err(InvalidKey) }
+        // The decoder rejects spare bits that are not zero, so each key has one encoding.
+        let bytes = BASE64_STANDARD.decode(text).map_err(|_| InvalidKey)?;
+        bytes.try_into().map(PublicKey).map_err(|_| InvalidKey)
     }
 }
 
 impl fmt::Display for PublicKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = String::with_capacity(44);
-        for chunk in self.0.chunks(3) {
-            let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
-            let held = (byte(0) << 16) | (byte(1) << 8) | byte(2);
-            for digit in 0..=chunk.len() {
-                let value = (held >> (18 - 6 * digit)) & 63;
-                text.push(char::from(DIGITS[value as usize]));
-            }
-        }
-        text.push('=');
-        f.write_str(&text)
+        f.write_str(&BASE64_STANDARD.encode(self.0))
     }
 }
 

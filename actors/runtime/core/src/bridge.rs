@@ -5,7 +5,6 @@ use jaco_model::entity::{Block, ScopeRecord};
 use jaco_model::name::MESH_INTERFACE;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 /// Settings shared by all bridges on this node.
 #[derive(Clone, Debug)]
@@ -71,11 +70,7 @@ fn major_minor(version: &str) -> Option<(u32, u32)> {
 
 /// The first 48 bits of a digest, in hexadecimal.
 fn short_digest(text: &str) -> String {
-    let mut short = String::new();
-    for byte in Sha256::digest(text).iter().take(6) {
-        write!(short, "{byte:02x}").expect("writing to a String cannot fail");
-    }
-    short
+    hex::encode(&Sha256::digest(text)[..6])
 }
 
 #[cfg(test)]

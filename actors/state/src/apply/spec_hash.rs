@@ -18,7 +18,6 @@ use jaco_model::spec::{
 use serde::Serialize;
 use sha2::Sha256;
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 /// Input of the hash. The field order is part of the format: add new fields at the end and skip
 /// them when unset.
@@ -62,13 +61,11 @@ pub(super) fn spec_hash(
         volumes: definitions(volumes, &deployment.volumes),
         ports: service.ports.iter().filter(|port| is_engine_port(port)).collect(),
     };
-    let mut mac = Hmac::<Sha256>::new_from_slice(&unhex(key)).expect("HMAC takes keys of any size");
+    // `cluster init` has validated the key.
+    let key = hex::decode(key).unwrap_or_default();
+    let mut mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes keys of any size");
     mac.update(&crate::state_hash::canonical(&canonical));
-    let mut text = String::with_capacity(64);
-    for byte in mac.finalize().into_bytes() {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-    }
-    text
+    hex::encode(mac.finalize().into_bytes())
 }
 
 /// Clears the image reference and pull policy, so that two tags with the same digest hash equally.
@@ -87,10 +84,4 @@ fn definitions<'a, T>(
 /// Returns true if the engine publishes the port. The ingress serves the other published ports.
 fn is_engine_port(port: &PortSpec) -> bool {
     port.published.is_some() && port.mode == PortMode::Host
-}
-
-/// Decodes hex that `cluster init` has validated.
-fn unhex(text: &str) -> Vec<u8> {
-    let pairs = text.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).unwrap_or_default());
-    pairs.filter_map(|pair| u8::from_str_radix(pair, 16).ok()).collect()
 }

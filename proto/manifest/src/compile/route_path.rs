@@ -2,6 +2,7 @@
 
 use super::context::{Context, Item};
 use crate::Reason;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Decodes an absolute path prefix without a query or `..`. `/` becomes the empty prefix, which
 /// matches every path.
@@ -32,15 +33,8 @@ pub(super) fn decode(cx: &mut Context, item: &Item<'_>, by_characters: bool) -> 
 /// Percent-encodes `text` as browsers do (WHATWG URL, path percent-encode set). Existing escapes
 /// are kept.
 pub(super) fn encoded(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_graphic() && !b"\"<>`".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 #[cfg(test)]

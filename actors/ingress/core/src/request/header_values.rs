@@ -154,27 +154,9 @@ pub fn expand_placeholders<'a>(value: &'a str, origin: &Origin<'_>) -> Cow<'a, s
 pub fn uuid(wall_millis: u64, one: u64, other: u64) -> String {
     let high = (wall_millis << 16) | 0x7000 | (one & 0xfff);
     let low = (1 << 63) | (((one >> 12) & 0x3fff) << 48) | (other & 0xffff_ffff_ffff);
-    let mut text = Vec::with_capacity(36);
-    for (bytes, dashes) in [(high.to_be_bytes(), [4, 6]), (low.to_be_bytes(), [0, 2])] {
-        for (at, byte) in bytes.into_iter().enumerate() {
-            if dashes.contains(&at) {
-                text.push(b'-');
-            }
-            text.extend_from_slice(&HEX[usize::from(byte)]);
-        }
-    }
-    String::from_utf8(text).unwrap_or_default()
+    // `encode_lower` avoids the formatting machinery of `to_string`.
+    uuid::Uuid::from_u64_pair(high, low).hyphenated().encode_lower(&mut [0; 36]).to_owned()
 }
-
-/// Each byte in hexadecimal digits.
-const HEX: [[u8; 2]; 256] = {
-    let (digits, mut all, mut byte) = (b"0123456789abcdef", [[0; 2]; 256], 0);
-    while byte < 256 {
-        all[byte] = [digits[byte >> 4], digits[byte & 0xf]];
-        byte += 1;
-    }
-    all
-};
 
 /// Returns true if a request id from a trusted proxy is acceptable.
 pub fn is_valid_request_id(text: &str) -> bool {

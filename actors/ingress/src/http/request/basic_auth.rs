@@ -4,6 +4,9 @@
 //! concurrency. Accepted credentials are cached as hashes under a per-process key.
 
 use argon2::{Argon2, PasswordHash, PasswordVerifier};
+use base64::Engine;
+use base64::alphabet::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
 use jaco_model::spec::BasicAuth;
@@ -90,26 +93,15 @@ fn credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     Some((name, bytes[colon + 1..].to_vec()))
 }
 
-/// Decodes Base64 (RFC 4648, 4), with or without padding.
+/// Decodes Base64 (RFC 4648, 4), with any padding. Bits that complete no byte are ignored.
 fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    let (mut out, mut bits, mut held) = (Vec::new(), 0u32, 0);
-    for byte in text.trim_end_matches('=').bytes() {
-        let six = match byte {
-            b'A'..=b'Z' => byte - b'A',
-            b'a'..=b'z' => byte - b'a' + 26,
-            b'0'..=b'9' => byte - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = (bits << 6) | u32::from(six);
-        held += 6;
-        if held >= 8 {
-            held -= 8;
-            out.push(u8::try_from((bits >> held) & 0xff).ok()?);
-        }
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    let mut digits = text.trim_end_matches('=');
+    if digits.len() % 4 == 1 {
+        digits = digits.strip_suffix(|last: char| STANDARD.as_str().contains(last))?;
     }
-    Some(out)
+    LENIENT.decode(digits).ok()
 }
 
 #[cfg(test)]
@@ -119,7 +111,12 @@ mod tests {
     #[test]
     fn base_64_is_read() {
         assert_eq!(decode_base64("YWxpY2U6c2VjcmV0").as_deref(), Some(&b"alice:secret"[..]));
-        assert_eq!(decode_base64("Zg==").as_deref(), Some(&b"f"[..]));
-        assert_eq!(decode_base64("a*b"), None);
+        for text in ["Zg==", "Zg=", "Zg", "Zh"] {
+            assert_eq!(decode_base64(text).as_deref(), Some(&b"f"[..]), "{text}");
+        }
+        assert_eq!(decode_base64("Zm9vZ").as_deref(), Some(&b"foo"[..]));
+        for text in ["a*b", "Zm9v*", "Zg==Zg"] {
+            assert_eq!(decode_base64(text), None, "{text}");
+        }
     }
 }
