@@ -81,7 +81,7 @@ impl State {
         ensure(wanted.len() <= 2, GENERATIONS, || format!("{id} has {} instances", wanted.len()))?;
         let key = (replica.deployment.clone(), replica.service.clone());
         if let Slot::Index(index) = replica.slot {
-            let next = self.counters.get(&key).copied().unwrap_or(0);
+            let next = self.index_counter(&key);
             ensure(index < next, GENERATIONS, || format!("index of {id} was not counted"))?;
         }
         let known = self.deployments.contains_key(&replica.deployment);

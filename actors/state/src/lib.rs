@@ -10,6 +10,7 @@
 
 mod state;
 
+mod entities;
 mod free_blocks;
 mod record;
 mod state_hash;
@@ -38,6 +39,6 @@ pub use query::{
 };
 pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
 pub use query::{LostData, Preference};
-pub use record::{AuditLine, RequestRecord};
+pub use record::{AuditLine, Counter, RequestRecord};
 pub use snapshot::{Section, SnapshotError};
 pub use state::{ServiceKey, State};

@@ -1,8 +1,10 @@
-//! Records about applied commands: results for deduplication, and audit log entries.
+//! The entities that only the state machine uses: results for deduplication, audit log entries and
+//! counters.
 
+use crate::ServiceKey;
 use jaco_model::command::{Receipt, Reply};
 use jaco_model::entity::AuditEvent;
-use jaco_model::{ErrorCode, Fault, Millis, RequestId, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, RequestId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// The stored result of a user command, which is returned for retries with the same id.
@@ -61,4 +63,22 @@ impl AuditLine {
 
     /// Bytes counted for the sequence number, timestamp and log index.
     const FIXED_SIZE: u64 = 24;
+}
+
+/// A number that belongs to a service, and can outlive it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counter<T> {
+    pub deployment: DeploymentName,
+    pub service: ServiceName,
+    pub value: T,
+}
+
+impl<T> Counter<T> {
+    pub(crate) fn new((deployment, service): ServiceKey, value: T) -> Counter<T> {
+        Counter { deployment, service, value }
+    }
+
+    pub(crate) fn service_key(&self) -> ServiceKey {
+        (self.deployment.clone(), self.service.clone())
+    }
 }

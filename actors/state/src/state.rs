@@ -1,7 +1,7 @@
 //! [`State`]: all entities, their indexes and basic lookups.
 
 use crate::free_blocks::FreeBlocks;
-use crate::record::{AuditLine, RequestRecord};
+use crate::record::{AuditLine, Counter, RequestRecord};
 use crate::state_hash::DigestSum;
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
@@ -46,10 +46,10 @@ pub struct State {
     /// The last rollout of each service.
     pub rollouts: OrdMap<ServiceKey, Arc<Rollout>>,
     /// One more than the highest replica index of each service so far.
-    pub counters: OrdMap<ServiceKey, u32>,
+    pub counters: OrdMap<ServiceKey, Arc<Counter<u32>>>,
     /// The highest generation among the removed slots of each service. Replica ids are reused, but
-    /// generations are not. Below feature level 2 this covers only global services.
-    pub floors: OrdMap<ServiceKey, Generation>,
+    /// generations are not. Below feature level 5 this covers only global services.
+    pub floors: OrdMap<ServiceKey, Arc<Counter<Generation>>>,
     /// Named volumes by engine name and node.
     pub volumes: OrdMap<(String, NodeId), Arc<Volume>>,
     /// Scopes that have a block on some node.
@@ -186,11 +186,16 @@ impl State {
         range.map(|((_, service), _)| service.clone()).collect()
     }
 
-    /// Returns the unused slot numbers of a service in ascending order. Below feature level 2,
+    /// Returns one more than the highest replica index of a service so far.
+    pub fn index_counter(&self, key: &ServiceKey) -> u32 {
+        self.counters.get(key).map_or(0, |counter| counter.value)
+    }
+
+    /// Returns the unused slot numbers of a service in ascending order. Below feature level 5,
     /// numbers are never reused.
     pub fn next_indexes(&self, key: &ServiceKey) -> impl Iterator<Item = u32> + use<> {
         let is_used_again = self.feature_level() >= level::INDEX_REUSE;
-        let first = self.counters.get(key).copied().filter(|_| !is_used_again).unwrap_or(0);
+        let first = if is_used_again { 0 } else { self.index_counter(key) };
         let index = |replica: &Arc<Replica>| match replica.slot {
             Slot::Index(index) => Some(index),
             Slot::Node(_) => None,
@@ -204,7 +209,7 @@ impl State {
     pub fn generation_before(&self, key: &ServiceKey, slot: &Slot) -> Generation {
         let comes_back =
             matches!(slot, Slot::Node(_)) || self.feature_level() >= level::INDEX_REUSE;
-        self.floors.get(key).copied().filter(|_| comes_back).unwrap_or_default()
+        self.floors.get(key).filter(|_| comes_back).map(|floor| floor.value).unwrap_or_default()
     }
 
     /// Returns the volumes with this name, sorted by node.

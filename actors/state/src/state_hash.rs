@@ -5,8 +5,13 @@
 //! matter. The hash detects divergence caused by bugs; it does not resist forged entities.
 
 use crate::State;
-use crate::store::{self, Entity};
+use crate::entities::TABLES;
+use crate::store::Entity;
+use jaco_model::{Fault, level};
 use serde::Serialize;
+
+/// Tag of the cluster metadata. The tags of entities are in their list.
+pub(crate) const CLUSTER_TAG: u8 = 1;
 
 /// A sum of digests in four wrapping 64-bit lanes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,6 +31,16 @@ impl DigestSum {
         DigestSum(lanes)
     }
 
+    /// Hashes an entity that contains errors. `forget` applies [`forget_text`] to each of them.
+    pub(crate) fn with_errors<E: Entity>(entity: &E, level: u32, forget: fn(&mut E)) -> DigestSum {
+        if level < level::HASHED_ERROR_CODES {
+            return DigestSum::of(E::TAG, entity);
+        }
+        let mut entity = entity.clone();
+        forget(&mut entity);
+        DigestSum::of(E::TAG, &entity)
+    }
+
     pub(crate) fn add(&mut self, other: DigestSum) {
         for (lane, value) in self.0.iter_mut().zip(other.0) {
             *lane = lane.wrapping_add(value);
@@ -37,6 +52,19 @@ impl DigestSum {
             *lane = lane.wrapping_sub(value);
         }
     }
+}
+
+impl std::iter::Sum for DigestSum {
+    fn sum<I: Iterator<Item = DigestSum>>(digests: I) -> DigestSum {
+        let mut sum = DigestSum::default();
+        digests.for_each(|digest| sum.add(digest));
+        sum
+    }
+}
+
+/// Reduces an error to its code. The details go too, because hints are sentences.
+pub(crate) fn forget_text(fault: &mut Fault) {
+    *fault = Fault::new(fault.code, "");
 }
 
 /// Returns the canonical encoding: JSON with fields in declaration order and maps in key order.
@@ -58,50 +86,7 @@ impl State {
 
     /// Recomputes the sum from all entities.
     pub(crate) fn recomputed_sum(&self) -> DigestSum {
-        let mut sum = DigestSum::default();
-        if let Some(cluster) = &self.cluster {
-            sum.add(DigestSum::of(store::CLUSTER_TAG, cluster));
-        }
-        add_all(&mut sum, self.nodes.values());
-        add_all(&mut sum, self.tombstones.values());
-        add_all(&mut sum, self.join_tokens.values());
-        add_all(&mut sum, self.deployments.values());
-        add_all(&mut sum, self.revisions.values());
-        add_all(&mut sum, self.replicas.values());
-        add_all(&mut sum, self.instances.values());
-        add_all(&mut sum, self.rollouts.values());
-        add_all(&mut sum, self.volumes.values());
-        add_all(&mut sum, self.scopes.values());
-        add_all(&mut sum, self.blocks.values());
-        add_all(&mut sum, self.slot_addresses.values());
-        add_all(&mut sum, self.keyrings.values());
-        add_all(&mut sum, self.objects.values());
-        add_all(&mut sum, self.cluster_networks.values());
-        add_all(&mut sum, self.images.values());
-        add_all(&mut sum, self.credentials.values());
-        add_all(&mut sum, self.quarantine.values());
-        add_all(&mut sum, self.acme_accounts.values());
-        add_all(&mut sum, self.acme_directories.values());
-        add_all(&mut sum, self.acme_orders.values());
-        add_all(&mut sum, self.challenge_tokens.values());
-        add_all(&mut sum, self.certificates.values());
-        add_all(&mut sum, self.requests.values());
-        add_all(&mut sum, self.audit.values());
-        for counter in &self.counters {
-            sum.add(DigestSum::of(store::COUNTER_TAG, &counter));
-        }
-        for floor in &self.floors {
-            sum.add(DigestSum::of(store::FLOOR_TAG, &floor));
-        }
-        sum
-    }
-}
-
-fn add_all<'a, E: Entity + 'a>(
-    sum: &mut DigestSum,
-    entities: impl Iterator<Item = &'a std::sync::Arc<E>>,
-) {
-    for entity in entities {
-        sum.add(DigestSum::of(E::TAG, entity.as_ref()));
+        let cluster = self.cluster.iter().map(|cluster| DigestSum::of(CLUSTER_TAG, cluster));
+        cluster.chain(TABLES.iter().map(|table| (table.digest)(self))).sum()
     }
 }

@@ -3,7 +3,7 @@
 //! The transport has authenticated the sender. A peer may forward its users' commands and reports
 //! about itself. Reports about other nodes and leader-only commands are rejected.
 
-use jaco_model::command::{Command, Envelope};
+use jaco_model::command::{Description, Envelope, Proposer};
 use jaco_model::{ErrorCode, Fault, NodeId};
 
 /// The identity of a daemon's own commands.
@@ -14,45 +14,18 @@ const LOCAL: &str = "local";
 
 /// Checks that `from` may forward this command.
 pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
-    let is_system = envelope.identity.as_str() == SYSTEM;
-    let allowed = match &envelope.command {
-        Command::Report { node, .. }
-        | Command::ReportNode { node, .. }
-        | Command::ChangeKeyring { node, .. }
-        | Command::Witness { node, .. } => is_system && node == from,
-        // A node that has joined again adopts its own data.
-        Command::AdoptVolume { to, .. } => {
-            envelope.identity.as_str() == LOCAL || is_system && to == from
-        }
-        Command::Apply(_)
-        | Command::Rollback(_)
-        | Command::Delete { .. }
-        | Command::Scale { .. }
-        | Command::Restart { .. }
-        | Command::IssueJoinToken { .. }
-        | Command::RemoveNode { .. }
-        | Command::ManageNode { .. }
-        | Command::RemoveVolume { .. }
-        | Command::ChangeSettings { .. }
-        | Command::ChangeResource { .. }
-        | Command::RaiseFeatureLevel { .. } => envelope.identity.as_str() == LOCAL,
-        // Only the leader itself proposes these.
-        Command::InitCluster(_)
-        | Command::JoinNode(_)
-        | Command::RejoinNode { .. }
-        | Command::RecordCertificate { .. }
-        | Command::EstablishTrust(_)
-        | Command::EstablishAddresses(_)
-        | Command::ForgetNode { .. }
-        | Command::SetLiveness { .. }
-        | Command::Schedule { .. }
-        | Command::Acme(_)
-        | Command::SetClockBack { .. } => false,
+    let Description { name, proposer, .. } = envelope.command.describe();
+    let is_user = envelope.identity.as_str() == LOCAL;
+    let is_daemon_of = |node: &NodeId| envelope.identity.as_str() == SYSTEM && node == from;
+    let is_allowed = match proposer {
+        Proposer::User => is_user,
+        Proposer::Node(node) => is_daemon_of(node),
+        Proposer::UserOrNode(node) => is_user || is_daemon_of(node),
+        Proposer::Leader => false,
     };
-    if allowed {
+    if is_allowed {
         return Ok(());
     }
-    let name = envelope.command.name();
     let message = format!("node {from} may not request {name} as {}", envelope.identity);
     Err(Fault::new(ErrorCode::Forbidden, message).with("identity", from))
 }
@@ -60,6 +33,7 @@ pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_model::command::Command;
     use jaco_model::entity::{Leaving, NodeFacts, NodeStatus};
     use jaco_model::{Identity, RequestId, WallMs};
 
@@ -107,7 +81,7 @@ mod tests {
             (false, "local", decide),
             (false, "local", Command::ForgetNode { node: NodeId::from("n1") }),
         ] {
-            let name = command.name();
+            let name = command.describe().name;
             let checked = check(&from, &envelope(identity, command));
             assert_eq!(checked.is_ok(), allowed, "{name} as {identity}");
         }

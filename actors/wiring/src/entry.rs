@@ -28,13 +28,12 @@ pub fn encode(envelope: &Envelope, level: u32) -> Result<Vec<u8>, jaco_wire::Err
 pub(crate) fn encode_at(
     envelope: &Envelope,
     at: WallMs,
-    level: u32,
+    mut level: u32,
 ) -> Result<Vec<u8>, jaco_wire::Error> {
     // Write a level raise in the new format, so that older binaries stop at this entry.
-    let level = match envelope.command {
-        Command::RaiseFeatureLevel { level: next } => next.max(level),
-        _ => level,
-    };
+    if let Command::RaiseFeatureLevel { level: next } = envelope.command {
+        level = level.max(next);
+    }
     let header = EntryHeader {
         request_id: envelope.request_id.0.to_be_bytes(),
         at_ms: at.0,

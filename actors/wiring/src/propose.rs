@@ -94,10 +94,12 @@ impl EffectRouter {
 
     fn send_proposal(&mut self, now: Now, origin: Origin, envelope: &Envelope) -> Vec<Step> {
         let level = self.state.feature_level();
-        if let Some((what, needed)) = level::needed(&envelope.command).filter(|n| n.1 > level) {
+        if let Some(level::Feature { level: needed, name }) = envelope.command.describe().needs
+            && needed > level
+        {
             let version = level::first_version(needed);
             let message = format!(
-                "{what} needs feature level {needed}, and the cluster has {level}: older members \
+                "{name} needs feature level {needed}, and the cluster has {level}: older members \
                  would not understand it"
             );
             let hint = format!("when all members run {version}: jaco cluster feature raise");

@@ -1,27 +1,30 @@
 //! Commands: the changes to the replicated state that raft log entries carry.
 //!
 //! A command contains every timestamp, random value and id that it needs, so applying it is
-//! deterministic on all members.
+//! deterministic on all members. A new command needs a variant of [`Command`], an arm of
+//! [`Command::describe`], and a handler in the state machine.
 
 mod acme;
+mod description;
 mod report;
-
 mod resource;
 
 pub use acme::{AcmeChange, AcmeStep};
+pub use description::{Description, Proposer};
 pub use report::{InstanceReport, VolumeReport};
-
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 
 use crate::entity::{
     AuditType, ClusterCaPem, Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts,
     NodeStatus, Object, ObjectUser, Origin, RevisionStatus, Rollout, Scope, Slot,
 };
+use crate::level::{self, Feature};
 use crate::spec::DeploymentSpec;
 use crate::{
     ClusterId, DeploymentName, Fault, Generation, Identity, InstanceId, NodeId, NodeName,
     ReplicaId, RequestId, Revision, ServiceName, WallMs,
 };
+use description::{leader, node, user};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,9 +137,9 @@ pub enum Command {
     },
     /// Records one step of the leader's ACME client.
     Acme(Box<AcmeStep>),
-    /// Cordons, uncordons, drains or labels a node. Requires feature level 2.
+    /// Cordons, uncordons, drains or labels a node.
     ManageNode { node: NodeId, action: NodeAction },
-    /// Removes an unused volume. Requires feature level 2.
+    /// Removes an unused volume.
     RemoveVolume {
         /// Name of the volume in the engine, or a host path of a removed node.
         name: String,
@@ -144,26 +147,25 @@ pub enum Command {
         node: Option<NodeId>,
     },
     /// Passes the record of a volume or host path from a removed node to a member that has the
-    /// data. Requires feature level 6.
+    /// data.
     AdoptVolume {
         /// Name of the volume in the engine, or an absolute path.
         name: String,
         from: NodeId,
         to: NodeId,
     },
-    /// Changes cluster-wide settings. Requires feature level 3.
+    /// Changes cluster-wide settings.
     ChangeSettings {
         /// New values, in configuration file syntax.
         set: BTreeMap<String, String>,
         /// Keys that revert to each node's own configuration.
         remove: BTreeSet<String>,
     },
-    /// Changes a secret, config, network, image or credential. Requires feature level 4.
+    /// Changes a secret, config, network, image or credential.
     ChangeResource { change: ResourceChange },
-    /// Changes the keyring on behalf of `node`. Requires feature level 4.
+    /// Changes the keyring on behalf of `node`.
     ChangeKeyring { node: NodeId, change: KeyringChange },
-    /// Sets cluster time back after it ran ahead of a majority of the voters' clocks. Requires
-    /// feature level 2.
+    /// Sets cluster time back after it ran ahead of a majority of the voters' clocks.
     SetClockBack {
         /// The new cluster time.
         to: WallMs,
@@ -202,37 +204,56 @@ pub enum NodeAction {
 }
 
 impl Command {
-    /// The command's name in logs and metrics.
-    pub const fn name(&self) -> &'static str {
+    /// Returns the rules that apply to the command before its handler runs.
+    pub fn describe(&self) -> Description<'_> {
         match self {
-            Command::InitCluster(_) => "init_cluster",
-            Command::Apply(_) => "apply",
-            Command::Rollback(_) => "rollback",
-            Command::Delete { .. } => "delete",
-            Command::Scale { .. } => "scale",
-            Command::Restart { .. } => "restart",
-            Command::IssueJoinToken { .. } => "issue_join_token",
-            Command::RemoveNode { .. } => "remove_node",
-            Command::JoinNode(_) => "join_node",
-            Command::RejoinNode { .. } => "rejoin_node",
-            Command::RecordCertificate { .. } => "record_certificate",
-            Command::EstablishTrust(_) => "establish_trust",
-            Command::EstablishAddresses(_) => "establish_addresses",
-            Command::RaiseFeatureLevel { .. } => "raise_feature_level",
-            Command::ForgetNode { .. } => "forget_node",
-            Command::SetLiveness { .. } => "set_liveness",
-            Command::Schedule { .. } => "schedule",
-            Command::Acme(_) => "acme",
-            Command::ManageNode { .. } => "manage_node",
-            Command::RemoveVolume { .. } => "remove_volume",
-            Command::AdoptVolume { .. } => "adopt_volume",
-            Command::ChangeSettings { .. } => "change_settings",
-            Command::ChangeResource { .. } => "change_resource",
-            Command::ChangeKeyring { .. } => "change_keyring",
-            Command::SetClockBack { .. } => "set_clock_back",
-            Command::Witness { .. } => "witness",
-            Command::ReportNode { .. } => "report_node",
-            Command::Report { .. } => "report",
+            Command::Apply(apply) => user("apply").needing(level::needed_by(apply)),
+            Command::Rollback(_) => user("rollback"),
+            Command::Delete { .. } => user("delete"),
+            Command::Scale { .. } => user("scale"),
+            Command::Restart { .. } => user("restart"),
+            Command::IssueJoinToken { .. } => user("issue_join_token"),
+            Command::RemoveNode { .. } => user("remove_node"),
+            Command::RaiseFeatureLevel { .. } => user("raise_feature_level"),
+            Command::ManageNode { .. } => user("manage_node")
+                .since(level::MAINTENANCE, "cordoning, draining or labelling a node"),
+            Command::RemoveVolume { .. } => {
+                user("remove_volume").since(level::MAINTENANCE, "removing a volume")
+            }
+            // A node that has joined again adopts its own data.
+            Command::AdoptVolume { to, .. } => {
+                user("adopt_volume").or_node(to).since(level::LOST_DATA, "adopting a volume")
+            }
+            Command::ChangeSettings { .. } => {
+                user("change_settings").since(level::SETTINGS, "changing cluster settings")
+            }
+            Command::ChangeResource { change } => {
+                user("change_resource").needing(Some(change.feature()))
+            }
+
+            Command::InitCluster(_) => leader("init_cluster").deduplicated(),
+            // A join is deduplicated by its token.
+            Command::JoinNode(_) => leader("join_node"),
+            Command::RejoinNode { .. } => leader("rejoin_node"),
+            Command::RecordCertificate { .. } => leader("record_certificate"),
+            Command::EstablishTrust(_) => leader("establish_trust"),
+            Command::EstablishAddresses(_) => leader("establish_addresses"),
+            Command::ForgetNode { .. } => leader("forget_node"),
+            Command::SetLiveness { .. } => leader("set_liveness"),
+            Command::Schedule { .. } => leader("schedule"),
+            Command::Acme(_) => leader("acme"),
+            Command::SetClockBack { .. } => {
+                leader("set_clock_back").since(level::CLOCK_STEPS_BACK, "setting cluster time back")
+            }
+
+            Command::ReportNode { node: id, .. } => node("report_node", id),
+            Command::Report { node: id, .. } => node("report", id),
+            Command::Witness { node: id, sight, .. } => {
+                node("witness", id).needing(sight.feature())
+            }
+            Command::ChangeKeyring { node: id, .. } => {
+                node("change_keyring", id).since(level::COMPOSE, "the content store")
+            }
         }
     }
 }
@@ -247,9 +268,9 @@ pub enum NodeEvent {
     IsolationSelfTestFailed,
     /// Another process changed the ruleset, and it was repaired.
     IsolationRulesetReconciled,
-    /// The leader is moving a replica off this overloaded node. Requires feature level 3.
+    /// The leader is moving a replica off this overloaded node.
     RebalanceMoved,
-    /// The leader found no replica to move off this overloaded node. Requires feature level 3.
+    /// The leader found no replica to move off this overloaded node.
     RebalanceSkipped,
 }
 
@@ -261,6 +282,18 @@ impl NodeEvent {
             NodeEvent::IsolationRulesetReconciled => AuditType::IsolationRulesetReconciled,
             NodeEvent::RebalanceMoved => AuditType::RebalanceMoved,
             NodeEvent::RebalanceSkipped => AuditType::RebalanceSkipped,
+        }
+    }
+
+    const fn feature(self) -> Option<Feature> {
+        match self {
+            NodeEvent::IsolationUnavailable
+            | NodeEvent::IsolationSelfTestFailed
+            | NodeEvent::IsolationRulesetReconciled => None,
+            NodeEvent::RebalanceMoved | NodeEvent::RebalanceSkipped => Some(Feature {
+                level: level::REBALANCING,
+                name: "an audit event of the rebalancer",
+            }),
         }
     }
 }

@@ -4,62 +4,64 @@
 //! nothing above the level is written, and a changed state machine rule applies only from its level
 //! on. Each log entry therefore has the same result on every member.
 //!
-//! | level | since | features |
-//! |---|---|---|
-//! | 1 | 0.1.0 | the first release |
-//! | 2 | 0.2.0 | `timeouts.min_rate` of routes; setting cluster time back; down times of nodes; reuse of replica indexes; node and volume management |
-//! | 3 | 0.3.0 | settings of the whole cluster; leases of singletons; `partition: stop`; audit events of the rebalancer; open ports of instances; staged successors; failures of revisions and retries; slot addresses|
-//! | 4 | 0.4.0 | the content store, with files, configs and secrets of services; networks of the cluster; service templates; options of tmpfs; services on ports 80 and 443; routes from labels; DNS-01 by Cloudflare and Route 53; stored images and credentials; endpoints and other addresses of nodes |
-//! | 5 | 0.5.0 | images built for several architectures; client addresses through userspace tunnels; growing the pool; all stored times follow a clock that is set back; facts cannot replace an audit event's host |
-//! | 6 | 0.6.0 | records of written files and directories, and of data on removed nodes; templates in mounts; times of engine outages; one-shots that outlive their node; leftovers on down nodes; versions of secrets; receipts of requests; users of revisions |
+//! Each constant names a feature and gives its level. A cluster has level 1, 5 or 6: levels 2 to 4
+//! were never released, so their files can be read, but they have no rules of their own.
 
-use crate::command::{Command, NodeEvent, ResourceChange};
-use crate::entity::Ipam;
+use crate::command::ApplyDeployment;
 use crate::spec::{DnsMethod, RouteTimeouts};
 
 /// The highest level that this version supports.
 pub const NEWEST: u32 = 6;
 
-/// Enables [`Command::SetClockBack`].
-pub const CLOCK_STEPS_BACK: u32 = 2;
+/// Nodes can be cordoned, drained and labelled, and volumes can be removed.
+pub const MAINTENANCE: u32 = 5;
+
+/// Enables settings of the whole cluster.
+pub const SETTINGS: u32 = 5;
+
+/// Enables [`crate::spec::VolumeSpec::shared`].
+pub const SHARED_VOLUMES: u32 = 5;
+
+/// Enables [`RouteTimeouts::min_rate`].
+pub const MIN_RATE: u32 = 5;
+
+/// Cluster time can be set back.
+pub const CLOCK_STEPS_BACK: u32 = 5;
 
 /// Records the time at which a node goes down or comes back.
-pub const LIVENESS_TIMES: u32 = 2;
+pub const LIVENESS_TIMES: u32 = 5;
 
 /// Replicas take the lowest free index, and volumes record their slot.
-pub const INDEX_REUSE: u32 = 2;
+pub const INDEX_REUSE: u32 = 5;
 
 /// Instances report whether they run under a lease.
-pub const LEASES: u32 = 3;
+pub const LEASES: u32 = 5;
 
 /// Revisions record their failure, and an apply retries a failed revision.
-pub const RETRIES: u32 = 3;
+pub const RETRIES: u32 = 5;
 
 /// Nodes delay the start of a stop-first successor until its turn.
-pub const STAGING: u32 = 3;
+pub const STAGING: u32 = 5;
 
 /// Instances report their listening ports.
-pub const LISTENING_PORTS: u32 = 3;
+pub const LISTENING_PORTS: u32 = 5;
 
 /// Enables the audit events of the rebalancer.
-pub const REBALANCING: u32 = 3;
+pub const REBALANCING: u32 = 5;
 
 /// Slots have virtual addresses, which every node translates.
-pub const SLOT_ADDRESSES: u32 = 3;
+pub const SLOT_ADDRESSES: u32 = 5;
 
 /// Enables the content store and full docker compose compatibility.
-pub const COMPOSE: u32 = 4;
+pub const COMPOSE: u32 = 5;
 
-/// [`Command::SetClockBack`] also moves the times of node liveness, objects, images and credentials.
-pub const CLOCK_MOVES_ALL_TIMES: u32 = 5;
-
-/// The facts of [`Command::Witness`] cannot replace the `host` of the audit event.
+/// The facts of a node's event cannot replace the `host` of the audit event.
 pub const VERIFIED_AUDIT_HOST: u32 = 5;
 
 /// Enables [`crate::entity::ImagePin::variants`].
 pub const IMAGE_VARIANTS: u32 = 5;
 
-/// Enables the setting [`Ipam::POOL_SETTING`].
+/// Enables the setting [`crate::entity::Ipam::POOL_SETTING`].
 pub const POOL_GROWTH: u32 = 5;
 
 /// Every mesh helper restores [`crate::client_address::ClientOption::Masked`].
@@ -87,7 +89,7 @@ pub const LASTING_COMPLETION: u32 = 6;
 pub const LEFTOVERS: u32 = 6;
 
 /// Volumes and host paths of a removed node are remembered until they are adopted or given up.
-/// Enables [`Command::AdoptVolume`] and [`crate::entity::Volume::adopted`].
+/// Enables [`crate::entity::Volume::adopted`].
 pub const LOST_DATA: u32 = 6;
 
 /// Enables [`crate::spec::Constraint::data`].
@@ -102,17 +104,25 @@ pub const RECEIPTS: u32 = 6;
 /// Revisions record the local user who created them.
 pub const REVISION_USERS: u32 = 6;
 
-/// The first version that supports each level.
-const SINCE: [((u32, u32, u32), u32); 6] = [
-    ((0, 1, 0), 1),
-    ((0, 2, 0), 2),
-    ((0, 3, 0), 3),
-    ((0, 4, 0), 4),
-    ((0, 5, 0), 5),
-    ((0, 6, 0), 6),
-];
+/// Only the code of a stored error enters the state hash, so its text can change between versions.
+pub const HASHED_ERROR_CODES: u32 = 6;
 
-/// Returns the highest level that a version such as `v0.2.0` supports. Future versions map to
+/// Snapshots omit empty sections, so a new type of entity needs no new format.
+pub const SPARSE_SNAPSHOTS: u32 = 6;
+
+/// The first version that supports each level.
+const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6)];
+
+/// A feature that a command uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Feature {
+    /// The first level that has the feature.
+    pub level: u32,
+    /// The subject of a sentence for the user, such as "removing a volume".
+    pub name: &'static str,
+}
+
+/// Returns the highest level that a version such as `v0.5.0` supports. Future versions map to
 /// [`NEWEST`].
 pub fn of_version(version: &str) -> u32 {
     let number = version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
@@ -125,72 +135,42 @@ pub fn of_version(version: &str) -> u32 {
 
 /// Returns the first version that supports `level`, or an empty string for an unknown level.
 pub fn first_version(level: u32) -> String {
-    let known = SINCE.iter().find(|(_, known)| *known == level);
+    let known = SINCE.iter().find(|(_, known)| *known >= level);
     known.map(|((major, minor, patch), _)| format!("v{major}.{minor}.{patch}")).unwrap_or_default()
 }
 
-/// Returns the feature of `command` that requires the highest level, and that level. Returns `None`
-/// if every level supports the command.
-pub fn needed(command: &Command) -> Option<(&'static str, u32)> {
-    let apply = match command {
-        Command::Apply(apply) => apply,
-        Command::SetClockBack { .. } => {
-            return Some(("setting cluster time back", CLOCK_STEPS_BACK));
-        }
-        Command::ManageNode { .. } => return Some(("cordoning, draining or labelling a node", 2)),
-        Command::RemoveVolume { .. } => return Some(("removing a volume", 2)),
-        Command::AdoptVolume { .. } => return Some(("adopting a volume", LOST_DATA)),
-        Command::ChangeResource { change: ResourceChange::RotateObject { revoke: true, .. } } => {
-            return Some(("revoking earlier versions", OBJECT_VERSIONS));
-        }
-        Command::ChangeSettings { set, .. } if set.contains_key(Ipam::POOL_SETTING) => {
-            return Some(("growing the address pool", POOL_GROWTH));
-        }
-        Command::ChangeSettings { .. } => return Some(("changing cluster settings", 3)),
-        Command::ChangeResource { .. } => {
-            return Some((
-                "a secret, config, network, image or credential of the cluster",
-                COMPOSE,
-            ));
-        }
-        Command::ChangeKeyring { .. } => return Some(("the content store", COMPOSE)),
-        Command::Witness {
-            sight: NodeEvent::RebalanceMoved | NodeEvent::RebalanceSkipped, ..
-        } => {
-            return Some(("an audit event of the rebalancer", REBALANCING));
-        }
-        _ => return None,
-    };
-    // The checks are ordered by descending level, so the first match is the strictest.
-    if apply.spec.services.values().any(|service| service.container.expands_mounts) {
-        return Some(("a template in a mount", MOUNT_TEMPLATES));
-    }
-    if apply.images.values().any(|pin| !pin.variants.is_empty()) {
-        return Some(("an image for several architectures", IMAGE_VARIANTS));
-    }
-    if apply.spec.services.values().flat_map(|service| &service.ports).any(|port| port.is_shared())
-    {
-        return Some(("a service on port 80, 443 or 53", COMPOSE));
-    }
-    if apply.spec.routes.iter().any(|route| route.options.matches_characters) {
-        return Some(("a route whose path matches by characters", COMPOSE));
-    }
-    let mut methods = apply.spec.acme_dns.values().map(|provider| &provider.method);
-    if methods.any(|it| matches!(it, DnsMethod::Cloudflare { .. } | DnsMethod::Route53 { .. })) {
-        return Some(("a DNS provider of type cloudflare or route53", COMPOSE));
-    }
-    if apply.spec.cluster_networks().next().is_some() {
-        return Some(("a network of the cluster", COMPOSE));
-    }
-    if apply.spec.services.values().any(|service| service.partition_grace.is_some()) {
-        return Some(("partition: stop", LEASES));
-    }
-    if apply.spec.volumes.values().any(|volume| volume.shared) {
-        return Some(("a shared volume", 2));
-    }
-    let default_rate = RouteTimeouts::default().min_rate;
-    let has_rate = apply.spec.routes.iter().any(|r| r.options.timeouts.min_rate != default_rate);
-    has_rate.then_some(("timeouts.min_rate of a route", 2))
+/// Returns the feature of a deployment that requires the highest level, or `None` if every level
+/// supports the deployment.
+pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
+    let spec = &apply.spec;
+    let services = || spec.services.values();
+    let options = || spec.routes.iter().map(|route| &route.options);
+    let has_variants = apply.images.values().any(|pin| !pin.variants.is_empty());
+    let shares_port = services().flat_map(|service| &service.ports).any(|port| port.is_shared());
+    let has_cloud_dns = spec.acme_dns.values().any(|provider| {
+        matches!(provider.method, DnsMethod::Cloudflare { .. } | DnsMethod::Route53 { .. })
+    });
+    let matches_characters = options().any(|it| it.matches_characters);
+    let has_rate = options().any(|it| it.timeouts.min_rate != RouteTimeouts::default().min_rate);
+    // Ordered by descending level, so the first match is the strictest.
+    let features = [
+        (
+            services().any(|it| it.container.expands_mounts),
+            MOUNT_TEMPLATES,
+            "a template in a mount",
+        ),
+        (has_variants, IMAGE_VARIANTS, "an image for several architectures"),
+        (shares_port, COMPOSE, "a service on port 80, 443 or 53"),
+        (matches_characters, COMPOSE, "a route whose path matches by characters"),
+        (has_cloud_dns, COMPOSE, "a DNS provider of type cloudflare or route53"),
+        (spec.cluster_networks().next().is_some(), COMPOSE, "a network of the cluster"),
+        (services().any(|it| it.partition_grace.is_some()), LEASES, "partition: stop"),
+        (spec.volumes.values().any(|it| it.shared), SHARED_VOLUMES, "a shared volume"),
+        (has_rate, MIN_RATE, "timeouts.min_rate of a route"),
+    ];
+    features
+        .into_iter()
+        .find_map(|(is_used, level, name)| is_used.then_some(Feature { level, name }))
 }
 
 #[cfg(test)]
@@ -202,14 +182,15 @@ mod tests {
         for (version, level) in [
             ("v0.1.0", 1),
             ("0.1.9", 1),
-            ("v0.2.0", 2),
-            ("v0.2.0-rc1", 2),
+            ("v0.4.0", 1),
+            ("v0.5.0", 5),
+            ("v0.5.0-rc1", 5),
             ("v1.0.0", NEWEST),
             ("", 1),
         ] {
             assert_eq!(of_version(version), level, "{version}");
         }
         assert_eq!(SINCE.last().map(|(_, level)| *level), Some(NEWEST));
-        assert_eq!((first_version(2).as_str(), first_version(9).as_str()), ("v0.2.0", ""));
+        assert_eq!((first_version(5).as_str(), first_version(9).as_str()), ("v0.5.0", ""));
     }
 }

@@ -74,10 +74,23 @@ fn snapshot_format_1_is_what_it_was() {
     assert_eq!(decode_snapshot(&stored.unwrap()).unwrap(), expected);
 }
 
+#[test]
+fn formats_2_to_4_are_readable() {
+    let testdata = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
+    for level in 2..=4 {
+        let read = |kind| std::fs::read(testdata.join(format!("{kind}-v{level}.bin"))).unwrap();
+        let command = json!({"type": "node_cordon", "node": "n1"});
+        assert_eq!(decode_entry::<Value>(&read("entry")).unwrap(), (header(), command));
+        let mut expected = snapshot();
+        expected.header.feature_level = level;
+        assert_eq!(decode_snapshot(&read("snapshot")).unwrap(), expected);
+    }
+}
+
 /// Formats from 2 on add only the `needs` field.
 #[test]
 fn later_formats_are_unchanged() {
-    for level in 2..=jaco_model::level::NEWEST {
+    for level in 5..=jaco_model::level::NEWEST {
         let command = json!({"type": "node_cordon", "node": "n1"});
         let entry = encode_entry(&header(), &command, level).unwrap();
         check_golden(&format!("entry-v{level}.bin"), &entry);

@@ -22,18 +22,12 @@ const QUARANTINE: Millis = Millis::secs(60);
 /// Time before the mesh address of a removed node can be allocated again.
 const MESH_QUARANTINE: Millis = Millis::secs(24 * 3_600);
 
-/// The base32 alphabet of RFC 4648, in lower case.
-const BASE32: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-
 pub(super) fn establish(tx: &mut Tx<'_>, ipam: Ipam) -> Result<Reply, Fault> {
-    let Some(cluster) = tx.state.cluster.clone() else {
-        return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
-    };
+    let mut cluster = tx.cluster()?;
     if cluster.ipam.is_some() {
         return Ok(Reply::Done);
     }
     ipam.check()?;
-    let mut cluster = cluster.as_ref().clone();
     cluster.ipam = Some(ipam);
     tx.state.put_cluster(cluster);
     tx.events.push(Event::ClusterChanged);
@@ -212,10 +206,8 @@ fn bridge_name(scope: &Scope, counter: u32) -> String {
     if counter > 0 {
         text.push_str(&format!("\0{counter}"));
     }
-    let digest = Sha256::digest(text);
-    let bits = digest.iter().take(7).fold(0_u64, |bits, byte| bits << 8 | u64::from(*byte)) >> 6;
-    let digit = |n: u32| char::from(BASE32[(bits >> (5 * (9 - n)) & 31) as usize]);
-    format!("{BRIDGE_PREFIX}{}", (0..10).map(digit).collect::<String>())
+    let digits = data_encoding::BASE32_NOPAD.encode(&Sha256::digest(text));
+    format!("{BRIDGE_PREFIX}{}", digits[..10].to_ascii_lowercase())
 }
 
 /// Marks the node's blocks in these scopes as idle if no instance uses them.

@@ -53,9 +53,7 @@ pub(super) fn init_cluster(tx: &mut Tx<'_>, init: &InitCluster) -> Result<Reply,
 }
 
 pub(super) fn raise_feature_level(tx: &mut Tx<'_>, level: u32) -> Result<Reply, Fault> {
-    let Some(cluster) = tx.state.cluster.clone() else {
-        return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
-    };
+    let cluster = tx.cluster()?;
     let old: Vec<&str> = tx.state.members_below(level).map(|node| node.name.as_str()).collect();
     if !old.is_empty() {
         let version = level::first_version(level);
@@ -63,7 +61,7 @@ pub(super) fn raise_feature_level(tx: &mut Tx<'_>, level: u32) -> Result<Reply, 
         return Err(Fault::new(ErrorCode::VersionSkew, message).with("hosts", old.join(",")));
     }
     if level > cluster.feature_level {
-        tx.state.put_cluster(ClusterMeta { feature_level: level, ..cluster.as_ref().clone() });
+        tx.state.put_cluster(ClusterMeta { feature_level: level, ..cluster });
         // Backfill the data that lower levels do not record.
         backfill_down_times(tx);
         volume::assign_all_owners(tx);
@@ -96,10 +94,8 @@ pub(super) fn change_settings(
     set: &BTreeMap<String, String>,
     remove: &BTreeSet<String>,
 ) -> Result<Reply, Fault> {
-    let Some(cluster) = tx.state.cluster.clone() else {
-        return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
-    };
-    let mut next = cluster.as_ref().clone();
+    let cluster = tx.cluster()?;
+    let mut next = cluster.clone();
     next.settings.retain(|key, _| !remove.contains(key));
     next.settings.extend(set.clone());
     let is_valid =
@@ -116,12 +112,10 @@ pub(super) fn change_settings(
         next.history_limit = limit.unwrap_or_default();
         check_history_limit(next.history_limit)?;
     }
-    if tx.state.feature_level() >= level::POOL_GROWTH
-        && let Some(pool) = next.settings.remove(Ipam::POOL_SETTING)
-    {
+    if let Some(pool) = next.settings.remove(Ipam::POOL_SETTING) {
         next.ipam = Some(tx.state.grown_ipam(&pool)?);
     }
-    if next == *cluster {
+    if next == cluster {
         return Ok(Reply::Done);
     }
     let has_grown = next.ipam != cluster.ipam;
@@ -145,9 +139,7 @@ fn backfill_down_times(tx: &mut Tx<'_>) {
     let undated =
         |node: &&Arc<Node>| node.status == NodeStatus::Down && node.liveness_since.is_none();
     let undated: Vec<Arc<Node>> = tx.state.nodes.values().filter(undated).cloned().collect();
-    if tx.state.feature_level() >= level::LIVENESS_TIMES {
-        for node in undated {
-            tx.state.put(Node { liveness_since: Some(tx.now), ..node.as_ref().clone() });
-        }
+    for node in undated {
+        tx.state.put(Node { liveness_since: Some(tx.now), ..node.as_ref().clone() });
     }
 }

@@ -3,7 +3,7 @@
 use super::node::invalid;
 use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
-use super::{Tx, being_deleted, conflicts, restart, shared_networks, volume, with_suggestion};
+use super::{Tx, being_deleted, conflicts, restart, shared_networks, volume};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{AuditType, Deployment, RevisionRecord, RevisionStatus};
 use jaco_model::spec::DeploymentSpec;
@@ -105,7 +105,7 @@ fn check_hosts(tx: &Tx<'_>, spec: &DeploymentSpec) -> Result<(), Fault> {
             let message = format!("\"{host}\" is not a member of the cluster");
             let fault = Fault::new(ErrorCode::UnknownHost, message).with("host", host.as_str());
             let members = tx.state.nodes.values().map(|node| node.name.as_str());
-            return Err(with_suggestion(fault, host.as_str(), members));
+            return Err(fault.suggesting(host.as_str(), members));
         }
     }
     Ok(())

@@ -1,11 +1,11 @@
 //! Deduplication by request id: stores results so that a retried command takes effect at most once.
 //!
-//! Only user commands are tracked. Commands of the scheduler and of nodes are idempotent by design
-//! and would only fill the table.
+//! The description of a command says if it is tracked. Commands of the scheduler and of nodes are
+//! idempotent by design and would only fill the table.
 
 use super::Tx;
 use crate::RequestRecord;
-use jaco_model::command::{Command, Envelope, Reply};
+use jaco_model::command::{Envelope, Reply};
 use jaco_model::{Fault, level};
 
 /// Maximum number of stored results.
@@ -22,7 +22,7 @@ pub(super) enum DedupLookup {
 }
 
 pub(super) fn lookup(tx: &mut Tx<'_>, envelope: &Envelope) -> DedupLookup {
-    if !is_tracked(&envelope.command) {
+    if !envelope.command.describe().is_deduplicated {
         return DedupLookup::Untracked;
     }
     expire(tx);
@@ -55,40 +55,6 @@ pub(super) fn store_result(
     let receipt = envelope.receipt.clone().filter(|_| tx.state.feature_level() >= level::RECEIPTS);
     tx.state.put(RequestRecord { id, digest, receipt, result: result.clone(), index, at });
     while tx.state.requests.len() > RECORDS_KEPT && evict_oldest(tx) {}
-}
-
-fn is_tracked(command: &Command) -> bool {
-    match command {
-        Command::InitCluster(_)
-        | Command::Apply(_)
-        | Command::Rollback(_)
-        | Command::Delete { .. }
-        | Command::Scale { .. }
-        | Command::Restart { .. }
-        | Command::IssueJoinToken { .. }
-        | Command::RemoveNode { .. }
-        | Command::ManageNode { .. }
-        | Command::RemoveVolume { .. }
-        | Command::AdoptVolume { .. }
-        | Command::ChangeSettings { .. }
-        | Command::ChangeResource { .. }
-        | Command::RaiseFeatureLevel { .. } => true,
-        // A join is deduplicated by its token.
-        Command::JoinNode(_)
-        | Command::RejoinNode { .. }
-        | Command::RecordCertificate { .. }
-        | Command::EstablishTrust(_)
-        | Command::EstablishAddresses(_)
-        | Command::ForgetNode { .. }
-        | Command::SetLiveness { .. }
-        | Command::Schedule { .. }
-        | Command::Acme(_)
-        | Command::SetClockBack { .. }
-        | Command::Witness { .. }
-        | Command::ChangeKeyring { .. }
-        | Command::ReportNode { .. }
-        | Command::Report { .. } => false,
-    }
 }
 
 fn expire(tx: &mut Tx<'_>) {

@@ -349,11 +349,8 @@ pub(super) fn record_certificate(
 }
 
 pub(super) fn establish_trust(tx: &mut Tx<'_>, trust: &ClusterCaPem) -> Result<Reply, Fault> {
-    let Some(cluster) = tx.state.cluster.clone() else {
-        return Err(Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet"));
-    };
+    let mut cluster = tx.cluster()?;
     if cluster.trust.is_none() {
-        let mut cluster = cluster.as_ref().clone();
         cluster.trust = Some(trust.clone());
         tx.state.put_cluster(cluster);
         tx.events.push(Event::ClusterChanged);

@@ -6,8 +6,9 @@
 //! exception: each item is validated separately, and a stale one is skipped with
 //! [`Event::Dropped`].
 //!
-//! Error messages and audit fields are stored in the state and are part of its hash. Changing their
-//! text makes nodes of different versions diverge.
+//! Audit fields are part of the state hash, and below feature level 6 so are the messages and details
+//! of stored errors. Changing a text that those levels can produce makes nodes of different versions
+//! diverge. No handler may branch on the text of a stored error.
 
 mod acme;
 mod address;
@@ -43,9 +44,9 @@ pub(crate) use acme::UNUSED_KEPT;
 
 use crate::State;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{Deployment, Instance, InstanceState, Node};
+use jaco_model::entity::{ClusterMeta, Deployment, Instance, InstanceState, Node};
 use jaco_model::event::Event;
-use jaco_model::{DeploymentName, ErrorCode, Fault, Generation, Identity, WallMs, suggest};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Generation, Identity, WallMs};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -201,6 +202,12 @@ impl<'a> Tx<'a> {
         changed
     }
 
+    /// Returns a copy of the cluster's metadata.
+    fn cluster(&self) -> Result<ClusterMeta, Fault> {
+        let missing = || Fault::new(ErrorCode::ClusterUninitialized, "there is no cluster yet");
+        self.state.cluster.as_deref().cloned().ok_or_else(missing)
+    }
+
     /// Returns a deployment that exists and is not being deleted.
     fn live_deployment(&self, name: &DeploymentName) -> Result<Arc<Deployment>, Fault> {
         let Some(deployment) = self.state.deployments.get(name) else {
@@ -217,24 +224,13 @@ impl<'a> Tx<'a> {
         let fault =
             Fault::new(ErrorCode::DeploymentNotFound, message).with("deployment", name.as_str());
         let known = self.state.deployments.keys().map(DeploymentName::as_str);
-        with_suggestion(fault, name.as_str(), known)
+        fault.suggesting(name.as_str(), known)
     }
 }
 
 fn being_deleted(name: &DeploymentName) -> Fault {
     let message = format!("deployment \"{name}\" is being deleted; try again when it is gone");
     Fault::new(ErrorCode::Conflict, message).with("operation", "delete")
-}
-
-fn with_suggestion<'a>(
-    fault: Fault,
-    text: &str,
-    candidates: impl IntoIterator<Item = &'a str>,
-) -> Fault {
-    match suggest::closest(text, candidates) {
-        Some(suggestion) => fault.with("suggestion", suggestion),
-        None => fault,
-    }
 }
 
 /// Returns the next generation, or `None` on overflow.

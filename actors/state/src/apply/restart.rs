@@ -1,7 +1,7 @@
 //! The `restart` command: replaces instances, or restarts their containers in place.
 
+use super::Tx;
 use super::scale::unknown_service;
-use super::{Tx, with_suggestion};
 use crate::ServiceKey;
 use jaco_model::command::{Reply, RestartTarget};
 use jaco_model::entity::{AuditType, Desired, Replica, Rollout, RolloutState, Slot};
@@ -157,5 +157,5 @@ fn unknown_replica(tx: &Tx<'_>, replica: &ReplicaId) -> Fault {
     let fault = Fault::new(ErrorCode::NotFound, format!("there is no replica \"{replica}\""))
         .with("kind", "replica")
         .with("name", replica.as_str());
-    with_suggestion(fault, replica.as_str(), tx.state.replicas.keys().map(ReplicaId::as_str))
+    fault.suggesting(replica.as_str(), tx.state.replicas.keys().map(ReplicaId::as_str))
 }

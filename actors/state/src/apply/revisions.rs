@@ -2,7 +2,7 @@
 
 use super::spec_hash::spec_hash;
 use super::{Tx, address};
-use crate::{ServiceKey, State};
+use crate::{Counter, ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
 };
@@ -127,10 +127,9 @@ fn inherit_counters(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
         let prefix = format!("{}-{}", key.0, key.1);
         let same_ids =
             prefix.match_indices('-').map(|(at, _)| (prefix[..at].into(), prefix[at + 1..].into()));
-        let counters = same_ids.filter_map(|key: ServiceKey| tx.state.counters.get(&key));
-        let next = counters.copied().max().unwrap_or(0);
-        if next > tx.state.counters.get(&key).copied().unwrap_or(0) {
-            tx.state.put_counter(key, next);
+        let next = same_ids.map(|key: ServiceKey| tx.state.index_counter(&key)).max().unwrap_or(0);
+        if next > tx.state.index_counter(&key) {
+            tx.state.put(Counter::new(key, next));
         }
     }
 }

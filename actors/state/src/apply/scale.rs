@@ -1,7 +1,7 @@
 //! The `scale` command: overrides the replica counts of the manifest.
 
 use super::node::invalid;
-use super::{Tx, volume, with_suggestion};
+use super::{Tx, volume};
 use jaco_model::command::Reply;
 use jaco_model::entity::{AuditType, ScaleOverride};
 use jaco_model::spec::{DeploymentSpec, PlacementPolicy, ServiceMode, ServiceSpec};
@@ -76,5 +76,5 @@ pub(super) fn unknown_service(spec: Option<&DeploymentSpec>, name: &ServiceName)
     let message = format!("there is no service \"{name}\"");
     let fault = Fault::new(ErrorCode::UnknownService, message).with("service", name.as_str());
     let known = spec.into_iter().flat_map(|spec| spec.services.keys());
-    with_suggestion(fault, name.as_str(), known.map(ServiceName::as_str))
+    fault.suggesting(name.as_str(), known.map(ServiceName::as_str))
 }

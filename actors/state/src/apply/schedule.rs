@@ -6,7 +6,8 @@
 use super::report::end_instance;
 use super::revisions::kept_revisions;
 use super::{Tx, address, leftovers, next_generation, slot_address, volume};
-use crate::ServiceKey;
+use crate::store::Entity;
+use crate::{Counter, ServiceKey, State};
 use jaco_model::command::{Reply, Step};
 use jaco_model::entity::{
     AuditType, Deployment, Desired, Instance, InstanceState, InstanceStatus, NodeStatus, Replica,
@@ -110,8 +111,8 @@ fn add_replica(
     }
     if let Slot::Index(index) = slot {
         let next = index.checked_add(1).ok_or_else(|| stale("indexes have run out".to_owned()))?;
-        let next = next.max(tx.state.counters.get(&key).copied().unwrap_or(0));
-        tx.state.put_counter(key, next);
+        let next = next.max(tx.state.index_counter(&key));
+        tx.state.put(Counter::new(key, next));
         if let Some((_, indexes)) = free {
             indexes.next();
         }
@@ -241,8 +242,10 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
     let key = (replica.deployment.clone(), replica.service.clone());
     slot_address::release_if_gone(tx, &key);
     // The replica id may be reused, but its instance ids must not be.
-    if matches!(replica.slot, Slot::Node(_)) || is_used_again {
-        tx.state.raise_floor(key, replica.generation);
+    if (matches!(replica.slot, Slot::Node(_)) || is_used_again)
+        && tx.state.floors.get(&key).is_none_or(|floor| floor.value < replica.generation)
+    {
+        tx.state.put(Counter::new(key, replica.generation));
     }
     tx.mark_changed(&replica.deployment);
     Ok(())
@@ -333,16 +336,12 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     for number in numbers {
         tx.state.take::<RevisionRecord>(&(name.clone(), number));
     }
-    let first = (name.clone(), ServiceName::new(""));
-    let rollouts = tx.state.rollouts.range(first..).take_while(|(key, _)| key.0 == *name);
-    let rollouts: Vec<_> = rollouts.map(|(key, _)| key.clone()).collect();
-    for key in rollouts {
-        tx.state.take::<Rollout>(&key);
-    }
+    take_of_deployment::<Rollout>(tx.state, name);
     tx.state.take::<Deployment>(name);
     if tx.state.feature_level() >= level::INDEX_REUSE {
         if !leftovers::may_exist(tx) {
-            tx.state.remove_counters(name);
+            take_of_deployment::<Counter<u32>>(tx.state, name);
+            take_of_deployment::<Counter<Generation>>(tx.state, name);
         }
         volume::forget_lost(tx, name);
     }
@@ -351,4 +350,13 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     super::resource::purge(tx, name);
     tx.mark_changed(name);
     Ok(())
+}
+
+/// Removes the entities of one type for all services of a deployment.
+fn take_of_deployment<E: Entity<Key = ServiceKey>>(state: &mut State, name: &DeploymentName) {
+    let first = (name.clone(), ServiceName::new(""));
+    let all = E::map(state).clone();
+    for (key, _) in all.range(first..).take_while(|(key, _)| key.0 == *name) {
+        state.take::<E>(key);
+    }
 }

@@ -1,7 +1,6 @@
 //! Access checks for networks that one deployment shares with others.
 
 use super::conflicts::live_specs;
-use super::with_suggestion;
 use crate::State;
 use jaco_model::entity::Scope;
 use jaco_model::spec::{DeploymentSpec, NetworkSpec};
@@ -65,7 +64,7 @@ fn check_join(state: &State, spec: &DeploymentSpec, key: &str, name: &str) -> Re
     let Some(owner) = owner.and_then(|owner| state.current(&owner.name)) else {
         let message = format!("there is no deployment \"{}\" with a network", scope.deployment);
         let all = state.deployments.keys().map(|name| name.as_str());
-        return Err(with_suggestion(unknown(message), scope.deployment.as_str(), all));
+        return Err(unknown(message).suggesting(scope.deployment.as_str(), all));
     };
     let shared = || owner.spec.networks.iter().filter(|(_, n)| n.shared.admits(&spec.name));
     match own_network(&owner.spec, &scope) {
@@ -80,7 +79,7 @@ fn check_join(state: &State, spec: &DeploymentSpec, key: &str, name: &str) -> Re
         None => {
             let message = format!("{} has no network \"{}\"", scope.deployment, scope.network);
             let all = shared().map(|(key, _)| key.as_str());
-            Err(with_suggestion(unknown(message), scope.key(), all))
+            Err(unknown(message).suggesting(scope.key(), all))
         }
     }
 }

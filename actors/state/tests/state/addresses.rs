@@ -304,7 +304,7 @@ impl Choice {
             0..=2 => self.apply_request(),
             3..=10 => {
                 let key = (deployment.clone(), "web".into());
-                let next = state.counters.get(&key).copied().unwrap_or(0);
+                let next = state.index_counter(&key);
                 let index = if self.kind < 8 { next } else { u32::from(self.b) % (next + 1) };
                 let replica = name::replica_id(&deployment, &key.1, index);
                 let generation = state.replicas.get(&replica).map_or(1, |r| r.generation.0 + 1);

@@ -82,23 +82,19 @@ fn all_timestamps_are_rewritten_and_keep_their_order() {
 }
 
 #[test]
-fn from_level_5_times_of_liveness_and_resources_are_rewritten() {
-    for level in [4, 5] {
-        let mut harness = crate::resources::with_one_of_each();
-        crate::feature_level::raise_level(&mut harness, level);
-        // The fourth failure starts a penalty.
-        for epoch in [1, 3, 5, 7] {
-            play(&mut harness, &format!("down n1 epoch={epoch}\nup n1 epoch={}", epoch + 1));
-        }
-        let to = WallMs(START - YEAR);
-        harness.run(Command::SetClockBack { to }).unwrap();
-        let mut ahead = times(&harness.state);
-        ahead.retain(|_, time| *time >= START);
-        assert_eq!(ahead.is_empty(), level == 5, "{ahead:?}");
-        assert!(
-            harness.state.nodes.values().all(|node| node.steadiness.damped_until(to).is_some())
-        );
+fn times_of_liveness_and_resources_are_rewritten() {
+    let mut harness = crate::resources::with_one_of_each();
+    crate::feature_level::raise_level(&mut harness, 5);
+    // The fourth failure starts a penalty.
+    for epoch in [1, 3, 5, 7] {
+        play(&mut harness, &format!("down n1 epoch={epoch}\nup n1 epoch={}", epoch + 1));
     }
+    let to = WallMs(START - YEAR);
+    harness.run(Command::SetClockBack { to }).unwrap();
+    let mut ahead = times(&harness.state);
+    ahead.retain(|_, time| *time >= START);
+    assert!(ahead.is_empty(), "{ahead:?}");
+    assert!(harness.state.nodes.values().all(|node| node.steadiness.damped_until(to).is_some()));
 }
 
 #[test]

@@ -64,6 +64,23 @@ fn values_of_the_first_release_round_trip_unchanged() {
     }
 }
 
+/// The first release stored the results of these commands, and no level forbids any of its commands.
+#[test]
+fn commands_keep_their_names_and_deduplication() {
+    let deduplicated =
+        "init_cluster apply rollback delete scale restart issue_join_token remove_node";
+    let golden = level_1();
+    let commands: Vec<_> = golden.lines().filter_map(|it| it.strip_prefix("Command ")).collect();
+    assert!(commands.len() >= 20, "commands are missing");
+    for text in commands {
+        let command: Command = serde_json::from_str(text).unwrap();
+        let Description { name, is_deduplicated, needs, .. } = command.describe();
+        assert!(text.starts_with(&format!(r#"{{"type":"{name}""#)), "{name}: {text}");
+        assert_eq!(is_deduplicated, deduplicated.split(' ').any(|it| it == name), "{name}");
+        assert_eq!(needs, None, "{name}");
+    }
+}
+
 fn level_1() -> String {
     std::fs::read_to_string(testdata().join("level-1.golden")).expect("it is in the repository")
 }

@@ -32,15 +32,15 @@ pub(crate) fn raise_level(harness: &mut Harness, level: u32) {
 fn the_level_waits_for_the_last_member_and_never_goes_back() {
     let mut state = State::default();
     run(&mut state, 0, init(10)).unwrap();
-    let raise = || Command::RaiseFeatureLevel { level: 2 };
+    let raise = || Command::RaiseFeatureLevel { level: 5 };
     run(&mut state, 1, report("v0.1.0")).unwrap();
     let rejected = run(&mut state, 2, raise()).unwrap_err();
     assert_eq!((rejected.code, rejected.detail("hosts")), (ErrorCode::VersionSkew, Some("alpha")));
-    assert!(rejected.message.contains("v0.2.0"), "{rejected}");
+    assert!(rejected.message.contains("v0.5.0"), "{rejected}");
     assert_eq!((state.feature_level(), state.level_rises_at()), (1, None));
 
-    run(&mut state, 3, report("v0.2.0")).unwrap();
-    run(&mut state, 500, report("v0.2.1")).unwrap();
+    run(&mut state, 3, report("v0.5.0")).unwrap();
+    run(&mut state, 500, report("v0.5.1")).unwrap();
     assert_eq!(state.level_rises_at(), Some(WallMs(START + 3 + DAY)));
     // After a restore, the delay counts from the time of the snapshot.
     let restored = State::from_sections(&state.to_sections()).unwrap();
@@ -48,13 +48,13 @@ fn the_level_waits_for_the_last_member_and_never_goes_back() {
 
     run(&mut state, 600, raise()).unwrap();
     run(&mut state, 601, Command::RaiseFeatureLevel { level: 1 }).unwrap();
-    assert_eq!((state.feature_level(), state.level_rises_at()), (2, None));
+    assert_eq!((state.feature_level(), state.level_rises_at()), (5, None));
 }
 
 #[test]
 fn the_automatic_raise_follows_a_clock_that_is_set_back() {
     let mut harness = Harness::initialised();
-    harness.run(report("v0.2.0")).unwrap();
+    harness.run(report("v0.5.0")).unwrap();
     harness.run(Command::SetClockBack { to: WallMs(START - DAY) }).unwrap();
     assert_eq!(harness.state.level_rises_at(), Some(WallMs(START)));
 }
@@ -62,7 +62,7 @@ fn the_automatic_raise_follows_a_clock_that_is_set_back() {
 #[test]
 fn from_level_5_facts_cannot_replace_the_host_of_an_audit_event() {
     let mut harness = Harness::initialised();
-    for (level, host) in [(4, "other"), (5, "alpha")] {
+    for (level, host) in [(1, "other"), (5, "alpha")] {
         raise_level(&mut harness, level);
         let facts = [("host".to_owned(), "other".to_owned())].into();
         let sight = NodeEvent::IsolationUnavailable;

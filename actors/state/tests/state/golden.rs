@@ -167,11 +167,11 @@ fn summary(state: &State) -> String {
             .expect("writing to a string cannot fail");
     }
     for ((deployment, service), next) in &state.counters {
-        writeln!(text, "next {deployment}/{service} {next}")
+        writeln!(text, "next {deployment}/{service} {}", next.value)
             .expect("writing to a string cannot fail");
     }
     for ((deployment, service), floor) in &state.floors {
-        writeln!(text, "floor {deployment}/{service} g{}", floor.0)
+        writeln!(text, "floor {deployment}/{service} g{}", floor.value.0)
             .expect("writing to a string cannot fail");
     }
     if text.is_empty() { "empty\n".to_owned() } else { text }

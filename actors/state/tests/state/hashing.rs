@@ -1,10 +1,12 @@
 //! Tests of the inputs that do and do not affect the state hash and the spec hash.
 
+use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness, START};
+use crate::script::{Line, command};
 use jaco_model::command::Command;
 use jaco_model::entity::InstanceState::{Pulling, Running};
 use jaco_model::spec::{NetworkSpec, PortMode, PortSpec, ServiceSpec};
-use jaco_model::{DeploymentName, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::State;
 
 /// Returns a state with two replicas on one node.
@@ -53,7 +55,7 @@ fn a_change_that_is_undone_leaves_no_trace() {
         let replica = jaco_model::ReplicaId::from("shop-web-0");
         fixture::schedule(vec![Step::Explain { replica, waiting }])
     };
-    let why = jaco_model::Fault::new(jaco_model::ErrorCode::Unschedulable, "no room");
+    let why = Fault::new(ErrorCode::Unschedulable, "no room");
     let harness = placed();
     let undone = at_once(&harness, &[explain(Some(why.clone())), explain(None)]);
     let never = at_once(&harness, &[explain(None), explain(None)]);
@@ -70,6 +72,59 @@ fn every_index_has_a_hash_of_its_own() {
     let twice = at_once(&harness, &[again.clone(), again]);
     assert_ne!(once.hash(), twice.hash());
     assert_ne!(State::default().hash(), once.hash());
+}
+
+/// Returns a state at `level` in which every type that can hold an error has one. Some of them date
+/// from before the raise.
+fn with_errors(level: u32) -> State {
+    let mut harness = crate::snapshot::harness_after(usize::MAX, true);
+    raise_level(&mut harness, level);
+    let script = "report n1 blog-web-0.g1=failed
+        report n1 blog-web-0.g1=stopped
+        step place blog-web-0 2 n1 1
+        report n1 blog-web-0.g2=failed
+        step explain shop-web-0 no-room
+        step rollout blog web 1 paused from=1 code=unhealthy
+        scale shop nothing=1";
+    for line in script.lines().map(|line| Line::new(line.trim())) {
+        let mut command = command(&harness, &line);
+        if let Command::Report { instances, .. } = &mut command {
+            instances[0].fault = Some(Fault::new(ErrorCode::Internal, "it crashed"));
+        }
+        harness.apply(command);
+    }
+    harness.state
+}
+
+/// Returns the hash after `from` is replaced by `to` in one section of the state's snapshot.
+fn hash_after(state: &State, section: &str, (from, to): (&str, &str)) -> [u8; 32] {
+    let mut sections = state.to_sections();
+    let section = sections.iter_mut().find(|it| it.name == section).expect("the section exists");
+    let text = std::str::from_utf8(&section.bytes).expect("sections are text");
+    assert!(text.contains(from), "{} has no {from}", section.name);
+    section.bytes = text.replace(from, to).into_bytes();
+    State::from_sections(&sections).expect("the snapshot is valid").hash()
+}
+
+#[test]
+fn from_level_6_only_the_code_of_an_error_is_hashed() {
+    let reword = (r#""message":""#, r#""message":"alas, "#);
+    for level in [1, 5, 6] {
+        let state = with_errors(level);
+        assert_eq!(State::from_sections(&state.to_sections()).unwrap().hash(), state.hash());
+        // Revisions record their failure from level 5.
+        let revisions = (level > 1).then_some("revisions");
+        for section in
+            ["replicas", "instances", "rollouts", "requests"].into_iter().chain(revisions)
+        {
+            let is_same = hash_after(&state, section, reword) == state.hash();
+            assert_eq!(is_same, level == 6, "{section} at level {level}");
+        }
+        let add_hint = (r#""details":{"#, r#""details":{"advice":"try again","#);
+        assert_eq!(hash_after(&state, "requests", add_hint) == state.hash(), level == 6);
+        let recode = (r#""code":"internal""#, r#""code":"conflict""#);
+        assert_ne!(hash_after(&state, "instances", recode), state.hash(), "level {level}");
+    }
 }
 
 /// Returns the spec hash of `web` after `change`, with a key that repeats `digit`.

@@ -185,8 +185,8 @@ impl Choice {
                 Step::AddReplica { replica, deployment, service, slot: Slot::Node(host) }
             }
             15..=17 => {
-                let next = state.counters.get(&(deployment.clone(), service.clone()));
-                let index = if self.fits { next.copied().unwrap_or(0) } else { u32::from(self.c) };
+                let next = state.index_counter(&(deployment.clone(), service.clone()));
+                let index = if self.fits { next } else { u32::from(self.c) };
                 let replica = name::replica_id(&deployment, &service, index);
                 Step::AddReplica { replica, deployment, service, slot: Slot::Index(index) }
             }

@@ -1,10 +1,12 @@
 //! Tests of the snapshot formats and of invalid snapshots.
 
+use crate::feature_level::raise_level;
 use crate::fixture::Harness;
 use crate::golden::testdata;
 use crate::script::{Line, command};
 use jaco_fixtures::golden;
 use jaco_model::command::Command;
+use jaco_model::level;
 use jaco_state::{Section, SnapshotError, State};
 
 /// A script that populates every section of format 5.
@@ -58,11 +60,11 @@ const HISTORY_3: usize = 31;
 const HISTORY_4: usize = 40;
 
 fn full_state() -> State {
-    state_after(usize::MAX, true)
+    harness_after(usize::MAX, true).state
 }
 
 /// Runs the first `n_lines` of `HISTORY`, with or without an IPAM configuration.
-fn state_after(n_lines: usize, has_addresses: bool) -> State {
+pub(crate) fn harness_after(n_lines: usize, has_addresses: bool) -> Harness {
     let mut harness = Harness::default();
     for line in HISTORY.lines().take(n_lines).map(Line::new) {
         if line.word(0) == "later" {
@@ -77,7 +79,7 @@ fn state_after(n_lines: usize, has_addresses: bool) -> State {
         }
         harness.apply(command);
     }
-    harness.state
+    harness
 }
 
 /// Formats the sections as one text, each under a `== <name> <count>` header.
@@ -112,19 +114,45 @@ fn format_5_is_unchanged() {
     assert!(sections.iter().all(|section| section.count > 0), "a section is empty");
 }
 
+/// The golden file has feature level 3, which this version cannot reach.
 #[test]
 fn format_6_is_unchanged() {
-    let sections = check_golden("snapshot-v6.golden", &crate::slot_addresses::upgraded().state);
+    let golden = std::fs::read_to_string(testdata().join("snapshot-v6.golden")).unwrap();
+    let restored = State::from_sections(&from_text(&golden)).unwrap();
+    assert_eq!(to_text(&restored.to_sections()), golden);
+    let same = crate::slot_addresses::upgraded().state;
     assert_eq!(
-        sections.last().map(|last| (last.name.as_str(), last.count)),
-        Some(("slot_addresses", 2))
+        (restored.slot_addresses.len(), &restored.slot_addresses),
+        (2, &same.slot_addresses)
     );
+    let outline = |state: &State| {
+        Vec::from_iter(state.to_sections().into_iter().map(|it| (it.name, it.count)))
+    };
+    assert_eq!(outline(&restored), outline(&same));
 }
 
 #[test]
 fn format_7_is_unchanged() {
     let sections = check_golden("snapshot-v7.golden", &crate::resources::with_one_of_each().state);
     assert!(sections.iter().rev().take(3).all(|section| section.count > 0));
+}
+
+#[test]
+fn format_8_omits_empty_sections() {
+    let mut harness = crate::resources::with_one_of_each();
+    raise_level(&mut harness, level::SPARSE_SNAPSHOTS);
+    let mut sections = check_golden("snapshot-v8.golden", &harness.state);
+    assert!(sections.iter().all(|section| section.count > 0), "a section is empty");
+    sections[2].name = "backups".to_owned();
+    let newer = State::from_sections(&sections).unwrap_err();
+    assert!(matches!(newer, SnapshotError::UnknownSection(name) if name == "backups"));
+}
+
+#[test]
+fn format_8_holds_every_section_of_format_5() {
+    let mut harness = harness_after(usize::MAX, true);
+    raise_level(&mut harness, level::SPARSE_SNAPSHOTS);
+    assert_eq!(State::from_sections(&harness.state.to_sections()).unwrap(), harness.state);
 }
 
 fn check_golden(file: &str, state: &State) -> Vec<Section> {
@@ -147,7 +175,7 @@ fn earlier_formats_are_readable() {
         ("snapshot-v4.golden", HISTORY_4, true),
     ] {
         let golden = std::fs::read_to_string(testdata().join(file)).unwrap();
-        let same = state_after(n_lines, has_addresses);
+        let same = harness_after(n_lines, has_addresses).state;
         let golden = with_current_hashes(&golden, &same);
         let restored = State::from_sections(&from_text(&golden)).unwrap();
         restored.check().unwrap();
@@ -183,19 +211,21 @@ fn invalid_snapshots_are_rejected() {
         change(&mut sections);
         State::from_sections(&sections).unwrap_err()
     };
-    let header = br#"{"format":8,"applied_index":1,"more":true}"#;
+    let header = br#"{"format":9,"applied_index":1,"more":true}"#;
     let newer = rejected(&|sections| sections[0].bytes = header.to_vec());
-    assert!(matches!(newer, SnapshotError::UnknownVersion(8)), "{newer}");
+    assert!(matches!(newer, SnapshotError::UnknownVersion(9)), "{newer}");
     let missing = rejected(&|sections| drop(sections.remove(4)));
     assert!(matches!(missing, SnapshotError::MissingSection("revisions")), "{missing}");
     let extra = rejected(&|sections| sections[4].name = "secrets".to_owned());
     assert!(matches!(extra, SnapshotError::UnknownSection(name) if name == "secrets"));
     let count = rejected(&|sections| sections[2].count = 9);
-    assert!(matches!(count, SnapshotError::Count { section: "nodes", expected: 9, found: 1 }));
+    assert_eq!(count.to_string(), "section nodes has 1 lines instead of 9");
     let torn = rejected(&|sections| {
         sections[2].bytes.pop();
         sections[2].bytes.pop();
     });
-    assert!(matches!(torn, SnapshotError::Line { section: "nodes", line: 1, .. }), "{torn}");
+    assert_eq!(torn.to_string(), "line 1 of section nodes is unreadable");
+    let early = rejected(&|sections| sections[4].name = "keyring".to_owned());
+    assert!(matches!(early, SnapshotError::UnknownSection(name) if name == "keyring"));
     assert!(State::from_sections(&[]).is_err());
 }

@@ -18,7 +18,7 @@ fn a_forwarded_command_gets_the_time_of_the_leader() {
 
 #[test]
 fn cluster_time_that_ran_ahead_is_set_back_once_all_members_know_how() {
-    for level in [1, 2] {
+    for level in [1, 5] {
         let mut world = World::at_level(level);
         world.wall_offset = YEAR;
         world.run(50);
@@ -32,8 +32,8 @@ fn cluster_time_that_ran_ahead_is_set_back_once_all_members_know_how() {
         world.run(2 * MINUTE);
         let state = world.router.state();
         let is_set_back = state.audit().any(|line| line.kind.as_str() == "clock_set_back");
-        assert_eq!((ahead(&world), is_set_back), (level == 1, level == 2), "level {level}");
+        assert_eq!((ahead(&world), is_set_back), (level == 1, level == 5), "level {level}");
         let seen = world.router.cluster_now(world.now()).wall.0;
-        assert_eq!(seen.abs_diff(world.now().wall.0) < MINUTE, level == 2, "level {level}");
+        assert_eq!(seen.abs_diff(world.now().wall.0) < MINUTE, level == 5, "level {level}");
     }
 }

@@ -85,8 +85,8 @@ fn data_never_moves_to_an_empty_place() {
             ClusterContext { volumes: ["data".into()].into(), ..on("a", "/srv/p") },
             "volume data",
         ),
-        ("./data:/a", ClusterContext { level: 3, ..on("a", "/srv/p") }, "volume data"),
-        ("./conf:/a", ClusterContext { level: 3, ..on("a", "/srv/p") }, "version_skew"),
+        ("./data:/a", ClusterContext { level: 1, ..on("a", "/srv/p") }, "volume data"),
+        ("./conf:/a", ClusterContext { level: 1, ..on("a", "/srv/p") }, "version_skew"),
         (
             "./conf:/a:ro",
             ClusterContext {

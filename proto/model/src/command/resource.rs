@@ -3,6 +3,7 @@
 use crate::entity::{
     ClusterNetwork, Credential, CredentialKey, KeyringMember, ObjectKey, StoredImage,
 };
+use crate::level::{self, Feature};
 use crate::{ContentId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -43,6 +44,29 @@ pub enum ResourceChange {
     StoreCredential(Credential),
     /// Removes a credential if it exists.
     RemoveCredential(CredentialKey),
+}
+
+impl ResourceChange {
+    pub(super) const fn feature(&self) -> Feature {
+        match self {
+            ResourceChange::RotateObject { revoke: true, .. } => {
+                Feature { level: level::OBJECT_VERSIONS, name: "revoking earlier versions" }
+            }
+            ResourceChange::CreateObject { .. }
+            | ResourceChange::RotateObject { revoke: false, .. }
+            | ResourceChange::RemoveObject { .. }
+            | ResourceChange::CreateNetwork(_)
+            | ResourceChange::RemoveNetwork(_)
+            | ResourceChange::StoreImage(_)
+            | ResourceChange::RemoveImageName(_)
+            | ResourceChange::RemoveImages(_)
+            | ResourceChange::StoreCredential(_)
+            | ResourceChange::RemoveCredential(_) => Feature {
+                level: level::COMPOSE,
+                name: "a secret, config, network, image or credential of the cluster",
+            },
+        }
+    }
 }
 
 impl From<ResourceChange> for super::Command {

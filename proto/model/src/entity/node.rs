@@ -123,7 +123,7 @@ pub struct Node {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub liveness_epoch: u64,
     /// Time at which the node was last declared down or up. `None` if it never was, and below
-    /// feature level 2.
+    /// feature level 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub liveness_since: Option<WallMs>,
     /// Time at which [`Node::ENGINE_UNAVAILABLE`] was last set or cleared. `None` if it never was,

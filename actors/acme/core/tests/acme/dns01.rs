@@ -147,6 +147,6 @@ fn cloud_providers_are_kept_from_older_members() {
     ] {
         let Command::Apply(mut request) = deployment(&[]) else { unreachable!() };
         request.spec.acme_dns.insert("zone".to_owned(), DnsProvider::new(method));
-        assert_eq!(level::needed(&Command::Apply(request)).unwrap().1, level::COMPOSE);
+        assert_eq!(Command::Apply(request).describe().needs.unwrap().level, level::COMPOSE);
     }
 }

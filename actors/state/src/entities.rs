@@ -1,0 +1,373 @@
+//! The list of all types of entity. Storage, the state hash, snapshots and the correction of
+//! timestamps follow from it.
+//!
+//! A new type needs a field in [`State`], a row here and an [`Entity`] implementation. A released
+//! row never changes, and rows keep their order, which is that of the sections of a snapshot.
+
+use crate::record::{AuditLine, Counter, RequestRecord};
+use crate::state_hash::{DigestSum, forget_text};
+use crate::store::{Entity, Stored, Table, Visit, index_insert, index_remove};
+use crate::{ServiceKey, State};
+use imbl::OrdMap;
+use ipnet::Ipv4Net;
+use jaco_model::entity::{
+    AcmeAccount, AcmeDirectoryState, AcmeOrder, Block, Certificate, ChallengeToken, ClusterNetwork,
+    Credential, CredentialKey, Deployment, Instance, JoinToken, Keyring, Node, Object, ObjectKey,
+    Quarantine, Replica, RevisionRecord, Rollout, Scope, ScopeRecord, Slot, SlotAddress,
+    StoredImage, Tombstone, Volume,
+};
+use jaco_model::{DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision};
+use std::sync::Arc;
+
+/// Implements [`Stored`] for each row, and lists the rows in `TABLES`.
+macro_rules! entities {
+    ($($entity:ty: $tag:literal, $section:literal, $since:literal,
+        $field:ident[$key:ty] = |$it:pat_param| $key_of:expr;)*) => {
+        $(impl Stored for $entity {
+            const TAG: u8 = $tag;
+            type Key = $key;
+
+            fn key(&self) -> $key {
+                let $it = self;
+                $key_of
+            }
+            fn map(state: &State) -> &OrdMap<$key, Arc<Self>> {
+                &state.$field
+            }
+            fn map_mut(state: &mut State) -> &mut OrdMap<$key, Arc<Self>> {
+                &mut state.$field
+            }
+        })*
+
+        /// All types of entity.
+        pub(crate) const TABLES: &[Table] = &[$(Table::of::<$entity>($section, $since)),*];
+    };
+}
+
+// type: tag in the state hash, snapshot section, first snapshot format (8 for every new type),
+//     field of `State`[type of its key] = key of an entity;
+entities! {
+    Node: 16, "nodes", 1, nodes[NodeId] = |it| it.id.clone();
+    Deployment: 17, "deployments", 1, deployments[DeploymentName] = |it| it.name.clone();
+    RevisionRecord: 18, "revisions", 1,
+        revisions[(DeploymentName, Revision)] = |it| (it.spec.name.clone(), it.number);
+    Replica: 19, "replicas", 1, replicas[ReplicaId] = |it| it.id.clone();
+    Instance: 20, "instances", 1, instances[InstanceId] = |it| it.id.clone();
+    Rollout: 21, "rollouts", 1,
+        rollouts[ServiceKey] = |it| (it.deployment.clone(), it.service.clone());
+    Counter<u32>: 2, "counters", 1, counters[ServiceKey] = |it| it.service_key();
+    Counter<Generation>: 3, "floors", 1, floors[ServiceKey] = |it| it.service_key();
+    Volume: 22, "volumes", 1, volumes[(String, NodeId)] = |it| (it.name.clone(), it.node.clone());
+    RequestRecord: 23, "requests", 1, requests[RequestId] = |it| it.id;
+    AuditLine: 24, "audit", 1, audit[u64] = |it| it.number;
+
+    Tombstone: 25, "tombstones", 2, tombstones[u64] = |it| it.raft_id;
+    JoinToken: 26, "join_tokens", 2, join_tokens[String] = |it| it.secret_hash.clone();
+
+    ScopeRecord: 27, "scopes", 3, scopes[Scope] = |it| it.scope.clone();
+    Block: 28, "blocks", 3, blocks[(Scope, NodeId)] = |it| (it.scope.clone(), it.node.clone());
+    Quarantine: 29, "quarantine", 3, quarantine[Ipv4Net] = |it| it.net;
+
+    AcmeAccount: 30, "acme_accounts", 4,
+        acme_accounts[(String, String)] = |it| (it.directory.clone(), it.contact.clone());
+    AcmeOrder: 31, "acme_orders", 4, acme_orders[String] = |it| it.domain.clone();
+    ChallengeToken: 32, "challenge_tokens", 4,
+        challenge_tokens[(String, String)] = |it| (it.domain.clone(), it.token.clone());
+    Certificate: 33, "certificates", 4, certificates[String] = |it| it.domain.clone();
+
+    AcmeDirectoryState: 34, "acme_standings", 5,
+        acme_directories[(String, String)] = |it| (it.directory.clone(), it.contact.clone());
+
+    SlotAddress: 35, "slot_addresses", 6, slot_addresses[(ServiceKey, Scope, Slot)] =
+        |it| ((it.deployment.clone(), it.service.clone()), it.scope.clone(), it.slot.clone());
+
+    Keyring: 36, "keyring", 7, keyrings[()] = |_| ();
+    Object: 37, "objects", 7, objects[ObjectKey] = |it| it.key.clone();
+    ClusterNetwork: 38, "cluster_networks", 7, cluster_networks[String] = |it| it.name.clone();
+    StoredImage: 39, "images", 7, images[String] = |it| it.digest.clone();
+    Credential: 40, "credentials", 7, credentials[CredentialKey] = |it| it.key.clone();
+}
+
+impl Entity for ScopeRecord {}
+impl Entity for Keyring {}
+impl Entity for ClusterNetwork {}
+
+impl Entity for RevisionRecord {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.applied_at);
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |it| it.failure.iter_mut().for_each(forget_text))
+    }
+}
+
+impl Entity for Replica {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        self.past.iter_mut().for_each(|ended| ended.visit_times(visit));
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |it| {
+            it.waiting.iter_mut().for_each(forget_text);
+            it.past.iter_mut().for_each(forget_texts_of_instance);
+        })
+    }
+    fn index(&self, state: &mut State) {
+        let key = (self.deployment.clone(), self.service.clone());
+        index_insert(&mut state.replicas_by_service, key, self.id.clone());
+    }
+    fn unindex(&self, state: &mut State) {
+        let key = (self.deployment.clone(), self.service.clone());
+        index_remove(&mut state.replicas_by_service, &key, &self.id);
+    }
+}
+
+impl Entity for Instance {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        let status = &mut self.status;
+        visit(&mut self.created_at);
+        visit(&mut status.since);
+        status.started_at.iter_mut().for_each(&mut *visit);
+        status.last_health_at.iter_mut().for_each(&mut *visit);
+        status.history.iter_mut().for_each(|step| visit(&mut step.ts));
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, forget_texts_of_instance)
+    }
+    fn index(&self, state: &mut State) {
+        index_insert(&mut state.instances_by_node, self.node.clone(), self.id.clone());
+        let revision = (self.deployment.clone(), self.revision);
+        index_insert(&mut state.instances_by_revision, revision, self.id.clone());
+    }
+    fn unindex(&self, state: &mut State) {
+        index_remove(&mut state.instances_by_node, &self.node, &self.id);
+        let revision = (self.deployment.clone(), self.revision);
+        index_remove(&mut state.instances_by_revision, &revision, &self.id);
+    }
+}
+
+fn forget_texts_of_instance(Instance { status, .. }: &mut Instance) {
+    let earlier = status.history.iter_mut().filter_map(|step| step.fault.as_mut());
+    status.fault.iter_mut().chain(earlier).for_each(forget_text);
+}
+
+impl Entity for Rollout {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.started_at);
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |it| it.reason.iter_mut().for_each(forget_text))
+    }
+}
+
+impl Entity for Counter<u32> {
+    fn digest(&self, _level: u32) -> DigestSum {
+        DigestSum::of(Self::TAG, &(self.key(), self.value))
+    }
+}
+
+impl Entity for Counter<Generation> {
+    fn digest(&self, _level: u32) -> DigestSum {
+        DigestSum::of(Self::TAG, &(self.key(), self.value))
+    }
+}
+
+impl Entity for Volume {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.created_at);
+    }
+    fn index(&self, state: &mut State) {
+        if self.removing {
+            index_insert(&mut state.removals_by_node, self.node.clone(), self.name.clone());
+        }
+    }
+    fn unindex(&self, state: &mut State) {
+        index_remove(&mut state.removals_by_node, &self.node, &self.name);
+    }
+}
+
+impl Entity for RequestRecord {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.at);
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |it| {
+            if let Err(fault) = &mut it.result {
+                forget_text(fault);
+            }
+        })
+    }
+    fn index(&self, state: &mut State) {
+        state.requests_by_age.insert((self.at, self.id));
+        if self.is_apply() {
+            state.applies_by_age.insert((self.at, self.id));
+        }
+    }
+    fn unindex(&self, state: &mut State) {
+        state.requests_by_age.remove(&(self.at, self.id));
+        state.applies_by_age.remove(&(self.at, self.id));
+    }
+}
+
+impl Entity for AuditLine {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.event.ts);
+    }
+    fn index(&self, state: &mut State) {
+        state.audit_bytes += self.size();
+    }
+    fn unindex(&self, state: &mut State) {
+        state.audit_bytes -= self.size();
+    }
+}
+
+impl Entity for Block {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.since);
+        self.idle_since.iter_mut().for_each(visit);
+    }
+    fn index(&self, state: &mut State) {
+        index_insert(&mut state.blocks_by_node, self.node.clone(), self.scope.clone());
+        if let Some(since) = self.idle_since {
+            state.blocks_by_idle.insert((since, self.scope.clone(), self.node.clone()));
+        }
+        state.free_blocks.take(self.net);
+    }
+    fn unindex(&self, state: &mut State) {
+        index_remove(&mut state.blocks_by_node, &self.node, &self.scope);
+        if let Some(since) = self.idle_since {
+            state.blocks_by_idle.remove(&(since, self.scope.clone(), self.node.clone()));
+        }
+        state.free_blocks.release(self.net);
+    }
+}
+
+impl Entity for Quarantine {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.until);
+    }
+    fn index(&self, state: &mut State) {
+        state.free_blocks.take(self.net);
+    }
+    fn unindex(&self, state: &mut State) {
+        state.free_blocks.release(self.net);
+    }
+}
+
+impl Entity for SlotAddress {
+    fn index(&self, state: &mut State) {
+        state.free_blocks.take(self.address.into());
+    }
+    fn unindex(&self, state: &mut State) {
+        state.free_blocks.release(self.address.into());
+    }
+}
+
+impl Entity for Node {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.joined_at);
+        self.liveness_since.iter_mut().for_each(&mut *visit);
+        self.engine_since.iter_mut().for_each(&mut *visit);
+        self.steadiness.times_mut().for_each(visit);
+    }
+}
+
+impl Entity for Tombstone {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.removed_at);
+    }
+}
+
+impl Entity for JoinToken {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.issued_at);
+        visit(&mut self.expires_at);
+        self.used.iter_mut().for_each(|used| visit(&mut used.at));
+    }
+}
+
+impl Entity for Deployment {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.updated_at);
+    }
+}
+
+impl Entity for AcmeAccount {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        self.held_until.iter_mut().for_each(visit);
+    }
+}
+
+impl Entity for AcmeDirectoryState {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        if let Some(failure) = &mut self.failure {
+            visit(&mut failure.since);
+            visit(&mut failure.retry_at);
+        }
+        self.clock.iter_mut().for_each(|clock| visit(&mut clock.cluster));
+        self.orders.iter_mut().for_each(visit);
+    }
+}
+
+impl Entity for AcmeOrder {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.started_at);
+        self.not_before.iter_mut().for_each(visit);
+    }
+}
+
+impl Entity for ChallengeToken {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        self.expires_at.iter_mut().for_each(visit);
+    }
+}
+
+impl Entity for Certificate {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        self.issued.iter_mut().for_each(|issued| visit(&mut issued.issued_at));
+        if let Some(advice) = &mut self.ari {
+            visit(&mut advice.of);
+            visit(&mut advice.next_poll);
+        }
+        if let Some(failure) = &mut self.failure {
+            visit(&mut failure.since);
+            visit(&mut failure.retry_at);
+        }
+        self.counted.iter_mut().for_each(&mut *visit);
+        self.staged_at.iter_mut().for_each(&mut *visit);
+        self.unused_since.iter_mut().for_each(visit);
+    }
+}
+
+impl Entity for Object {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.created_at);
+        visit(&mut self.updated_at);
+    }
+}
+
+impl Entity for StoredImage {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.stored_at);
+    }
+}
+
+impl Entity for Credential {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.updated_at);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TABLES;
+    use crate::state_hash::CLUSTER_TAG;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn tags_and_sections_are_unique() {
+        let tags = TABLES.iter().map(|table| table.tag).chain([CLUSTER_TAG]);
+        assert_eq!(tags.collect::<BTreeSet<_>>().len(), TABLES.len() + 1);
+        let sections = TABLES.iter().map(|table| table.section).chain(["state", "cluster"]);
+        assert_eq!(sections.collect::<BTreeSet<_>>().len(), TABLES.len() + 2);
+    }
+}
