@@ -6,13 +6,13 @@ use crate::daemon::content::Content;
 use crate::daemon::hub::{StatusChannels, overloaded};
 use crate::daemon::join::Joined;
 use crate::daemon::network_setup::forwarders;
-use crate::daemon::{inventory, why};
 use jaco_acme::Resolvers;
 use jaco_api::{
     Admission, Backend, BoxFuture, Cluster, Inventory, InventoryRequest, LogQuery, LogStream,
     NodeConfig, PeerReachability,
 };
 use jaco_images::{Images, Lookup, ResolvedImage};
+use jaco_inspect::TakeInventory;
 use jaco_kit::Clock;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::Instance;
@@ -22,11 +22,9 @@ use jaco_model::view::{
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::NodeFiles;
-use jaco_runtime::DriverHandle;
 use jaco_state::State;
-use jaco_why::{Diagnosis, Facts, FactsRequest, Observations};
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
@@ -44,8 +42,6 @@ pub(crate) enum Request {
     Join(Option<JoinRequest>, oneshot::Sender<Result<JoinView, Fault>>),
     /// A join or rejoin has finished; start the member if it succeeded.
     Begin(Result<Box<Joined>, Fault>, oneshot::Sender<Result<JoinView, Fault>>),
-    /// Collect local facts for `jaco why`.
-    CollectFacts(Box<FactsRequest>, oneshot::Sender<Result<Facts, Fault>>),
     /// Store this node's first certificate and open the cluster ports.
     OpenPorts(NodeFiles),
 }
@@ -53,11 +49,10 @@ pub(crate) enum Request {
 /// Capacity of the main thread's request queue.
 pub(crate) const REQUESTS_MAX: usize = 1_024;
 
-/// Returns the API's handle of the cluster. `engine` is set once this daemon is a member.
+/// Returns the API's handle of the cluster.
 pub(crate) fn cluster(
     requests: mpsc::Sender<Request>,
     channels: StatusChannels,
-    engine: Arc<OnceLock<DriverHandle>>,
     Content { store, images }: Content,
     clock: Clock,
     config: &Config,
@@ -82,15 +77,7 @@ pub(crate) fn cluster(
             dns_providers: config.acme_dns.keys().cloned().collect(),
             auto_feature_level: config.auto_feature_level,
         }),
-        backend: Arc::new(DaemonBackend {
-            requests,
-            channels,
-            engine,
-            images,
-            clock,
-            resolvers,
-            file,
-        }),
+        backend: Arc::new(DaemonBackend { requests, channels, images, clock, resolvers, file }),
     }
 }
 
@@ -98,19 +85,12 @@ pub(crate) fn cluster(
 struct DaemonBackend {
     requests: mpsc::Sender<Request>,
     channels: StatusChannels,
-    engine: Arc<OnceLock<DriverHandle>>,
     images: Arc<Images>,
     clock: Clock,
     /// The DNS resolvers that ACME orders use.
     resolvers: Resolvers,
     /// Path of the configuration file.
     file: Option<PathBuf>,
-}
-
-impl DaemonBackend {
-    fn engine(&self) -> Option<jaco_runtime::Engine> {
-        self.engine.get().and_then(DriverHandle::engine)
-    }
 }
 
 /// Sends a request to the main thread and awaits the reply. Fails if the queue is full.
@@ -195,57 +175,18 @@ impl Backend for DaemonBackend {
         node: &NodeId,
         request: &InventoryRequest,
     ) -> BoxFuture<Result<Inventory, Fault>> {
-        match self.channels.me().as_ref() == Some(node) {
-            true => Box::pin(inventory::local(self.engine(), request.clone())),
-            false => inventory::remote(&self.channels, node, request),
-        }
+        Box::pin(self.channels.rpc.call(node, TakeInventory(request.clone())))
     }
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
-        let case = match Diagnosis::new(state.clone(), &question) {
-            Ok(case) => case,
-            Err(fault) => return Box::pin(async { Err(fault) }),
-        };
-        let looks = case.requests().into_iter();
-        let me = self.channels.me();
-        let peers = self.channels.peers.borrow().clone();
-        let requests = looks.map(|(node, look)| match me.as_ref() == Some(&node) {
-            true => {
-                let own = send_request(&self.requests, |reply_tx| {
-                    Request::CollectFacts(Box::new(look), reply_tx)
-                });
-                why::local(node, own)
-            }
-            false => why::remote(node, peers.as_ref(), &look),
-        });
-        let requests: Vec<_> = requests.collect();
-        let suspects = self.channels.suspects.borrow().clone();
-        let now = WallMs(self.clock.wall().0);
-        let host = case.host().map(str::to_owned);
-        let own_certificate =
-            host.as_ref().and_then(|host| jaco_api::custom_certificate_expiry(&state, host));
-        let resolvers = self.resolvers.clone();
-        Box::pin(async move {
-            let resolved = why::resolve(&resolvers, host.as_deref());
-            let (facts, resolved) =
-                tokio::join!(futures_util::future::join_all(requests), resolved);
-            let facts = facts.into_iter().collect();
-            Ok(case.explain(&Observations { facts, suspects, resolved, own_certificate, now }))
-        })
+        let (rpc, resolvers) = (self.channels.rpc.clone(), self.resolvers.clone());
+        let (suspects, now) =
+            (self.channels.suspects.borrow().clone(), WallMs(self.clock.wall().0));
+        Box::pin(jaco_inspect::why(rpc, resolvers, state, suspects, now, question))
     }
 
     fn logs(&self, instance: &Instance, host: &str, query: LogQuery) -> LogStream {
-        if self.channels.me().is_some_and(|me| me != instance.node) {
-            let peers = self.channels.peers.borrow().clone();
-            return crate::daemon::container_logs::stream_remote(
-                peers.as_ref(),
-                instance,
-                host,
-                query,
-            );
-        }
-        let engine = self.engine.get().cloned();
-        crate::daemon::container_logs::stream(engine, instance, host, query)
+        jaco_inspect::logs(&self.channels.rpc, instance, host, query)
     }
 
     fn metrics(&self) -> Option<String> {

@@ -10,7 +10,7 @@ use crate::daemon::hub::{
 use crate::daemon::membership::PeerRecord;
 use crate::daemon::network_setup::NetworkSetup;
 use crate::daemon::node_files::PeersFile;
-use crate::daemon::peer_server::{self, PeerRequest, PeerServer, PeerServerDeps};
+use crate::daemon::peer_server::{self, PeerServer, PeerServerDeps};
 use crate::daemon::persist::{Deliver as DeliverRaft, Disk};
 use crate::daemon::socket_activation::InheritedSockets;
 use ipnet::Ipv4Net;
@@ -34,7 +34,6 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::mpsc;
 
 /// An error starting a member.
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +77,7 @@ pub(crate) struct StartOptions<'a> {
     pub(crate) engine: &'a Arc<OnceLock<DriverHandle>>,
     pub(crate) content: &'a super::content::Content,
     /// The main thread's queue of peer requests.
-    pub(crate) requests: &'a mpsc::Sender<PeerRequest>,
+    pub(crate) requests: &'a super::hub::HubHandle,
     /// False for `jaco up`, which opens no cluster ports.
     pub(crate) opens_ports: bool,
 }
@@ -158,6 +157,9 @@ pub(crate) fn start(
     let disk = start_disk(store, mailboxes.raft.clone())?;
     let engine = start_engine(options, &cluster, mailboxes.runtime.clone());
 
+    let handlers = Arc::new(super::calls::table(options.requests, &engine, options.content));
+    channels.rpc.set_own(node.clone(), handlers.clone());
+
     channels.membership.send_replace(Membership::CatchingUp);
     let parts = HubParts {
         me: node.clone(),
@@ -171,12 +173,8 @@ pub(crate) fn start(
         peers_file: opens_ports.then(|| PeersFile::of(&config.data_dir)),
     };
     let hub = Hub::new(parts, mailboxes.clone());
-    let deps = PeerServerDeps {
-        raft: mailboxes.raft.clone(),
-        requests: options.requests.clone(),
-        engine: options.engine.clone(),
-        content: options.content.clone(),
-    };
+    let deps =
+        PeerServerDeps { raft: mailboxes.raft.clone(), hub: options.requests.clone(), handlers };
     let mut running = RunningMember { hub: hub.clone(), peer_server: None, deps, marker };
     if let Some(addresses) = &addresses {
         running.open_ports(config, addresses)?;

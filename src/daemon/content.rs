@@ -10,9 +10,9 @@ use jaco_images::Images;
 use jaco_model::command::Command;
 use jaco_model::spec::{FileMount, IdShift};
 use jaco_model::{DeploymentName, Fault, NodeId};
+use jaco_peers::rpc::Rpc;
 use jaco_runtime::DriverHandle;
 use jaco_state::State;
-use jaco_wire::peer::Method;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -31,23 +31,20 @@ pub(crate) struct Content {
 /// Creates both stores and spawns the content store's maintenance task.
 pub(crate) fn start(
     config: &Config,
-    channels: &StatusChannels,
-    requests: &mpsc::Sender<Request>,
+    cluster: &ClusterHandle,
     engine: Arc<OnceLock<DriverHandle>>,
 ) -> Content {
-    let handle =
-        |method| ClusterHandle { method, channels: channels.clone(), requests: requests.clone() };
-    let store = Arc::new(Store::new(handle(Method::Content), &config.data_dir, config.run_dir()));
+    let store = Arc::new(Store::new(cluster.clone(), &config.data_dir, config.run_dir()));
     let background = store.clone();
     actix::spawn(async move { background.run().await });
-    Content { images: Arc::new(Images::new(handle(Method::Images), store.clone(), engine)), store }
+    Content { images: Arc::new(Images::new(cluster.clone(), store.clone(), engine)), store }
 }
 
-/// Gives a store access to the state, to proposals and to one RPC method.
-struct ClusterHandle {
-    method: Method,
-    channels: StatusChannels,
-    requests: mpsc::Sender<Request>,
+/// Gives a task access to the state, to proposals and to other nodes.
+#[derive(Clone)]
+pub(crate) struct ClusterHandle {
+    pub(crate) channels: StatusChannels,
+    pub(crate) requests: mpsc::Sender<Request>,
 }
 
 impl Cluster for ClusterHandle {
@@ -67,13 +64,8 @@ impl Cluster for ClusterHandle {
         })
     }
 
-    fn call(
-        &self,
-        node: &NodeId,
-        request: Vec<u8>,
-        limit: Duration,
-    ) -> BoxFuture<'static, Result<Vec<u8>, Fault>> {
-        Box::pin(self.channels.call(node, self.method, request, limit))
+    fn rpc(&self) -> &Rpc {
+        &self.channels.rpc
     }
 }
 

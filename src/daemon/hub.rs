@@ -8,6 +8,7 @@ mod clocks;
 mod drivers;
 mod fatal_error;
 mod find_members;
+mod handle;
 mod host_checks;
 mod load_sampling;
 mod network_drivers;
@@ -18,12 +19,13 @@ mod why_facts;
 
 use drivers::publish;
 pub(crate) use drivers::{LivenessDriver, RaftDriver, RuntimeDriver, SchedulerDriver};
-use find_members::{AdvertisedAddresses, ReportedMembers};
+pub(crate) use find_members::AdvertisedAddresses;
+use find_members::ReportedMembers;
+pub(crate) use handle::{HubHandle, HubTask};
 use network_drivers::NetworkDrivers;
 pub(crate) use network_drivers::{
     AcmeShellDriver, DnsDriver, FirewallDriver, IngressDriver, IngressHandles, NetmeshDriver,
 };
-pub(crate) use peer_calls::ForwardReply;
 pub(crate) use status_channels::StatusChannels;
 
 use crate::daemon::node_files::PeersFile;
@@ -321,6 +323,7 @@ impl Hub {
     pub(crate) fn connect(&self, peers: Peers) {
         let mut inner = self.inner.borrow_mut();
         inner.channels.peers.send_replace(Some(peers.clone()));
+        inner.channels.rpc.set_transport(peers.clone());
         inner.peers = Some(peers);
         inner.update_transport();
     }

@@ -3,7 +3,7 @@
 
 use crate::daemon::boot::Error;
 use crate::daemon::config::Config;
-use crate::daemon::{inventory, logging};
+use crate::daemon::logging;
 use ipnet::Ipv4Net;
 use jaco_kit::{Clock, Entropy};
 use jaco_model::command::{Command, Envelope, InitCluster};
@@ -100,7 +100,7 @@ pub(crate) fn create_cluster(
 /// Picks the address pool. If the default overlaps a network of this host, returns another pool and
 /// the reason. An explicitly configured pool is never replaced.
 fn pool(config: &Config) -> Result<(Ipv4Net, Option<String>), Error> {
-    let in_use = match inventory::host_networks() {
+    let in_use = match jaco_netmesh::host_networks() {
         Ok(in_use) => in_use,
         Err(error) => {
             let error = logging::chain(&error);

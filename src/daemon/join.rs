@@ -6,19 +6,18 @@ use crate::daemon::address::{self, Addresses};
 use crate::daemon::config::Config;
 use crate::daemon::init::node_name;
 use crate::daemon::membership::{
-    AdmitReply, AdmitRequest, LEVEL_OFFSET, RPC_TIMEOUT, RejoinReply, RejoinRequest, internal,
+    AdmitReply, AdmitRequest, LEVEL_OFFSET, RejoinReply, RejoinRequest, internal,
 };
 use crate::daemon::node_files::PeersFile;
-use crate::daemon::peer_server::{NoopHandler, decode_fault, known_peer};
+use crate::daemon::peer_server::{NoopHandler, known_peer};
 use crate::daemon::{boot, single_node_recovery};
 use jaco_kit::Clock;
 use jaco_model::view::{ErrorBody, JoinRequest, JoinView};
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, level};
 use jaco_peers::pki::{self, JoinToken};
-use jaco_peers::transport::{CallError, Config as PeersConfig, Limits, Peers};
+use jaco_peers::transport::{Config as PeersConfig, Limits, Peers};
 use jaco_peers::{JoinError, NodeFiles, join_call};
 use jaco_raft::{HostDisk, Loaded, Marker, Store};
-use jaco_wire::peer::Method;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -225,22 +224,17 @@ async fn request_rejoin(
     nodes: &[NodeId],
     old_raft_id: u64,
 ) -> Result<RejoinReply, Fault> {
-    let body = serde_json::to_vec(&RejoinRequest { old_raft_id }).map_err(internal)?;
+    let rpc = jaco_peers::rpc::Rpc::over(peers.clone());
     let mut last = Fault::new(ErrorCode::NoLeader, "no member responds");
     for _ in 0..TRIES {
         for node in nodes {
-            match peers.call(node, Method::Rejoin, body.clone(), RPC_TIMEOUT).await {
-                Ok(bytes) => return serde_json::from_slice(&bytes).map_err(internal),
-                Err(CallError::Refused(text)) => {
-                    last = decode_fault(&text);
-                    if last.code != ErrorCode::NoLeader {
-                        return Err(last);
-                    }
-                }
-                Err(error) => {
-                    let message = format!("no member responds: {error}");
+            match rpc.call(node, RejoinRequest { old_raft_id }).await {
+                Err(fault) if fault.code == ErrorCode::NoLeader => last = fault,
+                Err(fault) if fault.code == ErrorCode::NodeUnreachable => {
+                    let message = format!("no member responds: {}", fault.message);
                     last = Fault::new(ErrorCode::Unreachable, message);
                 }
+                reply => return reply,
             }
         }
         tokio::time::sleep(PAUSE).await;

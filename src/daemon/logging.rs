@@ -2,6 +2,8 @@
 
 mod journald;
 
+pub(crate) use jaco_kit::error_chain as chain;
+
 use crate::daemon::config::Config;
 use jaco_kit::Recorder;
 use journald::Journald;
@@ -118,17 +120,6 @@ pub(crate) fn report(error: &dyn Error) {
         return;
     }
     crate::cli::eprint_line(&format!("Error: {text}"));
-}
-
-/// Formats an error and its causes on one line.
-pub(crate) fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text.push_str(&format!(": {error}"));
-        cause = error.source();
-    }
-    text
 }
 
 #[cfg(test)]

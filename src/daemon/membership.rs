@@ -12,8 +12,8 @@ use jaco_model::view::JoinTokenView;
 use jaco_model::{ClusterId, ErrorCode, Fault, Identity, NodeId, NodeName, RequestId, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_peers::pki::{self, ClusterCa, JoinToken, NODE_LIFETIME};
+use jaco_peers::rpc::{Call, DecodeError, Method, Payload, Raw};
 use jaco_state::State;
-use jaco_wire::peer::Method;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -82,6 +82,37 @@ pub(crate) struct RejoinReply {
     pub(crate) raft_id: u64,
     pub(crate) epoch: u64,
     pub(crate) peers: Vec<PeerRecord>,
+}
+
+impl Call for AdmitRequest {
+    const METHOD: Method = Method::Join;
+    const TIMEOUT: Duration = RPC_TIMEOUT;
+    type Reply = AdmitReply;
+}
+
+impl Call for RejoinRequest {
+    const METHOD: Method = Method::Rejoin;
+    const TIMEOUT: Duration = RPC_TIMEOUT;
+    type Reply = RejoinReply;
+}
+
+/// Asks the leader to sign a certificate request in DER. The reply is PEM.
+pub(crate) struct RenewCertificate(pub(crate) Vec<u8>);
+
+impl Call for RenewCertificate {
+    const METHOD: Method = Method::RenewCertificate;
+    const TIMEOUT: Duration = RPC_TIMEOUT;
+    type Reply = Raw;
+}
+
+impl Payload for RenewCertificate {
+    fn encode(self) -> Vec<u8> {
+        self.0
+    }
+
+    fn decode(bytes: Vec<u8>) -> Result<RenewCertificate, DecodeError> {
+        Ok(RenewCertificate(bytes))
+    }
 }
 
 /// Returns the members in the replicated state. This node's address comes from the local
@@ -166,26 +197,11 @@ async fn check_token(hub: &Hub, secret_hash: &str) -> Result<(), Fault> {
     Err(Fault::new(ErrorCode::TokenInvalid, message).with("kind", "join").with("reason", "unknown"))
 }
 
-/// Forwards a request to the leader. Returns `None` if this node is the leader.
-async fn forward_to_leader(
-    hub: &Hub,
-    method: Method,
-    payload: Vec<u8>,
-) -> Result<Option<Vec<u8>>, Fault> {
-    if hub.is_leader() {
-        return Ok(None);
-    }
-    let leader = hub.remote_leader().ok_or_else(|| hub.no_leader_error())?;
-    hub.call(&leader, method, payload, RPC_TIMEOUT).await.map(Some)
-}
-
 /// Admits a joining node and signs its certificate. Followers forward the request to the leader.
-pub(crate) async fn admit(hub: &Hub, payload: Vec<u8>) -> Result<Vec<u8>, Fault> {
-    let request: AdmitRequest = serde_json::from_slice(&payload).map_err(|error| {
-        Fault::new(ErrorCode::ParseFailed, format!("cannot decode the join request: {error}"))
-    })?;
-    if let Some(response) = forward_to_leader(hub, Method::Join, payload).await? {
-        return Ok(response);
+pub(crate) async fn admit(hub: &Hub, request: AdmitRequest) -> Result<AdmitReply, Fault> {
+    if !hub.is_leader() {
+        let leader = hub.remote_leader().ok_or_else(|| hub.no_leader_error())?;
+        return hub.rpc().call(&leader, request).await;
     }
     let now = hub.now().wall.0;
     let skew = now.abs_diff(request.now_ms);
@@ -238,7 +254,7 @@ pub(crate) async fn admit(hub: &Hub, payload: Vec<u8>) -> Result<Vec<u8>, Fault>
         certificate,
         peers: peer_records(hub, &state),
     };
-    serde_json::to_vec(&reply).map_err(internal)
+    Ok(reply)
 }
 
 fn members_up(state: &State) -> impl Iterator<Item = &Node> {
@@ -304,8 +320,11 @@ pub(crate) async fn renew(hub: &Hub, node: &NodeId, csr: Vec<u8>) -> Result<Stri
 }
 
 /// Assigns a new raft id to `node`, which has lost its log.
-pub(crate) async fn rejoin(hub: &Hub, node: NodeId, payload: Vec<u8>) -> Result<Vec<u8>, Fault> {
-    let request: RejoinRequest = serde_json::from_slice(&payload).map_err(internal)?;
+pub(crate) async fn rejoin(
+    hub: &Hub,
+    node: NodeId,
+    request: RejoinRequest,
+) -> Result<RejoinReply, Fault> {
     let raft_id = Entropy.seed().map_err(random_error)?.max(1);
     let command = Command::RejoinNode { node, old_raft_id: request.old_raft_id, raft_id };
     let Reply::Joined { raft_id, .. } = propose_as_leader(hub, command).await? else {
@@ -313,8 +332,7 @@ pub(crate) async fn rejoin(hub: &Hub, node: NodeId, payload: Vec<u8>) -> Result<
     };
     let state = hub.state();
     let epoch = state.cluster.as_ref().map_or(1, |cluster| cluster.epoch);
-    serde_json::to_vec(&RejoinReply { raft_id, epoch, peers: peer_records(hub, &state) })
-        .map_err(internal)
+    Ok(RejoinReply { raft_id, epoch, peers: peer_records(hub, &state) })
 }
 
 /// Derives a join token from `seed` and the CA's key, so that any member can repeat it for a retry.

@@ -2,13 +2,12 @@
 //! after expiry, in case the cluster was down.
 
 use crate::daemon::hub::Hub;
-use crate::daemon::membership::{self, RPC_TIMEOUT, internal};
+use crate::daemon::membership::{self, RenewCertificate, internal};
 use jaco_api::Membership;
 use jaco_model::{Fault, NodeId, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_peers::pki::{NodeKey, Validity};
 use jaco_peers::tls::Identity;
-use jaco_wire::peer::Method;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -84,8 +83,8 @@ async fn renew(renewal: &Renewal) -> Result<(), Fault> {
     let key = NodeKey::create().map_err(internal)?;
     let certificate = match hub.remote_leader() {
         Some(leader) => {
-            let response = hub.call(&leader, Method::RenewCertificate, key.csr_der, RPC_TIMEOUT);
-            String::from_utf8(response.await?).map_err(internal)?
+            let response = hub.rpc().call(&leader, RenewCertificate(key.csr_der));
+            String::from_utf8(response.await?.0).map_err(internal)?
         }
         None => membership::renew(hub, node, key.csr_der).await?,
     };

@@ -19,7 +19,6 @@ use jaco_wiring::{EffectRouter, Io, LocalMember, RouterInit, Step, decode, encod
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -184,12 +183,7 @@ impl jaco_content::Cluster for Alone {
         unreachable!("reading writes nothing");
     }
 
-    fn call(
-        &self,
-        _: &NodeId,
-        _: Vec<u8>,
-        _: Duration,
-    ) -> BoxFuture<'static, Result<Vec<u8>, Fault>> {
+    fn rpc(&self) -> &jaco_peers::rpc::Rpc {
         unreachable!("every member has all content");
     }
 }

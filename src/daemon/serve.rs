@@ -11,11 +11,11 @@ use crate::daemon::address_change::{self, AddressWatcher};
 use crate::daemon::api_backend::{REQUESTS_MAX, Request};
 use crate::daemon::boot::{self, RunningMember, StartOptions};
 use crate::daemon::config::{self, Config, SettingsFile};
+use crate::daemon::content::ClusterHandle;
 use crate::daemon::host_lock::HostLock;
-use crate::daemon::hub::{Hub, StatusChannels};
+use crate::daemon::hub::{Hub, HubHandle, HubTask, StatusChannels};
 use crate::daemon::node_cert_renewal::{self, Renewal};
 use crate::daemon::node_files::PeersFile;
-use crate::daemon::peer_server::{PEER_REQUESTS_MAX, PeerRequest};
 use crate::daemon::socket_activation::InheritedSockets;
 use crate::daemon::{api_socket, init, logging, membership, sd_notify};
 use actix_web::dev::ServerHandle;
@@ -89,7 +89,7 @@ struct Daemon {
     content: super::content::Content,
     /// The queue of requests from the API threads and from local tasks.
     requests: mpsc::Sender<Request>,
-    peer_requests: mpsc::Sender<PeerRequest>,
+    peer_requests: HubHandle,
     member: Option<RunningMember>,
     /// The cluster settings that were last applied.
     settings: config::Settings,
@@ -109,16 +109,16 @@ async fn serve(
 ) -> Result<u8, Box<dyn Error>> {
     let mut signals = Signals::new()?;
     let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
-    let (peer_requests, peer_inbox) = mpsc::channel(PEER_REQUESTS_MAX);
+    let (peer_requests, peer_inbox) = HubHandle::new();
     let channels = StatusChannels::default();
     let engine = Arc::new(OnceLock::new());
-    let content = super::content::start(&config, &channels, &requests, engine.clone());
-    actix::spawn(super::returned_data::run(channels.clone(), requests.clone(), engine.clone()));
+    let cluster = ClusterHandle { channels: channels.clone(), requests: requests.clone() };
+    let content = super::content::start(&config, &cluster, engine.clone());
+    actix::spawn(jaco_inspect::take_back_data(cluster));
     let (stop, ready) = (options.stop.take(), options.ready.take());
     let cluster = super::api_backend::cluster(
         requests.clone(),
         channels.clone(),
-        engine.clone(),
         content.clone(),
         supervisor.clock(),
         &config,
@@ -299,7 +299,7 @@ impl Daemon {
     async fn run_main_loop(
         &mut self,
         mut inbox: mpsc::Receiver<Request>,
-        mut peer_inbox: mpsc::Receiver<PeerRequest>,
+        mut peer_inbox: mpsc::Receiver<HubTask>,
         signals: &mut Signals,
         stop: Option<oneshot::Receiver<()>>,
     ) -> u8 {
@@ -319,12 +319,13 @@ impl Daemon {
         loop {
             tokio::select! {
                 Some(request) = inbox.recv() => self.request(request),
-                Some(request) = peer_inbox.recv() => {
-                    if let Some(code) = self.peer_request(request).await {
-                        return code;
+                Some(task) = peer_inbox.recv() => {
+                    if let Some(member) = &self.member {
+                        task(&member.hub);
                     }
                 }
-                Ok(_) = removed.wait_for(|removed| *removed) => {
+                // The borrow must end here, or a second notice would block this thread.
+                true = async { removed.wait_for(|removed| *removed).await.is_ok() } => {
                     self.leave().await;
                     return EXIT_RESTART;
                 }

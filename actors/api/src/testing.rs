@@ -17,6 +17,7 @@ use jaco_model::view::{
     WhyView,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, level};
+use jaco_peers::rpc::{Handlers, Rpc};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -36,7 +37,11 @@ impl TestDaemon {
     pub(crate) fn uninitialized() -> Arc<TestDaemon> {
         let membership = watch::Sender::new(Membership::Uninitialized);
         Arc::new(TestDaemon {
-            link: Link { membership, state: watch::Sender::default() },
+            link: Link {
+                membership,
+                state: watch::Sender::default(),
+                rpc: Rpc::new(NodeId::to_string),
+            },
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
         })
@@ -57,6 +62,11 @@ impl TestDaemon {
     pub(crate) fn cluster(self: &Arc<Self>) -> Cluster {
         let (link, directory) = (&self.link, self.directory.path());
         let content = Arc::new(Store::new(link.clone(), directory, directory));
+        if let Some(me) = jaco_content::Cluster::me(link) {
+            let mut handlers = Handlers::default();
+            content.register(&mut handlers);
+            link.rpc.set_own(me, Arc::new(handlers));
+        }
         Cluster {
             backend: self.clone(),
             membership: link.membership.subscribe(),
@@ -189,6 +199,7 @@ impl Backend for TestDaemon {
 struct Link {
     membership: watch::Sender<Membership>,
     state: watch::Sender<Arc<State>>,
+    rpc: Rpc,
 }
 
 impl Link {
@@ -220,7 +231,7 @@ impl jaco_content::Cluster for Link {
         Box::pin(ready(self.commit(command).map(drop)))
     }
 
-    fn call(&self, _: &NodeId, _: Vec<u8>, _: Duration) -> BoxFuture<Result<Vec<u8>, Fault>> {
-        unsupported()
+    fn rpc(&self) -> &Rpc {
+        &self.rpc
     }
 }

@@ -8,6 +8,7 @@
 
 mod archive;
 mod bound_files;
+mod calls;
 mod disk;
 mod error;
 mod keyring;

@@ -8,12 +8,12 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
 use jaco_model::command::Command;
 use jaco_model::{ContentId, Fault, NodeId};
+use jaco_peers::rpc::Rpc;
 use jaco_state::State;
 use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 
 /// The store's access to the replicated state and to its peers.
@@ -27,13 +27,8 @@ pub trait Cluster: Send + Sync + 'static {
     /// Writes a command in this node's name.
     fn propose(&self, command: Command) -> BoxFuture<'static, std::result::Result<(), Fault>>;
 
-    /// Sends a request to the matching handler on a peer, such as [`Store::serve`].
-    fn call(
-        &self,
-        node: &NodeId,
-        request: Vec<u8>,
-        limit: Duration,
-    ) -> BoxFuture<'static, std::result::Result<Vec<u8>, Fault>>;
+    /// Calls the handlers that [`Store::register`] adds, on any node.
+    fn rpc(&self) -> &Rpc;
 }
 
 /// The content store of one node.
@@ -44,7 +39,7 @@ pub struct Store {
     pub(crate) opened: Mutex<Option<Opened>>,
     /// Held while a change of the keyring is under way.
     pub(crate) updating_keyring: Mutex<()>,
-    /// Held while a chunk is downloaded, so that ten replicas fetch it once.
+    /// Held while chunks are downloaded, so that ten replicas fetch them once.
     pub(crate) downloading: Mutex<()>,
     /// Held while unpacked files are made or removed.
     pub(crate) unpacking: Mutex<()>,

@@ -3,14 +3,17 @@
 use crate::disk::entries;
 use crate::{Cluster, Error, Store, chunks};
 use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt};
 use jaco_model::command::{Command, Envelope, InitCluster, ResourceChange};
 use jaco_model::entity::{Node, NodeStatus, ObjectKey};
 use jaco_model::spec::{FileMount, FileSource, ObjectKind};
-use jaco_model::{ContentId, ErrorCode, Fault, NodeId, RequestId, WallMs};
+use jaco_model::{ContentId, Fault, NodeId, RequestId, WallMs};
+use jaco_peers::rpc::{Handlers, Method, Rpc};
+use jaco_peers::transport::{ByteStream, CallError, CallResult, Transport};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -23,9 +26,13 @@ struct World {
     stores: Mutex<BTreeMap<NodeId, Arc<Store>>>,
     tasks: Mutex<BTreeMap<NodeId, JoinHandle<()>>>,
     transferred: AtomicUsize,
+    streamed: AtomicUsize,
+    /// The members reject streams, as those of 0.5 do.
+    is_old: AtomicBool,
 }
 
-struct Link(NodeId, Weak<World>);
+#[derive(Clone)]
+struct Link(NodeId, Weak<World>, Rpc);
 
 impl Cluster for Link {
     fn me(&self) -> Option<NodeId> {
@@ -45,22 +52,54 @@ impl Cluster for Link {
         })
     }
 
+    fn rpc(&self) -> &Rpc {
+        &self.2
+    }
+}
+
+impl Link {
+    fn handlers(&self, node: &NodeId) -> Option<(Arc<World>, Handlers)> {
+        let (world, mut handlers) = (self.1.upgrade()?, Handlers::default());
+        world.stores.lock().unwrap().get(node)?.register(&mut handlers);
+        Some((world, handlers))
+    }
+}
+
+impl Transport for Link {
     fn call(
         &self,
         node: &NodeId,
-        request: Vec<u8>,
+        method: Method,
+        payload: Vec<u8>,
         _: Duration,
-    ) -> BoxFuture<'static, Result<Vec<u8>, Fault>> {
-        let world = self.1.upgrade().unwrap();
-        let store = world.stores.lock().unwrap().get(node).cloned();
+    ) -> BoxFuture<'static, CallResult> {
+        let (from, handlers) = (self.0.clone(), self.handlers(node));
         Box::pin(async move {
-            let reply = store
-                .ok_or(Fault::new(ErrorCode::NodeUnreachable, "away"))?
-                .serve(&request)
-                .await?;
+            let (world, handlers) = handlers.ok_or(CallError::Unreachable)?;
+            let reply = handlers.serve_call(from, method, payload).await?;
             world.transferred.fetch_add(reply.len(), Relaxed);
             Ok(reply)
         })
+    }
+
+    fn stream(
+        &self,
+        node: &NodeId,
+        method: Method,
+        payload: Vec<u8>,
+        input: ByteStream,
+    ) -> ByteStream {
+        let Some((world, handlers)) = self.handlers(node) else {
+            return CallError::Unreachable.into_stream();
+        };
+        if world.is_old.load(Relaxed) {
+            return CallError::UnknownMethod.into_stream();
+        }
+        let count = move |item: &Vec<u8>| {
+            world.transferred.fetch_add(item.len(), Relaxed);
+            world.streamed.fetch_add(item.len(), Relaxed);
+        };
+        handlers.serve_stream(self.0.clone(), method, payload, input).inspect_ok(count).boxed()
     }
 }
 
@@ -76,6 +115,8 @@ impl World {
             stores: Mutex::default(),
             tasks: Mutex::default(),
             transferred: AtomicUsize::new(0),
+            streamed: AtomicUsize::new(0),
+            is_old: AtomicBool::new(false),
         });
         let init = InitCluster {
             cluster_id: "c".into(),
@@ -111,8 +152,9 @@ impl World {
 
     fn join(self: &Arc<World>, name: &str) {
         let directory = self.root.path().join(name);
-        let store =
-            Arc::new(Store::new(Link(name.into(), Arc::downgrade(self)), &directory, &directory));
+        let link = Link(name.into(), Arc::downgrade(self), Rpc::new(NodeId::to_string));
+        link.2.set_transport(link.clone());
+        let store = Arc::new(Store::new(link, &directory, &directory));
         self.stores.lock().unwrap().insert(name.into(), store.clone());
         self.change(|state| _ = state.nodes.insert(name.into(), Arc::new(node(name))));
         let task = tokio::spawn(async move { store.run().await });
@@ -223,6 +265,20 @@ async fn the_keys_of_a_removed_node_open_nothing_any_more() {
     eventually(|| !opens()).await;
     assert_eq!(world.store("b").read(id.clone(), 99).await.unwrap(), b"hush");
     assert_eq!(world.upload("b", b"hush").await, id, "names stay");
+}
+
+#[tokio::test]
+async fn chunks_come_by_stream_and_from_an_old_member_by_calls() {
+    for is_old in [false, true] {
+        let world = World::new(&["a", "b"]);
+        world.is_old.store(is_old, Relaxed);
+        let mut bytes = vec![0; 3 << 20];
+        blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+        let id = world.upload("a", &bytes).await;
+        world.lose("a");
+        assert!(world.store("b").read(id, usize::MAX).await.unwrap() == bytes);
+        assert_eq!(world.streamed.load(Relaxed) < bytes.len(), is_old);
+    }
 }
 
 #[tokio::test]

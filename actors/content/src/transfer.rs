@@ -1,64 +1,26 @@
 //! Transfers content between nodes. The receiver pulls it, and it stays encrypted on the way.
 
+use crate::calls::{Has, IsComplete, Keep, PIECE, ReadChunks, ReadPiece};
 use crate::disk::Area;
 use crate::error::{Error, Result};
 use crate::policy;
 use crate::store::Store;
 use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt, TryStreamExt};
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId};
-use serde::{Deserialize, Serialize};
+use jaco_peers::rpc::{Call, Raw};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::timeout;
 
-/// Bytes of one reply. Kept small, because liveness probes share the connection.
-const PIECE: usize = 256 << 10;
-/// Chunks that a member fetches for one `Keep`, so that each call ends soon.
-const BATCH: usize = 16;
-const CALL_TIMEOUT: Duration = Duration::from_secs(15);
-const KEEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Chunks of one stream, and of one `Keep`, so that each ends soon.
+pub(crate) const BATCH: usize = 16;
+/// Allows for the largest chunk on a slow link.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-const YES: [u8; 1] = [1];
-
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Request {
-    /// Replies yes if the peer has all of the content.
-    Has(ContentId),
-    /// Makes the peer fetch one batch of the content. Replies yes once it has all of it.
-    Keep(ContentId),
-    /// Replies with one piece of a sealed file.
-    Read { area: Area, id: ContentId, offset: usize },
-    /// Replies once the peer has reported the files that its containers have written to.
-    ReportWrites,
-}
 
 impl Store {
-    /// Handles a peer's request.
-    pub async fn serve(&self, request: &[u8]) -> Result<Vec<u8>> {
-        match serde_json::from_slice(request).map_err(io::Error::other)? {
-            Request::Has(id) => {
-                // No waiting for the keys: the caller may ask because it has lost its own.
-                if self.open(&self.state()).await.is_none() {
-                    return Err(self.key_error().await.unwrap_or(Error::NoKey));
-                }
-                Ok(vec![self.has(&id).await?.into()])
-            }
-            Request::Keep(id) => Ok(vec![self.fetch_some(&id, BATCH).await?.into()]),
-            Request::ReportWrites => self.report_writes().await.map(|()| Vec::new()),
-            Request::Read { area, id, offset } => {
-                self.on_disk(move |disk| {
-                    let sealed = disk.read_sealed(area, &id)?;
-                    Ok(sealed
-                        .get(offset..sealed.len().min(offset.saturating_add(PIECE)))
-                        .unwrap_or_default()
-                        .to_vec())
-                })
-                .await
-            }
-        }
-    }
-
     /// Returns once the content is durable here and, if another member is up, on a second node.
     pub async fn replicate(&self, id: &ContentId) -> Result<()> {
         self.fetch(id).await?;
@@ -83,11 +45,7 @@ impl Store {
             else {
                 break;
             };
-            let kept = if Some(node) == self.cluster.me().as_ref() {
-                self.fetch(id).await
-            } else {
-                self.copy_to(node, id).await
-            };
+            let kept = self.copy_to(node, id).await;
             // Content that is already lost must not block the removal.
             if let Some(fault) =
                 kept.err().map(Fault::from).filter(|it| it.code != ErrorCode::NotFound)
@@ -128,18 +86,13 @@ impl Store {
     /// The members that are up and have all of some content.
     pub async fn holders(&self, id: &ContentId) -> Vec<NodeId> {
         let state = self.state();
-        let replies = policy::live_nodes(&state).map(|node| async move {
-            let has = match self.cluster.me().as_ref() == Some(node) {
-                true => self.has(id).await,
-                false => self.call_peer(node, &Request::Has(id.clone())).await.map(|it| it == YES),
-            };
-            has.ok()?.then(|| node.clone())
-        });
+        let replies = policy::live_nodes(&state)
+            .map(|node| async move { self.is_on(node, id).await.ok()?.then(|| node.clone()) });
         futures_util::future::join_all(replies).await.into_iter().flatten().collect()
     }
 
     async fn copy_to(&self, node: &NodeId, id: &ContentId) -> Result<()> {
-        while self.call_peer(node, &Request::Keep(id.clone())).await? != YES {}
+        while let IsComplete(false) = self.call(node, Keep { keep: id.clone() }).await? {}
         Ok(())
     }
 
@@ -149,21 +102,20 @@ impl Store {
     }
 
     /// Fetches at most `most` chunks from the first member that has them. Returns whether that was all.
-    async fn fetch_some(&self, id: &ContentId, most: usize) -> Result<bool> {
+    pub(crate) async fn fetch_some(&self, id: &ContentId, most: usize) -> Result<bool> {
         if self.has(id).await? {
             return Ok(true);
         }
         let (state, me) = (self.state(), self.cluster.me());
         let mut replies = FuturesUnordered::new();
         for node in state.nodes.keys().filter(|node| Some(*node) != me.as_ref()) {
-            replies
-                .push(async move { (node, self.call_peer(node, &Request::Has(id.clone())).await) });
+            replies.push(async move { (node, self.is_on(node, id).await) });
         }
         let mut outcome = Err(Error::Missing(id.clone()));
         while outcome.is_err()
             && let Some((node, reply)) = replies.next().await
         {
-            if reply.is_ok_and(|reply| reply == YES) {
+            if matches!(reply, Ok(true)) {
                 outcome = self.fetch_from(node, id, most).await;
             }
         }
@@ -172,10 +124,11 @@ impl Store {
 
     async fn fetch_from(&self, node: &NodeId, id: &ContentId, most: usize) -> Result<bool> {
         // The index comes first: it keeps the chunks of an interrupted transfer from being garbage.
-        self.download(node, Area::Indexes, id.clone()).await?;
+        let index = self.read_pieces(node, Area::Indexes, id).await?;
         let (id, disk) = (id.clone(), self.disk().await?);
         let missing: Vec<_> = self
             .on_disk(move |disk| {
+                disk.write_sealed(Area::Indexes, &id, &index)?;
                 Ok(disk
                     .index(&id)?
                     .into_iter()
@@ -183,24 +136,40 @@ impl Store {
                     .collect())
             })
             .await?;
-        for chunk in missing.iter().take(most) {
+        for batch in missing[..most.min(missing.len())].chunks(BATCH) {
             let _one_at_a_time = self.downloading.lock().await;
-            if !disk.has_chunk(chunk) {
-                self.download(node, Area::Chunks, chunk.clone()).await?;
+            let wanted: BTreeSet<_> = batch.iter().filter(|it| !disk.has_chunk(it)).collect();
+            if !wanted.is_empty() {
+                self.download(node, wanted.into_iter().cloned().collect()).await?;
             }
         }
         Ok(missing.len() <= most)
     }
 
-    async fn download(&self, node: &NodeId, area: Area, id: ContentId) -> Result<()> {
+    async fn download(&self, node: &NodeId, chunks: Vec<ContentId>) -> Result<()> {
+        let mut items = self.cluster.rpc().stream(node, ReadChunks(chunks.clone())).fuse();
+        for id in chunks {
+            let sealed = match timeout(CHUNK_TIMEOUT, items.next()).await.map_err(timed_out)? {
+                Some(Ok(Raw(sealed))) => sealed,
+                Some(Err(fault)) if fault.code != ErrorCode::VersionSkew => {
+                    return Err(Error::Cluster(fault));
+                }
+                // A peer older than 0.6 has rejected the stream.
+                Some(Err(_)) | None => self.read_pieces(node, Area::Chunks, &id).await?,
+            };
+            self.on_disk(move |disk| disk.write_sealed(Area::Chunks, &id, &sealed)).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_pieces(&self, node: &NodeId, area: Area, id: &ContentId) -> Result<Vec<u8>> {
         let mut sealed = Vec::new();
         loop {
-            let piece = self
-                .call_peer(node, &Request::Read { area, id: id.clone(), offset: sealed.len() })
-                .await?;
+            let read = ReadPiece::Read { area, id: id.clone(), offset: sealed.len() };
+            let Raw(piece) = self.call(node, read).await?;
             sealed.extend_from_slice(&piece);
             if piece.len() < PIECE {
-                return self.on_disk(move |disk| disk.write_sealed(area, &id, &sealed)).await;
+                return Ok(sealed);
             }
         }
     }
@@ -213,16 +182,19 @@ impl Store {
 
     /// Succeeds if a peer opens the data keys, which it needs to look up any content.
     pub(crate) async fn probe_keys(&self, node: &NodeId) -> Result<()> {
-        let request = Request::Has(ContentId::new(""));
-        let reply = tokio::time::timeout(PROBE_TIMEOUT, self.call_peer(node, &request)).await;
-        reply
-            .map_err(|_| Error::Cluster(Fault::new(ErrorCode::NodeUnreachable, "timed out")))?
-            .map(drop)
+        let reply = timeout(PROBE_TIMEOUT, self.is_on(node, &ContentId::new(""))).await;
+        reply.map_err(timed_out)?.map(drop)
     }
 
-    pub(crate) async fn call_peer(&self, node: &NodeId, request: &Request) -> Result<Vec<u8>> {
-        let limit = if matches!(request, Request::Keep(_)) { KEEP_TIMEOUT } else { CALL_TIMEOUT };
-        let request = serde_json::to_vec(request).map_err(io::Error::other)?;
-        self.cluster.call(node, request, limit).await.map_err(Error::Cluster)
+    async fn is_on(&self, node: &NodeId, id: &ContentId) -> Result<bool> {
+        Ok(self.call(node, Has { has: id.clone() }).await?.0)
     }
+
+    async fn call<C: Call>(&self, node: &NodeId, request: C) -> Result<C::Reply> {
+        self.cluster.rpc().call(node, request).await.map_err(Error::Cluster)
+    }
+}
+
+fn timed_out(_: tokio::time::error::Elapsed) -> Error {
+    Error::Cluster(Fault::new(ErrorCode::NodeUnreachable, "timed out"))
 }

@@ -4,11 +4,11 @@
 //! the upload; a `touch` is no write. A file that the daemon may not read is judged by its time.
 
 use crate::archive;
+use crate::calls::ReportWrites;
 use crate::disk::{Disk, entries, write_durably};
 use crate::error::{Error, Result, blocking};
 use crate::mounts;
 use crate::store::Store;
-use crate::transfer::Request;
 use jaco_model::command::{Command, VolumeReport};
 use jaco_model::entity::{NodeStatus, Volume};
 use jaco_model::spec::{FileMount, ServiceSpec};
@@ -48,7 +48,7 @@ impl Store {
     /// Makes the nodes that are up report their written files, of one deployment or of all. A node
     /// that does not answer in time reports later. Returns false if no node had to be asked.
     pub async fn collect_writes(&self, deployment: Option<&DeploymentName>) -> bool {
-        let (state, me) = (self.state(), self.cluster.me());
+        let state = self.state();
         let instances = state.instances.values().filter(|it| {
             deployment.is_none_or(|name| it.deployment == *name)
                 && state.spec_of(it).is_some_and(|service| writable(service).next().is_some())
@@ -58,10 +58,7 @@ impl Store {
                 && state.nodes.get(*node).is_some_and(|it| it.status != NodeStatus::Down)
         };
         let nodes: BTreeSet<&NodeId> = instances.map(|it| &it.node).filter(is_up).collect();
-        let check = async |node: &&NodeId| match me.as_ref() == Some(*node) {
-            true => self.report_writes().await,
-            false => self.call_peer(node, &Request::ReportWrites).await.map(drop),
-        };
+        let check = |node: &&NodeId| self.cluster.rpc().call(node, ReportWrites);
         let checks = futures_util::future::join_all(nodes.iter().map(check));
         let _ = tokio::time::timeout(CHECK_TIMEOUT, checks).await;
         !nodes.is_empty()

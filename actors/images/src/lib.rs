@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod calls;
 mod choice;
 mod logins;
 mod peers;
@@ -36,7 +37,7 @@ pub struct Images {
 }
 
 impl Images {
-    /// The calls of `cluster` must reach [`Images::serve`]. `driver` is set once this node is a member.
+    /// `driver` is set once this node is a member.
     pub fn new(
         cluster: impl Cluster,
         store: Arc<Store>,

@@ -9,6 +9,7 @@
 mod atomic_write;
 mod clock;
 mod entropy;
+mod error_chain;
 mod mailbox;
 mod recorder;
 mod shell;
@@ -18,6 +19,7 @@ mod tls;
 pub use atomic_write::{write_atomic, write_atomic_with};
 pub use clock::Clock;
 pub use entropy::{Entropy, host_id};
+pub use error_chain::error_chain;
 pub use mailbox::{MAILBOX_CAPACITY, Mailbox};
 pub use recorder::Recorder;
 pub use shell::{DriverFailed, EffectDriver, Shell};

@@ -6,12 +6,12 @@ use jaco_netmesh_core::InUse;
 use std::collections::BTreeSet;
 use std::io;
 
-/// Returns the host's subnets and route destinations, except those of the mesh and our bridges.
-/// Blocks until the kernel responds.
+/// Returns the host's subnets, route destinations and connected peers, except those of the mesh
+/// and our bridges. Blocks until the kernel responds.
 ///
 /// # Errors
 /// Fails if a netlink request fails.
-pub fn in_use() -> Result<BTreeSet<InUse>, Error> {
+pub fn host_networks() -> Result<BTreeSet<InUse>, Error> {
     // The calling thread may already run a tokio runtime, and runtimes cannot be nested.
     let worker = std::thread::spawn(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -22,7 +22,13 @@ pub fn in_use() -> Result<BTreeSet<InUse>, Error> {
         })
     });
     let panicked = |_| Error::io("list addresses")(io::Error::other("the thread panicked"));
-    worker.join().map_err(panicked)?
+    let mut in_use = worker.join().map_err(panicked)??;
+    // Networks behind the default route show up only as the remote ends of open connections.
+    for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
+        let table = std::fs::read_to_string(table).unwrap_or_default();
+        in_use.extend(jaco_netmesh_core::connected_peers(&table, &in_use));
+    }
+    Ok(in_use)
 }
 
 /// Returns true for the mesh interface and our bridges.

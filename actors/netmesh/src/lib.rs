@@ -20,5 +20,5 @@ mod userspace;
 
 pub use driver::{Config, Driver, DriverHandle, HelperCommand};
 pub use error::Error;
-pub use host_prefixes::in_use;
+pub use host_prefixes::host_networks;
 pub use links::{Link, link};

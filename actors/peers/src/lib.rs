@@ -4,6 +4,7 @@
 //! pki          cluster CA, node certificates, join tokens
 //! tls          certificate verification for the peer port, the join API and joining nodes
 //! transport    raft messages, snapshots, calls and streams between members
+//! rpc          typed calls and streams on top of the transport
 //! join_client  client of the join API
 //! node_files   this node's certificate and key on disk
 //! ```
@@ -17,6 +18,7 @@ mod error;
 mod join_client;
 mod node_files;
 pub mod pki;
+pub mod rpc;
 pub mod tls;
 pub mod transport;
 

@@ -18,10 +18,10 @@ pub const FRAME_HEADER: usize = 4;
 /// Maximum frame size in bytes, without the length prefix.
 pub const FRAME_MAX: usize = 8 * 1024 * 1024;
 
-/// Flow-control window: the number of stream items that may be sent without a [`Frame::Credit`].
+/// The items that a stream on a connection for calls may send without a [`Frame::Credit`].
 pub const STREAM_WINDOW: u32 = 32;
 
-/// Maximum size of a stream item in bytes.
+/// Maximum size in bytes of a stream item on a connection for calls.
 pub const STREAM_ITEM_MAX: usize = 1024 * 1024;
 
 /// Defines an enum with conversions to and from its wire numbers.
@@ -52,10 +52,12 @@ numbers! {
     Purpose {
         /// Raft messages from the client.
         Raft = 1,
-        /// Calls and streams that the client opens.
+        /// Calls from the client, and its streams if either side is older than 0.6.
         Calls = 2,
         /// One snapshot and its acknowledgement.
         Snapshot = 3,
+        /// One stream in both directions.
+        Stream = 4,
     }
 }
 
@@ -110,6 +112,10 @@ numbers! {
         Inventory = 14,
         /// Query the images in the peer's engine.
         Images = 15,
+        /// Have the peer report the files that its containers have written to.
+        ReportWrites = 16,
+        /// Read chunks from the peer's content store (a stream).
+        ReadChunks = 17,
     }
 }
 

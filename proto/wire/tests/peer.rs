@@ -91,7 +91,7 @@ fn numbers_mean_the_same_both_ways() {
     }
     assert_eq!(Method::from_number(11), Some(Method::Removed));
     assert_eq!(Method::from_number(12), Some(Method::Look));
-    assert_eq!((Method::from_number(0), Method::from_number(16)), (None, None));
+    assert_eq!((Method::from_number(0), Method::from_number(1_000)), (None, None));
 }
 
 proptest! {

@@ -17,8 +17,8 @@ use crate::daemon::membership::{self, PeerRecord};
 use jaco_model::NodeId;
 use jaco_model::command::Command;
 use jaco_model::entity::NodeFacts;
+use jaco_peers::rpc::{Call, Method};
 use jaco_peers::tls::RosterEntry;
-use jaco_wire::peer::Method;
 use jaco_wiring::Peer;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ const MEMBERS_MAX: usize = 1_024;
 const ADDRESS_MAX: usize = 300;
 
 /// The addresses that a node advertises.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AdvertisedAddresses {
     /// `host:port` of the peer transport.
     pub(crate) address: String,
@@ -99,6 +99,12 @@ async fn look_up(name: &str, known: &str) -> Option<String> {
     let found = tokio::net::lookup_host(format!("{name}:{port}")).await.ok()?;
     let mut others = found.filter(|at| !at.ip().is_loopback()).map(|at| at.to_string());
     others.next().filter(|found| found != known)
+}
+
+impl Call for AdvertisedAddresses {
+    const METHOD: Method = Method::Status;
+    const TIMEOUT: Duration = QUERY_TIMEOUT;
+    type Reply = ReportedMembers;
 }
 
 impl Inner {
@@ -240,20 +246,14 @@ impl Hub {
             let inner = self.inner.borrow();
             let others =
                 inner.known().into_iter().map(|peer| peer.node).filter(|node| *node != inner.me);
-            (others.collect::<Vec<_>>(), serde_json::to_vec(&inner.advertised))
+            (others.collect::<Vec<_>>(), inner.advertised.clone())
         };
-        let Ok(request) = request else { return Vec::new() };
         let mut responders = Vec::new();
-        let calls = nodes
-            .iter()
-            .map(|node| self.call(node, Method::Status, request.clone(), QUERY_TIMEOUT));
+        let calls = nodes.iter().map(|node| self.rpc().call(node, request.clone()));
         let responses = futures_util::future::join_all(calls).await;
         for (node, response) in nodes.iter().zip(responses) {
             // Skip peers that do not reply or whose reply is from an incompatible version.
-            let report = response
-                .ok()
-                .and_then(|bytes| serde_json::from_slice::<ReportedMembers>(&bytes).ok());
-            if let Some(report) = report {
+            if let Ok(report) = response {
                 responders.push(node.clone());
                 self.accept_report(report);
             }

@@ -1,27 +1,24 @@
-//! RPCs between members: forwarded commands and reads, liveness probes, snapshots and removal
-//! notices.
+//! The hub's side of the calls between members: forwarded commands and reads, liveness probes,
+//! snapshots and removal notices.
 
-use super::{CommandResult, Hub, Inner};
+use super::{Hub, Inner};
+use crate::daemon::api_backend::stopping;
 use jaco_kit_core::OpId;
 use jaco_liveness_core::Heartbeat;
-use jaco_model::command::Reply;
 use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_peers::rpc::{Call, Empty, Forward, ForwardReply, Ping, ReadIndex, Removed, Rpc};
 use jaco_peers::tls::RosterEntry;
-use jaco_wire::peer::Method;
-use jaco_wiring::Peer;
-use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use jaco_wiring::{Peer, Step};
 use tokio::sync::oneshot;
 
 impl Hub {
-    /// Handles a command that a peer forwarded.
-    pub(crate) fn forwarded(
+    /// Proposes a command that a peer forwarded.
+    pub(crate) async fn handle_forward(
         &self,
         from: &NodeId,
         data: &[u8],
-        reply_tx: oneshot::Sender<CommandResult>,
-    ) {
-        let now = self.now();
+    ) -> Result<ForwardReply, Fault> {
+        let (now, (reply_tx, outcome)) = (self.now(), oneshot::channel());
         let steps = {
             let mut inner = self.inner.borrow_mut();
             let call_id = inner.call_id();
@@ -29,6 +26,15 @@ impl Hub {
             inner.member.forwarded(now, from, call_id, data)
         };
         self.run(steps);
+        let (index, result) = outcome.await.map_err(|_| stopping())?;
+        Ok(ForwardReply { index, result })
+    }
+
+    /// Returns the index for a peer's consistent read.
+    pub(crate) async fn handle_read_index(&self) -> Result<u64, Fault> {
+        let (reply_tx, index) = oneshot::channel();
+        self.read(true, reply_tx);
+        index.await.map_err(|_| stopping())?
     }
 
     /// Handles a peer's probe and returns this node's heartbeat.
@@ -51,13 +57,12 @@ impl Hub {
         self.run(steps);
     }
 
-    /// Installs a snapshot from the leader. `installed` receives true once it is durable and
-    /// applied.
+    /// Installs a snapshot from the leader. Returns true once it is durable and applied.
     pub(crate) fn install_snapshot(
         &self,
         message: Box<jaco_raft_core::eraftpb::Message>,
-        installed: oneshot::Sender<bool>,
-    ) {
+    ) -> oneshot::Receiver<bool> {
+        let (installed, outcome) = oneshot::channel();
         let index = message.get_snapshot().get_metadata().index;
         let is_intact = jaco_wire::verify_snapshot(&message.get_snapshot().data).is_ok();
         let mut inner = self.inner.borrow_mut();
@@ -65,7 +70,7 @@ impl Hub {
             tracing::warn!(index, "snapshot of a peer is damaged");
             // The leader retries after a failed installation.
             let _ = installed.send(false);
-            return;
+            return outcome;
         }
         let is_known = inner.member.state().applied_index >= index;
         if is_known {
@@ -74,6 +79,7 @@ impl Hub {
             inner.installing.push((index, installed));
         }
         inner.shells.raft.send(jaco_raft_core::Input::PeerMessage(message));
+        outcome
     }
 
     /// Returns true if a removal notice is credible: the local log marks this node as leaving, or
@@ -84,71 +90,70 @@ impl Hub {
         own.is_some_and(|own| own.leaving.is_some()) || inner.leader.as_ref() == Some(from)
     }
 
-    /// Sends an RPC to a peer.
-    pub(crate) async fn call(
+    /// Makes the main loop leave the cluster, if the notice is credible.
+    pub(crate) fn handle_removal_notice(&self, from: &NodeId) -> Result<Empty, Fault> {
+        if !self.accepts_removal_notice(from) {
+            tracing::warn!(by = %from, "ignoring a removal notice from a non-leader");
+            let message = "this node is not leaving, and the notice is not from its leader";
+            return Err(Fault::new(ErrorCode::Forbidden, message));
+        }
+        tracing::info!(by = %from, "this node was removed from the cluster");
+        self.inner.borrow().channels.removed.send_replace(true);
+        Ok(Empty)
+    }
+
+    pub(crate) fn rpc(&self) -> Rpc {
+        self.inner.borrow().channels.rpc.clone()
+    }
+
+    /// Calls a node, and runs the steps that `then` derives from the result.
+    fn call_then<C: Call>(
         &self,
         node: &NodeId,
-        method: Method,
-        payload: Vec<u8>,
-        limit: Duration,
-    ) -> Result<Vec<u8>, Fault> {
-        // Bind the future first, so that the `RefCell` is not borrowed across the await.
-        let call = self.inner.borrow().channels.call(node, method, payload, limit);
-        call.await
+        request: C,
+        then: impl FnOnce(&Hub, Result<C::Reply, Fault>) -> Vec<Step> + 'static,
+    ) {
+        let (hub, reply) = (self.clone(), self.rpc().call(node, request));
+        actix::spawn(async move { hub.run(then(&hub, reply.await)) });
     }
 
     /// Forwards a command to the leader.
     pub(super) fn forward(&self, op: OpId, to: NodeId, data: Vec<u8>) {
-        let hub = self.clone();
-        actix::spawn(async move {
-            let response = hub.call(&to, Method::Forward, data, FORWARD_TIMEOUT).await;
-            let outcome = response.and_then(|bytes| {
-                let reply: ForwardReply = serde_json::from_slice(&bytes).map_err(decode_error)?;
-                Ok((reply.index, reply.result))
-            });
-            let steps = hub.inner.borrow_mut().member.forward_completed(op, outcome);
-            hub.run(steps);
+        self.call_then(&to, Forward(data), move |hub, reply| {
+            let outcome = reply.map(|reply| (reply.index, reply.result));
+            hub.inner.borrow_mut().member.forward_completed(op, outcome)
         });
     }
 
     pub(super) fn request_read_index(&self, op: OpId, to: NodeId) {
-        let hub = self.clone();
-        actix::spawn(async move {
-            let response = hub.call(&to, Method::ReadIndex, Vec::new(), READ_TIMEOUT).await;
-            let result =
-                response.and_then(|bytes| serde_json::from_slice(&bytes).map_err(decode_error));
+        self.call_then(&to, ReadIndex, move |hub, index| {
             let now = hub.now();
-            let steps = hub.inner.borrow_mut().member.read_index_received(now, op, result);
-            hub.run(steps);
+            hub.inner.borrow_mut().member.read_index_received(now, op, index)
         });
     }
 
     pub(super) fn probe(&self, op: OpId, to: NodeId, heartbeat: Heartbeat) {
-        let hub = self.clone();
         self.inner.borrow_mut().last_heartbeat = heartbeat.clone();
-        actix::spawn(async move {
-            let response = hub.call(&to, Method::Ping, heartbeat.encode(), PROBE_TIMEOUT).await;
-            let response = response.ok().and_then(|bytes| Heartbeat::decode(&bytes).ok());
-            if let Some(heartbeat) = &response {
-                hub.observe_heartbeat(&to, heartbeat);
-            }
-            let input = match response {
-                Some(heartbeat) => jaco_liveness_core::Input::ProbeSucceeded { op, heartbeat },
-                None => jaco_liveness_core::Input::ProbeFailed { op },
+        self.call_then(&to.clone(), Ping(heartbeat), move |hub, reply| {
+            let input = match reply {
+                Ok(Ping(heartbeat)) => {
+                    hub.observe_heartbeat(&to, &heartbeat);
+                    jaco_liveness_core::Input::ProbeSucceeded { op, heartbeat }
+                }
+                Err(_) => jaco_liveness_core::Input::ProbeFailed { op },
             };
             hub.inner.borrow().shells.liveness.send(input);
+            Vec::new()
         });
     }
 
     pub(super) fn notify_removed(&self, node: NodeId) {
-        let hub = self.clone();
-        actix::spawn(async move {
-            if let Err(fault) = hub.call(&node, Method::Removed, Vec::new(), READ_TIMEOUT).await {
+        self.call_then(&node.clone(), Removed, move |hub, reply| {
+            if let Err(fault) = reply {
                 tracing::info!(%node, %fault, "cannot notify the removed node");
             }
             let now = hub.now();
-            let steps = hub.inner.borrow_mut().member.removal_notified(now, node);
-            hub.run(steps);
+            hub.inner.borrow_mut().member.removal_notified(now, node)
         });
     }
 }
@@ -176,22 +181,4 @@ pub(super) fn entry(peer: &Peer) -> RosterEntry {
         serials: peer.serials.clone(),
         is_current: peer.is_current,
     }
-}
-
-/// Timeout of a command forwarded to the leader.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout of ReadIndex requests and removal notices.
-const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// Matches the longest time that the liveness core waits for a reply.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
-
-/// The leader's reply to a forwarded command.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ForwardReply {
-    pub(crate) index: u64,
-    pub(crate) result: Result<Reply, Fault>,
-}
-
-fn decode_error(error: serde_json::Error) -> Fault {
-    Fault::new(ErrorCode::VersionSkew, format!("cannot decode the leader's reply: {error}"))
 }

@@ -1,217 +1,22 @@
-//! Collects this node's facts for `jaco why`. If possible, they are read live from the kernel and
-//! the engine instead of from cached state.
+//! Copies from the hub what `jaco why` reads on this node.
 
 use super::Hub;
-use jaco_dns_core::Explanation as DnsExplanation;
-use jaco_firewall_core::Ruleset;
-use jaco_ingress_core::{ListenError, ListenKey, ListenKind};
-use jaco_netmesh_core::{Installed, MeshView, PublicKey, Route};
-use jaco_runtime::DriverHandle;
-use jaco_why::{
-    BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, Facts, FactsRequest, FirewallFacts,
-    IngressFacts, MeshStatus, PeerFacts, TableFacts, UpstreamResolver,
-};
-use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
-
-/// Handles and values copied from the hub, so that collecting does not borrow it.
-struct Sources {
-    netmesh: Option<jaco_netmesh::DriverHandle>,
-    dns: Option<jaco_dns::DriverHandle>,
-    engine: DriverHandle,
-    ingress: Option<jaco_ingress::DriverHandle>,
-    closed: BTreeMap<ListenKey, ListenError>,
-    orders: Option<bool>,
-    mesh: MeshView,
-    /// Set if the firewall is not known to work.
-    fault: Option<String>,
-    /// WireGuard key of the peer in question.
-    peer: Option<PublicKey>,
-}
+use jaco_inspect::FactSources;
 
 impl Hub {
-    /// Collects the requested facts. Hub state is copied before the future is returned.
-    pub(crate) fn collect_facts(
-        &self,
-        look: FactsRequest,
-    ) -> impl Future<Output = Facts> + 'static {
+    pub(crate) fn fact_sources(&self) -> FactSources {
         let inner = self.inner.borrow();
-        let state = inner.member.state();
-        let peer = look.peer.as_ref().and_then(|node| state.nodes.get(node));
-        let peer = peer.and_then(|node| node.facts.mesh.as_ref()?.public_key.parse().ok());
-        let fault = match inner.member.firewall_status() {
-            Some(Ok(())) => None,
-            Some(Err(fault)) => Some(fault.message.clone()),
-            None => Some("the firewall was not written yet".to_owned()),
-        };
-        let sources = Sources {
+        FactSources {
+            state: self.state(),
+            suspects: inner.channels.suspects.borrow().clone(),
+            firewall: inner.member.firewall_status().cloned(),
             netmesh: inner.drivers.netmesh.clone(),
+            mesh: inner.channels.mesh.borrow().clone(),
             dns: inner.drivers.dns.clone(),
             engine: inner.engine.clone(),
             ingress: inner.drivers.ingress.clone(),
             closed: inner.channels.closed.borrow().clone(),
             orders: inner.drivers.orders,
-            mesh: inner.channels.mesh.borrow().clone(),
-            fault,
-            peer,
-        };
-        let facts = Facts {
-            index: state.applied_index,
-            suspects: inner.channels.suspects.borrow().clone(),
-            ..Facts::default()
-        };
-        async move {
-            let (filter, mesh, bridges, container) = tokio::join!(
-                firewall_facts(&look, sources.fault.clone()),
-                mesh(&look, &sources),
-                bridges(&look.bridges),
-                container(&look, &sources.engine),
-            );
-            let names = dns_facts(&look, sources.dns.as_ref());
-            let door = look.host.as_deref().map(|host| ingress_facts(host, &sources));
-            Facts { filter, mesh, bridges, names, container, door, ..facts }
-        }
-    }
-}
-
-async fn firewall_facts(look: &FactsRequest, fault: Option<String>) -> FirewallFacts {
-    let read = tokio::task::spawn_blocking(jaco_firewall::read_table).await;
-    let found = match read {
-        Ok(Ok(found)) => Ok(found),
-        Ok(Err(error)) => Err(crate::daemon::logging::chain(&error)),
-        Err(error) => Err(error.to_string()),
-    };
-    let unread = found.as_ref().err().cloned();
-    FirewallFacts { fault, unread, table: found.ok().flatten().map(|found| table(look, &found)) }
-}
-
-fn table(look: &FactsRequest, found: &Ruleset) -> TableFacts {
-    let ends = look.flows.iter().flat_map(|flow| [flow.from, flow.to]);
-    let [host_ports, published_tcp, published_udp] = found.open_ports();
-    TableFacts {
-        host_ports,
-        published_tcp,
-        published_udp,
-        blocks_metadata: found.blocks_metadata(),
-        rules: found.rule_count(),
-        allowed: look.flows.iter().map(|flow| found.allows(flow.from, flow.to)).collect(),
-        fenced: ends.filter(|address| found.is_blocked(*address)).collect(),
-    }
-}
-
-async fn mesh(look: &FactsRequest, sources: &Sources) -> MeshStatus {
-    let Some(driver) = &sources.netmesh else {
-        return MeshStatus { fault: sources.mesh.fault.clone(), ..MeshStatus::default() };
-    };
-    let (installed, unread) = match driver.observe().await {
-        Ok(installed) => (installed, None),
-        Err(error) => (Installed::default(), Some(crate::daemon::logging::chain(&error))),
-    };
-    let paths = sources.mesh.paths.iter();
-    MeshStatus {
-        kind: driver.kind().as_str().to_owned(),
-        fault: sources.mesh.fault.clone(),
-        unread,
-        is_up: installed.device.is_some_and(|device| device.is_up),
-        mtu: installed.device.map_or(0, |device| device.mtu),
-        has_route: installed.routes.iter().any(|route| matches!(route, Route::Tunnel { .. })),
-        paths: paths.map(|path| (path.node.clone(), path.condition.as_str().to_owned())).collect(),
-        peer: sources.peer.and_then(|key| peer(look, &installed, key)),
-    }
-}
-
-fn peer(look: &FactsRequest, installed: &Installed, key: PublicKey) -> Option<PeerFacts> {
-    let found = installed.peers.get(&key)?;
-    let carries = look.flows.iter().map(|flow| {
-        found.allowed.iter().any(|net| net.contains(&flow.from) || net.contains(&flow.to))
-    });
-    Some(PeerFacts {
-        endpoint: found.endpoint,
-        handshake_seconds: found.handshake_age.map(|age| age.as_secs()),
-        carries: carries.collect(),
-    })
-}
-
-async fn bridges(wanted: &BTreeSet<String>) -> BTreeMap<String, BridgeFacts> {
-    let mut found = BTreeMap::new();
-    for name in wanted {
-        if let Ok(Some(link)) = jaco_netmesh::link(name).await {
-            found.insert(name.clone(), BridgeFacts { is_up: link.is_up, mtu: link.mtu });
-        }
-    }
-    found
-}
-
-async fn container(look: &FactsRequest, driver: &DriverHandle) -> Option<ContainerStatus> {
-    let name = look.container.as_ref()?;
-    let pull = name.parse().ok().and_then(|instance| driver.pulls().progress(&instance));
-    let pull = pull.map(|far| format!("{}/{} layers", far.layers_done, far.layers_total));
-    let Some(engine) = driver.engine() else {
-        let unread = Some("the Docker Engine does not answer".to_owned());
-        return Some(ContainerStatus { unread, state: None, pull });
-    };
-    Some(match engine.container_state(name).await {
-        Ok(state) => ContainerStatus { unread: None, state, pull },
-        Err(fault) => ContainerStatus { unread: Some(fault.reason), state: None, pull },
-    })
-}
-
-fn dns_facts(look: &FactsRequest, dns: Option<&jaco_dns::DriverHandle>) -> DnsFacts {
-    let Some(dns) = dns else { return DnsFacts::default() };
-    let told =
-        look.ask.as_ref().map(|query| dns_answer(dns, dns.explain(query.source, &query.name)));
-    DnsFacts { is_there: true, listening: dns.listening().as_ref().clone(), told }
-}
-
-fn ingress_facts(host: &str, sources: &Sources) -> IngressFacts {
-    let orders = sources.orders;
-    let Some(driver) = &sources.ingress else {
-        return IngressFacts { orders, ..IngressFacts::default() };
-    };
-    let open = |kind| {
-        let all = driver.open().into_iter().filter(move |key| key.kind == kind);
-        all.map(|key| key.address.to_string()).collect()
-    };
-    let (table, closed) = (driver.table(), sources.closed.iter());
-    let site = driver.virtual_host(host);
-    let targets = site.iter().flat_map(|site| &site.routes);
-    let upstreams = targets.filter_map(|route| {
-        let key = (route.deployment.clone(), route.spec.target.as_ref()?.service.clone());
-        let chosen = table.services.get(&key).map_or(0, |service| service.endpoints.len());
-        Some((format!("{}/{}", key.0, key.1), chosen))
-    });
-    IngressFacts {
-        http: open(ListenKind::Http),
-        https: open(ListenKind::Https),
-        closed: closed.map(|(key, fault)| (key.to_string(), fault.message.clone())).collect(),
-        knows_host: site.is_some(),
-        has_certificate: site.as_ref().is_some_and(|site| site.certificate.is_some()),
-        upstreams: upstreams.collect(),
-        orders,
-    }
-}
-
-fn dns_answer(dns: &jaco_dns::DriverHandle, explanation: DnsExplanation) -> DnsAnswer {
-    match explanation {
-        DnsExplanation::InvalidName => DnsAnswer::NoName,
-        DnsExplanation::UnknownClient => DnsAnswer::Stranger,
-        DnsExplanation::Addresses(addresses) => DnsAnswer::Addresses(addresses),
-        DnsExplanation::Services(targets) => DnsAnswer::Services(targets),
-        DnsExplanation::Pointer(name) => DnsAnswer::Pointer(name),
-        DnsExplanation::NoData => DnsAnswer::Empty,
-        DnsExplanation::NxDomain => DnsAnswer::Missing,
-        DnsExplanation::Refused => DnsAnswer::Refused,
-        DnsExplanation::Forward(own) => {
-            let known = dns.upstreams();
-            let failing = |address| {
-                known.iter().any(|one| one.address == address && (one.is_failing || one.is_loop))
-            };
-            let list: Vec<_> = match own {
-                Some(list) => list.to_vec(),
-                None => known.iter().map(|one| one.address).collect(),
-            };
-            let upstream = |address| UpstreamResolver { address, is_failing: failing(address) };
-            DnsAnswer::Forward(list.into_iter().map(upstream).collect())
         }
     }
 }

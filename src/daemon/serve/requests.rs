@@ -4,8 +4,7 @@ use super::Daemon;
 use crate::daemon::api_backend::Request;
 use crate::daemon::host_lock::HostLock;
 use crate::daemon::hub::{CommandResult, Hub};
-use crate::daemon::peer_server::PeerRequest;
-use crate::daemon::{boot, init, join, logging, membership, node_files, peer_requests};
+use crate::daemon::{boot, init, join, logging, membership, node_files};
 use jaco_api::Membership;
 use jaco_model::command::Reply;
 use jaco_model::view::{InitView, JoinRequest, JoinView};
@@ -22,18 +21,6 @@ pub(super) const EXIT_RESTART: u8 = 75;
 const CONTAINER_STOP_TIMEOUT: Duration = Duration::from_secs(45);
 
 impl Daemon {
-    /// Handles a peer's request. Returns an exit code if this node was removed.
-    pub(super) async fn peer_request(&mut self, request: PeerRequest) -> Option<u8> {
-        let member = self.member.as_ref()?;
-        match peer_requests::handle(&member.hub, request) {
-            peer_requests::Outcome::Handled => None,
-            peer_requests::Outcome::Removed => {
-                self.leave().await;
-                Some(EXIT_RESTART)
-            }
-        }
-    }
-
     /// Removes this node's containers, mesh and firewall, and deletes its cluster data.
     pub(super) async fn leave(&mut self) {
         let Some(member) = self.member.take() else { return };
@@ -95,13 +82,6 @@ impl Daemon {
                     self.hub().and_then(|hub| membership::join_token(&hub, seed, ttl, addresses));
                 drop(reply_tx.send(token));
             }
-            Request::CollectFacts(look, reply_tx) => match self.hub() {
-                Ok(hub) => {
-                    let facts = hub.collect_facts(*look);
-                    actix::spawn(async move { drop(reply_tx.send(Ok(facts.await))) });
-                }
-                Err(fault) => drop(reply_tx.send(Err(fault))),
-            },
             Request::Init(name, reply_tx) => drop(reply_tx.send(self.init(name))),
             Request::Join(request, reply_tx) => self.join(request, reply_tx),
             Request::Begin(joined, reply_tx) => {

@@ -100,13 +100,19 @@ impl<'a> Layer<'a> {
             Self::Config => matches!(other, Self::Model | Self::Manifest),
             Self::Kit => matches!(other, Self::Model | Self::KitCore),
             Self::Core(_) => shared.contains(&other),
+            // It reads what the other drivers observe, and answers the API's questions with it.
+            Self::Shell("inspect") => {
+                other.is_pure() || matches!(other, Self::Shell(_) | Self::Kit | Self::Api)
+            }
             Self::Shell(name) => {
-                // The transport has no core of its own and carries the raft core's messages.
-                let carried = name == "peers" && other == Self::Core("raft");
+                // The transport has no core of its own and carries the messages of two others.
+                let carried = name == "peers" && matches!(other, Self::Core("raft" | "liveness"));
+                let calls_nodes =
+                    matches!(name, "content" | "images") && other == Self::Shell("peers");
                 // Images move between the engine and the content store.
                 let joined =
                     name == "images" && matches!(other, Self::Shell("content" | "runtime"));
-                let own = other == Self::Core(name) || carried || joined;
+                let own = other == Self::Core(name) || carried || calls_nodes || joined;
                 own || shared.contains(&other) || matches!(other, Self::Kit | Self::Wire)
             }
             Self::Api => {

@@ -1,10 +1,9 @@
 //! Accepts and authenticates connections from peers.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_model::NodeId;
 use jaco_wire::peer::{Frame, Purpose, Refusal};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
@@ -16,55 +15,21 @@ use crate::tls::PEER_ALPN;
 use crate::transport::counters::count;
 use crate::transport::dial::Connection;
 use crate::transport::frames::ConnectionError;
-use crate::transport::handshake_limit::{HandshakeLimiter, HandshakePermit};
-use crate::transport::shared::{Shared, lock};
+use crate::transport::limiter::{Limiter, Permit};
+use crate::transport::shared::Shared;
 use crate::transport::socket::{LimitedSocket, USER_TIMEOUT, set_options};
-use crate::transport::{hello, raft_receive, rpc_server, snapshot_receive};
+use crate::transport::{hello, raft_receive, rpc_server, snapshot_receive, stream_server};
 
 /// Delay after `accept` fails, usually for lack of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Limit per peer and purpose. A peer needs at most two; the rest allows for half-open ones.
+/// Limit per peer and purpose. A peer needs one connection; the rest allows for half-open ones.
 const CONNECTIONS_PER_PEER: usize = 16;
-
-/// Counts one connection against its peer's limit until dropped.
-struct ConnectionPermit<'s> {
-    shared: &'s Shared,
-    key: (NodeId, Purpose),
-}
-
-impl<'s> ConnectionPermit<'s> {
-    fn acquire(
-        shared: &'s Shared,
-        node: &NodeId,
-        purpose: Purpose,
-    ) -> Option<ConnectionPermit<'s>> {
-        let key = (node.clone(), purpose);
-        let mut incoming = lock(&shared.incoming);
-        let open = incoming.entry(key.clone()).or_default();
-        (*open < CONNECTIONS_PER_PEER).then(|| {
-            *open += 1;
-            ConnectionPermit { shared, key }
-        })
-    }
-}
-
-impl Drop for ConnectionPermit<'_> {
-    fn drop(&mut self) {
-        let mut incoming = lock(&self.shared.incoming);
-        if let Some(open) = incoming.get_mut(&self.key) {
-            *open = open.saturating_sub(1);
-            if *open == 0 {
-                incoming.remove(&self.key);
-            }
-        }
-    }
-}
 
 /// Accept loop; runs until the runtime shuts down.
 pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener, config: Arc<ServerConfig>) {
     let limits = &shared.config.limits;
-    let limiter = HandshakeLimiter::new(limits.handshakes_per_address, limits.handshakes);
+    let limiter = Limiter::new(limits.handshakes);
     let acceptor = TlsAcceptor::from(config);
     loop {
         let (socket, address) = match listener.accept().await {
@@ -75,18 +40,13 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener, config: Arc<
                 continue;
             }
         };
-        match limiter.try_acquire(address.ip()) {
-            Some(permit) => {
-                tokio::spawn(handle_connection(
-                    shared.clone(),
-                    acceptor.clone(),
-                    socket,
-                    address,
-                    permit,
-                ));
-            }
-            None => count(&shared.counters.over_handshake_limit),
-        }
+        // An IPv4-mapped IPv6 address shares the limit of its IPv4 address.
+        let host = address.ip().to_canonical();
+        let Some(permit) = limiter.try_acquire(host, limits.handshakes_per_address) else {
+            count(&shared.counters.over_handshake_limit);
+            continue;
+        };
+        tokio::spawn(handle_connection(shared.clone(), acceptor.clone(), socket, address, permit));
     }
 }
 
@@ -96,9 +56,9 @@ async fn handle_connection(
     acceptor: TlsAcceptor,
     socket: TcpStream,
     address: SocketAddr,
-    permit: HandshakePermit,
+    permit: Permit<IpAddr>,
 ) {
-    let mut connection = match authenticate(&shared, &acceptor, socket).await {
+    let connection = match authenticate(&shared, &acceptor, socket).await {
         Ok(connection) => connection,
         Err(reason) => {
             count(&shared.counters.refused_handshakes);
@@ -113,7 +73,7 @@ async fn handle_connection(
     };
     let id = connection.id.clone();
     let ended = tokio::select! {
-        ended = negotiate_and_serve(&shared, &mut connection, raft_id, permit) => ended,
+        ended = negotiate_and_serve(&shared, connection, raft_id, permit) => ended,
         () = shared.revoked(&id, None) => Err(ConnectionError::Closed),
     };
     if let Err(error) = ended {
@@ -151,23 +111,24 @@ async fn authenticate(
 /// Exchanges hello frames, then serves the connection according to its purpose.
 async fn negotiate_and_serve(
     shared: &Arc<Shared>,
-    connection: &mut Connection,
+    mut connection: Connection,
     raft_id: u64,
-    permit: HandshakePermit,
+    permit: Permit<IpAddr>,
 ) -> Result<(), ConnectionError> {
     let time_limit = shared.config.limits.handshake_timeout;
-    let first = timeout(time_limit, connection.reader.next())
-        .await
-        .unwrap_or(Err(ConnectionError::Closed))?;
+    let first = connection.reader.next_within(time_limit).await?;
     let purpose = match &first {
         Frame::Hello(hello) => hello::check(&shared.config, hello, raft_id),
         _ => Err(Refusal::Malformed),
     };
     let agreed = purpose.and_then(|purpose| {
-        let connection_permit = ConnectionPermit::acquire(shared, &connection.id.node_id, purpose);
-        connection_permit
-            .map(|connection_permit| (purpose, connection_permit))
-            .ok_or(Refusal::TooMany)
+        let limit = match purpose {
+            // The caller limits each method; this allows for several, and for half-open connections.
+            Purpose::Stream => 2 * shared.config.limits.streams,
+            Purpose::Raft | Purpose::Calls | Purpose::Snapshot => CONNECTIONS_PER_PEER,
+        };
+        let permit = shared.incoming.try_acquire((connection.id.node_id.clone(), purpose), limit);
+        Ok((purpose, permit.ok_or(Refusal::TooMany)?))
     });
     let (purpose, _permit) = match agreed {
         Ok(agreed) => agreed,
@@ -175,7 +136,7 @@ async fn negotiate_and_serve(
             count(&shared.counters.refused_hellos);
             connection.writer.write(hello::rejection(&shared.config, why)).await?;
             // Let the peer close first, so that it receives the reason.
-            let _ = timeout(time_limit, connection.reader.next()).await;
+            let _ = connection.reader.next_within(time_limit).await;
             return Ok(());
         }
     };
@@ -192,13 +153,14 @@ async fn negotiate_and_serve(
     let id = connection.id.clone();
     let outdated = shared.revoked(&id, Some(raft_id));
     match purpose {
-        Purpose::Calls => rpc_server::serve(shared, connection).await,
+        Purpose::Calls => rpc_server::serve(shared, &mut connection).await,
+        Purpose::Stream => stream_server::serve(shared, connection).await,
         Purpose::Raft => tokio::select! {
-            ended = raft_receive::serve(shared, connection, raft_id) => ended,
+            ended = raft_receive::serve(shared, &mut connection, raft_id) => ended,
             () = outdated => Err(ConnectionError::Closed),
         },
         Purpose::Snapshot => tokio::select! {
-            ended = snapshot_receive::serve(shared, connection, raft_id) => ended,
+            ended = snapshot_receive::serve(shared, &mut connection, raft_id) => ended,
             () = outdated => Err(ConnectionError::Closed),
         },
     }

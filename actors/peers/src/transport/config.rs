@@ -3,11 +3,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
-use jaco_model::{ClusterId, NodeId};
+use futures_util::future::{BoxFuture, ready};
+use jaco_model::{ClusterId, ErrorCode, Fault, NodeId};
 use jaco_raft_core::eraftpb::Message;
 use jaco_wire::peer::{Method, Refusal};
+
+use crate::transport::call_error::{CallError, CallResult};
+use crate::transport::stream::ByteStream;
 
 /// Identity and listen address of this member.
 #[derive(Clone, Debug)]
@@ -31,8 +33,8 @@ pub struct Limits {
     pub queue_bytes: usize,
     /// Open requests per RPC connection.
     pub calls: usize,
-    /// Open streams per RPC connection. Below `calls`, because peers before version 0.6 send calls
-    /// and streams over the same connection.
+    /// Open streams of one method to one peer. Below `calls`, because a peer older than 0.6 carries
+    /// calls and streams on the same connection.
     pub streams: usize,
     /// Payload bytes per RPC connection; applies separately to queued and to in-progress payloads.
     pub call_bytes: u32,
@@ -83,43 +85,48 @@ impl Default for Limits {
     }
 }
 
-/// Callbacks for incoming traffic. They run on the transport's thread and must not block.
+/// Callbacks for incoming traffic. They run on the transport's threads and must not block.
 ///
-/// The sender is always an authenticated member, but the content is not validated.
+/// The sender is always an authenticated member, but the content is not validated. The defaults ignore
+/// or reject everything, as a node does while it rejoins.
 pub trait Handler: Send + Sync + 'static {
     /// Handles a raft message whose type and `from` field have been checked.
-    fn raft_message(&self, message: Message);
+    fn raft_message(&self, _message: Message) {}
 
     /// Handles a complete snapshot. Resolves to true if it was installed.
-    fn snapshot(&self, message: Message) -> BoxFuture<'static, bool>;
+    fn snapshot(&self, _message: Message) -> BoxFuture<'static, bool> {
+        Box::pin(ready(false))
+    }
 
     /// Messages to a member were lost.
-    fn unreachable(&self, raft_id: u64);
+    fn unreachable(&self, _raft_id: u64) {}
 
     /// Reports the result of an outgoing snapshot, exactly once per snapshot.
-    fn snapshot_reported(&self, raft_id: u64, installed: bool);
+    fn snapshot_reported(&self, _raft_id: u64, _installed: bool) {}
 
     /// Reports a protocol violation by a peer. The offending message was dropped.
-    fn violation(&self, raft_id: u64, what: &'static str);
+    fn violation(&self, _raft_id: u64, _what: &'static str) {}
 
-    /// Handles a call. An error is sent to the caller as the reason for rejection.
-    fn call(
-        &self,
-        from: NodeId,
-        method: Method,
-        payload: Vec<u8>,
-    ) -> BoxFuture<'static, Result<Vec<u8>, String>>;
+    /// Handles a call.
+    fn call(&self, _from: NodeId, _: Method, _payload: Vec<u8>) -> BoxFuture<'static, CallResult> {
+        Box::pin(ready(Err(rejoining())))
+    }
 
-    /// Opens a stream for a peer. An error item ends the stream.
+    /// Handles a stream: receives the caller's direction and returns the other.
     fn stream(
         &self,
-        from: NodeId,
-        method: Method,
-        payload: Vec<u8>,
-    ) -> BoxStream<'static, Result<Vec<u8>, String>>;
+        _from: NodeId,
+        _: Method,
+        _payload: Vec<u8>,
+        _input: ByteStream,
+    ) -> ByteStream {
+        rejoining().into_stream()
+    }
 
     /// Reports that a peer rejected our hello. `epoch` is the peer's epoch.
-    fn refused(&self, node: &NodeId, why: Refusal, epoch: u64) {
-        let _ = (node, why, epoch);
-    }
+    fn refused(&self, _node: &NodeId, _why: Refusal, _epoch: u64) {}
+}
+
+fn rejoining() -> CallError {
+    Fault::new(ErrorCode::NodeFenced, "this node is rejoining").into()
 }

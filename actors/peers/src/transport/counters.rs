@@ -44,16 +44,8 @@ counters! {
     /// Raft messages dropped, since the queue was full, the connection broke or the member is
     /// unknown.
     dropped_messages,
-    /// Raft messages received.
-    received_messages,
     /// Snapshots sent and installed by the receiver.
     snapshots_sent,
-    /// Snapshots that could not be sent, or were not installed.
-    snapshots_failed,
-    /// Snapshots received and installed.
-    snapshots_received,
-    /// Incoming calls and streams started.
-    calls_served,
 }
 
 pub(super) fn count(counter: &AtomicU64) {

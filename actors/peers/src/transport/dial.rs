@@ -32,6 +32,14 @@ impl Connection {
         let (read, write) = tokio::io::split(stream);
         Connection { reader: FrameReader::new(read), writer: FrameWriter::new(write), id }
     }
+
+    /// Sets the socket options of a stream.
+    pub(super) fn for_stream(mut self) -> io::Result<Connection> {
+        let stream = self.reader.stream.unsplit(self.writer.stream);
+        stream.get_ref().0.set_stream_options()?;
+        (self.reader.stream, self.writer.stream) = tokio::io::split(stream);
+        Ok(self)
+    }
 }
 
 /// Failure to connect to a peer.

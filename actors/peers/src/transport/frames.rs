@@ -1,6 +1,7 @@
 //! Reads and writes length-prefixed frames on a byte stream.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use jaco_wire::peer::{FRAME_HEADER, Frame, decode_frame, encode_frame, frame_length};
@@ -35,7 +36,7 @@ impl ConnectionError {
 
 #[derive(Debug)]
 pub(super) struct FrameReader<R> {
-    stream: R,
+    pub(super) stream: R,
     buffer: BytesMut,
 }
 
@@ -60,6 +61,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
+    /// Reads the next frame, and treats a silent connection as closed.
+    pub(super) async fn next_within(&mut self, limit: Duration) -> Result<Frame, ConnectionError> {
+        tokio::time::timeout(limit, self.next()).await.unwrap_or(Err(ConnectionError::Closed))
+    }
+
     fn buffered(&mut self) -> Result<Option<Frame>, ConnectionError> {
         let Some(header) = self.buffer.first_chunk::<FRAME_HEADER>() else { return Ok(None) };
         let length = frame_length(*header).map_err(ConnectionError::Malformed)?;
@@ -78,7 +84,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
 #[derive(Debug)]
 pub(super) struct FrameWriter<W> {
-    stream: W,
+    pub(super) stream: W,
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {

@@ -5,63 +5,57 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use futures_util::Stream;
+use futures_util::future::BoxFuture;
 use jaco_model::NodeId;
 use jaco_raft_core::encode_message;
 use jaco_raft_core::eraftpb::{Message, MessageType};
-use jaco_wire::peer::{FRAME_MAX, Method};
+use jaco_wire::peer::Method;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
-use tokio::task::AbortHandle;
 
 use crate::error::Error;
 use crate::tls::{Identity, RosterEntry, peer_server_config};
-use crate::transport::accept;
+use crate::transport::call_error::{CallError, CallResult, PAYLOAD_MAX};
 use crate::transport::config::{Config, Handler};
 use crate::transport::counters::{Counters, count};
-use crate::transport::rpc_client::{self, CallError};
-use crate::transport::rpc_stream::ResponseStream;
-use crate::transport::shared::{Shared, lock};
-use crate::transport::snapshot_send;
+use crate::transport::shared::{AbortOnDrop, Shared, lock};
+use crate::transport::stream::ByteStream;
+use crate::transport::{accept, rpc_client, snapshot_send, stream_client};
 
-/// Largest message that fits into a frame. The raft core's messages are far smaller.
-const MESSAGE_MAX: usize = FRAME_MAX - 64;
+/// Carries encoded calls and streams to peers. The results may be polled on any runtime.
+pub trait Transport: Send + Sync + 'static {
+    /// Starts a call. Dropping the future cancels it.
+    fn call(
+        &self,
+        node: &NodeId,
+        method: Method,
+        payload: Vec<u8>,
+        timeout: Duration,
+    ) -> BoxFuture<'static, CallResult>;
+
+    /// Opens a stream, sends `input` and returns the peer's direction. Dropping that ends both.
+    fn stream(
+        &self,
+        node: &NodeId,
+        method: Method,
+        payload: Vec<u8>,
+        input: ByteStream,
+    ) -> ByteStream;
+}
 
 /// Handle of the peer transport. Cheap to clone; dropping the last clone stops the transport.
 #[derive(Clone, Debug)]
 pub struct Peers {
     shared: Arc<Shared>,
-    thread: Arc<Thread>,
+    threads: Arc<[Thread; 2]>,
     address: SocketAddr,
 }
 
-/// The thread that runs all tasks of the transport.
-#[derive(Debug)]
-struct Thread {
-    stop: Mutex<Option<oneshot::Sender<()>>>,
-    running: Mutex<Option<JoinHandle<()>>>,
-}
-
-impl Drop for Thread {
-    fn drop(&mut self) {
-        drop(lock(&self.stop).take());
-    }
-}
-
-/// Aborts the task of a call when the caller's future is dropped.
-struct AbortOnDrop(AbortHandle);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 impl Peers {
-    /// Opens the peer port and starts the thread.
+    /// Opens the peer port and starts the threads.
     ///
     /// # Errors
-    /// If the port cannot be opened or the thread not started.
+    /// If the port cannot be opened or a thread not started.
     pub fn start(
         config: Config,
         identity: Identity,
@@ -72,8 +66,9 @@ impl Peers {
         let opened = TcpListener::bind(listen)
             .and_then(|listener| listener.set_nonblocking(true).map(|()| listener));
         let listener = opened.map_err(|source| Error::Listen { address: listen, source })?;
-        let runtime =
-            runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Thread)?;
+        let new_runtime =
+            || runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Thread);
+        let (runtime, streams) = (new_runtime()?, new_runtime()?);
         let handle = runtime.handle().clone();
         let (listener, address) = {
             // `from_std` registers the socket with the current runtime.
@@ -82,18 +77,17 @@ impl Peers {
                 .and_then(|listener| listener.local_addr().map(|address| (listener, address)))
                 .map_err(|source| Error::Listen { address: listen, source })?
         };
-        let shared = Arc::new(Shared::new(config, identity, handler, handle.clone()));
+        let shared =
+            Shared::new(config, identity, handler, handle.clone(), streams.handle().clone());
+        let shared = Arc::new(shared);
         let server = peer_server_config(&shared.identity, &shared.roster)?;
         shared.set_roster(roster);
         handle.spawn(accept::run(shared.clone(), listener, server));
-        let (stop, stopped) = oneshot::channel();
-        let inside = shared.clone();
-        let running = thread::Builder::new()
-            .name("peers".into())
-            .spawn(move || run(runtime, &inside, stopped))
-            .map_err(Error::Thread)?;
-        let thread = Thread { stop: Mutex::new(Some(stop)), running: Mutex::new(Some(running)) };
-        Ok(Peers { shared, thread: Arc::new(thread), address })
+        let threads = [
+            Thread::start("peers", runtime, &shared)?,
+            Thread::start("streams", streams, &shared)?,
+        ];
+        Ok(Peers { shared, threads: Arc::new(threads), address })
     }
 
     /// Returns the bound address of the peer port.
@@ -120,7 +114,7 @@ impl Peers {
                 continue;
             };
             let bytes = encode_message(&message);
-            if bytes.len() > MESSAGE_MAX {
+            if bytes.len() > PAYLOAD_MAX {
                 tracing::error!(raft_id = message.to, size = bytes.len(), "raft message too large");
                 count(&self.shared.counters.dropped_messages);
                 continue;
@@ -132,45 +126,6 @@ impl Peers {
         }
     }
 
-    /// Calls a peer. The call starts immediately, and dropping the future cancels it. The future
-    /// may be polled on any runtime.
-    pub fn call(
-        &self,
-        node: &NodeId,
-        method: Method,
-        payload: Vec<u8>,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Vec<u8>, CallError>> + Send + 'static + use<> {
-        let peer = self.shared.peer(node);
-        let (sender, response) = oneshot::channel();
-        let task = self.shared.runtime.spawn(async move {
-            let result = match peer {
-                Some(peer) => rpc_client::call(peer.calls.clone(), method, payload, timeout).await,
-                None => Err(CallError::Unreachable),
-            };
-            // The caller may be gone.
-            let _ = sender.send(result);
-        });
-        let end = AbortOnDrop(task.abort_handle());
-        async move {
-            let _end = end;
-            response.await.unwrap_or(Err(CallError::Closed))
-        }
-    }
-
-    /// Opens a stream from a peer. No item follows an error. Dropping the stream cancels it on the
-    /// peer.
-    pub fn stream(
-        &self,
-        node: &NodeId,
-        method: Method,
-        payload: Vec<u8>,
-    ) -> impl Stream<Item = Result<Vec<u8>, CallError>> + Send + Unpin + 'static + use<> {
-        let peer = self.shared.peer(node).ok_or(CallError::Unreachable);
-        let streams = peer.map(|peer| peer.streams.clone());
-        ResponseStream::new(streams.and_then(|it| rpc_client::open_stream(it, method, payload)))
-    }
-
     /// Returns the time since the last contact with a peer, or `None` if there was none.
     pub fn since_last_contact(&self, node: &NodeId) -> Option<Duration> {
         self.shared.peer(node)?.since_last_contact(self.shared.clock.mono())
@@ -180,24 +135,65 @@ impl Peers {
         self.shared.counters.snapshot()
     }
 
-    /// Closes all connections and stops the thread. Joins the thread unless called from it.
+    /// Closes all connections and stops the threads. Waits for them, except for the calling one.
     pub fn shutdown(&self) {
-        drop(lock(&self.thread.stop).take());
-        let running = lock(&self.thread.running).take();
-        if let Some(running) = running
-            && running.thread().id() != thread::current().id()
-        {
+        self.threads.iter().for_each(Thread::stop);
+    }
+}
+
+impl Transport for Peers {
+    fn call(
+        &self,
+        node: &NodeId,
+        method: Method,
+        payload: Vec<u8>,
+        timeout: Duration,
+    ) -> BoxFuture<'static, CallResult> {
+        let peer = self.shared.peer(node).ok_or(CallError::Unreachable);
+        let call = async move { rpc_client::call(peer?, method, payload, timeout).await };
+        let task = self.shared.runtime.spawn(call);
+        let abort = AbortOnDrop(task.abort_handle());
+        Box::pin(async move {
+            let _abort = abort;
+            task.await.unwrap_or(Err(CallError::Closed))
+        })
+    }
+
+    fn stream(
+        &self,
+        node: &NodeId,
+        method: Method,
+        payload: Vec<u8>,
+        input: ByteStream,
+    ) -> ByteStream {
+        stream_client::open(&self.shared, node, method, payload, input)
+            .unwrap_or_else(CallError::into_stream)
+    }
+}
+
+/// A thread that runs tasks of the transport until it is stopped or dropped.
+#[derive(Debug)]
+struct Thread(Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>);
+
+impl Thread {
+    fn start(name: &str, runtime: Runtime, shared: &Arc<Shared>) -> Result<Thread, Error> {
+        let ((stop, stopped), shared) = (oneshot::channel(), shared.clone());
+        let running = thread::Builder::new().name(name.into()).spawn(move || {
+            // Dropping the sender is the stop signal.
+            let _ = runtime.block_on(stopped);
+            shared.retire_all();
+            // Do not wait for blocking DNS lookups.
+            runtime.shutdown_background();
+        });
+        Ok(Thread(Mutex::new(Some((stop, running.map_err(Error::Thread)?)))))
+    }
+
+    fn stop(&self) {
+        let Some((stop, running)) = lock(&self.0).take() else { return };
+        drop(stop);
+        if running.thread().id() != thread::current().id() {
             // In the daemon a panic on that thread has already ended the process.
             let _ = running.join();
         }
     }
-}
-
-/// Main function of the transport's thread.
-fn run(runtime: Runtime, shared: &Shared, stopped: oneshot::Receiver<()>) {
-    // Dropping the sender is the stop signal.
-    let _ = runtime.block_on(stopped);
-    shared.retire_all();
-    // Do not wait for blocking DNS lookups.
-    runtime.shutdown_background();
 }

@@ -28,7 +28,7 @@ pub(super) fn check(config: &Config, hello: &Hello, raft_id: u64) -> Result<Purp
     }
     let purpose = Purpose::from_number(hello.purpose).ok_or(Refusal::Malformed)?;
     // Calls do not depend on the raft id, so that a member that lost its log can request a new id.
-    if hello.raft_id != raft_id && purpose != Purpose::Calls {
+    if hello.raft_id != raft_id && !matches!(purpose, Purpose::Calls | Purpose::Stream) {
         return Err(Refusal::RaftId);
     }
     Ok(purpose)

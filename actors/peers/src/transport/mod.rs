@@ -1,16 +1,17 @@
 //! The transport between members: raft messages, snapshots, calls and streams.
 //!
-//! It runs on a dedicated thread, so that it and the rest of the daemon cannot starve each other.
-//! Up to three connections per peer are opened on demand: one for raft messages, one for RPC (calls
-//! and streams), and one for a snapshot. Queues are bounded; overflow is dropped and reported.
+//! It runs on a dedicated thread, so that it and the rest of the daemon cannot starve each other, and
+//! streams run on a second one. Connections to a peer are opened on demand: one for raft messages, one
+//! for calls, and one for each snapshot and stream. Queues are bounded; overflow is dropped and reported.
 
 mod accept;
+mod call_error;
 mod config;
 mod counters;
 mod dial;
 mod frames;
-mod handshake_limit;
 mod hello;
+mod limiter;
 mod outbox;
 mod peer;
 mod raft_filter;
@@ -20,16 +21,18 @@ mod raft_send;
 mod rpc_client;
 mod rpc_connection;
 mod rpc_server;
-mod rpc_stream;
 mod shared;
 mod snapshot_receive;
 mod snapshot_send;
 mod socket;
+mod stream;
+mod stream_client;
+mod stream_server;
 
 mod handle;
 
+pub use call_error::{CallError, CallResult};
 pub use config::{Config, Handler, Limits};
 pub use counters::Counters;
-pub use handle::Peers;
-pub use handshake_limit::{HandshakeLimiter, HandshakePermit};
-pub use rpc_client::CallError;
+pub use handle::{Peers, Transport};
+pub use stream::ByteStream;

@@ -1,19 +1,21 @@
 //! Per-peer state: outgoing queues, tasks and the time of the last contact.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use jaco_kit_core::Mono;
 use jaco_model::NodeId;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
 use crate::tls::RosterEntry;
 use crate::transport::config::Limits;
+use crate::transport::outbox::Outgoing;
 use crate::transport::raft_queue::Queue;
 use crate::transport::rpc_client::Calls;
 use crate::transport::shared::lock;
+use crate::transport::stream_client::Streams;
 
 /// The outgoing side of the traffic with one peer. Replaced if its address or raft id changes.
 #[derive(Debug)]
@@ -22,12 +24,8 @@ pub(super) struct Peer {
     pub(super) raft_id: u64,
     pub(super) address: String,
     pub(super) queue: Queue,
-    pub(super) calls: Arc<Calls>,
-    /// Streams have their own connection and limit, so that they cannot delay or displace probes,
-    /// forwarded commands and lease renewals.
-    pub(super) streams: Arc<Calls>,
-    /// True while a snapshot is being sent.
-    pub(super) sends_snapshot: AtomicBool,
+    pub(super) calls: Calls,
+    pub(super) streams: Streams,
     /// Notified when the peer connects to us, which cuts the reconnect back-off short.
     pub(super) alive: Notify,
     /// Monotonic milliseconds plus one; 0 means never.
@@ -43,25 +41,25 @@ struct Tasks {
 }
 
 impl Peer {
+    /// Returns the peer and the request queue for its RPC task.
     pub(super) fn new(
         entry: &RosterEntry,
         limits: &Limits,
-        calls: Arc<Calls>,
-        streams: Arc<Calls>,
-    ) -> Peer {
-        Peer {
+    ) -> (Peer, mpsc::UnboundedReceiver<Outgoing>) {
+        let (calls, requests) = Calls::new(limits);
+        let peer = Peer {
             node: entry.node.clone(),
             raft_id: entry.raft_id,
             address: entry.address.clone(),
             queue: Queue::new(limits.queue_messages, limits.queue_bytes),
             calls,
-            streams,
-            sends_snapshot: AtomicBool::new(false),
+            streams: Streams::default(),
             alive: Notify::new(),
             last_contact: AtomicU64::new(0),
             reported: Mutex::default(),
             tasks: Mutex::default(),
-        }
+        };
+        (peer, requests)
     }
 
     pub(super) fn matches(&self, entry: &RosterEntry) -> bool {
@@ -79,7 +77,7 @@ impl Peer {
         tasks.running.push(task);
     }
 
-    /// Aborts all tasks, which closes their connections, and fails all requests.
+    /// Aborts all tasks, which closes their connections, and fails all calls.
     pub(super) fn retire(&self) {
         let mut tasks = lock(&self.tasks);
         tasks.retired = true;
@@ -88,7 +86,6 @@ impl Peer {
         }
         drop(tasks);
         self.calls.close();
-        self.streams.close();
     }
 
     pub(super) fn record_contact(&self, now: Mono) {

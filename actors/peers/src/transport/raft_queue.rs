@@ -1,9 +1,11 @@
 //! Send queue of raft messages for one peer.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use tokio::sync::Notify;
+
+use crate::transport::shared::lock;
 
 /// A bounded queue of encoded messages. Overflow is dropped, because raft tolerates loss.
 #[derive(Debug)]
@@ -27,7 +29,7 @@ impl Queue {
 
     /// Queues a message. Returns false if the queue is full.
     pub(super) fn push(&self, message: Vec<u8>) -> bool {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         let fits = waiting.messages.len() < self.max_messages
             && waiting.bytes.saturating_add(message.len()) <= self.max_bytes;
         if fits {
@@ -41,30 +43,25 @@ impl Queue {
     /// Waits for messages and takes up to `max` bytes of them, but at least one message. Cancel
     /// safe. Supports only one consumer.
     pub(super) async fn take(&self, max: usize) -> Vec<Vec<u8>> {
-        loop {
-            let batch = self.pop(max);
-            if !batch.is_empty() {
-                return batch;
-            }
-            self.filled.notified().await;
-        }
+        self.wait().await;
+        self.pop(max)
     }
 
     /// Waits until there is a message.
     pub(super) async fn wait(&self) {
-        while self.lock().messages.is_empty() {
+        while lock(&self.waiting).messages.is_empty() {
             self.filled.notified().await;
         }
     }
 
     /// Drops all messages and returns their number.
     pub(super) fn clear(&self) -> usize {
-        let waiting = std::mem::take(&mut *self.lock());
+        let waiting = std::mem::take(&mut *lock(&self.waiting));
         waiting.messages.len()
     }
 
     fn pop(&self, max: usize) -> Vec<Vec<u8>> {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         let mut batch = Vec::new();
         let mut bytes = 0;
         while let Some(next) = waiting.messages.front()
@@ -75,10 +72,6 @@ impl Queue {
         }
         waiting.bytes = waiting.bytes.saturating_sub(bytes);
         batch
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,5 @@
 //! Receives raft messages from one peer.
 
-use std::sync::atomic::Ordering;
-
 use jaco_wire::peer::Frame;
 
 use crate::transport::dial::Connection;
@@ -22,10 +20,7 @@ pub(super) async fn serve(
         shared.record_contact(&connection.id.node_id);
         for bytes in &messages {
             match raft_filter::accept(bytes, raft_id, shared.config.raft_id, Channel::Messages) {
-                Ok(message) => {
-                    shared.counters.received_messages.fetch_add(1, Ordering::Relaxed);
-                    shared.handler.raft_message(message);
-                }
+                Ok(message) => shared.handler.raft_message(message),
                 Err(what) => shared.violation(raft_id, what),
             }
         }

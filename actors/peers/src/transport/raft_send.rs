@@ -33,11 +33,7 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
         let lost = u64::try_from(peer.queue.clear()).unwrap_or(u64::MAX);
         shared.counters.dropped_messages.fetch_add(lost, Ordering::Relaxed);
         shared.report_unreachable(&peer);
-        let reconnect_delay = shared.reconnect_delay(&mut backoff, started.elapsed());
-        tokio::select! {
-            () = tokio::time::sleep(reconnect_delay) => {}
-            () = peer.alive.notified() => {}
-        }
+        shared.back_off(&peer, &mut backoff, started.elapsed()).await;
     }
 }
 

@@ -1,40 +1,22 @@
-//! Client side of RPC: tracks the open calls or streams of one connection.
+//! Client side of RPC: tracks the open calls and streams to one peer.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use jaco_wire::peer::{FRAME_MAX, Frame, Method, Outcome, Request, STREAM_WINDOW};
+use jaco_wire::peer::{Frame, Method, Outcome, Request, STREAM_WINDOW};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
+use crate::transport::call_error::{CallError, CallResult, PAYLOAD_MAX};
+use crate::transport::config::Limits;
 use crate::transport::outbox::{Outbox, Outgoing};
+use crate::transport::peer::Peer;
 use crate::transport::shared::lock;
+use crate::transport::stream::ItemSender;
 
-/// Upper bound of the bytes that a frame adds to its payload.
-const FRAME_OVERHEAD: usize = 64;
-
-/// Failure of a call or stream.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CallError {
-    /// The node is not a member or cannot be reached. The call was not sent.
-    #[error("the node cannot be reached")]
-    Unreachable,
-    /// The call may have taken effect.
-    #[error("the node did not respond in time")]
-    Timeout,
-    /// The call was rejected for the given reason.
-    #[error("the node rejected the request: {0}")]
-    Refused(String),
-    /// The limit of open calls or streams is reached on either side.
-    #[error("too many calls are open")]
-    TooMany,
-    /// The call may have taken effect.
-    #[error("the connection closed before the response")]
-    Closed,
-}
-
-pub(super) type CallResult = Result<Vec<u8>, CallError>;
+/// Credit is returned to the sender of a stream after this many consumed items.
+const CREDIT_BATCH: u32 = STREAM_WINDOW / 2;
 
 /// Channel to the caller that waits for a response.
 #[derive(Debug)]
@@ -69,7 +51,7 @@ struct State {
     open: BTreeMap<u64, PendingRequest>,
 }
 
-/// Open requests of one connection, and the queue to the task that sends them.
+/// Open calls to one peer, and the queue to the task that sends them.
 #[derive(Debug)]
 pub(super) struct Calls {
     state: Mutex<State>,
@@ -78,12 +60,11 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    /// Allows `max` open requests and `bytes` of queued payload.
-    pub(super) fn new(max: usize, bytes: u32) -> (Arc<Calls>, mpsc::UnboundedReceiver<Outgoing>) {
-        let (outbox, requests) = Outbox::new(bytes);
+    pub(super) fn new(limits: &Limits) -> (Calls, mpsc::UnboundedReceiver<Outgoing>) {
+        let (outbox, requests) = Outbox::new(limits.call_bytes);
         let state = State { link: ConnectionState::Usable, next_id: 1, open: BTreeMap::new() };
-        let permits = Arc::new(Semaphore::new(max));
-        (Arc::new(Calls { state: Mutex::new(state), permits, outbox }), requests)
+        let permits = Arc::new(Semaphore::new(limits.calls));
+        (Calls { state: Mutex::new(state), permits, outbox }, requests)
     }
 
     fn begin(
@@ -93,7 +74,7 @@ impl Calls {
         payload: Vec<u8>,
         timeout_ms: u64,
     ) -> Result<u64, CallError> {
-        if payload.len() > FRAME_MAX - FRAME_OVERHEAD {
+        if payload.len() > PAYLOAD_MAX {
             return Err(CallError::Refused("the payload is too large".into()));
         }
         let mut state = lock(&self.state);
@@ -123,15 +104,11 @@ impl Calls {
     /// Completes a call or ends a stream.
     pub(super) fn complete(&self, id: u64, outcome: Outcome) {
         let Some(open) = lock(&self.state).open.remove(&id) else { return };
-        let is_stream = matches!(open.waiter, Waiter::Stream(_));
-        open.waiter.end(match outcome {
+        match (open.waiter, CallError::check(outcome)) {
             // Dropping the sender ends the stream without an error.
-            Outcome::Done(_) if is_stream => return,
-            Outcome::Done(payload) => Ok(payload),
-            Outcome::Refused(reason) => Err(CallError::Refused(reason)),
-            Outcome::TooMany => Err(CallError::TooMany),
-            Outcome::UnknownMethod => Err(CallError::Refused("unknown method".into())),
-        });
+            (Waiter::Stream(_), Ok(_)) => {}
+            (waiter, result) => waiter.end(result),
+        }
     }
 
     /// Passes an item to the reader of a stream. Returns false if the peer had no credit for it.
@@ -189,12 +166,6 @@ impl Calls {
             self.outbox.push_small(Frame::Cancel { id });
         }
     }
-
-    pub(super) fn grant(&self, id: u64, items: u32) {
-        if lock(&self.state).open.contains_key(&id) {
-            self.outbox.push_small(Frame::Credit { id, items });
-        }
-    }
 }
 
 impl Waiter {
@@ -208,19 +179,12 @@ impl Waiter {
 }
 
 /// Cancels its request when dropped.
-#[derive(Debug)]
-pub(super) struct CancelOnDrop {
-    calls: Arc<Calls>,
+struct CancelOnDrop<'c> {
+    calls: &'c Calls,
     id: u64,
 }
 
-impl CancelOnDrop {
-    pub(super) fn grant(&self, items: u32) {
-        self.calls.grant(self.id, items);
-    }
-}
-
-impl Drop for CancelOnDrop {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         self.calls.cancel(self.id);
     }
@@ -228,37 +192,37 @@ impl Drop for CancelOnDrop {
 
 /// Sends a request and waits for the response.
 pub(super) async fn call(
-    calls: Arc<Calls>,
+    peer: Arc<Peer>,
     method: Method,
     payload: Vec<u8>,
     time_limit: Duration,
 ) -> CallResult {
     let (sender, response) = oneshot::channel();
     let ms = u64::try_from(time_limit.as_millis()).unwrap_or(u64::MAX);
-    let id = calls.begin(Waiter::Call(sender), method, payload, ms)?;
-    let _guard = CancelOnDrop { calls, id };
+    let id = peer.calls.begin(Waiter::Call(sender), method, payload, ms)?;
+    let _guard = CancelOnDrop { calls: &peer.calls, id };
     match timeout(time_limit, response).await {
         Ok(response) => response.unwrap_or(Err(CallError::Closed)),
         Err(_) => Err(CallError::Timeout),
     }
 }
 
-/// The receiving state of an open stream.
-#[derive(Debug)]
-pub(super) struct OpenStream {
-    /// No item follows an error.
-    pub(super) items: mpsc::Receiver<CallResult>,
-    pub(super) guard: CancelOnDrop,
-}
-
-pub(super) fn open_stream(
-    calls: Arc<Calls>,
+/// Receives a stream from a peer older than 0.6, with credit-based flow control.
+pub(super) async fn stream(
+    peer: Arc<Peer>,
     method: Method,
     payload: Vec<u8>,
-) -> Result<OpenStream, CallError> {
+    output: &ItemSender,
+) -> Result<(), CallError> {
     // One more than the window, so that a final error always fits.
-    let window = usize::try_from(STREAM_WINDOW).unwrap_or(1);
-    let (sender, items) = mpsc::channel(window + 1);
-    let id = calls.begin(Waiter::Stream(sender), method, payload, 0)?;
-    Ok(OpenStream { items, guard: CancelOnDrop { calls, id } })
+    let (sender, mut items) = mpsc::channel(STREAM_WINDOW as usize + 1);
+    let id = peer.calls.begin(Waiter::Stream(sender), method, payload, 0)?;
+    let _guard = CancelOnDrop { calls: &peer.calls, id };
+    loop {
+        for _ in 0..CREDIT_BATCH {
+            let Some(item) = items.recv().await else { return Ok(()) };
+            output.send(Some(Ok(item?))).await.map_err(|_| CallError::Closed)?;
+        }
+        peer.calls.outbox.push_small(Frame::Credit { id, items: CREDIT_BATCH });
+    }
 }

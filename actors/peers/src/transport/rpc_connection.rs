@@ -1,7 +1,8 @@
-//! Task that maintains an outgoing RPC connection to one peer.
+//! Task that maintains the outgoing RPC connection to one peer.
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use jaco_wire::peer::{Frame, Purpose};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -12,14 +13,13 @@ use crate::transport::dial::{Connection, dial};
 use crate::transport::frames::{ConnectionError, FrameReader, FrameWriter};
 use crate::transport::outbox::Outgoing;
 use crate::transport::peer::Peer;
-use crate::transport::rpc_client::{Calls, ConnectionState};
+use crate::transport::rpc_client::ConnectionState;
 use crate::transport::shared::Shared;
 
 /// Connects on demand. A connection failure fails all open requests.
 pub(super) async fn run(
     shared: Arc<Shared>,
     peer: Arc<Peer>,
-    calls: Arc<Calls>,
     mut requests: UnboundedReceiver<Outgoing>,
 ) {
     let mut backoff = shared.backoff();
@@ -30,7 +30,7 @@ pub(super) async fn run(
         }
         let started = Instant::now();
         if let Ok(connection) = dial(&shared, &peer, Purpose::Calls).await {
-            let Err(error) = pump(&shared, &peer, &calls, connection, first, &mut requests).await;
+            let Err(error) = pump(&shared, &peer, connection, first, &mut requests).await;
             if error.is_violation() {
                 shared.violation(peer.raft_id, "an invalid RPC response");
             }
@@ -40,15 +40,13 @@ pub(super) async fn run(
                 backoff.reset();
             }
         }
-        calls.fail_all(ConnectionState::BackingOff);
+        // The peer may come back in another version.
+        peer.streams.is_multiplexed.store(false, Ordering::Relaxed);
+        peer.calls.fail_all(ConnectionState::BackingOff);
         // The queued frames belong to the requests that just failed.
         while requests.try_recv().is_ok() {}
-        let reconnect_delay = shared.reconnect_delay(&mut backoff, started.elapsed());
-        tokio::select! {
-            () = tokio::time::sleep(reconnect_delay) => {}
-            () = peer.alive.notified() => {}
-        }
-        calls.set_usable();
+        shared.back_off(&peer, &mut backoff, started.elapsed()).await;
+        peer.calls.set_usable();
     }
 }
 
@@ -60,27 +58,26 @@ fn is_request(frame: &Frame) -> bool {
 async fn pump(
     shared: &Shared,
     peer: &Peer,
-    calls: &Calls,
     connection: Connection,
     first: Outgoing,
     requests: &mut UnboundedReceiver<Outgoing>,
 ) -> Result<Infallible, ConnectionError> {
     let Connection { mut reader, mut writer, id } = connection;
     Err(tokio::select! {
-        error = send(calls, &mut writer, first, requests) => error,
-        error = receive(shared, peer, calls, &mut reader) => error,
+        error = send(peer, &mut writer, first, requests) => error,
+        error = receive(shared, peer, &mut reader) => error,
         () = shared.revoked(&id, Some(peer.raft_id)) => ConnectionError::Closed,
     })
 }
 
 async fn send<W: AsyncWrite + Unpin>(
-    calls: &Calls,
+    peer: &Peer,
     writer: &mut FrameWriter<W>,
     first: Outgoing,
     requests: &mut UnboundedReceiver<Outgoing>,
 ) -> ConnectionError {
     let is_wanted = |outgoing: &Outgoing| match &outgoing.frame {
-        Frame::Call(request) | Frame::OpenStream(request) => calls.mark_sent(request.id),
+        Frame::Call(request) | Frame::OpenStream(request) => peer.calls.mark_sent(request.id),
         _ => true,
     };
     let mut next = Some(first);
@@ -102,7 +99,6 @@ async fn send<W: AsyncWrite + Unpin>(
 async fn receive<R: AsyncRead + Unpin>(
     shared: &Shared,
     peer: &Peer,
-    calls: &Calls,
     reader: &mut FrameReader<R>,
 ) -> ConnectionError {
     loop {
@@ -112,9 +108,9 @@ async fn receive<R: AsyncRead + Unpin>(
         };
         peer.record_contact(shared.clock.mono());
         match frame {
-            Frame::Answer { id, outcome } => calls.complete(id, outcome),
+            Frame::Answer { id, outcome } => peer.calls.complete(id, outcome),
             Frame::Item { id, payload } => {
-                if !calls.item(id, payload) {
+                if !peer.calls.item(id, payload) {
                     return ConnectionError::UnexpectedFrame("an item without credit");
                 }
             }

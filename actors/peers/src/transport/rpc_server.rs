@@ -1,4 +1,4 @@
-//! Server side of RPC: runs the calls and streams of one connection.
+//! Server side of RPC: runs the calls of one connection, and the streams of a peer older than 0.6.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -6,17 +6,16 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use jaco_model::NodeId;
-use jaco_wire::peer::{FRAME_MAX, Frame, Method, Outcome, Request, STREAM_ITEM_MAX, STREAM_WINDOW};
+use jaco_wire::peer::{Frame, Method, Outcome, Request, STREAM_ITEM_MAX, STREAM_WINDOW};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc};
-use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use crate::transport::counters::count;
+use crate::transport::call_error::PAYLOAD_MAX;
 use crate::transport::dial::Connection;
 use crate::transport::frames::{ConnectionError, FrameReader, FrameWriter};
 use crate::transport::outbox::{Outbox, Outgoing};
-use crate::transport::shared::{Shared, lock};
+use crate::transport::shared::{AbortOnDrop, Shared, lock};
 
 /// Upper bound on the timeout that a caller requests.
 const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
@@ -24,11 +23,7 @@ const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 /// Added to the caller's timeout. The server's timeout only matters if the cancellation is lost.
 const TIMEOUT_GRACE: Duration = Duration::from_secs(1);
 
-/// Rejection reasons are truncated to this many bytes.
-const REASON_MAX: usize = 64 << 10;
-
-/// Upper bound of the bytes that a frame adds to its payload.
-const FRAME_OVERHEAD: usize = 64;
+const WINDOW: usize = STREAM_WINDOW as usize;
 
 /// State shared by the tasks of one connection.
 struct Session {
@@ -42,15 +37,9 @@ struct Session {
 
 /// One request in progress; dropping it ends its task.
 struct RunningRequest {
-    task: AbortHandle,
+    _task: AbortOnDrop,
     /// Remaining flow-control credit in items; `None` for a call.
     credit: Option<Arc<Semaphore>>,
-}
-
-impl Drop for RunningRequest {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 /// Aborts all request tasks when the connection ends.
@@ -129,7 +118,6 @@ async fn begin(
         None => Outcome::UnknownMethod,
         Some(_) if session.is_full(is_stream) => Outcome::TooMany,
         Some(method) => {
-            count(&session.shared.counters.calls_served);
             start(session, method, request, is_stream).await;
             return Ok(());
         }
@@ -144,8 +132,7 @@ async fn start(session: &Arc<Session>, method: Method, request: Request, is_stre
     let weight = u32::try_from(payload.len()).unwrap_or(u32::MAX);
     let weight = weight.min(session.shared.config.limits.call_bytes);
     let capacity = session.work.clone().acquire_many_owned(weight).await;
-    let window = usize::try_from(STREAM_WINDOW).unwrap_or(1);
-    let credit = is_stream.then(|| Arc::new(Semaphore::new(window)));
+    let credit = is_stream.then(|| Arc::new(Semaphore::new(WINDOW)));
     let task_session = session.clone();
     let task_credit = credit.clone();
     // Hold the lock across the spawn, so that the task cannot remove its entry before it exists.
@@ -168,14 +155,7 @@ async fn start(session: &Arc<Session>, method: Method, request: Request, is_stre
         let ended = lock(&session.open).remove(&id);
         drop(ended);
     });
-    open.insert(id, RunningRequest { task: task.abort_handle(), credit });
-}
-
-/// Builds a rejection, truncating the reason to fit into a frame.
-fn rejected(mut reason: String) -> Outcome {
-    let end = (0..=REASON_MAX.min(reason.len())).rev().find(|at| reason.is_char_boundary(*at));
-    reason.truncate(end.unwrap_or(0));
-    Outcome::Refused(reason)
+    open.insert(id, RunningRequest { _task: AbortOnDrop(task.abort_handle()), credit });
 }
 
 impl Session {
@@ -188,10 +168,9 @@ impl Session {
     fn grant(&self, id: u64, items: u32) {
         let open = lock(&self.open);
         if let Some(credit) = open.get(&id).and_then(|open| open.credit.as_ref()) {
-            let window = usize::try_from(STREAM_WINDOW).unwrap_or(1);
             // Never exceed the window, however much credit the peer grants.
-            let capacity = window.saturating_sub(credit.available_permits());
-            credit.add_permits(usize::try_from(items).unwrap_or(window).min(capacity));
+            let capacity = WINDOW.saturating_sub(credit.available_permits());
+            credit.add_permits(usize::try_from(items).unwrap_or(WINDOW).min(capacity));
         }
     }
 
@@ -199,11 +178,11 @@ impl Session {
         let time_limit = Duration::from_millis(timeout_ms).min(CALL_TIMEOUT_MAX) + TIMEOUT_GRACE;
         let call = self.shared.handler.call(self.from.clone(), method, payload);
         match timeout(time_limit, call).await {
-            Ok(Ok(response)) if response.len() > FRAME_MAX - FRAME_OVERHEAD => {
+            Ok(Ok(response)) if response.len() > PAYLOAD_MAX => {
                 Outcome::Refused("the response is too large".into())
             }
             Ok(Ok(response)) => Outcome::Done(response),
-            Ok(Err(reason)) => rejected(reason),
+            Ok(Err(error)) => error.into(),
             // The caller has already timed out.
             Err(_) => Outcome::Refused("the call timed out".into()),
         }
@@ -216,7 +195,8 @@ impl Session {
         payload: Vec<u8>,
         credit: &Semaphore,
     ) -> Outcome {
-        let mut items = self.shared.handler.stream(self.from.clone(), method, payload);
+        let input = futures_util::stream::empty().boxed();
+        let mut items = self.shared.handler.stream(self.from.clone(), method, payload, input);
         loop {
             match credit.acquire().await {
                 Ok(permit) => permit.forget(),
@@ -231,22 +211,9 @@ impl Session {
                         return Outcome::Refused("the connection has ended".into());
                     }
                 }
-                Some(Err(reason)) => return rejected(reason),
+                Some(Err(error)) => return error.into(),
                 None => return Outcome::Done(Vec::new()),
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_reasons_are_cut_between_characters() {
-        assert_eq!(rejected("no".into()), Outcome::Refused("no".into()));
-        let Outcome::Refused(cut) = rejected("€".repeat(REASON_MAX)) else { unreachable!() };
-        assert!(cut.len() > REASON_MAX - 3 && cut.len() <= REASON_MAX);
-        assert!(cut.chars().all(|character| character == '€'));
     }
 }

@@ -1,22 +1,23 @@
 //! State shared by all connections of the transport.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use jaco_kit::{Clock, Entropy};
 use jaco_kit_core::Backoff;
 use jaco_model::NodeId;
-use jaco_wire::peer::Purpose;
+use jaco_wire::peer::{Method, Purpose};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::AbortHandle;
 
 use crate::pki::PeerId;
 use crate::tls::{Identity, Roster, RosterEntry};
 use crate::transport::config::{Config, Handler};
 use crate::transport::counters::{AtomicCounters, count};
+use crate::transport::limiter::Limiter;
 use crate::transport::peer::Peer;
-use crate::transport::rpc_client::Calls;
 use crate::transport::{raft_send, rpc_connection};
 
 /// One per transport.
@@ -28,14 +29,20 @@ pub(super) struct Shared {
     pub(super) counters: AtomicCounters,
     pub(super) clock: Clock,
     pub(super) runtime: Handle,
+    /// Runs the streams, so that their traffic cannot delay raft messages and calls.
+    pub(super) stream_runtime: Handle,
     /// All members except this node.
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
     /// Notified on every roster change.
     changes: watch::Sender<()>,
-    /// Number of incoming connections per peer and purpose.
-    pub(super) incoming: Mutex<BTreeMap<(NodeId, Purpose), usize>>,
-    /// Peers from which a snapshot is being received.
-    pub(super) receiving: Mutex<BTreeSet<NodeId>>,
+    /// Incoming connections.
+    pub(super) incoming: Limiter<(NodeId, Purpose)>,
+    /// Outgoing streams. Each method has its own limit, so that logs cannot displace a download.
+    pub(super) streams: Limiter<(NodeId, Method)>,
+    /// Snapshots that are being sent.
+    pub(super) sending: Limiter<u64>,
+    /// Snapshots that are being received.
+    pub(super) receiving: Limiter<NodeId>,
 }
 
 impl std::fmt::Debug for Shared {
@@ -49,25 +56,38 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Aborts a task when its owner is dropped.
+pub(super) struct AbortOnDrop(pub(super) AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
 impl Shared {
     pub(super) fn new(
         config: Config,
         identity: Identity,
         handler: Arc<dyn Handler>,
         runtime: Handle,
+        stream_runtime: Handle,
     ) -> Shared {
         Shared {
-            config,
             identity,
             roster: Roster::default(),
             handler,
             counters: AtomicCounters::default(),
             clock: Clock::new(),
             runtime,
+            stream_runtime,
             peers: Mutex::default(),
             changes: watch::Sender::new(()),
-            incoming: Mutex::default(),
-            receiving: Mutex::default(),
+            incoming: Limiter::new(usize::MAX),
+            streams: Limiter::new(usize::MAX),
+            sending: Limiter::new(usize::MAX),
+            receiving: Limiter::new(config.limits.snapshots),
+            config,
         }
     }
 
@@ -96,17 +116,13 @@ impl Shared {
     }
 
     fn start_peer(self: &Arc<Shared>, entry: &RosterEntry) -> Arc<Peer> {
-        let limits = &self.config.limits;
-        let calls = Calls::new(limits.calls, limits.call_bytes);
-        let streams = Calls::new(limits.streams, limits.call_bytes);
-        let peer = Arc::new(Peer::new(entry, limits, calls.0.clone(), streams.0.clone()));
+        let (peer, requests) = Peer::new(entry, &self.config.limits);
+        let peer = Arc::new(peer);
         peer.register_task(
             self.runtime.spawn(raft_send::run(self.clone(), peer.clone())).abort_handle(),
         );
-        for (calls, requests) in [calls, streams] {
-            let connection = rpc_connection::run(self.clone(), peer.clone(), calls, requests);
-            peer.register_task(self.runtime.spawn(connection).abort_handle());
-        }
+        let calls = rpc_connection::run(self.clone(), peer.clone(), requests);
+        peer.register_task(self.runtime.spawn(calls).abort_handle());
         peer
     }
 
@@ -173,8 +189,10 @@ impl Shared {
         Backoff::new(limits.backoff_first, limits.backoff_max, seed)
     }
 
-    /// Returns the delay before reconnecting, given that the last attempt took `spent`.
-    pub(super) fn reconnect_delay(&self, backoff: &mut Backoff, spent: Duration) -> Duration {
-        backoff.next_delay().saturating_sub(spent).max(self.config.limits.backoff_first)
+    /// Waits before the next connection to a peer, given that the last attempt took `spent`.
+    pub(super) async fn back_off(&self, peer: &Peer, backoff: &mut Backoff, spent: Duration) {
+        let delay =
+            backoff.next_delay().saturating_sub(spent).max(self.config.limits.backoff_first);
+        let _ = tokio::time::timeout(delay, peer.alive.notified()).await;
     }
 }

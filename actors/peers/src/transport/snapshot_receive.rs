@@ -2,39 +2,14 @@
 
 use std::time::Duration;
 
-use jaco_model::NodeId;
 use jaco_raft_core::eraftpb::Message;
 use jaco_wire::peer::Frame;
 use tokio::io::AsyncRead;
-use tokio::time::timeout;
 
-use crate::transport::counters::count;
 use crate::transport::dial::Connection;
 use crate::transport::frames::{ConnectionError, FrameReader};
 use crate::transport::raft_filter::{self, Channel};
-use crate::transport::shared::{Shared, lock};
-
-/// Counts one transfer against the limit of concurrent snapshots until dropped.
-struct ReceivePermit<'s> {
-    shared: &'s Shared,
-    node: NodeId,
-}
-
-impl<'s> ReceivePermit<'s> {
-    /// Returns `None` if the limit is reached or this peer is already sending a snapshot.
-    fn acquire(shared: &'s Shared, node: &NodeId) -> Option<ReceivePermit<'s>> {
-        let mut receiving = lock(&shared.receiving);
-        let free = receiving.len() < shared.config.limits.snapshots;
-        (free && receiving.insert(node.clone()))
-            .then(|| ReceivePermit { shared, node: node.clone() })
-    }
-}
-
-impl Drop for ReceivePermit<'_> {
-    fn drop(&mut self) {
-        lock(&self.shared.receiving).remove(&self.node);
-    }
-}
+use crate::transport::shared::Shared;
 
 /// Serves a connection for a snapshot.
 pub(super) async fn serve(
@@ -42,7 +17,7 @@ pub(super) async fn serve(
     connection: &mut Connection,
     raft_id: u64,
 ) -> Result<(), ConnectionError> {
-    let permit = ReceivePermit::acquire(shared, &connection.id.node_id);
+    let permit = shared.receiving.try_acquire(connection.id.node_id.clone(), 1);
     let installed = match &permit {
         None => false,
         Some(_) => match receive(shared, &mut connection.reader, raft_id).await? {
@@ -50,14 +25,11 @@ pub(super) async fn serve(
             None => false,
         },
     };
-    if installed {
-        count(&shared.counters.snapshots_received);
-    }
     drop(permit);
     connection.writer.write(Frame::SnapshotEnd { installed }).await?;
     // Let the sender close first; closing here could reset the connection and discard the reply.
     let time_limit = shared.config.limits.handshake_timeout;
-    let _ = timeout(time_limit, connection.reader.next()).await;
+    let _ = connection.reader.next_within(time_limit).await;
     connection.writer.finish().await;
     Ok(())
 }
@@ -69,7 +41,8 @@ async fn receive<R: AsyncRead + Unpin>(
     raft_id: u64,
 ) -> Result<Option<Message>, ConnectionError> {
     let limits = &shared.config.limits;
-    let Frame::SnapshotBegin { message, size } = next(reader, limits.snapshot_idle_timeout).await?
+    let Frame::SnapshotBegin { message, size } =
+        reader.next_within(limits.snapshot_idle_timeout).await?
     else {
         return Err(ConnectionError::UnexpectedFrame("expected a snapshot"));
     };
@@ -99,7 +72,8 @@ async fn collect<R: AsyncRead + Unpin>(
     let mut data = Vec::new();
     let len = |data: &Vec<u8>| u64::try_from(data.len()).unwrap_or(u64::MAX);
     while len(&data) < size {
-        let Frame::SnapshotChunk { offset, data: part } = next(reader, time_limit).await? else {
+        let Frame::SnapshotChunk { offset, data: part } = reader.next_within(time_limit).await?
+        else {
             return Err(ConnectionError::UnexpectedFrame("expected a snapshot chunk"));
         };
         let end = len(&data).saturating_add(len(&part));
@@ -111,13 +85,6 @@ async fn collect<R: AsyncRead + Unpin>(
         data.extend_from_slice(&part);
     }
     Ok(data)
-}
-
-async fn next<R: AsyncRead + Unpin>(
-    reader: &mut FrameReader<R>,
-    time_limit: Duration,
-) -> Result<Frame, ConnectionError> {
-    timeout(time_limit, reader.next()).await.unwrap_or(Err(ConnectionError::Closed))
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Sends a snapshot on a dedicated connection and reports the result.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use jaco_raft_core::encode_message;
@@ -31,42 +30,28 @@ impl Drop for ReportOnDrop {
     }
 }
 
-/// Ensures that only one snapshot at a time is sent to a peer.
-struct SendPermit(Arc<Peer>);
-
-impl SendPermit {
-    fn acquire(peer: &Arc<Peer>) -> Option<SendPermit> {
-        let was_busy = peer.sends_snapshot.swap(true, Ordering::AcqRel);
-        (!was_busy).then(|| SendPermit(peer.clone()))
-    }
-}
-
-impl Drop for SendPermit {
-    fn drop(&mut self) {
-        self.0.sends_snapshot.store(false, Ordering::Release);
-    }
-}
-
 /// Starts the transfer in the background. The handler always receives the result.
 pub(super) fn send(shared: &Arc<Shared>, message: Message) {
     let raft_id = message.to;
     let report = ReportOnDrop { handler: shared.handler.clone(), raft_id, installed: false };
     let peer = shared.peer_by_raft_id(raft_id);
-    let permit = peer.as_ref().and_then(SendPermit::acquire);
+    // Only one snapshot at a time is sent to a peer.
+    let permitted = peer.clone().zip(shared.sending.try_acquire(raft_id, 1));
     let task_shared = shared.clone();
     let task = shared.runtime.spawn(async move {
         // Move the whole guard into the task, not just the field that is assigned below.
         let mut report = report;
         let shared = task_shared;
-        if let Some(permit) = permit {
-            let sent = transfer(&shared, &permit.0, message).await;
-            tracing::info!(node = %permit.0.node, installed = ?sent, "snapshot sent");
+        if let Some((peer, permit)) = permitted {
+            let sent = transfer(&shared, &peer, message).await;
+            tracing::info!(node = %peer.node, installed = ?sent, "snapshot sent");
             report.installed = matches!(sent, Some(true));
             // Release the permit first, because the report may trigger the next snapshot.
             drop(permit);
         }
-        let counters = &shared.counters;
-        count(if report.installed { &counters.snapshots_sent } else { &counters.snapshots_failed });
+        if report.installed {
+            count(&shared.counters.snapshots_sent);
+        }
     });
     if let Some(peer) = peer {
         peer.register_task(task.abort_handle());
@@ -86,7 +71,7 @@ async fn transfer(shared: &Shared, peer: &Peer, mut message: Message) -> Option<
             early = reader.next() => return early,
             sent = write_all(&mut writer, head, &data, time_limit) => sent?,
         }
-        timeout(time_limit, reader.next()).await.unwrap_or(Err(ConnectionError::Closed))
+        reader.next_within(time_limit).await
     };
     let response = tokio::select! {
         response = exchange => response,

@@ -16,6 +16,9 @@ pub(super) const USER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longer for snapshots, because waiting for a stalled receiver is cheaper than starting over.
 pub(super) const SNAPSHOT_USER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// `TCP_NOTSENT_LOWAT` of a stream. Without it, each stalled stream would hold megabytes in the kernel.
+const STREAM_UNSENT_BYTES: u32 = 128 << 10;
+
 /// Keepalive probes start after this idle time and repeat every second.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_PROBES: u32 = 3;
@@ -46,6 +49,12 @@ impl LimitedSocket {
     /// Removes the limit once the peer is authenticated.
     pub(super) fn remove_limit(&mut self) {
         self.left = None;
+    }
+
+    /// Removes `TCP_USER_TIMEOUT`, which would also cut a stream whose reader only pauses.
+    pub(super) fn set_stream_options(&self) -> io::Result<()> {
+        sockopt::set_tcp_user_timeout(&self.socket, 0)?;
+        socket2::SockRef::from(&self.socket).set_tcp_notsent_lowat(STREAM_UNSENT_BYTES)
     }
 }
 

@@ -386,7 +386,7 @@ async fn servers_with_foreign_or_unlisted_certificates_are_rejected_by_the_calle
 #[tokio::test]
 async fn open_connections_end_when_a_node_is_removed() {
     let (_ca, nodes) = cluster(2);
-    let mut kept = nodes[0].peers.stream(&node_id(2), Method::Status, b"1".to_vec());
+    let mut kept = nodes[0].count(2, Method::Status, 1);
     assert_eq!(kept.next().await, Some(Ok(b"0".to_vec())));
     nodes[0].peers.send(vec![message(MessageType::MsgHeartbeat, 1, 2, 1)]);
     let handler = nodes[1].handler.clone();
@@ -403,7 +403,7 @@ async fn open_connections_end_when_a_node_is_removed() {
 #[tokio::test]
 async fn removing_a_node_closes_outgoing_connections_too() {
     let (_ca, nodes) = cluster(2);
-    let mut kept = nodes[0].peers.stream(&node_id(2), Method::Status, b"1".to_vec());
+    let mut kept = nodes[0].count(2, Method::Status, 1);
     assert_eq!(kept.next().await, Some(Ok(b"0".to_vec())));
     nodes[0].peers.set_roster(vec![nodes[0].entry()]);
     assert_eq!(kept.next().await, Some(Err(CallError::Closed)));
@@ -416,7 +416,7 @@ async fn removing_a_node_closes_outgoing_connections_too() {
 #[tokio::test]
 async fn a_renewed_certificate_is_used_without_a_restart() {
     let (ca, nodes) = cluster(2);
-    let mut kept = nodes[0].peers.stream(&node_id(2), Method::Status, b"1".to_vec());
+    let mut kept = nodes[0].count(2, Method::Status, 1);
     assert_eq!(kept.next().await, Some(Ok(b"0".to_vec())));
     let renewed = ca.issue(1);
     let mut both = nodes[0].entry();

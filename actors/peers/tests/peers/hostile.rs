@@ -16,12 +16,12 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
+use tokio_rustls::TlsStream;
 
 use crate::support::{Node, cluster, cluster_id, eventually, message, node_id, snapshot};
 
 /// An authenticated connection from node 2 to node 1 that can send arbitrary bytes.
-struct RawConnection(TlsStream<TcpStream>);
+pub(crate) struct RawConnection(pub(crate) TlsStream<TcpStream>);
 
 impl RawConnection {
     async fn connect(server: &Node, identity: &Identity) -> RawConnection {
@@ -29,18 +29,22 @@ impl RawConnection {
         let config = peer_client_config(identity, &roster, &node_id(server.number)).unwrap();
         let socket = TcpStream::connect(server.peers.local_addr()).await.unwrap();
         let name = ServerName::try_from(dns_name(&cluster_id())).unwrap();
-        RawConnection(TlsConnector::from(config).connect(name, socket).await.unwrap())
+        RawConnection(TlsConnector::from(config).connect(name, socket).await.unwrap().into())
     }
 
     /// Connects and exchanges hello frames.
-    async fn open(server: &Node, identity: &Identity, purpose: Purpose) -> RawConnection {
+    pub(crate) async fn open(
+        server: &Node,
+        identity: &Identity,
+        purpose: Purpose,
+    ) -> RawConnection {
         let mut raw = RawConnection::connect(server, identity).await;
         raw.send(Frame::Hello(hello(purpose.number()))).await;
         assert!(matches!(raw.receive().await, Some(Frame::Hello(_))));
         raw
     }
 
-    async fn send(&mut self, frame: Frame) {
+    pub(crate) async fn send(&mut self, frame: Frame) {
         self.bytes(&encode_frame(frame).unwrap()).await;
     }
 
@@ -51,7 +55,7 @@ impl RawConnection {
     }
 
     /// The next frame, or `None` at the end.
-    async fn receive(&mut self) -> Option<Frame> {
+    pub(crate) async fn receive(&mut self) -> Option<Frame> {
         let mut header = [0; FRAME_HEADER];
         self.0.read_exact(&mut header).await.ok()?;
         let mut body = vec![0; frame_length(header).unwrap()];
@@ -65,7 +69,7 @@ impl RawConnection {
     }
 }
 
-fn hello(purpose: u32) -> Hello {
+pub(crate) fn hello(purpose: u32) -> Hello {
     Hello {
         protocol: PEER_PROTOCOL,
         cluster_id: cluster_id().to_string(),
@@ -89,7 +93,7 @@ async fn invalid_hellos_are_rejected_with_the_reason() {
         (Hello { protocol: 99, ..hello(1) }, Refusal::Protocol),
         (Hello { cluster_id: "other".into(), ..hello(1) }, Refusal::Cluster),
         (hello(0), Refusal::Malformed),
-        (hello(4), Refusal::Malformed),
+        (hello(99), Refusal::Malformed),
     ];
     for (bad_hello, why) in &bad_hellos {
         let mut raw = RawConnection::connect(&nodes[0], &nodes[1].identity).await;
@@ -190,8 +194,9 @@ async fn unexpected_frames_close_the_connection() {
         Purpose::Snapshot => {
             vec![Frame::SnapshotChunk { offset: 0, data: vec![1] }, end.clone(), call(1, 3)]
         }
+        Purpose::Stream => vec![call(1, 3), Frame::Item { id: 0, payload: Vec::new() }],
     };
-    for purpose in [Purpose::Raft, Purpose::Calls, Purpose::Snapshot] {
+    for purpose in [Purpose::Raft, Purpose::Calls, Purpose::Snapshot, Purpose::Stream] {
         for frame in frames(purpose) {
             let mut raw = RawConnection::open(&nodes[0], &nodes[1].identity, purpose).await;
             raw.send(frame).await;
@@ -199,7 +204,7 @@ async fn unexpected_frames_close_the_connection() {
         }
     }
     let peers = &nodes[0].peers;
-    eventually("all counts", || (peers.counters().broken_frames == 9).then_some(())).await;
+    eventually("all counts", || (peers.counters().broken_frames == 11).then_some(())).await;
     assert!(nodes[0].handler.calls.lock().unwrap().is_empty());
 }
 

@@ -5,5 +5,7 @@
 mod admission;
 mod hostile;
 mod join;
+mod rpc;
+mod streams;
 mod support;
 mod transport;

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{FutureExt, StreamExt};
+use futures_util::{FutureExt, StreamExt, stream};
 use jaco_kit::Clock;
 use jaco_model::{ClusterId, NodeId, WallMs};
 use jaco_peers::pki::{ClusterCa, NODE_LIFETIME, NodeKey};
+use jaco_peers::rpc::Handlers;
 use jaco_peers::tls::{Identity, RosterEntry};
-use jaco_peers::transport::{Config, Handler, Limits, Peers};
+use jaco_peers::transport::{
+    ByteStream, CallError, CallResult, Config, Handler, Limits, Peers, Transport,
+};
 use jaco_raft_core::eraftpb::{Message, MessageType, Snapshot};
 use jaco_wire::peer::{Method, Refusal};
 
@@ -109,6 +111,10 @@ pub(crate) struct RecordingHandler {
     /// Streams and calls that were dropped before their end.
     pub(crate) dropped: Arc<Mutex<u64>>,
     pub(crate) installs: Mutex<bool>,
+    /// The caller's direction of the last `Forward` stream.
+    pub(crate) input: Mutex<Option<ByteStream>>,
+    /// Replaces the built-in calls and streams.
+    pub(crate) typed: OnceLock<Arc<Handlers>>,
 }
 
 struct OnDrop(Arc<Mutex<u64>>);
@@ -152,7 +158,10 @@ impl Handler for RecordingHandler {
         from: NodeId,
         method: Method,
         payload: Vec<u8>,
-    ) -> BoxFuture<'static, Result<Vec<u8>, String>> {
+    ) -> BoxFuture<'static, CallResult> {
+        if let Some(typed) = self.typed.get() {
+            return typed.serve_call(from, method, payload);
+        }
         self.calls.lock().unwrap().push((from, method));
         match method {
             Method::Ping => async move { Ok(payload) }.boxed(),
@@ -164,17 +173,22 @@ impl Handler for RecordingHandler {
                 }
                 .boxed()
             }
-            _ => async { Err("not here".to_owned()) }.boxed(),
+            _ => async { Err(CallError::Refused("not here".into())) }.boxed(),
         }
     }
 
-    /// Yields the number of items given in the payload. Then `Status` hangs and `Pull` fails.
+    /// `Ping` echoes and `Forward` keeps its input. The others yield the number of items given in the
+    /// payload, large ones for `ReadChunks`; then `Status` hangs and `Pull` fails.
     fn stream(
         &self,
-        _: NodeId,
+        from: NodeId,
         method: Method,
         payload: Vec<u8>,
-    ) -> BoxStream<'static, Result<Vec<u8>, String>> {
+        input: ByteStream,
+    ) -> ByteStream {
+        if let Some(typed) = self.typed.get() {
+            return typed.serve_stream(from, method, payload, input);
+        }
         let count: u64 = String::from_utf8(payload).unwrap().parse().unwrap_or(u64::MAX);
         let produced = self.produced.clone();
         let dropped = OnDrop(self.dropped.clone());
@@ -185,7 +199,13 @@ impl Handler for RecordingHandler {
         });
         match method {
             Method::Status => items.chain(stream::pending()).boxed(),
-            Method::Pull => items.chain(stream::iter([Err("enough".to_owned())])).boxed(),
+            Method::Pull => items.chain(CallError::Refused("enough".into()).into_stream()).boxed(),
+            Method::ReadChunks => items.map(|_| Ok(vec![0; 64 << 10])).boxed(),
+            Method::Ping => input.chain(stream::iter([Ok(b"bye".to_vec())])).boxed(),
+            Method::Forward => {
+                *self.input.lock().unwrap() = Some(input);
+                stream::empty().boxed()
+            }
             _ => items.boxed(),
         }
     }
@@ -234,11 +254,18 @@ impl Node {
         }
     }
 
-    pub(crate) async fn ping(
-        &self,
-        other: u64,
-    ) -> Result<Vec<u8>, jaco_peers::transport::CallError> {
+    pub(crate) async fn ping(&self, other: u64) -> CallResult {
         self.peers.call(&node_id(other), Method::Ping, b"hello".to_vec(), TIMEOUT).await
+    }
+
+    /// Opens a stream of `items` items.
+    pub(crate) fn count(&self, other: u64, method: Method, items: u32) -> ByteStream {
+        self.peers.stream(
+            &node_id(other),
+            method,
+            items.to_string().into(),
+            stream::empty().boxed(),
+        )
     }
 
     /// Retries until a ping succeeds, since the connection may be in back-off.

@@ -1,9 +1,9 @@
-//! Members on loopback that send each other messages, snapshots, calls and streams.
+//! Members on loopback that send each other messages, snapshots and calls.
 
 use std::time::Duration;
 
-use futures_util::{FutureExt, StreamExt};
-use jaco_peers::transport::{CallError, Limits};
+use futures_util::FutureExt;
+use jaco_peers::transport::{CallError, Limits, Transport};
 use jaco_raft_core::eraftpb::MessageType;
 use jaco_wire::peer::{Method, Refusal};
 
@@ -199,73 +199,6 @@ async fn open_calls_are_bounded_on_both_sides() {
     }
     nodes[0].ping_until_ok(2).await;
     nodes[1].ping_until_ok(1).await;
-}
-
-#[tokio::test]
-async fn open_streams_are_bounded_on_both_sides_and_displace_no_call() {
-    let ca = Ca::new();
-    let few = |config: &mut jaco_peers::transport::Config| {
-        (config.limits.calls, config.limits.streams) = (3, 3);
-    };
-    let nodes = [Node::start_with(1, ca.issue(1), few), Node::start(2, ca.issue(2))];
-    share_roster(&nodes);
-    for (from, to) in [(&nodes[0], &nodes[1]), (&nodes[1], &nodes[0])] {
-        let open = || from.peers.stream(&node_id(to.number), Method::Status, b"1".to_vec());
-        let mut silent = [open(), open(), open()];
-        for stream in &mut silent {
-            assert_eq!(stream.next().await, Some(Ok(b"0".to_vec())));
-        }
-        assert_eq!(open().next().await, Some(Err(CallError::TooMany)));
-        from.ping(to.number).await.unwrap();
-        drop(silent);
-        let ended = || (*to.handler.dropped.lock().unwrap() == 3).then_some(());
-        eventually("the end of the streams", ended).await;
-        assert_eq!(open().next().await, Some(Ok(b"0".to_vec())));
-    }
-}
-
-#[tokio::test]
-async fn streams_deliver_everything_in_order_and_end() {
-    let (_ca, nodes) = cluster(2);
-    let items = nodes[0].peers.stream(&node_id(2), Method::Logs, b"1000".to_vec());
-    let items: Vec<_> = items.map(|item| String::from_utf8(item.unwrap()).unwrap()).collect().await;
-    assert_eq!(items, (0..1_000).map(|n: u32| n.to_string()).collect::<Vec<_>>());
-    let items = nodes[0].peers.stream(&node_id(2), Method::Pull, b"2".to_vec());
-    let items: Vec<_> = items.collect().await;
-    let expected = [Ok(b"0".to_vec()), Ok(b"1".to_vec()), Err(CallError::Refused("enough".into()))];
-    assert_eq!(items, expected);
-    let items = nodes[0].peers.stream(&node_id(9), Method::Logs, b"2".to_vec());
-    assert_eq!(items.collect::<Vec<_>>().await, [Err(CallError::Unreachable)]);
-}
-
-#[tokio::test]
-async fn a_slow_reader_holds_its_stream_back_and_nothing_else() {
-    let (_ca, nodes) = cluster(2);
-    let mut items = nodes[0].peers.stream(&node_id(2), Method::Logs, b"100000".to_vec());
-    assert_eq!(items.next().await, Some(Ok(b"0".to_vec())));
-    for _ in 0..50 {
-        nodes[0].ping(2).await.unwrap();
-    }
-    let produced = *nodes[1].handler.produced.lock().unwrap();
-    assert!(produced <= 33, "{produced} items for a reader that took one");
-    drop(items);
-    let handler = nodes[1].handler.clone();
-    eventually("the end of the stream", || (*handler.dropped.lock().unwrap() == 1).then_some(()))
-        .await;
-}
-
-#[tokio::test]
-async fn streams_end_with_an_error_when_the_other_side_does() {
-    let (_ca, nodes) = cluster(2);
-    let mut items = nodes[0].peers.stream(&node_id(2), Method::Status, b"3".to_vec());
-    for number in 0..3 {
-        assert_eq!(items.next().await, Some(Ok(number.to_string().into_bytes())));
-    }
-    nodes[1].peers.shutdown();
-    assert_eq!(items.next().await, Some(Err(CallError::Closed)));
-    assert_eq!(items.next().await, None);
-    let mut items = nodes[0].peers.stream(&node_id(2), Method::Status, b"3".to_vec());
-    assert!(matches!(items.next().await, Some(Err(_))));
 }
 
 #[tokio::test]

@@ -1,42 +1,28 @@
 //! Takes back the volumes and host paths that this host had before it was removed from the cluster.
 
-use crate::daemon::api_backend::{Request, send_request};
-use crate::daemon::hub::StatusChannels;
-use crate::daemon::inventory;
-use crate::daemon::membership::system_envelope;
+use crate::TakeInventory;
 use jaco_api::InventoryRequest;
+use jaco_content::Cluster;
 use jaco_model::command::{Command, VolumeReport};
 use jaco_model::{Fault, NodeId, level};
-use jaco_runtime::DriverHandle;
 use jaco_state::{LostData, State};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::mpsc;
 
 /// The search is repeated, because the engine may start late and the user may restore the data.
 const INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs for the life of the daemon.
-pub(crate) async fn run(
-    channels: StatusChannels,
-    requests: mpsc::Sender<Request>,
-    engine: Arc<OnceLock<DriverHandle>>,
-) {
+pub async fn take_back_data(cluster: impl Cluster) {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let (state, Some(me)) = (channels.state.borrow().clone(), channels.me()) else { continue };
-        if let Err(fault) = take_back(&state, &me, &requests, &engine).await {
+        let (state, Some(me)) = (cluster.states().borrow().clone(), cluster.me()) else { continue };
+        if let Err(fault) = take_back(&cluster, &state, &me).await {
             tracing::debug!(%fault, "cannot take back this host's data yet");
         }
     }
 }
 
-async fn take_back(
-    state: &State,
-    me: &NodeId,
-    requests: &mpsc::Sender<Request>,
-    engine: &OnceLock<DriverHandle>,
-) -> Result<(), Fault> {
+async fn take_back(cluster: &impl Cluster, state: &State, me: &NodeId) -> Result<(), Fault> {
     let is_mine = |old: &NodeId| state.returned_node(old).is_some_and(|node| node.id == *me);
     if !state.tombstones.values().any(|it| is_mine(&it.node)) {
         return Ok(());
@@ -50,7 +36,7 @@ async fn take_back(
         if it.is_path() { &mut request.paths } else { &mut request.volumes }
             .insert(it.name.clone());
     }
-    let mut found = inventory::local(engine.get().and_then(DriverHandle::engine), request).await?;
+    let mut found = cluster.rpc().call(me, TakeInventory(request)).await?;
     // Setting up a new host may leave empty directories in the same places.
     if found.volumes.is_empty() && !found.paths.keys().any(|path| found.has_content(path)) {
         found.paths.clear();
@@ -59,8 +45,7 @@ async fn take_back(
         found.volumes.contains_key(&it.name) || found.paths.get(&it.name) == Some(&true)
     };
     for command in lost.iter().filter(is_here).filter_map(|it| claim(state, me, it)) {
-        let envelope = Box::new(system_envelope(command)?);
-        send_request(requests, |reply_tx| Request::Propose(envelope, reply_tx)).await?;
+        cluster.propose(command).await?;
     }
     Ok(())
 }

@@ -1,0 +1,102 @@
+//! Checks which volumes, paths and networks exist on a node, before an apply or a growth of the pool.
+
+use futures_util::future::{join_all, try_join};
+use jaco_api::{ComposeVolume, Inventory, InventoryRequest};
+use jaco_model::{ErrorCode, Fault};
+use jaco_netmesh_core::InUse;
+use jaco_peers::rpc::{Call, Method};
+use jaco_runtime::{Engine, PathContent, engine_unavailable, path_content};
+use jaco_runtime_core::ObservedVolume;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Asks a node which of some volumes, paths and networks it has.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TakeInventory(pub InventoryRequest);
+
+impl Call for TakeInventory {
+    const METHOD: Method = Method::Inventory;
+    /// Exceeds the time that the peer waits for its file systems.
+    const TIMEOUT: Duration = Duration::from_secs(5);
+    type Reply = Inventory;
+}
+
+impl TakeInventory {
+    /// Takes the inventory of this host.
+    pub async fn serve(self, engine: Option<Engine>) -> Result<Inventory, Fault> {
+        let TakeInventory(request) = self;
+        let mut found = Inventory::default();
+        if let Some((old, new)) = request.pool_growth {
+            let listed = tokio::task::spawn_blocking(jaco_netmesh::host_networks).await;
+            let mut in_use = listed.map_err(internal)?.map_err(internal)?;
+            // Containers also have open connections to this host.
+            in_use.retain(|other| !old.pool.contains(&other.net));
+            found.pool_conflict =
+                jaco_netmesh_core::conflict(new.pool, &in_use).map(InUse::to_string);
+        }
+        for name in request.volumes {
+            let in_use = engine
+                .as_ref()
+                .ok_or_else(engine_unavailable)?
+                .is_volume_in_use(&name)
+                .await
+                .map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
+            found.volumes.extend(in_use.map(|in_use| (name, in_use)));
+        }
+        if !request.compose_keys.is_empty() {
+            let listed = engine.as_ref().ok_or_else(engine_unavailable)?.foreign_volumes().await;
+            let listed =
+                listed.map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
+            found
+                .compose_volumes
+                .extend(listed.iter().filter_map(|it| of_compose(it, &request.compose_keys)));
+        }
+        let lookups = request.paths.iter().map(|path| path_content(engine.as_ref(), path));
+        for (path, content) in request.paths.iter().zip(join_all(lookups).await) {
+            found.paths.extend(content.map(|it| (path.clone(), it != PathContent::Missing)));
+            if content == Some(PathContent::EmptyDirectory) {
+                found.empty_paths.insert(path.clone());
+            }
+        }
+        if let Some(cluster_id) = request.writers_beside {
+            let engine = engine.ok_or_else(engine_unavailable)?;
+            let (writers, real_paths) =
+                try_join(engine.writers(&cluster_id, None), engine.real_paths(request.sources))
+                    .await
+                    .map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
+            (found.writers, found.real_paths) = (writers, Some(real_paths));
+        }
+        Ok(found)
+    }
+}
+
+/// Matches a volume with a compose key, by compose's labels or else by the name `<project>_<key>`.
+fn of_compose(volume: &ObservedVolume, keys: &BTreeSet<String>) -> Option<ComposeVolume> {
+    let label = |name| volume.labels.get(&format!("com.docker.compose.{name}"));
+    let (project, key) = match label("project").zip(label("volume")) {
+        Some((project, key)) => (project.as_str(), keys.get(key)?),
+        None => keys
+            .iter()
+            .find_map(|key| Some((volume.name.strip_suffix(&format!("_{key}"))?, key)))?,
+    };
+    Some(ComposeVolume { name: volume.name.clone(), project: project.to_owned(), key: key.clone() })
+}
+
+fn internal(error: impl std::error::Error) -> Fault {
+    Fault::new(ErrorCode::Internal, jaco_kit::error_chain(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_peers::rpc::Payload;
+
+    #[tokio::test]
+    async fn a_request_of_0_5_is_answered_in_its_format() {
+        let request = TakeInventory::decode(br#"{"volumes":[],"paths":["/"]}"#.to_vec()).unwrap();
+        let reply = String::from_utf8(request.serve(None).await.unwrap().encode()).unwrap();
+        assert!(reply.starts_with(r#"{"volumes":{},"paths":{"/":true},"#), "{reply}");
+        assert_eq!(TakeInventory::METHOD.number(), 14);
+    }
+}

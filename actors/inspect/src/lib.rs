@@ -1,0 +1,17 @@
+//! Live queries of any node: the answers come from its engine and kernel, not from the state.
+//!
+//! Each query has a call, a function that sends it, and a handler for the daemon's table.
+
+#![forbid(unsafe_code)]
+
+mod facts;
+mod inventory;
+mod logs;
+mod returned_data;
+mod why;
+
+pub use facts::FactSources;
+pub use inventory::TakeInventory;
+pub use logs::{ReadLogs, logs};
+pub use returned_data::take_back_data;
+pub use why::{CollectFacts, why};

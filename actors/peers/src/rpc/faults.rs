@@ -1,0 +1,50 @@
+//! Converts between the transport's bytes and errors, and typed payloads and [`Fault`]s.
+
+use futures_util::StreamExt;
+use jaco_model::{ErrorCode, Fault};
+
+use crate::rpc::call::{Items, Payload};
+use crate::transport::{ByteStream, CallError, CallResult};
+
+/// Decodes the reason of a rejection. Text that is not JSON comes from the peer's transport.
+pub fn decode_fault(text: &str) -> Fault {
+    serde_json::from_str(text).unwrap_or_else(|_| {
+        Fault::new(ErrorCode::Internal, format!("the peer rejected the request: {text}"))
+    })
+}
+
+pub(super) fn encode<T: Payload>(result: Result<T, Fault>) -> CallResult {
+    result.map(T::encode).map_err(CallError::from)
+}
+
+/// Decodes a reply or an item from `host`.
+pub(super) fn decode<T: Payload>(host: &str, result: CallResult) -> Result<T, Fault> {
+    let fault = |code, reason| Fault::new(code, format!("{host}: {reason}")).with("host", host);
+    let error = match result.map(T::decode) {
+        Ok(Ok(value)) => return Ok(value),
+        Ok(Err(error)) => {
+            return Err(fault(ErrorCode::VersionSkew, format!("cannot decode its data: {error}")));
+        }
+        Err(error) => error,
+    };
+    let unreachable = fault(ErrorCode::NodeUnreachable, error.to_string());
+    Err(match error {
+        CallError::Refused(text) => decode_fault(&text),
+        CallError::UnknownMethod => Fault { code: ErrorCode::VersionSkew, ..unreachable },
+        CallError::Unreachable | CallError::TooMany => unreachable,
+        CallError::Timeout | CallError::Closed => unreachable.with("outcome", "unknown"),
+    })
+}
+
+/// Decodes one direction of a stream from `host`.
+pub(super) fn decode_items<T: Payload>(host: String, items: ByteStream) -> Items<T> {
+    let decode_item = move |item: CallResult| {
+        // The limit of streams is the user's to relieve, unlike that of calls.
+        let is_limit = item == Err(CallError::TooMany);
+        decode(&host, item).map_err(|fault| match is_limit {
+            true => Fault { code: ErrorCode::TooManyRequests, ..fault },
+            false => fault,
+        })
+    };
+    items.map(decode_item).boxed()
+}

@@ -1,0 +1,119 @@
+//! Opens streams to a peer, each on a connection of its own.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use futures_util::StreamExt;
+use jaco_model::NodeId;
+use jaco_wire::peer::{Frame, Method, Purpose, Refusal, Request};
+use tokio::sync::Semaphore;
+
+use crate::transport::call_error::CallError;
+use crate::transport::dial::{Connection, DialError, dial};
+use crate::transport::frames::ConnectionError;
+use crate::transport::peer::Peer;
+use crate::transport::rpc_client;
+use crate::transport::shared::{AbortOnDrop, Shared};
+use crate::transport::stream::{self, ByteStream, ItemSender};
+
+/// Concurrent handshakes of streams to one peer. The peer learns a connection's purpose only after
+/// the handshake, so this side must leave its handshake limit to raft and calls.
+const HANDSHAKES: usize = 4;
+
+/// The state of dialling one peer for streams.
+#[derive(Debug)]
+pub(super) struct Streams {
+    handshakes: Semaphore,
+    failed_dials: AtomicU64,
+    /// The peer is older than 0.6, and serves streams only on the connection for calls.
+    pub(super) is_multiplexed: AtomicBool,
+}
+
+impl Default for Streams {
+    fn default() -> Streams {
+        Streams {
+            handshakes: Semaphore::new(HANDSHAKES),
+            failed_dials: AtomicU64::new(0),
+            is_multiplexed: AtomicBool::new(false),
+        }
+    }
+}
+
+/// Starts a stream and returns the peer's direction. Dropping that closes the connection.
+pub(super) fn open(
+    shared: &Arc<Shared>,
+    node: &NodeId,
+    method: Method,
+    payload: Vec<u8>,
+    input: ByteStream,
+) -> Result<ByteStream, CallError> {
+    let peer = shared.peer(node).ok_or(CallError::Unreachable)?;
+    let permit = shared.streams.try_acquire((node.clone(), method), shared.config.limits.streams);
+    let permit = permit.ok_or(CallError::TooMany)?;
+    let request = Request { id: 0, method: method.number(), payload, timeout_ms: 0 };
+    let (sender, output) = stream::queue();
+    let task = shared.stream_runtime.spawn({
+        let (shared, peer) = (shared.clone(), peer.clone());
+        async move {
+            let ended = match connect(&shared, &peer).await {
+                Ok(Some(connection)) => run(&shared, connection, request, input, &sender).await,
+                Ok(None) => rpc_client::stream(peer, method, request.payload, &sender).await,
+                Err(error) => Err(error),
+            };
+            // The reader may be gone.
+            let _ = sender.send(ended.err().map(Err)).await;
+        }
+    });
+    peer.register_task(task.abort_handle());
+    let guards = (permit, AbortOnDrop(task.abort_handle()));
+    Ok(output.inspect(move |_| _ = &guards).boxed())
+}
+
+/// Dials the peer. Returns `None` if it has no connections for streams.
+async fn connect(shared: &Shared, peer: &Peer) -> Result<Option<Connection>, CallError> {
+    let streams = &peer.streams;
+    let failed_before = streams.failed_dials.load(Relaxed);
+    let _handshake = streams.handshakes.acquire().await;
+    if streams.is_multiplexed.load(Relaxed) {
+        return Ok(None);
+    }
+    // Otherwise the streams that wait for a dead peer would time out one after another.
+    if streams.failed_dials.load(Relaxed) != failed_before {
+        return Err(CallError::Unreachable);
+    }
+    match dial(shared, peer, Purpose::Stream).await {
+        Ok(connection) => connection.for_stream().map(Some).map_err(|_| CallError::Unreachable),
+        Err(DialError::Refused { why: Refusal::Malformed }) => {
+            streams.is_multiplexed.store(true, Relaxed);
+            Ok(None)
+        }
+        Err(DialError::Refused { why: Refusal::TooMany }) => Err(CallError::TooMany),
+        Err(_) => {
+            streams.failed_dials.fetch_add(1, Relaxed);
+            Err(CallError::Unreachable)
+        }
+    }
+}
+
+/// Sends the header frame, then runs both directions to their ends.
+async fn run(
+    shared: &Shared,
+    connection: Connection,
+    request: Request,
+    input: ByteStream,
+    output: &ItemSender,
+) -> Result<(), CallError> {
+    let Connection { mut reader, mut writer, id } = connection;
+    let both = async {
+        writer.write(Frame::OpenStream(request)).await?;
+        tokio::try_join!(stream::send(&mut writer, input), stream::receive(&mut reader, output))
+    };
+    let ended = tokio::select! {
+        ended = both => ended,
+        () = shared.revoked(&id, None) => Err(ConnectionError::Closed),
+    };
+    ended.map(drop).map_err(|error| {
+        tracing::debug!(node = %id.node_id, %error, "stream was cut");
+        CallError::Closed
+    })
+}

@@ -1,0 +1,43 @@
+//! Serves the connection of one stream.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use jaco_wire::peer::{Frame, Method};
+
+use crate::transport::call_error::CallError;
+use crate::transport::dial::Connection;
+use crate::transport::frames::ConnectionError;
+use crate::transport::shared::{AbortOnDrop, Shared};
+use crate::transport::stream;
+
+/// Runs the stream on the streams' thread until the caller closes the connection.
+pub(super) async fn serve(
+    shared: &Arc<Shared>,
+    connection: Connection,
+) -> Result<(), ConnectionError> {
+    let connection = connection.for_stream().map_err(ConnectionError::Io)?;
+    let task = shared.stream_runtime.spawn(run(shared.clone(), connection));
+    let _abort = AbortOnDrop(task.abort_handle());
+    task.await.unwrap_or(Err(ConnectionError::Closed))
+}
+
+async fn run(shared: Arc<Shared>, connection: Connection) -> Result<(), ConnectionError> {
+    let Connection { mut reader, mut writer, id } = connection;
+    let header = reader.next_within(shared.config.limits.handshake_timeout).await?;
+    let Frame::OpenStream(request) = header else {
+        return Err(ConnectionError::UnexpectedFrame("expected the header of a stream"));
+    };
+    let (sender, input) = stream::queue();
+    let output = match Method::from_number(request.method) {
+        Some(method) => shared.handler.stream(id.node_id, method, request.payload, input.boxed()),
+        None => CallError::UnknownMethod.into_stream(),
+    };
+    let until_closed = async {
+        stream::receive(&mut reader, &sender).await?;
+        // Reading on detects a caller that leaves while the handler has nothing to send.
+        reader.next().await?;
+        Err::<(), _>(ConnectionError::UnexpectedFrame("a frame after the end"))
+    };
+    tokio::try_join!(stream::send(&mut writer, output), until_closed).map(drop)
+}

@@ -1,0 +1,53 @@
+//! The table of all calls and streams that this node serves, to its peers and to itself.
+
+use crate::daemon::content::Content;
+use crate::daemon::hub::{AdvertisedAddresses, Hub, HubHandle};
+use crate::daemon::membership::{self, AdmitRequest, RejoinRequest, RenewCertificate};
+use jaco_inspect::{CollectFacts, ReadLogs, TakeInventory};
+use jaco_model::{Fault, NodeId};
+use jaco_peers::rpc::{Call, Forward, Handlers, Ping, Raw, ReadIndex, Removed};
+use jaco_runtime::DriverHandle;
+
+pub(crate) fn table(hub: &HubHandle, engine: &DriverHandle, content: &Content) -> Handlers {
+    let mut table = Table { handlers: Handlers::default(), hub };
+    table.on_hub(async |hub, from, Ping(beat)| Ok(Ping(hub.handle_probe(from, beat))));
+    table.on_hub(async |hub, from, Forward(entry)| hub.handle_forward(&from, &entry).await);
+    table.on_hub(async |hub, _, ReadIndex| hub.handle_read_index().await);
+    table.on_hub(async |hub, from, Removed| hub.handle_removal_notice(&from));
+    table.on_hub(async |hub, _, CollectFacts(it)| Ok(hub.fact_sources().collect(&it).await));
+
+    table.on_hub(async |hub, _, it: AdmitRequest| membership::admit(&hub, it).await);
+    table.on_hub(async |hub, from, it: RejoinRequest| membership::rejoin(&hub, from, it).await);
+    table.on_hub(async |hub, from, RenewCertificate(csr)| {
+        Ok(Raw(membership::renew(&hub, &from, csr).await?.into_bytes()))
+    });
+    table.on_hub(async |hub, from, it: AdvertisedAddresses| Ok(hub.report_members(&from, it)));
+
+    let mut handlers = table.handlers;
+    handlers.call(engine.clone(), |driver, _, it: TakeInventory| it.serve(driver.engine()));
+    handlers.stream(engine.clone(), |driver, _, it: ReadLogs, _| it.serve(driver));
+    content.store.register(&mut handlers);
+    content.images.register(&mut handlers);
+    handlers
+}
+
+struct Table<'h> {
+    handlers: Handlers,
+    hub: &'h HubHandle,
+}
+
+impl Table<'_> {
+    /// Adds a handler that runs on the main thread, and to its end even if the caller leaves.
+    fn on_hub<C: Call>(
+        &mut self,
+        handler: impl AsyncFnOnce(Hub, NodeId, C) -> Result<C::Reply, Fault>
+        + Copy
+        + Send
+        + Sync
+        + 'static,
+    ) {
+        self.handlers.call(self.hub.clone(), move |handle, from, request: C| {
+            handle.run(move |hub| handler(hub, from, request))
+        });
+    }
+}
