@@ -48,6 +48,30 @@ pub(crate) fn garbage_age(disk_percent: u64) -> Duration {
     Duration::from_secs(if disk_percent >= DISK_HIGH { 3_600 } else { 7 * 86_400 })
 }
 
+/// Returns the pause after a pass of upkeep, which a change of its inputs ends early.
+pub(crate) fn pause(has_succeeded: bool) -> Duration {
+    Duration::from_secs(if has_succeeded { 600 } else { 5 })
+}
+
+/// Returns true if the inputs of [`key_step`] are unchanged.
+pub(crate) fn same_members(a: &State, b: &State) -> bool {
+    a.nodes.ptr_eq(&b.nodes) && a.keyrings.ptr_eq(&b.keyrings)
+}
+
+/// Returns true if the inputs of [`assigned_content`] are unchanged.
+pub(crate) fn same_assignments(a: &State, b: &State) -> bool {
+    same_members(a, b)
+        && a.revisions.ptr_eq(&b.revisions)
+        && a.objects.ptr_eq(&b.objects)
+        && a.images.ptr_eq(&b.images)
+        && a.credentials.ptr_eq(&b.credentials)
+}
+
+/// Returns true if no instance of this node has ended, so that no unpacked file can be unused.
+pub(crate) fn none_ended(a: &State, b: &State, me: Option<&NodeId>) -> bool {
+    b.instances_since(a).all(|(old, new)| new.is_some() || old.map(|it| &it.node) != me)
+}
+
 /// The members whose entry in the keyring has the data keys.
 pub(crate) fn key_holders(state: &State) -> impl Iterator<Item = &NodeId> {
     let entries = state.keyring().into_iter().flat_map(|keyring| &keyring.members);
@@ -87,5 +111,88 @@ pub(crate) fn key_step(
         Some(KeyStep::Rotate)
     } else {
         members.values().any(|it| it.wrapped.is_none()).then_some(KeyStep::Share)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_fixtures as fixtures;
+    use jaco_model::entity::{KeyringMember, Node, StoredImage};
+    use std::sync::Arc;
+
+    /// Returns a cluster of these nodes that stores 20 images.
+    fn cluster(names: &str) -> State {
+        let mut state = State::default();
+        for name in names.split(' ') {
+            state.nodes.insert(name.into(), Arc::new(fixtures::node(name, name, 1)));
+        }
+        for digest in (0..20).map(|n| format!("sha256:{n}")) {
+            let image = StoredImage {
+                content: ContentId::new(&digest),
+                digest: digest.clone(),
+                local: true,
+                references: [].into(),
+                size: 1,
+                arch: String::new(),
+                pushed: true,
+                stored_at: jaco_model::WallMs(1),
+            };
+            state.images.insert(digest, Arc::new(image));
+        }
+        state
+    }
+
+    fn keepers<'a>(state: &'a State, id: &ContentId) -> BTreeSet<&'a NodeId> {
+        state.nodes.keys().filter(|node| assigned_content(state, node).contains(&id)).collect()
+    }
+
+    #[test]
+    fn three_nodes_keep_an_image_and_a_loss_moves_only_the_lost_share() {
+        let before = cluster("a b c d e");
+        let (mut after, lost) = (before.clone(), NodeId::new("c"));
+        let down = Node { status: NodeStatus::Down, ..fixtures::node("c", "c", 1) };
+        after.nodes.insert(lost.clone(), Arc::new(down));
+        assert_eq!(before.live_content().len(), 20);
+        for id in before.live_content() {
+            let (old, new) = (keepers(&before, id), keepers(&after, id));
+            assert_eq!((old.len(), new.len()), (COPIES, COPIES));
+            assert!(!new.contains(&lost) && old.difference(&new).all(|it| **it == lost), "{id}");
+        }
+    }
+
+    #[test]
+    fn a_pass_is_repeated_early_only_if_its_inputs_have_changed() {
+        let before = cluster("a b");
+        let (mut image_gone, mut node_gone) = (before.clone(), before.clone());
+        image_gone.images.remove("sha256:0");
+        node_gone.nodes.remove(&NodeId::new("b"));
+        let same = |after: &State| (same_members(&before, after), same_assignments(&before, after));
+        assert_eq!(same(&before.clone()), (true, true));
+        assert_eq!(same(&image_gone), (true, false));
+        assert_eq!(same(&node_gone), (false, false));
+    }
+
+    #[test]
+    fn one_member_takes_the_next_step_for_the_keyring() {
+        let state = cluster("a b");
+        // An entry with `+` has the data keys.
+        for (generation, entries, me, expected) in [
+            (0, "b", "a", Some(KeyStep::Enrol)),
+            (0, "a", "a", Some(KeyStep::Generate)),
+            (1, "a+ b", "a", Some(KeyStep::Share)),
+            (1, "a+ b", "b", None),
+            (1, "a+ b+", "a", None),
+            (1, "a+ b+ gone+", "a", Some(KeyStep::Rotate)),
+            (1, "a+ b+ gone+", "b", None),
+        ] {
+            let member = |entry: &str| {
+                let wrapped = entry.ends_with('+').then(String::new);
+                let member = KeyringMember { public_key: "key".to_owned(), wrapped };
+                (NodeId::new(entry.trim_end_matches('+')), member)
+            };
+            let keyring = Keyring { generation, members: entries.split(' ').map(member).collect() };
+            assert_eq!(key_step(&state, &keyring, &me.into(), "key"), expected, "{entries}: {me}");
+        }
     }
 }

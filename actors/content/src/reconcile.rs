@@ -1,34 +1,16 @@
 //! Background loops that reconcile keys, copies and unpacked files with the state.
 
 use crate::error::Result;
-use crate::policy;
+use crate::policy::{self, same_assignments, same_members};
 use crate::store::Store;
 use jaco_state::State;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The pause after a pass that succeeded, unless the state changes.
-const INTERVAL: Duration = Duration::from_secs(600);
-/// The pause after a pass that failed.
-const RETRY: Duration = Duration::from_secs(5);
 
 impl Store {
     /// Runs for the life of the daemon. The loops are separate, so that a long transfer delays no key.
     pub async fn run(&self) {
-        let same_members =
-            |a: &State, b: &State| a.nodes.ptr_eq(&b.nodes) && a.keyrings.ptr_eq(&b.keyrings);
-        let same_assignments = |a: &State, b: &State| {
-            same_members(a, b)
-                && a.revisions.ptr_eq(&b.revisions)
-                && a.objects.ptr_eq(&b.objects)
-                && a.images.ptr_eq(&b.images)
-                && a.credentials.ptr_eq(&b.credentials)
-        };
-        let none_ended = |a: &State, b: &State| {
-            b.instances_since(a).all(|(old, new)| {
-                new.is_some() || old.map(|it| &it.node) != self.cluster.me().as_ref()
-            })
-        };
+        let none_ended =
+            |a: &State, b: &State| policy::none_ended(a, b, self.cluster.me().as_ref());
         tokio::join!(
             self.repeat("keyring", same_members, || self.update_keyring()),
             self.repeat("copies", same_assignments, || self.keep_copies()),
@@ -54,7 +36,7 @@ impl Store {
                 tracing::warn!(task, %error, "content store upkeep failed and is tried again");
             }
             has_failed = matches!(outcome, Some(Err(_)));
-            let pause = if matches!(outcome, Some(Ok(()))) { INTERVAL } else { RETRY };
+            let pause = policy::pause(matches!(outcome, Some(Ok(()))));
             let changed = states.wait_for(|state| {
                 !is_same(&std::mem::replace::<Arc<State>>(&mut seen, state.clone()), state)
             });

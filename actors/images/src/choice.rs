@@ -1,9 +1,12 @@
-//! Chooses among the images that share a name, before any registry is queried.
+//! Chooses among the images that share a name, before and after a registry is queried.
 
-use jaco_model::WallMs;
 use jaco_model::entity::{ImagePin, StoredImage};
+use jaco_model::image::is_under;
+use jaco_model::spec::PullPolicy;
 use jaco_model::view::EngineImage;
-use jaco_runtime::pin_of;
+use jaco_model::{Fault, WallMs};
+use jaco_runtime::{Lookup, ResolvedImage, pin_of};
+use jaco_state::State;
 
 /// The images that have one name.
 #[derive(Clone, Copy, Default)]
@@ -71,6 +74,47 @@ fn is_before(image: &EngineImage, other: &str, named_at: WallMs) -> bool {
     image.id != other && image.tagged_at.is_some_and(|at| at < named_at)
 }
 
+/// Returns [`Candidates::running`].
+pub(crate) fn running<'a>(state: &State, lookup: &'a Lookup) -> Option<(&'a ImagePin, WallMs)> {
+    let pin =
+        lookup.current.as_ref().filter(|it| !it.local && lookup.policy != PullPolicy::Never)?;
+    let with_it = state.revisions.values().filter(|it| it.images.values().any(|it| it == pin));
+    Some((pin, with_it.map(|it| it.applied_at).min()?))
+}
+
+/// Answers a failed look-up with the cluster's copy, unless the platform is the cause.
+pub(crate) fn fall_back(
+    reference: &str,
+    fault: Fault,
+    stored: Option<&StoredImage>,
+) -> Result<ResolvedImage, Fault> {
+    let hint = "check the name; a private image needs `docker login` or `jaco registry login`";
+    match (fault.detail("reason"), stored) {
+        (Some("auth"), None) => Err(fault.with("hint", hint)),
+        (Some("no_platform"), _) | (_, None) => Err(fault),
+        (_, Some(image)) => {
+            let warning = format!("{}; the cluster's copy is used", fault.message);
+            Ok(from_store(reference, image, Some(warning)))
+        }
+    }
+}
+
+pub(crate) fn from_store(
+    name: &str,
+    image: &StoredImage,
+    warning: Option<String>,
+) -> ResolvedImage {
+    let pin = ImagePin { local: image.local, ..ImagePin::registry(name, image.digest.clone()) };
+    ResolvedImage { warning, ..pin.into() }
+}
+
+/// Returns true for Docker's official images. They count against Docker Hub's allowance, and unlike
+/// with others the user cannot have pushed one a moment ago.
+pub(crate) fn is_cacheable(lookup: &Lookup, found: &ResolvedImage) -> bool {
+    let is_official = is_under(&lookup.reference, "docker.io/library");
+    is_official && lookup.policy == PullPolicy::Missing && found.warning.is_none()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -113,6 +157,38 @@ mod tests {
         assert_eq!(choose(Some(&old), Some(&new), Some(&pushed)), Choice::Build(&new));
         assert_eq!(choose(None, Some(&loaded), Some(&applied)), Choice::Build(&loaded));
         assert_eq!(choose(None, None, Some(&applied)), Choice::Registry(None, Some(&applied)));
+    }
+
+    #[test]
+    fn the_stored_copy_stands_in_for_a_registry_that_fails() {
+        let copy = stored_at_5(false, false);
+        for (reason, stored, digest, has_hint) in [
+            ("network", Some(&copy), Some("v2"), false),
+            ("auth", Some(&copy), Some("v2"), false),
+            ("no_platform", Some(&copy), None, false),
+            ("network", None, None, false),
+            ("auth", None, None, true),
+        ] {
+            let fault =
+                Fault::new(jaco_model::ErrorCode::ImagePullFailed, "no").with("reason", reason);
+            let found = fall_back("app", fault, stored);
+            assert_eq!(found.as_ref().ok().map(|it| it.pin.digest.as_str()), digest, "{reason}");
+            assert_eq!(found.is_err_and(|it| it.detail("hint").is_some()), has_hint, "{reason}");
+        }
+    }
+
+    #[test]
+    fn only_a_clean_answer_for_an_official_image_is_cached() {
+        for (reference, policy, warning, expected) in [
+            ("nginx", PullPolicy::Missing, None, true),
+            ("nginx", PullPolicy::Always, None, false),
+            ("nginx", PullPolicy::Missing, Some("keeping v1".to_owned()), false),
+            ("ann/app", PullPolicy::Missing, None, false),
+        ] {
+            let lookup = Lookup { reference: reference.to_owned(), policy, ..Lookup::default() };
+            let found = ResolvedImage { warning, ..ImagePin::registry(reference, "v1").into() };
+            assert_eq!(is_cacheable(&lookup, &found), expected, "{lookup:?}");
+        }
     }
 
     #[test]

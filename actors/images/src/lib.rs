@@ -8,6 +8,7 @@ mod calls;
 mod choice;
 mod logins;
 mod peers;
+mod policy;
 mod resolve;
 mod stored;
 

@@ -1,12 +1,12 @@
 //! Images in the engines of other members.
 
-use crate::Images;
 use crate::calls::{Export, Find, Progress, Release};
+use crate::{Images, policy};
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, TryFutureExt, stream};
-use jaco_model::entity::{Instance, NodeStatus};
+use jaco_model::entity::Instance;
 use jaco_model::view::{EngineImage, Login};
-use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, NodeId, level};
+use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_peers::rpc::Call;
 use jaco_runtime::{Archive, ImageSources, PullFault, PullReason, WantedImage};
 use std::collections::BTreeMap;
@@ -64,14 +64,8 @@ impl Images {
             .collect()
     }
 
-    /// The other members that are up and understand these requests.
     fn peers(&self) -> Vec<NodeId> {
-        let (state, me) = (self.state(), self.cluster.me());
-        let up = state
-            .nodes
-            .values()
-            .filter(|it| it.status != NodeStatus::Down && state.feature_level() >= level::COMPOSE);
-        up.map(|it| it.id.clone()).filter(|it| Some(it) != me.as_ref()).collect()
+        policy::peers(&self.state(), self.cluster.me().as_ref())
     }
 
     async fn prune_engine(&self) -> Result<(), Fault> {
@@ -87,20 +81,11 @@ impl Images {
     ) -> Result<Option<(Archive, u64)>, Fault> {
         // Each new image is the occasion to drop those whose revisions are gone.
         self.prune_engine().await?;
-        let (state, mut outcome) = (self.state(), Ok(None));
-        // A registry's digest stands for all platforms, and an archive has one of them.
-        let arch = image
-            .arch()
-            .or_else(|| Some(&state.nodes.get(&self.cluster.me()?)?.facts.platform.arch));
-        let fits = |offered: &str| image.pin.local || Some(offered) == arch;
+        let (state, me, mut outcome) = (self.state(), self.cluster.me(), Ok(None));
+        let fits = |offered: &str| policy::fits(&state, me.as_ref(), image, offered);
         if let Some(stored) = state.images.get(&image.pin.digest).filter(|it| fits(&it.arch)) {
-            outcome = self
-                .store
-                .clone()
-                .stream(stored.content.clone())
-                .await
-                .map(|it| Some((it, stored.size)))
-                .map_err(Fault::from);
+            let archive = self.store.clone().stream(stored.content.clone()).await;
+            outcome = archive.map(|it| Some((it, stored.size))).map_err(Fault::from);
         }
         if !ask_peers || matches!(outcome, Ok(Some(_))) {
             return outcome;

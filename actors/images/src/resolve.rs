@@ -1,19 +1,13 @@
 //! Resolves a reference to a pin: a local build, else a pushed image, else the registry's image.
 
-use crate::choice::{Candidates, Choice};
+use crate::choice::{self, Candidates, Choice, fall_back, from_store, is_cacheable};
 use crate::logins::is_short_lived;
 use crate::{Images, failed};
 use jaco_kit::Clock;
-use jaco_model::entity::{ImagePin, StoredImage};
-use jaco_model::image::is_under;
-use jaco_model::spec::PullPolicy;
 use jaco_model::view::{EngineImage, ProjectFiles};
 use jaco_model::{DeploymentName, Fault};
 use jaco_runtime::{Lookup, ResolvedImage};
 
-/// The only images whose look-ups are cached. They count against Docker Hub's allowance, and unlike
-/// with others the user cannot have pushed one a moment ago.
-const OFFICIAL: &str = "docker.io/library";
 const CACHE_MS: u64 = 600_000;
 
 pub(crate) struct Cached {
@@ -32,40 +26,18 @@ impl Images {
     ) -> Result<ResolvedImage, Fault> {
         let (state, reference) = (self.state(), &lookup.reference.clone());
         let own = self.engine()?.local_image(reference).await.map_err(failed(reference))?;
-        let running = lookup
-            .current
-            .as_ref()
-            .filter(|pin| !pin.local && lookup.policy != PullPolicy::Never)
-            .and_then(|pin| {
-                let with_it = state
-                    .revisions
-                    .values()
-                    .filter(|it| it.images.values().any(|other| other == pin));
-                Some((pin, with_it.map(|it| it.applied_at).min()?))
-            });
         let (callers, stored) = (caller.images.get(reference), state.image_by_reference(reference));
-        let lookup = Lookup {
-            logins: self.logins_for(deployment, reference, &caller.logins).await,
-            ..lookup.clone()
-        };
-        let (found, stored) = match (Candidates {
-            reference,
-            callers,
-            nodes: own.as_ref(),
-            stored,
-            running,
-        })
-        .choose()
-        {
+        let running = choice::running(&state, &lookup);
+        let candidates = Candidates { reference, callers, nodes: own.as_ref(), stored, running };
+        let logins = self.logins_for(deployment, reference, &caller.logins).await;
+        let lookup = Lookup { logins, ..lookup.clone() };
+        let (found, stored) = match candidates.choose() {
             Choice::Pushed(image) => {
                 let warning = format!(
                     "the pushed {reference} is used and no registry is asked; `jaco image rm` ends that"
                 );
-                return Ok(from_store(
-                    reference,
-                    image,
-                    reference.contains('/').then_some(warning),
-                ));
+                let warning = reference.contains('/').then_some(warning);
+                return Ok(from_store(reference, image, warning));
             }
             Choice::Newer(image) => {
                 let warning = format!(
@@ -76,20 +48,7 @@ impl Images {
             Choice::Build(image) => (self.look_up(&lookup, Some(image)).await, None),
             Choice::Registry(copy, stored) => (self.look_up_cached(lookup, copy).await, stored),
         };
-        match (found, stored) {
-            (Err(fault), Some(image)) if fault.detail("reason") != Some("no_platform") => {
-                Ok(from_store(
-                    reference,
-                    image,
-                    Some(format!("{}; the cluster's copy is used", fault.message)),
-                ))
-            }
-            (Err(fault), None) if fault.detail("reason") == Some("auth") => Err(fault.with(
-                "hint",
-                "check the name; a private image needs `docker login` or `jaco registry login`",
-            )),
-            (found, _) => found,
-        }
+        found.or_else(|fault| fall_back(reference, fault, stored))
     }
 
     async fn look_up(
@@ -118,22 +77,10 @@ impl Images {
             return Ok(cached.found.clone());
         }
         let found = self.look_up(&lookup, copy).await?;
-        if found.warning.is_none()
-            && is_under(&key.reference, OFFICIAL)
-            && key.policy == PullPolicy::Missing
-        {
-            self.lookups.lock().await.push(Cached {
-                lookup: key,
-                found: found.clone(),
-                until: now + CACHE_MS,
-            });
+        if is_cacheable(&key, &found) {
+            let cached = Cached { lookup: key, found: found.clone(), until: now + CACHE_MS };
+            self.lookups.lock().await.push(cached);
         }
         Ok(found)
     }
-}
-
-fn from_store(reference: &str, image: &StoredImage, warning: Option<String>) -> ResolvedImage {
-    let pin =
-        ImagePin { local: image.local, ..ImagePin::registry(reference, image.digest.clone()) };
-    ResolvedImage { warning, ..pin.into() }
 }

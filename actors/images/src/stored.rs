@@ -1,9 +1,9 @@
 //! Puts images into the content store. The caller writes the returned records to the state.
 
 use crate::logins::is_short_lived;
-use crate::{Images, failed};
+use crate::{Images, failed, policy};
 use futures_util::TryStreamExt;
-use jaco_model::entity::{ImagePin, Node, StoredImage};
+use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::canonical_reference;
 use jaco_model::spec::{PullPolicy, ServiceSpec};
 use jaco_model::view::{EngineImage, ProjectFiles};
@@ -98,39 +98,12 @@ impl Images {
         if state.image_by_reference(&pin.reference).is_some() {
             return true;
         }
-        // A node that has run the image has it, and a query would wait for one that is cut off.
-        let has_run = |node: &Node| {
-            state
-                .instances_on(&node.id)
-                .any(|it| it.image.digest == pin.digest && it.status.container_id.is_some())
-        };
-        // An earlier apply of the image has checked the nodes that its placement admitted.
-        let was_checked = |node: &Node| {
-            state.revisions.values().filter(|it| it.applied_at >= node.joined_at).any(|record| {
-                let uses_image = |name| {
-                    record
-                        .images
-                        .get(name)
-                        .is_some_and(|it| it.digests().any(|it| *it == pin.digest))
-                };
-                record
-                    .spec
-                    .services
-                    .iter()
-                    .any(|(name, it)| uses_image(name) && it.placement.admits(node))
-            })
-        };
-        let unchecked: Vec<_> = state
-            .nodes
-            .values()
-            .filter(|it| Some(&it.id) != me.as_ref() && service.placement.admits(it))
-            .filter(|it| !was_checked(it) && !has_run(it))
-            .collect();
+        let unchecked = policy::unchecked_nodes(&state, me.as_ref(), pin, service);
         if unchecked.is_empty() {
             return false;
         }
         let copies = self.peer_copies(&pin.exact_name()).await;
-        unchecked.iter().any(|node| copies.get(&node.id).is_none_or(Option::is_none))
+        unchecked.iter().any(|node| copies.get(*node).is_none_or(Option::is_none))
     }
 
     /// Puts the archive of one of this engine's images into this node's store.
