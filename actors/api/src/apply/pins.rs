@@ -213,3 +213,75 @@ fn warning(service: &ServiceName, pin: &ImagePin, text: &str) -> Warning {
     Fault::new(ErrorCode::ImagePullFailed, format!("services.{service}.image: {text}"))
         .with("image", &pin.reference)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestDaemon;
+    use jaco_fixtures as fixtures;
+
+    fn spec(images: &[(&str, &str)]) -> DeploymentSpec {
+        let service = |(name, image): &(&str, &str)| {
+            let mut service = fixtures::service(name, &[]);
+            service.container.image = (*image).to_owned();
+            service
+        };
+        fixtures::deployment("shop", &Vec::from_iter(images.iter().map(service)))
+    }
+
+    /// Answers each look-up with the digest `new` and a warning.
+    fn pins(state: &State, spec: &DeploymentSpec, when: ResolveImage) -> Pins {
+        let answers = lookups(state, spec, when).into_iter().map(|(_, lookup)| {
+            let pin = ImagePin::registry(&lookup.reference, "new");
+            (lookup, ResolvedImage { warning: Some("slow".to_owned()), ..pin.into() })
+        });
+        Pins::new(state, spec, when, answers.collect(), Arc::default())
+    }
+
+    #[test]
+    fn each_reference_is_resolved_once_and_an_unchanged_one_only_on_request() {
+        let daemon = TestDaemon::member_of(&["a"]);
+        daemon.commit(fixtures::apply(spec(&[("a", "db"), ("b", "web:1")]))).unwrap();
+        let (state, spec) = (daemon.state(), spec(&[("a", "db"), ("b", "web:2"), ("c", "web:2")]));
+        for (when, asked, policy, digests) in [
+            (ResolveImage::Always, "ab", PullPolicy::Missing, ["new", "new", "new"]),
+            (ResolveImage::Changed, "b", PullPolicy::Missing, ["sha256:db", "new", "new"]),
+            (ResolveImage::Never, "b", PullPolicy::Never, ["sha256:db", "new", "new"]),
+        ] {
+            let (lookups, pins) = (lookups(&state, &spec, when), pins(&state, &spec, when));
+            assert_eq!(lookups.iter().map(|(name, _)| name.as_str()).collect::<String>(), asked);
+            assert!(lookups.iter().all(|(_, it)| it.policy == policy), "{lookups:?}");
+            assert_eq!(
+                Vec::from_iter(pins.by_service().into_values().map(|it| it.digest)),
+                digests
+            );
+            assert_eq!(pins.warnings().count(), asked.len());
+        }
+    }
+
+    #[test]
+    fn an_image_is_shared_once_for_each_placement() {
+        let mut spec = spec(&[("a", "web"), ("b", "web"), ("c", "web")]);
+        spec.services.values_mut().next_back().unwrap().placement.hosts = vec!["a".into()];
+        let pins = pins(&State::default(), &spec, ResolveImage::Always);
+        for (level, expected) in [(level::COMPOSE, "ac"), (level::COMPOSE - 1, "")] {
+            let shared = pins.to_share(level, &spec);
+            assert_eq!(shared.iter().map(|(it, _)| it.name.as_str()).collect::<String>(), expected);
+        }
+    }
+
+    #[test]
+    fn a_failed_copy_stops_the_apply_if_only_the_caller_has_the_image() {
+        let content = [("uploaded".to_owned(), "id".into())].into();
+        let caller = Arc::new(ProjectFiles { content, ..ProjectFiles::default() });
+        let pins = Pins { found: BTreeMap::new(), caller };
+        for (digest, code, goes_on) in [
+            ("built", ErrorCode::StorageLow, true),
+            ("built", ErrorCode::NotFound, false),
+            ("uploaded", ErrorCode::StorageLow, false),
+        ] {
+            let (pin, fault) = (ImagePin::registry("web", digest), Fault::new(code, "no"));
+            assert_eq!(pins.tolerate(&"web".into(), &pin, fault).is_ok(), goes_on, "{digest}");
+        }
+    }
+}
