@@ -146,6 +146,8 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
     let services = || spec.services.values();
     let options = || spec.routes.iter().map(|route| &route.options);
     let has_variants = apply.images.values().any(|pin| !pin.variants.is_empty());
+    let names_data =
+        services().flat_map(|it| &it.placement.constraints).any(|it| !it.data.is_empty());
     let shares_port = services().flat_map(|service| &service.ports).any(|port| port.is_shared());
     let has_cloud_dns = spec.acme_dns.values().any(|provider| {
         matches!(provider.method, DnsMethod::Cloudflare { .. } | DnsMethod::Route53 { .. })
@@ -159,6 +161,7 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
             MOUNT_TEMPLATES,
             "a template in a mount",
         ),
+        (names_data, DATA_CONSTRAINTS, "a constraint for data"),
         (has_variants, IMAGE_VARIANTS, "an image for several architectures"),
         (shares_port, COMPOSE, "a service on port 80, 443 or 53"),
         (matches_characters, COMPOSE, "a route whose path matches by characters"),

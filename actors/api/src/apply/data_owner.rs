@@ -198,8 +198,7 @@ fn candidate_nodes(
     };
     if replicas == Some(1) {
         locations = data_locations(state, spec, service);
-        let folders = service.container.mounts.iter().filter_map(Mount::host_folder);
-        for folder in folders.filter(|_| service.data_folder().is_some()) {
+        for folder in service.local_folders() {
             if let Some(nodes) = nodes_with_content(state, service, folder, found) {
                 locations.entry(folder.to_owned()).or_insert(nodes);
             }
