@@ -100,3 +100,34 @@ fn fault(error: &LogError, replica: &ReplicaId) -> Fault {
     };
     Fault::new(code, error.to_string()).with("replica", replica).with("op", "logs")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_peers::rpc::Payload;
+
+    const REQUEST: &str = concat!(
+        r#"{"instance":{"id":"shop-web-0.g7","deployment":"shop","service":"web","slot":{"index":0},"#,
+        r#""node":"n","revision":1,"spec_hash":"","image":{"reference":"","digest":"","local":false},"#,
+        r#""restart_nonce":0,"in_place":0,"desired":"run","created_at":0,"status":{"state":"pending","#,
+        r#""fault":null,"container_id":null,"restarts":0,"exit_code":null,"in_place_done":0,"since":0,"#,
+        r#""started_at":null,"last_health_at":null}},"#,
+        r#""host":"a","follow":true,"since":5,"until":null,"tail":10}"#,
+    );
+
+    #[test]
+    fn the_request_of_0_1_keeps_its_bytes() {
+        let request = ReadLogs::decode(REQUEST.into()).unwrap();
+        assert_eq!(String::from_utf8(request.encode()).unwrap(), REQUEST);
+        assert_eq!(ReadLogs::METHOD.number(), 6);
+    }
+
+    #[tokio::test]
+    async fn an_unreachable_node_is_named_with_the_replica() {
+        let ReadLogs { instance, host, .. } = ReadLogs::decode(REQUEST.into()).unwrap();
+        let lines = logs(&Rpc::new(|_| "a".to_owned()), &instance, &host, LogQuery::default());
+        let message = "no logs of shop-web-0: a: the node cannot be reached";
+        let fault = Fault::new(ErrorCode::NodeUnreachable, message).with("host", "a");
+        assert_eq!(lines.collect::<Vec<_>>().await, [Err(fault.with("replica", "shop-web-0"))]);
+    }
+}

@@ -74,3 +74,23 @@ async fn resolve(resolvers: &Resolvers, host: Option<&str>) -> Option<Resolved> 
     let own: BTreeSet<_> = own.into_iter().flatten().flatten().map(|found| found.ip()).collect();
     Some(if own.is_empty() { response } else { Ok(own) })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_peers::rpc::Payload;
+
+    #[test]
+    fn the_request_of_0_1_is_understood() {
+        let CollectFacts(look) = CollectFacts::decode(br#"{"container":"c"}"#.to_vec()).unwrap();
+        assert_eq!(look, FactsRequest { container: Some("c".into()), ..FactsRequest::default() });
+        assert_eq!(CollectFacts::METHOD.number(), 12);
+    }
+
+    #[tokio::test]
+    async fn the_reason_for_missing_facts_does_not_repeat_the_host() {
+        let rpc = Rpc::new(|_| "a".to_owned());
+        let (_, facts) = facts_of(&rpc, "n".into(), FactsRequest::default()).await;
+        assert_eq!(facts, Err("the node cannot be reached".to_owned()));
+    }
+}

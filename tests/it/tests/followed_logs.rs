@@ -59,7 +59,7 @@ fn followed_logs_leak_nothing_and_delay_nothing() -> Result<()> {
         // The reader is no voter, so its writes cross the same port as its logs.
         let (source, reader) = (c.node(0), c.node(1));
         source.ok(&["apply", &stack.path()])?;
-        until("the port", TIMEOUT, || Ok(source.post(8081, "/health/ok").ok()))?;
+        until("the port", TIMEOUT, || Ok(source.get("http://127.0.0.1:8081/").ok()))?;
         write_and_check_probes(c, "before")?;
         c.healthy(&[0, 1])?;
         let before = open_files(c)?;

@@ -131,7 +131,31 @@ impl Trial {
         }
         let now = c.start_times("shop")?;
         ensure!(now == self.containers, "{:#?} became {now:#?}", self.containers);
+        self.logs_and_new_content_cross_nodes(c)?;
         self.content_is_readable(c)
+    }
+
+    /// Each node reads the logs of all others, and hands them content, whatever their versions.
+    fn logs_and_new_content_cross_nodes(&self, c: &Cluster) -> Result<()> {
+        for node in c.nodes() {
+            let logs = node.json(&["logs", "shop"])?.exits(0)?.stdout;
+            for (_, container, _) in &self.containers {
+                let field = format!("\"{}\"", container.replica);
+                ensure!(logs.contains(&field), "{} reads no {field}: {logs}", node.name());
+            }
+        }
+        for from in c.nodes().iter().filter(|_| self.has_content) {
+            let name = format!("{}-at-{}", from.name(), from.raft_index()?);
+            let file = tempfile::NamedTempFile::new_in(self.stack.dir())?;
+            fs::write(&file, &name)?;
+            from.ok(&["config", "create", &name, &file.path().display().to_string()])?;
+            for to in c.nodes() {
+                until(&format!("{name} on {}", to.name()), TIMEOUT, || {
+                    Ok((to.jaco(&["config", "cat", &name])?.stdout == name).then_some(()))
+                })?;
+            }
+        }
+        Ok(())
     }
 
     fn content_is_readable(&self, c: &Cluster) -> Result<()> {
