@@ -49,7 +49,7 @@ pub(crate) fn test() -> Result<()> {
 /// Installs the packages in a virtual environment, and returns the directory of its programs.
 fn install(venv: &Path) -> Result<PathBuf> {
     let programs = venv.join("bin");
-    if !programs.join("pip").is_file() {
+    if !programs.join("pip").try_exists()? {
         let mut create = Command::new("python3");
         step("create a Python environment", create.args(["-m", "venv"]).arg(venv))?;
     }
