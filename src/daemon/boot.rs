@@ -3,21 +3,15 @@
 use crate::daemon::address::{self, Addresses};
 use crate::daemon::config::Config;
 use crate::daemon::host_lock::HostLocked;
-use crate::daemon::hub::{
-    Hub, HubParts, LivenessDriver, Mailboxes, RaftDriver, RuntimeDriver, SchedulerDriver,
-    StatusChannels,
-};
+use crate::daemon::hub::{Cores, Hub, HubParts, Mailboxes, StatusChannels, start_encoder};
 use crate::daemon::membership::PeerRecord;
 use crate::daemon::network_setup::NetworkSetup;
 use crate::daemon::node_files::PeersFile;
 use crate::daemon::peer_server::{self, PeerServer, PeerServerDeps};
-use crate::daemon::persist::{Deliver as DeliverRaft, Disk};
 use crate::daemon::socket_activation::InheritedSockets;
 use ipnet::Ipv4Net;
 use jaco_api::Membership;
-use jaco_kit::{EffectDriver, Entropy, Mailbox, Shell, StopPolicy, Supervisor};
-use jaco_kit_core::Core;
-use jaco_liveness_core::LivenessCore;
+use jaco_kit::{Branch, Entropy, Mailbox, Supervisor, task};
 use jaco_model::entity::Capacity;
 use jaco_model::{ClusterId, Millis, NodeId};
 use jaco_netmesh_core::InUse;
@@ -25,11 +19,9 @@ use jaco_peers::NodeFiles;
 use jaco_raft::{HostDisk, Loaded, Marker, Persister, Store};
 use jaco_raft_core::RaftCore;
 use jaco_runtime::{Driver, DriverHandle, EngineConfig, Watchdog};
-use jaco_runtime_core::{Host, RuntimeCore, Settings};
-use jaco_scheduler::Scheduler;
+use jaco_runtime_core::Host;
 use jaco_state::State;
 use jaco_wiring::{ClockSettings, EffectRouter, LocalMember, RouterInit, decode_state};
-use std::fmt;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::sync::{Arc, OnceLock};
@@ -154,8 +146,8 @@ pub(crate) fn start(
     raft_config.tick = Duration::from_millis(config.raft_tick);
     let raft = RaftCore::new(raft_config, loaded.durable)?;
 
-    let disk = start_disk(store, mailboxes.raft.clone())?;
-    let engine = start_engine(options, &cluster, mailboxes.runtime.clone());
+    let disk = Persister::spawn(store, mailboxes.raft.sender())?;
+    let engine = start_engine(options, &cluster, &mailboxes.runtime);
 
     let handlers = Arc::new(super::calls::table(options.requests, &engine, options.content));
     channels.rpc.set_own(node.clone(), handlers.clone());
@@ -165,6 +157,7 @@ pub(crate) fn start(
         me: node.clone(),
         member: EffectRouter::new(supervisor.clock().now(), me, start),
         disk,
+        encoder: start_encoder(mailboxes.raft.clone())?,
         engine,
         watchdog: watchdog(config),
         witness: config.witness.clone(),
@@ -183,37 +176,32 @@ pub(crate) fn start(
         }
     }
 
-    let host = host(config, node.clone(), cluster, addresses.as_ref());
-    start_scheduler(&hub, supervisor, Entropy.seed()?, config);
-    let cluster = host.cluster.clone();
-    actix::spawn(hub.clone().sample_load(cluster.clone(), config.sample_interval_ms()));
-    start_runtime(&hub, supervisor, host, Entropy.seed()?);
-    if let Some(addresses) = addresses {
-        let endpoint = config.wireguard.endpoint.clone();
-        actix::spawn(hub.clone().watch_addresses(addresses, endpoint, config.wg_port));
-    }
-    start_liveness(&hub, supervisor, node.clone(), Entropy.seed()?);
-    let setup =
-        NetworkSetup { config, supervisor, hub: &hub, node, cluster, opens_ports: *opens_ports };
-    setup.start(inherited)?;
-    // Raft starts last, so that the other shells exist when it applies the first entries.
-    start_raft(&hub, supervisor, raft);
+    let host = host(config, node.clone(), cluster.clone(), addresses.as_ref());
+    start_samplers(&hub, config, cluster.clone(), addresses);
+    let cores = Cores::new(&hub, supervisor, config);
+    let (clock, opens_ports) = (supervisor.clock(), *opens_ports);
+    let network = NetworkSetup { config, clock, hub: &hub, node, cluster, opens_ports };
+    cores.start_all(raft, host, network.start(&cores, inherited)?)?;
+    hub.set_scheduling(scheduling(config));
     hub.publish_state();
     Ok(running)
 }
 
-/// Starts the log writer and the snapshot encoder, which both report to the raft shell.
-fn start_disk(store: Store, mailbox: Mailbox<jaco_raft_core::Input>) -> Result<Disk, Error> {
-    let deliver_raft: DeliverRaft = Arc::new(move |input| mailbox.send(input));
-    let deliver = deliver_raft.clone();
-    let persister = Persister::spawn(store, move |input| deliver(input))?;
-    Ok(Disk::new(persister, deliver_raft)?)
+/// Starts the tasks that report this host's load and addresses.
+fn start_samplers(hub: &Hub, config: &Config, cluster: ClusterId, addresses: Option<Addresses>) {
+    let (sampler, interval_ms) = (hub.clone(), config.sample_interval_ms());
+    let sample = move || sampler.clone().sample_load(cluster.clone(), interval_ms);
+    actix::spawn(task::restarting(Branch::Node, "load-sampler", sample));
+    let Some(addresses) = addresses else { return };
+    let (hub, endpoint, port) = (hub.clone(), config.wireguard.endpoint.clone(), config.wg_port);
+    let watch = move || hub.clone().watch_addresses(addresses.clone(), endpoint.clone(), port);
+    actix::spawn(task::restarting(Branch::Node, "address-watch", watch));
 }
 
 fn start_engine(
     options: &StartOptions<'_>,
     cluster: &ClusterId,
-    mailbox: Mailbox<jaco_runtime_core::Input>,
+    mailbox: &Mailbox<jaco_runtime_core::Input>,
 ) -> DriverHandle {
     let config = EngineConfig {
         docker_host: options.config.docker_host.clone(),
@@ -221,7 +209,7 @@ fn start_engine(
         content: Some(Arc::new(options.content.clone())),
         images: Some(options.content.images.clone()),
     };
-    let engine = Driver::spawn(config, cluster, move |input| mailbox.send(input));
+    let engine = Driver::spawn(config, cluster, mailbox.sender());
     // A process becomes a member at most once, so the cell is still empty.
     let _ = options.engine.set(engine.clone());
     engine
@@ -250,44 +238,6 @@ pub(crate) fn known_peers(config: &Config, me: &str) -> Vec<PeerRecord> {
     known.into_iter().filter(|peer| peer.node.as_str() != me).collect()
 }
 
-/// Exit code after a storage failure (`EX_IOERR`).
-const EXIT_STORAGE: u8 = 74;
-
-fn start_raft(hub: &Hub, supervisor: &Supervisor, core: RaftCore) {
-    supervisor.supervise("raft", StopPolicy::Exit(EXIT_STORAGE));
-    Shell::new("raft", core, RaftDriver(hub.clone()), supervisor).spawn(&hub.mailboxes().raft);
-}
-
-/// Starts a supervised shell. If it stops, a new one is built and sent the current state; the first
-/// one gets the state from [`start`]. The core must be able to rebuild its memory from the state,
-/// the engine, the kernel or its peers.
-pub(crate) fn start_supervised<C, P>(
-    hub: &Hub,
-    supervisor: &Supervisor,
-    name: &'static str,
-    make: impl Fn() -> (C, P) + 'static,
-    mailbox: Mailbox<C::Input>,
-) where
-    C: Core + Unpin + 'static,
-    C::Input: fmt::Debug + Send + Unpin,
-    P: EffectDriver<C::Effect> + Unpin,
-{
-    let factory = {
-        let supervisor = supervisor.clone();
-        move || {
-            let (core, driver) = make();
-            Shell::new(name, core, driver, &supervisor).spawn(&mailbox);
-        }
-    };
-    factory();
-    let hub = hub.clone();
-    let rebuild = StopPolicy::Rebuild(Box::new(move || {
-        factory();
-        hub.publish_state();
-    }));
-    supervisor.supervise(name, rebuild);
-}
-
 /// Extracts the scheduler's settings.
 pub(crate) fn scheduling(config: &Config) -> jaco_scheduler::Settings {
     jaco_scheduler::Settings {
@@ -295,31 +245,6 @@ pub(crate) fn scheduling(config: &Config) -> jaco_scheduler::Settings {
         reschedule_grace: Millis(config.reschedule_grace),
         rebalances: config.rebalance == "auto",
     }
-}
-
-fn start_scheduler(hub: &Hub, supervisor: &Supervisor, seed: u64, config: &Config) {
-    let driver = hub.clone();
-    hub.set_scheduling(scheduling(config));
-    let make = move || (Scheduler::new(driver.scheduling(), seed), SchedulerDriver(driver.clone()));
-    start_supervised(hub, supervisor, "scheduler", make, hub.mailboxes().scheduler);
-}
-
-fn start_liveness(hub: &Hub, supervisor: &Supervisor, node: NodeId, seed: u64) {
-    let driver = hub.clone();
-    let make = move || {
-        let settings = jaco_liveness_core::Settings::default();
-        (LivenessCore::new(node.clone(), settings, seed), LivenessDriver(driver.clone()))
-    };
-    start_supervised(hub, supervisor, "liveness", make, hub.mailboxes().liveness);
-}
-
-fn start_runtime(hub: &Hub, supervisor: &Supervisor, host: Host, seed: u64) {
-    let driver = hub.clone();
-    let make = move || {
-        let settings = Settings { needs_isolation: true, has_dns: true, ..Settings::default() };
-        (RuntimeCore::new(host.clone(), settings, seed), RuntimeDriver(driver.clone()))
-    };
-    start_supervised(hub, supervisor, "runtime", make, hub.mailboxes().runtime);
 }
 
 /// Builds the runtime's description of this node from the configuration.

@@ -5,7 +5,7 @@
 //! mailboxes.
 
 mod clocks;
-mod drivers;
+mod cores;
 mod fatal_error;
 mod find_members;
 mod handle;
@@ -13,56 +13,44 @@ mod host_checks;
 mod load_sampling;
 mod network_drivers;
 mod peer_calls;
+mod publish;
 mod removal_check;
+mod snapshot_encoder;
 mod status_channels;
 mod why_facts;
 
-use drivers::publish;
-pub(crate) use drivers::{LivenessDriver, RaftDriver, RuntimeDriver, SchedulerDriver};
+pub(crate) use cores::{Cores, Mailboxes};
 pub(crate) use find_members::AdvertisedAddresses;
 use find_members::ReportedMembers;
 pub(crate) use handle::{HubHandle, HubTask};
+pub(crate) use network_drivers::IngressHandles;
 use network_drivers::NetworkDrivers;
-pub(crate) use network_drivers::{
-    AcmeShellDriver, DnsDriver, FirewallDriver, IngressDriver, IngressHandles, NetmeshDriver,
-};
+use publish::publish;
+pub(crate) use snapshot_encoder::{SnapshotEncoder, start_encoder};
 pub(crate) use status_channels::StatusChannels;
 
 use crate::daemon::node_files::PeersFile;
-use crate::daemon::persist::Disk;
 use crate::daemon::sys::KernelClock;
 use jaco_api::Membership;
-use jaco_kit::{Clock, Mailbox};
+use jaco_kit::Clock;
 use jaco_kit_core::Mono;
 use jaco_liveness_core::Heartbeat;
 use jaco_model::command::{Envelope, Reply};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::transport::Peers;
+use jaco_raft::Persister;
+use jaco_raft_core::RaftCore;
 use jaco_runtime::{DriverHandle, Watchdog};
 use jaco_state::State;
-use jaco_wiring::{CallId, Delivery, EffectRouter, Io, Peer, Step};
+use jaco_wiring::{CallId, EffectRouter, Io, Peer, Routed, Step};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// A command's log index (0 if nothing was written) and its result.
 pub(crate) type CommandResult = (u64, Result<Reply, Fault>);
-
-/// The mailboxes of the shells.
-#[derive(Clone, Default)]
-pub(crate) struct Mailboxes {
-    pub(crate) raft: Mailbox<jaco_raft_core::Input>,
-    pub(crate) scheduler: Mailbox<jaco_scheduler::Input>,
-    pub(crate) runtime: Mailbox<jaco_runtime_core::Input>,
-    pub(crate) liveness: Mailbox<jaco_liveness_core::Input>,
-    pub(crate) netmesh: Mailbox<jaco_netmesh_core::Input>,
-    pub(crate) firewall: Mailbox<jaco_firewall_core::Input>,
-    pub(crate) dns: Mailbox<jaco_dns_core::Input>,
-    pub(crate) ingress: Mailbox<jaco_ingress_core::Input>,
-    pub(crate) acme: Mailbox<jaco_acme_core::Input>,
-}
 
 /// A handle shared by the drivers of all shells. It is confined to the main thread.
 #[derive(Clone)]
@@ -74,12 +62,12 @@ struct Inner {
     me: NodeId,
     member: EffectRouter,
     shells: Mailboxes,
-    disk: Disk,
+    disk: Persister,
+    encoder: SnapshotEncoder,
     engine: DriverHandle,
     watchdog: Watchdog,
     witness: Vec<String>,
     drivers: NetworkDrivers,
-    scheduling: jaco_scheduler::Settings,
     channels: StatusChannels,
     pending_commands: BTreeMap<CallId, oneshot::Sender<CommandResult>>,
     pending_reads: BTreeMap<CallId, oneshot::Sender<Result<u64, Fault>>>,
@@ -132,15 +120,29 @@ impl Inner {
     fn io(&mut self, io: Io) {
         match io {
             Io::Persist(batch) => self.disk.persist(batch),
-            Io::EncodeSnapshot { at, members, state } => self.disk.encode(at, members, state),
-            Io::LoadSnapshot(at) => self.disk.load(at),
+            Io::EncodeSnapshot { at, members, state } => {
+                drop(self.encoder.send((at, members, state)))
+            }
+            Io::LoadSnapshot(at) => self.disk.load_snapshot(at),
             Io::Runtime(effect) => self.engine.run(effect),
             Io::SetKillList(list) => self.set_kill_list(list),
             Io::Netmesh(effect) => self.netmesh(effect),
-            Io::Firewall(effect) => self.firewall(effect),
-            Io::Dns(effect) => self.dns(effect),
+            Io::Firewall(effect) => {
+                if let Some(driver) = &self.drivers.firewall {
+                    driver.run(effect);
+                }
+            }
+            Io::Dns(effect) => {
+                if let Some(driver) = &self.drivers.dns {
+                    driver.run(effect);
+                }
+            }
             Io::Ingress(effect) => self.ingress(effect),
-            Io::Acme { op, at, call } => self.call_acme(op, at, call),
+            Io::Acme { op, at, call } => {
+                if let Some(driver) = &self.drivers.acme {
+                    driver.start_call(op, at, call);
+                }
+            }
             Io::Reply { call_id, index, result: answer } => {
                 if let Some(reply_tx) = self.pending_commands.remove(&call_id) {
                     // The caller may have disconnected.
@@ -217,7 +219,8 @@ pub(crate) struct HubParts {
     /// The state machine.
     pub(crate) member: EffectRouter,
     /// The log writer.
-    pub(crate) disk: Disk,
+    pub(crate) disk: Persister,
+    pub(crate) encoder: SnapshotEncoder,
     /// The engine driver.
     pub(crate) engine: DriverHandle,
     /// Kills singletons whose lease has expired.
@@ -233,18 +236,28 @@ pub(crate) struct HubParts {
 impl Hub {
     /// Creates a hub that delivers to `shells` once they are started.
     pub(crate) fn new(parts: HubParts, shells: Mailboxes) -> Hub {
-        let HubParts { me, member, disk, engine, watchdog, witness, channels, clock, peers_file } =
-            parts;
+        let HubParts {
+            me,
+            member,
+            disk,
+            encoder,
+            engine,
+            watchdog,
+            witness,
+            channels,
+            clock,
+            peers_file,
+        } = parts;
         let inner = Inner {
             me,
             member,
             shells,
             disk,
+            encoder,
             engine,
             watchdog,
             witness,
             drivers: NetworkDrivers::default(),
-            scheduling: jaco_scheduler::Settings::default(),
             channels,
             pending_commands: BTreeMap::new(),
             pending_reads: BTreeMap::new(),
@@ -333,15 +346,8 @@ impl Hub {
         Arc::new(self.inner.borrow().member.state().clone())
     }
 
-    pub(crate) fn scheduling(&self) -> jaco_scheduler::Settings {
-        self.inner.borrow().scheduling
-    }
-
-    /// Updates the settings of the running scheduler and of any rebuilt one.
     pub(crate) fn set_scheduling(&self, settings: jaco_scheduler::Settings) {
-        let mut inner = self.inner.borrow_mut();
-        inner.scheduling = settings;
-        inner.shells.scheduler.send(jaco_scheduler::Input::Settings(settings));
+        self.inner.borrow().shells.scheduler.send(jaco_scheduler::Input::Settings(settings));
     }
 
     pub(crate) fn is_leader(&self) -> bool {
@@ -380,38 +386,30 @@ impl Hub {
         inner.shells.runtime.send(input);
     }
 
-    /// Sends the current state to all shells and watchers, for example after a shell was rebuilt.
-    /// Does nothing during log replay.
+    /// Sends the current state to all shells and watchers. Does nothing during log replay.
     pub(crate) fn publish_state(&self) {
         let steps = self.inner.borrow_mut().member.publish_all();
         self.run(steps);
     }
 
-    /// Executes the steps in order. A delivery only fills a mailbox, so this never recurses.
+    fn route<C: Routed>(&self, effect: C::Effect) {
+        let now = self.now();
+        let steps = C::route(&mut self.inner.borrow_mut().member, now, effect);
+        self.run(steps);
+    }
+
+    /// Executes the steps in order. A delivery only fills a mailbox.
     fn run(&self, steps: Vec<Step>) {
-        let mut steps = VecDeque::from(steps);
-        while let Some(step) = steps.pop_front() {
+        for step in steps {
             match step {
-                Step::Deliver(delivery) => self.deliver(*delivery),
+                Step::Deliver(delivery) => {
+                    let refusal = self.inner.borrow().shells.deliver(*delivery);
+                    refusal.into_iter().for_each(|effect| self.route::<RaftCore>(effect));
+                }
                 Step::Io(io) => self.io(io),
             }
         }
         self.arm();
-    }
-
-    fn deliver(&self, delivery: Delivery) {
-        let inner = self.inner.borrow();
-        match delivery {
-            Delivery::Raft(input) => inner.shells.raft.send(input),
-            Delivery::Scheduler(input) => inner.shells.scheduler.send(input),
-            Delivery::Runtime(input) => inner.shells.runtime.send(input),
-            Delivery::Liveness(input) => inner.shells.liveness.send(input),
-            Delivery::Netmesh(input) => inner.shells.netmesh.send(input),
-            Delivery::Firewall(input) => inner.shells.firewall.send(input),
-            Delivery::Dns(input) => inner.shells.dns.send(input),
-            Delivery::Ingress(input) => inner.shells.ingress.send(input),
-            Delivery::Acme(input) => inner.shells.acme.send(input),
-        }
     }
 
     fn io(&self, io: Io) {

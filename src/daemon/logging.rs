@@ -5,7 +5,7 @@ mod journald;
 pub(crate) use jaco_kit::error_chain as chain;
 
 use crate::daemon::config::Config;
-use jaco_kit::Recorder;
+pub(crate) use jaco_kit::error_chain as chain;
 use journald::Journald;
 use std::error::Error;
 use std::io::IsTerminal;
@@ -101,15 +101,6 @@ fn targets(config: &Config) -> Targets {
         targets = targets.with_target(subsystem.clone(), level(word));
     }
     targets
-}
-
-/// Prints the flight recorder's last steps on a panic. Release builds then abort.
-pub(crate) fn hook_panics(recorder: Recorder) {
-    let before = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        before(panic);
-        crate::cli::eprint_line(&format!("Last steps before the panic:\n{}", recorder.tail()));
-    }));
 }
 
 /// Logs a startup error, and also prints it if standard error is a terminal.

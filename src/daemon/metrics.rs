@@ -4,13 +4,15 @@
 //! Such a series lasts until the daemon exits, so its label values must come from a fixed set.
 //! Series of objects that can be deleted belong in `snapshot`.
 
+mod children;
 mod histograms;
 pub(super) mod renewals;
 mod snapshot;
 
 use crate::daemon::config;
 use crate::daemon::hub::StatusChannels;
-use metrics::{describe_gauge, gauge};
+use jaco_kit::{Branch, task};
+use metrics::{counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -29,16 +31,27 @@ pub(crate) fn start(config: &config::Metrics) -> Result<(), BuildError> {
         PrometheusBuilder::new().set_buckets(&histograms::bounds_seconds())?.install_recorder()?;
     let handle = RECORDER.get_or_init(|| handle);
     // The recorder keeps every sample of a histogram until the next scrape or upkeep.
-    actix::spawn(async move {
+    actix::spawn(task::restarting(Branch::Root, "metrics-upkeep", move || async move {
         loop {
             tokio::time::sleep(UPKEEP_EVERY).await;
             handle.run_upkeep();
         }
-    });
+    }));
+    count_panics();
     describe_gauge!("jaco_build_info", "Version of the daemon.");
     gauge!("jaco_build_info", "version" => crate::version::VERSION).set(1);
     renewals::register();
     Ok(())
+}
+
+/// Counts all panics, including those that end only a connection.
+fn count_panics() {
+    describe_counter!("jaco_panics_total", "Panics, each of which is a bug.");
+    let (panics, print) = (counter!("jaco_panics_total"), std::panic::take_hook());
+    std::panic::set_hook(Box::new(move |panic| {
+        panics.increment(1);
+        print(panic);
+    }));
 }
 
 /// Renders all metrics, or returns `None` if they are disabled.
@@ -48,6 +61,9 @@ pub(crate) fn text(channels: &StatusChannels) -> Option<String> {
     let state = channels.state.borrow().clone();
     let meters = channels.meters.borrow().clone();
     text += &render_once(|| snapshot::record_certificates(&state));
+    if let Some(supervisor) = &channels.supervisor {
+        text += &render_once(|| children::record(&supervisor.children()));
+    }
     if let Some((proxy, ports)) = meters {
         let stats = proxy.map(|proxy| proxy.read()).unwrap_or_default();
         let ports = ports.map(|ports| ports.read()).unwrap_or_default();

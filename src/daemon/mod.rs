@@ -8,7 +8,6 @@ mod boot;
 mod calls;
 pub(crate) mod config;
 mod content;
-mod drop_log;
 mod host_lock;
 mod hub;
 mod init;
@@ -20,7 +19,6 @@ mod network_setup;
 mod node_cert_renewal;
 mod node_files;
 mod peer_server;
-mod persist;
 #[cfg(test)]
 mod releases;
 mod sd_notify;

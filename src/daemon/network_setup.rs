@@ -1,27 +1,18 @@
-//! Configures and starts the cluster network: firewall, DNS, ingress, ACME, mesh, and the
-//! exemptions in the engine's iptables chains.
+//! Starts the drivers of the cluster network from the configuration, and derives the settings of
+//! their cores: firewall, DNS, ingress, ACME and mesh.
 
-mod listen;
-
-use crate::daemon::boot::start_supervised;
 use crate::daemon::config::{AccountBinding, Config};
-use crate::daemon::hub::{
-    AcmeShellDriver, DnsDriver, FirewallDriver, Hub, IngressDriver, NetmeshDriver,
-};
-use crate::daemon::logging;
+use crate::daemon::hub::{Cores, Hub};
 use crate::daemon::socket_activation::InheritedSockets;
 use ipnet::IpNet;
-use jaco_acme_core::AcmeCore;
-use jaco_dns_core::DnsCore;
-use jaco_firewall_core::FirewallCore;
-use jaco_ingress_core::{IngressCore, ListenKind};
-use jaco_kit::{Entropy, Supervisor};
+use jaco_ingress::ListenHost;
+use jaco_ingress_core::ListenKind;
+use jaco_kit::{Branch, Clock, Entropy, error_chain, task};
 use jaco_model::entity::MeshKind;
 use jaco_model::name::MESH_INTERFACE;
 use jaco_model::spec::{AccessLog, DnsProvider, SecretText};
 use jaco_model::{ClusterId, NodeId};
-use jaco_netmesh_core::NetmeshCore;
-use std::cell::Cell;
+use std::error::Error;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -35,7 +26,7 @@ const LISTEN_RETRY: Duration = Duration::from_secs(5);
 /// The inputs for starting the network components.
 pub(crate) struct NetworkSetup<'a> {
     pub(crate) config: &'a Config,
-    pub(crate) supervisor: &'a Supervisor,
+    pub(crate) clock: Clock,
     pub(crate) hub: &'a Hub,
     pub(crate) node: NodeId,
     pub(crate) cluster: ClusterId,
@@ -43,35 +34,40 @@ pub(crate) struct NetworkSetup<'a> {
     pub(crate) opens_ports: bool,
 }
 
+/// The settings of the network's cores.
+pub(crate) struct NetworkSettings {
+    pub(crate) firewall: jaco_firewall_core::Options,
+    pub(crate) ingress: jaco_ingress_core::Settings,
+    pub(crate) acme: jaco_acme_core::Settings,
+}
+
 impl NetworkSetup<'_> {
-    /// Starts all components. A driver that fails to start is logged, and containers that need it
-    /// do not start.
+    /// Starts all drivers. One that fails to start is logged, and containers that need it do not
+    /// start.
     ///
     /// # Errors
     /// Fails if random bytes cannot be read from the kernel.
-    pub(crate) fn start(&self, inherited: InheritedSockets) -> io::Result<()> {
-        self.firewall(Entropy.seed()?);
+    pub(crate) fn start(
+        &self,
+        cores: &Cores,
+        inherited: InheritedSockets,
+    ) -> io::Result<NetworkSettings> {
         self.dns();
-        self.ingress(inherited);
-        self.certificates(Entropy.seed()?);
         if self.opens_ports {
             self.hub.expect_mesh();
-            self.netmesh(Entropy.seed()?);
+            self.netmesh(cores.clone(), Entropy.seed()?);
         }
-        actix::spawn(self.hub.clone().watch_host());
-        actix::spawn(super::drop_log::run());
-        Ok(())
+        let hub = self.hub.clone();
+        let watch = move || hub.clone().watch_host();
+        actix::spawn(task::restarting(Branch::Network, "host-watch", watch));
+        actix::spawn(task::restarting(Branch::Network, "drop-log", jaco_firewall::log_drops));
+        let acme = self.certificates(Entropy.seed()?);
+        Ok(NetworkSettings { firewall: self.firewall(), ingress: self.ingress(inherited), acme })
     }
 
-    fn firewall(&self, seed: u64) {
-        let mailbox = self.hub.mailboxes().firewall;
-        let results = mailbox.clone();
-        match jaco_firewall::Driver::spawn(move |input| results.send(input)) {
-            Ok(driver) => self.hub.update_drivers(|drivers| drivers.firewall = Some(driver)),
-            Err(error) => {
-                tracing::error!(error = logging::chain(&error), "cannot start the firewall");
-            }
-        }
+    fn firewall(&self) -> jaco_firewall_core::Options {
+        let driver = jaco_firewall::Driver::spawn(self.hub.mailboxes().firewall.sender());
+        self.hub.update_drivers(|drivers| drivers.firewall = started("firewall", driver));
         let isolation = &self.config.isolation;
         let ingress = &self.config.ingress;
         let is_public =
@@ -84,39 +80,19 @@ impl NetworkSetup<'_> {
             ..jaco_firewall_core::Options::default()
         };
         options.control_ports.extend([self.config.wg_port]);
-        let (driver, node) = (self.hub.clone(), self.node.clone());
-        let make = move || {
-            let settings = jaco_firewall_core::Settings::default();
-            let core = FirewallCore::new(node.clone(), options.clone(), settings, seed);
-            (core, FirewallDriver(driver.clone()))
-        };
-        start_supervised(self.hub, self.supervisor, "firewall", make, mailbox);
+        options
     }
 
     fn dns(&self) {
-        let mailbox = self.hub.mailboxes().dns;
-        let results = mailbox.clone();
-        let mut config = jaco_dns::Config::new(self.supervisor.clock());
+        let mut config = jaco_dns::Config::new(self.clock);
         config.forwarders = forwarders(&self.config.dns.forwarders);
-        match jaco_dns::Driver::spawn(config, move |input| results.send(input)) {
-            Ok(driver) => self.hub.update_drivers(|drivers| drivers.dns = Some(driver)),
-            Err(error) => {
-                tracing::error!(error = logging::chain(&error), "cannot start the DNS responder")
-            }
-        }
-        let (driver, node) = (self.hub.clone(), self.node.clone());
-        let make = move || {
-            let core = DnsCore::new(node.clone(), jaco_dns_core::Settings::default());
-            (core, DnsDriver(driver.clone()))
-        };
-        start_supervised(self.hub, self.supervisor, "dns", make, mailbox);
+        let driver = jaco_dns::Driver::spawn(config, self.hub.mailboxes().dns.sender());
+        self.hub.update_drivers(|drivers| drivers.dns = started("DNS responder", driver));
     }
 
-    fn ingress(&self, mut inherited: InheritedSockets) {
-        let mailbox = self.hub.mailboxes().ingress;
-        let results = mailbox.clone();
+    fn ingress(&self, mut inherited: InheritedSockets) -> jaco_ingress_core::Settings {
         let keys = &self.config.ingress;
-        let mut config = jaco_ingress::Config::new(self.supervisor.clock());
+        let mut config = jaco_ingress::Config::new(self.clock);
         let host = rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase();
         config.names = vec![host];
         config.trusted_proxies = networks(&keys.trusted_proxies);
@@ -134,7 +110,7 @@ impl NetworkSetup<'_> {
         let file = &keys.access_log_file;
         config.access_log_file = Some(file.clone()).filter(|file| !file.as_os_str().is_empty());
         config.cookie_key = blake3::derive_key(COOKIE_KEY, self.cluster.as_str().as_bytes());
-        let host = listen::Host::new(&inherited.ingress);
+        let host = ListenHost::new(&inherited.ingress);
         let listen = |addresses: &[SocketAddr]| {
             if keys.enabled { host.addresses(addresses) } else { Vec::new() }
         };
@@ -149,34 +125,21 @@ impl NetworkSetup<'_> {
             ListenKind::Https => settings.https.contains(&key.address),
             ListenKind::Port(_) => false,
         });
-        match jaco_ingress::L4::start() {
-            Ok(l4) => {
-                config.passthrough = Some(l4.clone());
-                self.hub.update_drivers(|drivers| drivers.ports = Some(l4));
-            }
-            Err(error) => {
-                tracing::error!(error = logging::chain(&error), "cannot start the port balancer")
-            }
+        let ports = started("port balancer", jaco_ingress::L4::start());
+        config.passthrough.clone_from(&ports);
+        let proxy = jaco_ingress::Driver::spawn(config, self.hub.mailboxes().ingress.sender());
+        let proxy = started("HTTP proxy", proxy);
+        if let Some(proxy) = &proxy {
+            inherited.ingress.into_iter().for_each(|(key, socket)| proxy.adopt(key, socket));
         }
-        match jaco_ingress::Driver::spawn(config, move |input| results.send(input)) {
-            Ok(driver) => {
-                inherited.ingress.into_iter().for_each(|(key, socket)| driver.adopt(key, socket));
-                self.hub.update_drivers(|drivers| drivers.ingress = Some(driver));
-            }
-            Err(error) => {
-                tracing::error!(error = logging::chain(&error), "cannot start the ingress")
-            }
-        }
+        self.hub.update_drivers(|drivers| (drivers.ingress, drivers.ports) = (proxy, ports));
         self.hub.publish_meters();
-        let driver = self.hub.clone();
-        let make = move || (IngressCore::new(settings.clone()), IngressDriver(driver.clone()));
-        start_supervised(self.hub, self.supervisor, "ingress", make, mailbox);
+        settings
     }
 
-    fn certificates(&self, seed: u64) {
+    fn certificates(&self, seed: u64) -> jaco_acme_core::Settings {
         use jaco_acme_core::{Input, Settings};
-        let mailbox = self.hub.mailboxes().acme;
-        let results = mailbox.clone();
+        let results = self.hub.mailboxes().acme;
         let config = self.config;
         let roots = Some(config.acme_ca_root.clone()).filter(|path| !path.as_os_str().is_empty());
         let deliver = move |op, result| {
@@ -191,17 +154,13 @@ impl NetworkSetup<'_> {
             resolvers: jaco_acme::Resolvers::configured_or_system(forwarders),
             providers: config.acme_dns.iter().map(with_secret).collect(),
             binding: binding(&config.acme_eab),
-            clock: self.supervisor.clock(),
+            clock: self.clock,
         };
-        match jaco_acme::AcmeDriver::spawn(driver, deliver) {
-            Ok(driver) => self.hub.update_drivers(|drivers| drivers.acme = Some(driver)),
-            Err(error) => {
-                tracing::error!(error = logging::chain(&error), "cannot start the ACME client")
-            }
-        }
+        let driver = jaco_acme::AcmeDriver::spawn(driver, deliver);
+        self.hub.update_drivers(|drivers| drivers.acme = started("ACME client", driver));
         self.hub.update_drivers(|drivers| drivers.orders = Some(config.acme_enabled));
         let directory = Some(config.acme_ca.clone()).filter(|url| !url.is_empty());
-        let settings = Settings {
+        Settings {
             me: self.node.clone(),
             enabled: config.acme_enabled,
             directory: directory.unwrap_or_else(|| Settings::PRODUCTION.to_owned()),
@@ -214,24 +173,11 @@ impl NetworkSetup<'_> {
                 .map(|(name, one)| (name.clone(), Duration::from_millis(one.propagation.0)))
                 .collect(),
             seed,
-            epoch: 0,
-        };
-        let hub = self.hub.clone();
-        // The driver outlives a rebuilt core, so each core gets its own epoch.
-        let epochs = Cell::new(0_u32);
-        let make = move || {
-            let epoch = epochs.get();
-            epochs.set(epoch.wrapping_add(1));
-            let settings = Settings { epoch, ..settings.clone() };
-            (AcmeCore::new(settings), AcmeShellDriver(hub.clone()))
-        };
-        start_supervised(self.hub, self.supervisor, "acme", make, mailbox);
+        }
     }
 
     /// Starts the mesh in a task, because its driver must first probe the kernel for WireGuard.
-    fn netmesh(&self, seed: u64) {
-        let mailbox = self.hub.mailboxes().netmesh;
-        let results = mailbox.clone();
+    fn netmesh(&self, cores: Cores, seed: u64) {
         let config = jaco_netmesh::Config {
             data_dir: self.config.data_dir.clone(),
             interface: MESH_INTERFACE.to_owned(),
@@ -248,28 +194,29 @@ impl NetworkSetup<'_> {
             mtu: Some(self.config.wireguard.mtu).filter(|mtu| *mtu > 0),
             seed,
         };
-        let port = self.config.wg_port;
-        let (hub, supervisor) = (self.hub.clone(), self.supervisor.clone());
-        actix::spawn(async move {
-            let spawned = jaco_netmesh::Driver::spawn(config, move |input| results.send(input));
-            match spawned.await {
-                Ok(driver) => hub.update_drivers(|drivers| {
-                    drivers.port = port;
-                    drivers.netmesh = Some(driver);
-                }),
+        let hub = self.hub.clone();
+        actix::spawn(task::operation(async move {
+            match jaco_netmesh::Driver::spawn(config, hub.mailboxes().netmesh.sender()).await {
+                Ok(driver) => {
+                    hub.update_drivers(|it| (it.netmesh, it.port) = (Some(driver), settings.port));
+                    cores.start_netmesh(settings);
+                }
                 Err(error) => {
-                    let why = logging::chain(&error);
+                    let why = error_chain(&error);
                     tracing::error!(error = why, "cannot start the mesh");
-                    return hub.mesh_failed(why);
+                    hub.mesh_failed(why);
                 }
             }
-            let driver = hub.clone();
-            let make = move || (NetmeshCore::new(settings.clone()), NetmeshDriver(driver.clone()));
-            start_supervised(&hub, &supervisor, "netmesh", make, mailbox);
-            // This shell starts late and has missed the initial state.
-            hub.publish_state();
-        });
+        }));
     }
+}
+
+fn started<T>(driver: &str, result: Result<T, impl Error>) -> Option<T> {
+    result
+        .inspect_err(|error| {
+            tracing::error!(driver, error = error_chain(error), "cannot start a driver");
+        })
+        .ok()
 }
 
 /// Returns the configured limit, or three quarters of `RLIMIT_NOFILE`. The rest is left for

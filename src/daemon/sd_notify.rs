@@ -1,6 +1,7 @@
 //! systemd integration: readiness, watchdog and the file descriptor store (sd_notify(3)). Without
 //! `NOTIFY_SOCKET`, notifications are skipped.
 
+use jaco_kit::Supervisor;
 use rustix::net::{
     SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix, sendmsg_addr,
 };
@@ -73,14 +74,18 @@ fn service_manager() -> Option<SocketAddrUnix> {
     address.ok()
 }
 
-/// Pings the watchdog from the main thread twice per interval. Returns if it is not enabled.
-pub(crate) async fn watchdog() {
+/// Pings the watchdog after each health check that passes. With four checks per interval, one slow
+/// response does not end the daemon. Returns if the watchdog is not enabled.
+pub(crate) async fn watchdog(supervisor: Supervisor) {
     let micros = std::env::var("WATCHDOG_USEC").ok().and_then(|text| text.parse::<u64>().ok());
     let Some(micros) = micros.filter(|micros| *micros > 0) else { return };
-    let mut every = tokio::time::interval(Duration::from_micros(micros / 2));
+    let mut every = tokio::time::interval(Duration::from_micros(micros.div_ceil(4)));
     loop {
         every.tick().await;
-        send("WATCHDOG=1");
+        match supervisor.check_health().await {
+            Ok(()) => send("WATCHDOG=1"),
+            Err(problem) => tracing::error!(problem, "health check failed"),
+        }
     }
 }
 

@@ -20,7 +20,7 @@ use crate::daemon::socket_activation::InheritedSockets;
 use crate::daemon::{api_socket, init, logging, membership, sd_notify};
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
-use jaco_kit::{Clock, Supervisor};
+use jaco_kit::{Branch, Clock, Supervisor, task};
 use jaco_model::NodeId;
 use jaco_raft::{Disk, HostDisk, Space};
 use jaco_runtime::DriverHandle;
@@ -66,7 +66,6 @@ pub(crate) fn run(config: Config, options: Options) -> u8 {
     let system = actix::System::new();
     let outcome = system.block_on(async move {
         let supervisor = Supervisor::new(clock);
-        logging::hook_panics(supervisor.recorder().clone());
         super::metrics::start(&config.metrics)?;
         serve(config, options, supervisor).await
     });
@@ -161,7 +160,8 @@ async fn serve(
         // The receiver may have timed out.
         let _ = ready.send(());
     }
-    let watchdog = actix::spawn(sd_notify::watchdog());
+    let watchdog =
+        actix::spawn(task::essential(Branch::Root, "watchdog", sd_notify::watchdog(supervisor)));
     let code = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
     sd_notify::stopping();
     daemon.stop_serving(code, &handle).await;

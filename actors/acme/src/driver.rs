@@ -11,7 +11,7 @@ use instant_acme::{Error, ExternalAccountKey};
 use jaco_acme_core::{
     CaaRequest, Call, CallFailure, CallResponse, NameCheck, PreflightFailure, Record,
 };
-use jaco_kit::Clock;
+use jaco_kit::{Branch, Clock, task};
 use jaco_kit_core::OpId;
 use jaco_model::WallMs;
 use jaco_model::spec::{Challenge, DnsProvider, SecretText};
@@ -75,25 +75,22 @@ impl AcmeDriver {
         config: Config,
         deliver: impl Fn(OpId, Result<CallResponse, CallFailure>) + Send + Sync + 'static,
     ) -> std::io::Result<AcmeDriver> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (calls, mut queue) = unbounded_channel::<(OpId, WallMs, Call)>();
         let deliver = Arc::new(deliver);
         let client = Arc::new(Client::new(config));
         let serve = async move {
             while let Some((op, at, call)) = queue.recv().await {
                 let (deliver, client) = (deliver.clone(), client.clone());
-                tokio::task::spawn_local(async move {
+                tokio::task::spawn_local(task::operation(async move {
                     let limited = tokio::time::timeout(CALL_TIMEOUT, client.perform(at, call));
                     let result = limited.await.unwrap_or_else(|_| {
                         Err(transport_error("the request timed out after one minute".to_owned()))
                     });
                     deliver(op, result);
-                });
+                }));
             }
         };
-        std::thread::Builder::new().name("acme".to_owned()).spawn(move || {
-            tokio::task::LocalSet::new().block_on(&runtime, serve);
-        })?;
+        task::event_loop(Branch::Control, "acme-client", || serve)?;
         Ok(AcmeDriver { calls })
     }
 

@@ -7,7 +7,7 @@ use crate::upstreams::Upstreams;
 use crate::{sockets, tcp, udp};
 use arc_swap::ArcSwap;
 use jaco_dns_core::{Effect, Explanation, Input, Zones, explain};
-use jaco_kit::{Clock, Entropy};
+use jaco_kit::{Branch, Clock, Entropy, task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use tokio::task::{JoinSet, LocalSet};
+use tokio::task::JoinSet;
 
 /// Configuration of the responder.
 #[derive(Clone, Debug)]
@@ -91,17 +91,14 @@ impl Driver {
         let upstreams: Arc<ArcSwap<Vec<UpstreamView>>> = Arc::default();
         let listening = Listening::default();
         let seed = Entropy.seed()?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let parts = (zones.clone(), counters.clone(), upstreams.clone(), listening.clone());
-        let thread = std::thread::Builder::new().name("dns".to_owned());
-        thread.spawn(move || {
+        task::event_loop(Branch::Network, "dns-responder", move || {
             let (zones, counters, view, listening) = parts;
             let Config { port, forwarders, resolv_conf, clock } = config;
             let forwarder = Forwarder::new(Upstreams::new(forwarders, resolv_conf, clock), view);
             let handler = QueryHandler::new(zones, clock, counters, forwarder, seed);
             let (deliver, open) = (Box::new(deliver), BTreeMap::new());
-            let responder = Responder { handler, port, deliver, open, listening };
-            LocalSet::new().block_on(&runtime, responder.run(inbox));
+            Responder { handler, port, deliver, open, listening }.run(inbox)
         })?;
         Ok(DriverHandle { commands, zones, counters, upstreams, listening })
     }
@@ -202,8 +199,10 @@ impl Responder {
         let sockets = sockets::open(bridge, gateway, self.port)?;
         let address = sockets.udp.local_addr()?;
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(udp::serve(self.handler.clone(), sockets.udp));
-        tasks.spawn_local(tcp::serve(self.handler.clone(), sockets.tcp));
+        let udp = udp::serve(self.handler.clone(), sockets.udp);
+        let tcp = tcp::serve(self.handler.clone(), sockets.tcp);
+        tasks.spawn_local(task::essential(Branch::Network, "dns-listener", udp));
+        tasks.spawn_local(task::essential(Branch::Network, "dns-listener", tcp));
         let bridge = bridge.to_owned();
         tracing::debug!(%gateway, bridge, "dns responder listens on a bridge");
         self.open.insert(gateway, Listener { bridge, index, address, tasks });
@@ -216,7 +215,9 @@ impl Responder {
     /// Starts loop detection, unless the current upstream resolvers were already probed.
     fn probe_for_loops(&self) {
         let handler = self.handler.clone();
-        tokio::task::spawn_local(async move { handler.forwarder.probe_for_loops(&handler).await });
+        tokio::task::spawn_local(task::connection(async move {
+            handler.forwarder.probe_for_loops(&handler).await
+        }));
     }
 
     /// Closes a gateway's sockets and waits for that, so that the address can be bound again.

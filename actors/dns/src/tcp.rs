@@ -4,6 +4,7 @@ use crate::counters::count;
 use crate::handler::{Outcome, QueryHandler};
 use crate::udp::client_address;
 use jaco_dns_core::Transport;
+use jaco_kit::task;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -43,7 +44,11 @@ pub(crate) async fn serve(handler: Rc<QueryHandler>, listener: TcpListener) {
             count(&handler.counters.connections_refused);
             continue;
         };
-        connections.spawn_local(serve_connection(handler.clone(), stream, permit));
+        connections.spawn_local(task::connection(serve_connection(
+            handler.clone(),
+            stream,
+            permit,
+        )));
     }
 }
 
@@ -103,11 +108,11 @@ async fn read_queries(
             }
             Outcome::Forward(forward) => {
                 let (handler, answers) = (handler.clone(), answers.clone());
-                tokio::task::spawn_local(async move {
+                tokio::task::spawn_local(task::connection(async move {
                     let answer = handler.forwarder.resolve(&handler, forward).await;
                     // The connection may have closed in the meantime.
                     let _ = answers.send(answer).await;
-                });
+                }));
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::handler::{Outcome, QueryHandler};
 use jaco_dns_core::Transport;
+use jaco_kit::task;
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, recvmmsg, sendmmsg};
 use std::io::{self, IoSlice, IoSliceMut};
@@ -108,13 +109,13 @@ impl Batch {
                 Outcome::Answered => self.clients.push(Some(client)),
                 Outcome::Forward(forward) => {
                     let (handler, socket) = (handler.clone(), Rc::downgrade(socket));
-                    tokio::task::spawn_local(async move {
+                    tokio::task::spawn_local(task::connection(async move {
                         let answer = handler.forwarder.resolve(&handler, forward).await;
                         // The reference is weak, so that a pending query keeps no socket open.
                         if let Some(socket) = socket.upgrade() {
                             drop(socket.try_send_to(&answer, peer));
                         }
-                    });
+                    }));
                 }
             }
         }

@@ -6,12 +6,12 @@ use crate::error::Error;
 use crate::monitor::Monitor;
 use crate::readback;
 use crate::socket::{Batch, Socket};
-use jaco_firewall_core::{Effect, FirewallError, Input, Written};
+use jaco_firewall_core::{Effect, FirewallError, Input, Isolation, Report, Written};
+use jaco_kit::{Branch, task};
 use rustix::event::{EventfdFlags, eventfd};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread;
 
 /// Entry point for starting the firewall driver.
 #[derive(Debug)]
@@ -41,14 +41,12 @@ impl Driver {
         let stop = Arc::new(Stop(stop));
         let (operations, received) = channel();
         let deliver_result = deliver.clone();
-        thread::Builder::new()
-            .name("firewall".to_owned())
-            .spawn(move || run_worker(socket, &received, &*deliver_result))
-            .map_err(failed("start a thread"))?;
+        task::thread(Branch::Network, "firewall-writer", move || {
+            run_worker(socket, &received, &*deliver_result)
+        })
+        .map_err(failed("start a thread"))?;
         let stopped = stop.0.try_clone().map_err(failed("duplicate an eventfd"))?;
-        thread::Builder::new()
-            .name("firewall-watch".to_owned())
-            .spawn(move || monitor.run(&stopped, &*deliver))
+        task::thread(Branch::Network, "firewall-watch", move || monitor.run(&stopped, &*deliver))
             .map_err(failed("start a thread"))?;
         Ok(DriverHandle { operations, _stop: stop })
     }
@@ -56,7 +54,7 @@ impl Driver {
 
 impl DriverHandle {
     /// Queues an operation. Operations run in order, and each yields exactly one input. Reports are
-    /// ignored.
+    /// only logged.
     pub fn run(&self, effect: Effect) {
         if self.operations.send(effect).is_err() {
             tracing::error!("the firewall driver has stopped");
@@ -102,7 +100,10 @@ fn execute(socket: &mut Socket, effect: Effect) -> Option<Input> {
             let result = conntrack::delete_matching(socket, &flows).map_err(FirewallError::from);
             Input::FlowsEnded { op, result }
         }
-        Effect::Report(_) => return None,
+        Effect::Report(report) => {
+            log_report(&report);
+            return None;
+        }
     })
 }
 
@@ -116,4 +117,25 @@ fn write(socket: &mut Socket, batch: Batch) -> Result<Written, FirewallError> {
 /// The kernel increments the generation for each transaction and skips zero.
 fn next_generation(generation: u32) -> u32 {
     generation.wrapping_add(1).max(1)
+}
+
+fn log_report(report: &Report) {
+    match report {
+        Report::Isolation(Isolation::Available) => {
+            tracing::info!(target: "firewall", "the firewall is installed");
+        }
+        Report::Isolation(Isolation::Unavailable { reason, exposed }) => {
+            tracing::warn!(target: "firewall", %reason, exposed, "isolation is unavailable");
+        }
+        Report::SelfTestFailed { difference } => {
+            tracing::error!(target: "firewall", difference, "firewall self-test failed");
+        }
+        Report::Reconciled { difference, by, took, count } => {
+            let (by, ms) = (by.as_deref().unwrap_or("unknown"), took.as_millis());
+            tracing::warn!(
+                target: "firewall", difference, by, ms, count,
+                "the firewall had been changed and was repaired"
+            );
+        }
+    }
 }

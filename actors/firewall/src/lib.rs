@@ -20,6 +20,7 @@ mod readback;
 mod conntrack;
 mod counters;
 mod driver;
+mod drop_log;
 mod dump;
 mod error;
 mod iptables;
@@ -28,6 +29,7 @@ mod remove;
 
 pub use counters::{DropCounter, drop_counters};
 pub use driver::{Driver, DriverHandle};
+pub use drop_log::log_drops;
 pub use dump::read_table;
 pub use error::Error;
 pub use iptables::{add_exemptions, list_host_filter, remove_exemptions};

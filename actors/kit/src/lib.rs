@@ -1,5 +1,5 @@
-//! The generic actix shell around a core, its supervisor, and process-wide utilities: clock,
-//! randomness, atomic file writes and the TLS certificate verifier.
+//! The tree of supervisors and its children, which are shells, tasks and threads; and process-wide
+//! utilities: clock, randomness, atomic file writes and the TLS certificate verifier.
 //!
 //! A [`Shell`] reads the clock, steps its core, performs the effects in order and arms one timer.
 //! Retries, timeouts and all decisions on domain data belong in the core.
@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod atomic_write;
+mod child;
 mod clock;
 mod entropy;
 mod error_chain;
@@ -14,14 +15,15 @@ mod mailbox;
 mod recorder;
 mod shell;
 mod supervisor;
+pub mod task;
 mod tls;
 
 pub use atomic_write::{write_atomic, write_atomic_with};
+pub use child::{Branch, ChildStatus};
 pub use clock::Clock;
 pub use entropy::{Entropy, host_id};
 pub use error_chain::error_chain;
-pub use mailbox::{MAILBOX_CAPACITY, Mailbox};
-pub use recorder::Recorder;
+pub use mailbox::Mailbox;
 pub use shell::{DriverFailed, EffectDriver, Shell};
-pub use supervisor::{StopPolicy, Supervisor};
+pub use supervisor::Supervisor;
 pub use tls::{ClientCertPolicy, PolicyVerifier, ServerCertPolicy, unverified_tls};

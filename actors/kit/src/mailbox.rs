@@ -1,119 +1,81 @@
-//! The bounded queue in front of a shell.
+//! The address of a shell: an [`Inbox`] that all threads share.
 //!
-//! The bound is counted here. actix applies its own to each sender separately, so a fresh clone of
-//! an address is never full.
+//! Inputs do not travel as actix messages, because actix applies its bound to each sender
+//! separately and cannot replace a queued message.
 
 use actix::{Message, Recipient};
+use jaco_kit_core::{Inbox, InboxCounts, Queued};
 use std::fmt;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, ThreadId};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Queued inputs from which [`Mailbox::try_send`] drops.
-pub const MAILBOX_CAPACITY: usize = 4_096;
+/// The address of a shell, for any thread. It can exist before the shell, and outlives each core.
+/// Sending never blocks: the input's [`jaco_kit_core::Policy`] decides what a full mailbox does.
+#[derive(Clone)]
+pub struct Mailbox<I>(Arc<Mutex<Shared<I>>>);
 
-/// Queued inputs from which [`Mailbox::send`] waits. It exceeds the capacity, so that inputs that
-/// may be dropped never hold up the others.
-const WAIT_FROM: usize = 2 * MAILBOX_CAPACITY;
-
-/// The address of a shell, for any thread. It can exist before the shell, and outlives a rebuild.
-/// Inputs are dropped while no shell runs, because a new core starts from the current state.
-pub struct Mailbox<I: Send>(Arc<Mutex<Option<Link<I>>>>);
-
-/// The connection to one running shell.
-struct Link<I: Send> {
-    shell: Recipient<Deliver<I>>,
-    thread: ThreadId,
-    queue: Arc<QueueLength>,
+struct Shared<I> {
+    inbox: Inbox<I>,
+    shell: Option<Recipient<Drain>>,
 }
 
-#[derive(Debug, Default)]
-struct QueueLength {
-    length: Mutex<usize>,
-    has_room: Condvar,
-}
-
-/// Counts one input as queued until dropped.
-#[derive(Debug)]
-pub(crate) struct QueuePermit(Arc<QueueLength>);
-
-/// Actor message that carries an input to a core.
-#[derive(Message)]
+/// Message to a shell: its mailbox is no longer empty.
+#[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub(crate) struct Deliver<I>(pub(crate) I, pub(crate) QueuePermit);
+pub(crate) struct Drain;
 
-impl<I: Send + 'static> Mailbox<I> {
-    /// Points the mailbox at a shell that runs on the calling thread.
-    pub(crate) fn connect(&self, shell: Recipient<Deliver<I>>) {
-        let thread = thread::current().id();
-        *lock(&self.0) = Some(Link { shell, thread, queue: Arc::default() });
-    }
-
-    /// Queues an input that must arrive, such as the result of an operation. Blocks while the
-    /// mailbox is full, except on the shell's own thread, which alone can empty it.
+impl<I: Queued> Mailbox<I> {
     pub fn send(&self, input: I) {
-        let Some(Link { shell, thread, queue }) = self.link() else { return };
-        let mut length = lock(&queue.length);
-        while *length >= WAIT_FROM && thread != thread::current().id() {
-            length = queue.has_room.wait(length).unwrap_or_else(PoisonError::into_inner);
-        }
-        shell.do_send(Deliver(input, queue.acquire(length)));
+        self.try_send(input);
     }
 
-    /// Queues an input that its sender repeats. Drops it and returns false if the mailbox is full.
+    /// Returns false if the input was not queued, because the mailbox is full or has no core.
     pub fn try_send(&self, input: I) -> bool {
-        let Some(Link { shell, queue, .. }) = self.link() else { return false };
-        let length = lock(&queue.length);
-        let has_room = *length < MAILBOX_CAPACITY;
-        if has_room {
-            shell.do_send(Deliver(input, queue.acquire(length)));
+        let mut shared = self.lock();
+        let was_empty = shared.inbox.is_empty();
+        let is_queued = shared.inbox.push(input);
+        if let Some(shell) = shared.shell.as_ref().filter(|_| is_queued && was_empty) {
+            shell.do_send(Drain);
         }
-        has_room
+        is_queued
     }
 
-    fn link(&self) -> Option<Link<I>> {
-        let link = lock(&self.0);
-        let Link { shell, thread, queue } = link.as_ref()?;
-        Some(Link { shell: shell.clone(), thread: *thread, queue: queue.clone() })
+    /// Returns [`Mailbox::send`] as a function, for a driver.
+    pub fn sender(&self) -> impl Fn(I) + use<I> {
+        let mailbox = self.clone();
+        move |input| mailbox.send(input)
+    }
+
+    pub(crate) fn open(&self, shell: Recipient<Drain>) {
+        let mut shared = self.lock();
+        shared.inbox.open();
+        shared.shell.insert(shell).do_send(Drain);
+    }
+
+    pub(crate) fn close(&self) {
+        self.lock().inbox.close();
+    }
+
+    pub(crate) fn take(&self) -> Option<Vec<I>> {
+        self.lock().inbox.take()
+    }
+
+    pub(crate) fn counts(&self) -> InboxCounts {
+        self.lock().inbox.counts()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Shared<I>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<I: Send> Clone for Mailbox<I> {
-    fn clone(&self) -> Self {
-        Mailbox(self.0.clone())
-    }
-}
-
-impl<I: Send> Default for Mailbox<I> {
+impl<I> Default for Mailbox<I> {
     fn default() -> Self {
-        Mailbox(Arc::default())
+        Mailbox(Arc::new(Mutex::new(Shared { inbox: Inbox::default(), shell: None })))
     }
 }
 
-impl<I: Send> fmt::Debug for Mailbox<I> {
+impl<I> fmt::Debug for Mailbox<I> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Mailbox").finish_non_exhaustive()
     }
-}
-
-impl QueueLength {
-    /// Counts an input and releases the lock.
-    fn acquire(self: &Arc<Self>, mut length: MutexGuard<'_, usize>) -> QueuePermit {
-        *length += 1;
-        QueuePermit(self.clone())
-    }
-}
-
-impl Drop for QueuePermit {
-    fn drop(&mut self) {
-        let mut length = lock(&self.0.length);
-        if *length == WAIT_FROM {
-            self.0.has_room.notify_all();
-        }
-        *length -= 1;
-    }
-}
-
-/// Ignores poisoning, because a panic ends the process anyway.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,45 +1,33 @@
-//! Flight recorder: keeps the most recent inputs for the panic message.
+//! Flight recorder: keeps the most recent inputs of a core for the report of its failure.
 
 use jaco_kit_core::Mono;
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
-use std::sync::{Arc, Mutex, PoisonError};
 
-/// Ring buffer of the latest inputs of all shells. Clones share the buffer.
-#[derive(Clone, Debug, Default)]
-pub struct Recorder {
-    steps: Arc<Mutex<VecDeque<Step>>>,
-}
+const CAPACITY: usize = 64;
 
-#[derive(Debug)]
-struct Step {
-    at: Mono,
-    actor: &'static str,
-    kind: String,
-}
+/// Ring buffer of the kinds of the latest inputs, with their times.
+#[derive(Debug, Default)]
+pub(crate) struct Recorder(VecDeque<(Mono, String)>);
 
 impl Recorder {
-    const CAPACITY: usize = 64;
-
-    /// Records an input. Only the variant name is kept, because the fields may hold secrets.
-    pub fn record(&self, at: Mono, actor: &'static str, input: &dyn fmt::Debug) {
-        let mut kind = FirstWord(String::new());
-        // The writer fails after the first word, which stops the formatting early.
-        let _ = write!(kind, "{input:?}");
-        let mut steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
-        if steps.len() == Recorder::CAPACITY {
-            steps.pop_front();
+    /// Records inputs. Only the variant name is kept, because the fields may hold secrets.
+    pub(crate) fn record(&mut self, at: Mono, inputs: &[impl fmt::Debug]) {
+        for input in &inputs[inputs.len().saturating_sub(CAPACITY)..] {
+            let mut kind = FirstWord(String::new());
+            // The writer fails after the first word, which stops the formatting early.
+            let _ = write!(kind, "{input:?}");
+            if self.0.len() == CAPACITY {
+                self.0.pop_front();
+            }
+            self.0.push_back((at, kind.0));
         }
-        steps.push_back(Step { at, actor, kind: kind.0 });
     }
 
-    /// Formats the recorded inputs, oldest first, one per line.
-    pub fn tail(&self) -> String {
-        let steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
-        steps.iter().fold(String::new(), |mut text, Step { at, actor, kind }| {
-            let _ = writeln!(text, "{:>10} ms  {actor:<10} {kind}", at.0);
-            text
-        })
+    /// Empties the buffer and formats its content, oldest first.
+    pub(crate) fn take(&mut self) -> String {
+        let inputs = self.0.drain(..).map(|(at, kind)| format!("{kind} at {} ms", at.0));
+        inputs.collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -66,21 +54,17 @@ mod tests {
 
     #[test]
     fn only_the_kind_of_an_input_is_kept() {
-        let recorder = Recorder::default();
-        recorder.record(Mono(5), "raft", &Input::Deliver { secret: "hush" });
-        recorder.record(Mono(7), "runtime", &Input::Tick);
-        let tail = recorder.tail();
-        assert!(tail.contains("raft       Deliver\n"), "{tail}");
-        assert!(tail.contains("runtime    Tick\n"), "{tail}");
-        assert!(!tail.contains("hush"));
+        let mut recorder = Recorder::default();
+        recorder.record(Mono(5), &[Input::Deliver { secret: "hush" }]);
+        recorder.record(Mono(7), &[Input::Tick]);
+        assert_eq!(recorder.take(), "Deliver at 5 ms, Tick at 7 ms");
     }
 
     #[test]
-    fn old_steps_are_dropped() {
-        let recorder = Recorder::default();
-        for at in 0..100 {
-            recorder.record(Mono(at), "raft", &Input::Tick);
-        }
-        assert_eq!(recorder.tail().lines().count(), Recorder::CAPACITY);
+    fn old_inputs_are_dropped() {
+        let mut recorder = Recorder::default();
+        (0..100).for_each(|at| recorder.record(Mono(at), &[Input::Tick]));
+        let kept = recorder.take();
+        assert!(kept.starts_with("Tick at 36 ms") && kept.ends_with("Tick at 99 ms"), "{kept}");
     }
 }

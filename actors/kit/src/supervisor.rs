@@ -1,55 +1,80 @@
-//! Supervision of actors: rebuilds a stopped actor from durable state, or exits the process.
+//! The tree of supervisors: a root, and below it one actor each for control, node and network.
 //!
-//! actix's own supervisor is not used, because it restarts an actor with its old struct and ignores
-//! panics. Here an error stops the shell and a factory builds a new core. A panic ends the process
-//! (the panic hook prints the recorder), and the service manager restarts it.
+//! A child reports a failure to its supervisor, which either restarts it with back-off or escalates
+//! to the root, which ends the daemon. Health checks travel the other way. actix's own supervisor
+//! is not used, because it restarts an actor with its old struct and ignores panics.
 
-use crate::{Clock, Recorder};
+use crate::Clock;
+use crate::child::{Branch, ChildStatus, Children};
+use actix::{Actor, Addr, AsyncContext, Context, Handler, Message, Recipient, ResponseFuture};
+use jaco_kit_core::{Backoff, Mono};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Action to take when an actor stops.
-pub enum StopPolicy {
-    /// Exit with this code, because the actor's durable state may be inconsistent.
-    Exit(u8),
-    /// Call this factory to build and connect a new actor.
-    Rebuild(Box<dyn FnMut()>),
+/// Exit code after a panic of an essential child (`EX_SOFTWARE`).
+pub(crate) const EXIT_PANIC: u8 = 70;
+/// Exit code after a failure of an essential core's driver (`EX_IOERR`).
+pub(crate) const EXIT_DRIVER: u8 = 74;
+
+/// The first and the longest wait before a restart.
+const RESTART_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
+/// Time without a failure after which the back-off starts over.
+const STABLE_AFTER: Duration = Duration::from_secs(60);
+/// Time in which an event loop must respond to a health check.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+thread_local! {
+    static CURRENT: RefCell<Option<Supervisor>> = const { RefCell::new(None) };
 }
 
-impl fmt::Debug for StopPolicy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            StopPolicy::Exit(code) => write!(f, "Exit({code})"),
-            StopPolicy::Rebuild(_) => f.write_str("Rebuild"),
-        }
-    }
-}
-
-/// Registry of supervised actors, shared by clones. Used only on the daemon's main thread.
-#[derive(Clone, Debug)]
+/// A handle to the tree, for any thread.
+#[derive(Clone)]
 pub struct Supervisor {
-    shared: Rc<RefCell<Shared>>,
+    /// The actors, in the order of [`Branch`].
+    actors: Arc<[Addr<SupervisorActor>; 4]>,
+    pub(crate) children: Children,
+    exit_code: watch::Receiver<Option<u8>>,
+    is_shutting_down: Arc<AtomicBool>,
     clock: Clock,
-    recorder: Recorder,
 }
-
-#[derive(Debug, Default)]
-struct Shared {
-    actors: BTreeMap<&'static str, StopPolicy>,
-    stopping: bool,
-    exit: watch::Sender<Option<u8>>,
-}
-
-/// Wait before a rebuild, so that an actor that fails at once does not spin.
-const REBUILD_DELAY: Duration = Duration::from_secs(1);
 
 impl Supervisor {
+    /// Starts the tree in the actix system of this thread, and makes it the thread's current one.
     pub fn new(clock: Clock) -> Supervisor {
-        Supervisor { shared: Rc::default(), clock, recorder: Recorder::default() }
+        let (children, (exit, exit_code)) = (Children::default(), watch::channel(None));
+        let actor = |branch, parent, branches| SupervisorActor {
+            branch,
+            parent,
+            branches,
+            children: children.clone(),
+            failures: BTreeMap::new(),
+            clock,
+        };
+        let root = Context::<SupervisorActor>::new();
+        let [control, node, network] = [Branch::Control, Branch::Node, Branch::Network]
+            .map(|it| actor(it, Parent::Root(root.address().recipient()), Vec::new()).start());
+        let branches = vec![control.clone(), node.clone(), network.clone()];
+        let root = root.run(actor(Branch::Root, Parent::Process(exit), branches));
+        let actors = Arc::new([root, control, node, network]);
+        let supervisor =
+            Supervisor { actors, children, exit_code, is_shutting_down: Arc::default(), clock };
+        Supervisor::set_current(Some(supervisor.clone()));
+        supervisor
+    }
+
+    /// Returns the tree that was started on this thread, or on the one that started this thread
+    /// with [`crate::task::thread`].
+    pub fn current() -> Option<Supervisor> {
+        CURRENT.with_borrow(Clone::clone)
+    }
+
+    pub(crate) fn set_current(supervisor: Option<Supervisor>) {
+        CURRENT.set(supervisor);
     }
 
     /// The clock that all shells share.
@@ -57,63 +82,138 @@ impl Supervisor {
         self.clock
     }
 
-    /// The recorder that all shells share.
-    pub fn recorder(&self) -> &Recorder {
-        &self.recorder
+    pub fn children(&self) -> Vec<ChildStatus> {
+        self.children.statuses()
     }
 
-    /// Sets the stop policy of the actor `name`.
-    pub fn supervise(&self, name: &'static str, policy: StopPolicy) {
-        self.shared.borrow_mut().actors.insert(name, policy);
+    /// Checks that the event loop of every child responds, and that no essential child has
+    /// panicked. A child that waits for its restart is no reason to end the daemon, so it passes.
+    ///
+    /// # Errors
+    /// Returns a description of the first problem.
+    pub async fn check_health(&self) -> Result<(), String> {
+        if *self.exit_code.borrow() == Some(EXIT_PANIC) {
+            return Err("an essential child has panicked".to_owned());
+        }
+        self.of(Branch::Root).send(CheckHealth).await.map_err(|error| error.to_string())?
     }
 
-    /// Marks the daemon as shutting down; actors that stop afterwards are ignored.
+    /// Resolves with the exit code once an essential child has failed.
+    pub fn ended(&self) -> impl Future<Output = u8> + use<> {
+        let mut exit_code = self.exit_code.clone();
+        async move {
+            let code = exit_code.wait_for(Option::is_some).await;
+            // An error means that the root itself has panicked.
+            code.ok().and_then(|code| *code).unwrap_or(EXIT_PANIC)
+        }
+    }
+
+    /// Ends all restarts, because a new core would restore what the shutdown removes.
     pub fn shutting_down(&self) {
-        self.shared.borrow_mut().stopping = true;
+        self.is_shutting_down.store(true, Ordering::Relaxed);
     }
 
-    /// Resolves with the exit code once an actor with the `Exit` policy stops.
-    pub fn ended(&self) -> impl Future<Output = u8> + Unpin + use<> {
-        let mut exit = self.shared.borrow().exit.subscribe();
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.is_shutting_down.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn of(&self, branch: Branch) -> &Addr<SupervisorActor> {
+        &self.actors[branch as usize]
+    }
+}
+
+impl fmt::Debug for Supervisor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Supervisor").field("children", &self.children()).finish_non_exhaustive()
+    }
+}
+
+/// Supervises the children of one branch.
+pub(crate) struct SupervisorActor {
+    branch: Branch,
+    parent: Parent,
+    branches: Vec<Addr<SupervisorActor>>,
+    children: Children,
+    /// The back-off of each child that has failed, and the time of its last failure.
+    failures: BTreeMap<&'static str, (Backoff, Mono)>,
+    clock: Clock,
+}
+
+/// The recipient of a supervisor's escalations.
+enum Parent {
+    Root(Recipient<Escalate>),
+    Process(watch::Sender<Option<u8>>),
+}
+
+impl Actor for SupervisorActor {
+    type Context = Context<Self>;
+}
+
+/// Message from a failed child. The reply comes when the child may start again.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub(crate) struct RequestRestart {
+    pub(crate) name: &'static str,
+}
+
+impl Handler<RequestRestart> for SupervisorActor {
+    type Result = ResponseFuture<()>;
+
+    fn handle(&mut self, request: RequestRestart, _: &mut Context<Self>) -> Self::Result {
+        let now = self.clock.mono();
+        let first = || (Backoff::new(RESTART_BACKOFF.0, RESTART_BACKOFF.1, now.0), now);
+        let (backoff, failed_at) = self.failures.entry(request.name).or_insert_with(first);
+        if now.since(std::mem::replace(failed_at, now)) >= STABLE_AFTER {
+            backoff.reset();
+        }
+        let delay = backoff.next_delay();
+        tracing::warn!(child = request.name, ?delay, "restarting a child");
+        Box::pin(tokio::time::sleep(delay))
+    }
+}
+
+/// Message from a child or a supervisor: the daemon cannot go on.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub(crate) struct Escalate {
+    pub(crate) exit_code: u8,
+}
+
+impl Handler<Escalate> for SupervisorActor {
+    type Result = ();
+
+    fn handle(&mut self, failure: Escalate, _: &mut Context<Self>) {
+        match &self.parent {
+            Parent::Root(root) => root.do_send(failure),
+            Parent::Process(exit) => {
+                tracing::error!("an essential child failed, shutting down the daemon");
+                exit.send_replace(Some(failure.exit_code));
+            }
+        }
+    }
+}
+
+/// Message to a supervisor: check everything below you.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<(), String>")]
+struct CheckHealth;
+
+impl Handler<CheckHealth> for SupervisorActor {
+    type Result = ResponseFuture<Result<(), String>>;
+
+    fn handle(&mut self, _: CheckHealth, _: &mut Context<Self>) -> Self::Result {
+        let (runtimes, branches) = (self.children.runtimes(self.branch), self.branches.clone());
         Box::pin(async move {
-            let code = exit.wait_for(Option::is_some).await.ok().and_then(|code| *code);
-            match code {
-                Some(code) => code,
-                // The supervisor was dropped, so no exit can be requested.
-                None => std::future::pending().await,
+            for (name, runtime) in runtimes {
+                // An event loop that has ended cancels the task, which also counts as a response.
+                if tokio::time::timeout(CHECK_TIMEOUT, runtime.spawn(async {})).await.is_err() {
+                    return Err(format!("the thread of {name} does not respond"));
+                }
             }
+            for branch in branches {
+                branch.send(CheckHealth).await.map_err(|error| error.to_string())??;
+            }
+            Ok(())
         })
-    }
-
-    /// Called by a shell that has stopped.
-    pub fn stopped(&self, name: &'static str) {
-        let shared = self.shared.borrow();
-        if shared.stopping {
-            return;
-        }
-        match shared.actors.get(name) {
-            Some(&StopPolicy::Exit(code)) => {
-                tracing::error!(actor = name, "actor stopped, shutting down the daemon");
-                shared.exit.send_replace(Some(code));
-            }
-            Some(StopPolicy::Rebuild(_)) => {
-                tracing::warn!(actor = name, "actor stopped, rebuilding it");
-                drop(shared);
-                let supervisor = self.clone();
-                actix::spawn(async move {
-                    tokio::time::sleep(REBUILD_DELAY).await;
-                    supervisor.rebuild(name);
-                });
-            }
-            None => tracing::debug!(actor = name, "unsupervised actor stopped"),
-        }
-    }
-
-    fn rebuild(&self, name: &'static str) {
-        // Release the borrow before calling the factory, which may register actors.
-        let taken = self.shared.borrow_mut().actors.remove(name);
-        let Some(StopPolicy::Rebuild(mut factory)) = taken else { return };
-        factory();
-        self.shared.borrow_mut().actors.entry(name).or_insert(StopPolicy::Rebuild(factory));
     }
 }

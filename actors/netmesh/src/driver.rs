@@ -5,8 +5,11 @@ use crate::keys::KeyPair;
 use crate::probe_socket::ProbeSocket;
 use crate::tunnel::{AnyTunnel, Tunnel};
 use crate::{Error, links, monitor, sysctls};
+use jaco_kit::{Branch, task};
 use jaco_model::entity::{MeshFacts, MeshKind};
-use jaco_netmesh_core::{Change, Device, Effect, Input, Installed, PeerChange, Probe, PublicKey};
+use jaco_netmesh_core::{
+    Change, Device, Effect, Input, Installed, Notice, PeerChange, Probe, PublicKey,
+};
 use rtnetlink::Handle as Netlink;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -85,10 +88,12 @@ impl Driver {
         let key = KeyPair::read_or_generate(&config.data_dir)?.public;
         let tunnel = AnyTunnel::choose(&config, key).await;
         let changed = deliver.clone();
-        let watching = monitor::watch(config.interface.clone(), move || {
-            changed(Input::KernelChanged);
-        });
-        let watch = Arc::new(AbortOnDrop(runtime.spawn(watching).abort_handle()));
+        let interface = config.interface.clone();
+        let watch = runtime.spawn(task::restarting(Branch::Network, "netmesh-watch", move || {
+            let changed = changed.clone();
+            monitor::watch(interface.clone(), move || changed(Input::KernelChanged))
+        }));
+        let watch = Arc::new(AbortOnDrop(watch.abort_handle()));
         let inner =
             Inner { interface: config.interface, key, tunnel, probes: Mutex::new(None), deliver };
         Ok(DriverHandle { inner: Arc::new(inner), runtime, _watch: watch })
@@ -107,29 +112,30 @@ impl Driver {
 impl DriverHandle {
     /// Executes an effect. Operations run in the background, and each yields exactly one input.
     ///
-    /// `Notify` and `PublishStatus` are ignored; the caller handles them.
+    /// `PublishStatus` is ignored; the caller handles it.
     pub fn run(&self, effect: Effect) {
         let inner = self.inner.clone();
         match effect {
             Effect::SendProbe { to, probe, size } => inner.send(to, &probe, size),
-            Effect::Notify(_) | Effect::PublishStatus(_) => {}
+            Effect::Notify(notice) => log_notice(&notice),
+            Effect::PublishStatus(_) => {}
             Effect::Observe { op, towards } => {
-                self.runtime.spawn(async move {
+                self.runtime.spawn(task::operation(async move {
                     let result = inner.observe(&towards).await.map_err(|e| e.fault("observe"));
                     (inner.deliver)(Input::Observed { op, result });
-                });
+                }));
             }
             Effect::Apply { op, changes } => {
-                self.runtime.spawn(async move {
+                self.runtime.spawn(task::operation(async move {
                     let result = inner.apply(changes).await.map_err(|e| e.fault("apply"));
                     (inner.deliver)(Input::Applied { op, result });
-                });
+                }));
             }
             Effect::Listen { op, address } => {
-                self.runtime.spawn(async move {
+                self.runtime.spawn(task::operation(async move {
                     let result = inner.listen(address).await.map_err(|e| e.fault("listen"));
                     (inner.deliver)(Input::Listening { op, result });
-                });
+                }));
             }
         }
     }
@@ -285,8 +291,10 @@ impl Inner {
     }
 
     async fn listen(&self, address: Ipv4Addr) -> Result<(), Error> {
-        // Drop the old socket first, because it may be bound to the same address.
-        *lock(&self.probes) = None;
+        // A rebuilt core asks for the socket that its predecessor opened.
+        if lock(&self.probes).as_ref().is_some_and(|probes| probes.address == address) {
+            return Ok(());
+        }
         let deliver = self.deliver.clone();
         let on_probe = move |from, probe| deliver(Input::Probed { from, probe });
         let probes = ProbeSocket::open(address, on_probe).await?;
@@ -297,6 +305,23 @@ impl Inner {
     fn send(&self, to: Ipv4Addr, probe: &Probe, size: Option<u16>) {
         if let Some(probes) = lock(&self.probes).as_ref() {
             probes.send(to, probe, size);
+        }
+    }
+}
+
+fn log_notice(notice: &Notice) {
+    match notice {
+        Notice::PathDegraded { node, condition } => {
+            tracing::warn!(%node, condition, "a mesh path is down");
+        }
+        Notice::MtuLowered { node, mtu } => {
+            tracing::warn!(%node, mtu, "full-size packets were lost; lowered the MTU");
+        }
+        Notice::PoolConflict(other) => {
+            tracing::error!(%other, "the address pool conflicts with another network");
+        }
+        Notice::DataplaneImpaired { broken, of } => {
+            tracing::error!(broken, of, "most mesh paths are down");
         }
     }
 }

@@ -13,16 +13,16 @@ use std::io;
 /// Fails if a netlink request fails.
 pub fn host_networks() -> Result<BTreeSet<InUse>, Error> {
     // The calling thread may already run a tokio runtime, and runtimes cannot be nested.
-    let worker = std::thread::spawn(|| {
+    let list = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(Error::io("start an event loop"))?;
         runtime.block_on(async {
             let netlink = links::connect()?;
             links::in_use(&netlink, &links::routes(&netlink).await?, &is_ours).await
         })
-    });
+    };
     let panicked = |_| Error::io("list addresses")(io::Error::other("the thread panicked"));
-    let mut in_use = worker.join().map_err(panicked)??;
+    let mut in_use = std::thread::scope(|scope| scope.spawn(list).join()).map_err(panicked)??;
     // Networks behind the default route show up only as the remote ends of open connections.
     for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
         let table = std::fs::read_to_string(table).unwrap_or_default();

@@ -6,6 +6,7 @@
 use crate::Error;
 use futures_util::{StreamExt, TryStreamExt};
 use ipnet::Ipv4Net;
+use jaco_kit::task;
 use jaco_netmesh_core::{InUse, ROUTE_PROTOCOL, Route, UNREACHABLE_METRIC};
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
@@ -26,7 +27,7 @@ pub(crate) fn connect() -> Result<Handle, Error> {
     let (connection, handle, _) =
         rtnetlink::new_connection().map_err(Error::io("open a netlink socket"))?;
     // Ends when the last handle is dropped.
-    tokio::spawn(connection);
+    tokio::spawn(task::connection(connection));
     Ok(handle)
 }
 

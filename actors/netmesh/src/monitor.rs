@@ -5,6 +5,7 @@
 
 use crate::links;
 use futures_util::StreamExt;
+use jaco_kit::task;
 use jaco_netmesh_core::ROUTE_PROTOCOL;
 use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::RouteNetlinkMessage;
@@ -34,7 +35,7 @@ pub(crate) async fn watch(interface: String, changed: impl Fn()) {
 async fn follow(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
     let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv4Route];
     let (connection, _handle, mut messages) = new_multicast_connection(&groups)?;
-    let connection = tokio::spawn(connection);
+    let connection = tokio::spawn(task::connection(connection));
     let mut index = links::index(interface).await.ok().flatten();
     let mut is_due = false;
     loop {

@@ -1,6 +1,7 @@
 //! The UDP socket for probes, bound only to the mesh address.
 
 use crate::Error;
+use jaco_kit::{Branch, task};
 use jaco_netmesh_core::{PROBE_PORT, Probe};
 use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
 use std::net::{IpAddr, Ipv4Addr};
@@ -15,6 +16,7 @@ const PACKET: usize = 65_536;
 /// A socket that receives until it is dropped.
 #[derive(Debug)]
 pub(crate) struct ProbeSocket {
+    pub(crate) address: Ipv4Addr,
     socket: Arc<UdpSocket>,
     receiving: AbortHandle,
 }
@@ -30,8 +32,9 @@ impl ProbeSocket {
         // Set DF, because a fragmented MTU probe would prove nothing.
         set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::PROBE)
             .map_err(|error| Error::io("disable fragmentation")(error.into()))?;
-        let receiving = tokio::spawn(receive(socket.clone(), on_probe)).abort_handle();
-        Ok(ProbeSocket { socket, receiving })
+        let receive = receive(socket.clone(), on_probe);
+        let receiving = tokio::spawn(task::essential(Branch::Network, "mesh-probes", receive));
+        Ok(ProbeSocket { address, socket, receiving: receiving.abort_handle() })
     }
 
     /// Sends a probe. A failed send counts as packet loss.

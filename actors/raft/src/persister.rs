@@ -1,11 +1,11 @@
 //! The thread that performs blocking disk I/O for the raft core.
 
-use std::error::Error as StdError;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
+use jaco_kit::{Branch, error_chain, task};
 use jaco_raft_core::{Batch, Input, Position};
 
 use crate::store::Store;
@@ -29,9 +29,8 @@ impl Persister {
     /// Starts the thread, which calls `done` with the result of each job.
     pub fn spawn(store: Store, done: impl FnMut(Input) + Send + 'static) -> io::Result<Persister> {
         let (jobs, receiver) = channel();
-        let thread = thread::Builder::new()
-            .name("raft-disk".into())
-            .spawn(move || run(store, &receiver, done))?;
+        let thread =
+            task::thread(Branch::Control, "raft-disk", move || run(store, &receiver, done))?;
         Ok(Persister { jobs: Some(jobs), thread: Some(thread) })
     }
 
@@ -57,9 +56,8 @@ impl Drop for Persister {
     fn drop(&mut self) {
         // Closing the channel ends the thread's loop.
         self.jobs = None;
-        if let Some(Err(_)) = self.thread.take().map(JoinHandle::join) {
-            tracing::error!("the raft disk thread panicked");
-        }
+        // The thread reports its own panic.
+        let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
@@ -67,7 +65,7 @@ fn run(mut store: Store, jobs: &Receiver<Job>, mut done: impl FnMut(Input)) {
     for job in jobs {
         match job {
             Job::Persist(batch) => {
-                let result = store.persist(&batch).map_err(|error| chain(&error));
+                let result = store.persist(&batch).map_err(|error| error_chain(&error));
                 done(Input::Persisted { seq: batch.seq, result });
             }
             Job::Load(at) => {
@@ -75,7 +73,7 @@ fn run(mut store: Store, jobs: &Receiver<Job>, mut done: impl FnMut(Input)) {
                     Ok(bytes) => Some(Arc::new(bytes)),
                     Err(error) => {
                         tracing::error!(
-                            error = chain(&error),
+                            error = error_chain(&error),
                             index = at.index,
                             "cannot load snapshot"
                         );
@@ -86,15 +84,4 @@ fn run(mut store: Store, jobs: &Receiver<Job>, mut done: impl FnMut(Input)) {
             }
         }
     }
-}
-
-/// Formats an error with its sources, because the core's input carries only text.
-fn chain(error: &dyn StdError) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
 }

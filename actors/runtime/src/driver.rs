@@ -8,6 +8,7 @@ use crate::logs::{LogQuery, LogStream};
 use crate::probe::probe;
 use crate::processes;
 use crate::watch::{Deliver, watch};
+use jaco_kit::{Branch, task};
 use jaco_model::spec::{FileMount, Hook, ProbeCheck};
 use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis};
 use jaco_runtime_core::{
@@ -63,8 +64,11 @@ impl Driver {
         let (current, engine) = tokio::sync::watch::channel(None);
         let cluster_id = cluster_id.as_str().to_owned();
         let socket = PathBuf::from(config.docker_host.trim_start_matches("unix://"));
-        let task = watch(config.docker_host, cluster_id.clone(), current, deliver.clone());
-        let watch = Arc::new(WatchGuard(runtime.spawn(task).abort_handle()));
+        let (host, cluster, events) = (config.docker_host, cluster_id.clone(), deliver.clone());
+        let watch = runtime.spawn(task::restarting(Branch::Node, "engine-watch", move || {
+            watch(host.clone(), cluster.clone(), current.clone(), events.clone())
+        }));
+        let watch = Arc::new(WatchGuard(watch.abort_handle()));
         let files = Files { directory: config.files, content: config.content };
         let inner = Inner {
             engine,
@@ -84,11 +88,11 @@ impl DriverHandle {
     /// Operations that are not meant for the engine fail.
     pub fn run(&self, effect: Effect) {
         let inner = self.inner.clone();
-        self.runtime.spawn(async move {
+        self.runtime.spawn(task::operation(async move {
             if let Some(input) = inner.execute(effect).await {
                 (inner.deliver)(input);
             }
-        });
+        }));
     }
 
     /// The engine connection, or `None` while the engine is down.

@@ -5,6 +5,7 @@ use crate::engine::Engine;
 use crate::error::{error_message, status};
 use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType};
 use bollard::query_parameters::CreateContainerOptions;
+use jaco_kit::task;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -81,10 +82,10 @@ async fn look_up<T: Send + 'static>(path: &str, lookup: fn(&Path) -> T) -> Optio
         return finished.ok();
     }
     stuck().insert(path.clone());
-    tokio::spawn(async move {
+    tokio::spawn(task::connection(async move {
         drop(task.await);
         stuck().remove(&path);
-    });
+    }));
     None
 }
 

@@ -1,7 +1,7 @@
 //! Inputs of the scheduler core.
 
 use crate::Settings;
-use jaco_kit_core::OpId;
+use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::load::NodeLoad;
 use jaco_model::{DeploymentName, Fault, NodeId};
 use jaco_state::State;
@@ -23,10 +23,56 @@ pub enum Input {
     Proposed { op: OpId, result: Result<(), Fault> },
 }
 
+impl Queued for Input {
+    fn policy(&self) -> Policy {
+        match self {
+            Input::StateChanged { .. } => Policy::State,
+            Input::Leadership(_) => Policy::Change("leadership"),
+            Input::Settings(_) => Policy::Newest("settings"),
+            Input::LoadSampled(..) => Policy::Drop,
+            Input::Proposed { .. } => Policy::Keep,
+        }
+    }
+
+    fn absorb(&mut self, older: &Input) {
+        if let (Input::StateChanged { dirty, .. }, Input::StateChanged { dirty: more, .. }) =
+            (self, older)
+        {
+            dirty.add(more.clone());
+        }
+    }
+}
+
 /// The deployments affected by a state change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dirty {
     /// All deployments, for example after a node changed.
     All,
     Deployments(BTreeSet<DeploymentName>),
+}
+
+impl Dirty {
+    pub(crate) fn add(&mut self, more: Dirty) {
+        match (self, more) {
+            (Dirty::All, _) => {}
+            (known, Dirty::All) => *known = Dirty::All,
+            (Dirty::Deployments(known), Dirty::Deployments(more)) => known.extend(more),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_that_replaces_a_queued_one_keeps_its_dirty_deployments() {
+        let names = |all: &[&str]| Dirty::Deployments(all.iter().map(|it| (*it).into()).collect());
+        let changed = |dirty| Input::StateChanged { state: Arc::default(), dirty };
+        for (older, both) in [(names(&["a"]), names(&["a", "b"])), (Dirty::All, Dirty::All)] {
+            let mut newer = changed(names(&["b"]));
+            newer.absorb(&changed(older));
+            assert!(matches!(newer, Input::StateChanged { dirty, .. } if dirty == both));
+        }
+    }
 }

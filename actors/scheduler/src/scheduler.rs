@@ -13,7 +13,7 @@ use crate::rebalance::Rebalancer;
 use crate::reclaim_blocks::ReclaimTimer;
 use crate::timers::LocalState;
 use crate::{Dirty, Effect, Input, Settings};
-use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds};
+use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::{Command, Step};
 use jaco_model::entity::Ipam;
 use jaco_model::{DeploymentName, Fault, Revision, level};
@@ -178,7 +178,7 @@ impl Scheduler {
     fn pass(&mut self, now: Now) -> Vec<Effect> {
         let state = Arc::clone(&self.state);
         let reported = self.allocations.update(&state);
-        self.mark_dirty(Dirty::Deployments(reported));
+        self.dirty.add(Dirty::Deployments(reported));
         let names = self.deployments_to_visit(&state, now.mono);
         self.trigger = None;
         self.last_pass_at = now.mono;
@@ -254,14 +254,6 @@ impl Scheduler {
         names.retain(|name| !self.deferred.contains(*name));
         self.deferred.iter().chain(names).cloned().collect()
     }
-
-    fn mark_dirty(&mut self, dirty: Dirty) {
-        match (&mut self.dirty, dirty) {
-            (Dirty::All, _) => {}
-            (known, Dirty::All) => *known = Dirty::All,
-            (Dirty::Deployments(known), Dirty::Deployments(more)) => known.extend(more),
-        }
-    }
 }
 
 /// Returns the number of steps that fit into one command, at least 1.
@@ -294,7 +286,7 @@ impl Core for Scheduler {
                     self.local.pressure.retain_members(&state);
                 }
                 self.state = state;
-                self.mark_dirty(dirty);
+                self.dirty.add(dirty);
                 self.update_timers(now);
                 if self.leader {
                     self.trigger(now);
@@ -307,7 +299,7 @@ impl Core for Scheduler {
                 self.local.rebalancer = Rebalancer::default();
                 self.update_timers(now);
                 if self.leader {
-                    self.mark_dirty(Dirty::All);
+                    self.dirty.add(Dirty::All);
                     self.trigger(now);
                 }
             }
@@ -345,5 +337,11 @@ impl Core for Scheduler {
 
     fn check_invariants(&self) {
         debug_assert!(self.leader || self.in_flight.is_empty(), "a follower proposed something");
+    }
+}
+
+impl Restart for Scheduler {
+    fn resume(&mut self, _: Now, epoch: u32) {
+        self.ops = OpIds::of_epoch(epoch);
     }
 }

@@ -28,15 +28,11 @@ impl EffectRouter {
     pub fn from_acme(&mut self, now: Now, effect: Effect) -> Vec<Step> {
         match effect {
             Effect::Propose { op, step } => {
-                self.propose_own(now, Origin::Acme(op), Command::Acme(Box::new(step)))
+                let reply = |op, result| Delivery::Acme(Input::Proposed { op, result });
+                self.propose_own(now, Origin::Core(op, reply), Command::Acme(Box::new(step)))
             }
             Effect::Call { op, at, call } => vec![Step::Io(Io::Acme { op, at, call })],
         }
-    }
-
-    /// Sends the current leadership term to the ACME core.
-    pub(crate) fn send_acme_leadership(&self) -> Step {
-        deliver(Delivery::Acme(Input::Leadership(self.certificates.term)))
     }
 
     /// Records the term in which this member leads, and notifies the core of a change.
@@ -45,7 +41,7 @@ impl EffectRouter {
             return None;
         }
         self.certificates.term = term;
-        Some(self.send_acme_leadership())
+        Some(deliver(Delivery::Acme(Input::Leadership(term))))
     }
 
     /// Sends the state to the core if certificate data may have changed, or if `force` is set.

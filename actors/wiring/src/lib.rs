@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod cores;
 mod entry;
 mod snapshot;
 mod step;
@@ -24,7 +25,8 @@ mod reads;
 mod router;
 
 pub use cluster_time::ClockSettings;
+pub use cores::{Delivery, Routed, Time};
 pub use entry::{decode, encode};
 pub use router::{EffectRouter, LocalMember, RouterInit};
 pub use snapshot::{decode_state, encode_state};
-pub use step::{CallId, Delivery, Error, Io, Peer, ProposalResult, Step};
+pub use step::{CallId, Error, Io, Peer, ProposalResult, Step};

@@ -8,11 +8,10 @@ use jaco_firewall_core::{Isolation, Reason, Report};
 use jaco_kit_core::Now;
 use jaco_model::command::{Command, NodeEvent};
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault, InstanceId};
+use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::MeshView;
 use jaco_runtime_core::Condition;
-use jaco_state::State;
-use std::collections::BTreeMap;
+use jaco_state::{LocalAddresses, State};
 use std::sync::Arc;
 
 /// Routing state for the network cores.
@@ -30,8 +29,6 @@ pub(crate) struct NetworkState {
     mesh: Option<Arc<MeshView>>,
     /// The isolation status last sent to the runtime.
     sent_isolation: Option<Result<(), Fault>>,
-    /// The addresses of this node's containers by network key.
-    addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
 }
 
 impl EffectRouter {
@@ -96,12 +93,12 @@ impl EffectRouter {
     }
 
     /// Routes an effect of the mesh core.
-    pub fn from_netmesh(&mut self, effect: jaco_netmesh_core::Effect) -> Vec<Step> {
+    pub fn from_netmesh(&mut self, _: Now, effect: jaco_netmesh_core::Effect) -> Vec<Step> {
         let mut steps = Vec::new();
         if let jaco_netmesh_core::Effect::PublishStatus(view) = &effect {
             self.network.mesh = Some(view.clone());
             // The runtime needs the MTU before it is allowed to start containers.
-            steps.extend(self.send_mesh_status());
+            steps.extend(Self::send_mesh_status(view));
             steps.extend(self.update_isolation());
         }
         steps.push(Step::Io(Io::Netmesh(effect)));
@@ -120,12 +117,12 @@ impl EffectRouter {
     }
 
     /// Routes an effect of the DNS core.
-    pub fn from_dns(&mut self, effect: jaco_dns_core::Effect) -> Vec<Step> {
+    pub fn from_dns(&mut self, _: Now, effect: jaco_dns_core::Effect) -> Vec<Step> {
         vec![Step::Io(Io::Dns(effect))]
     }
 
     /// Routes an effect of the ingress core.
-    pub fn from_ingress(&mut self, effect: jaco_ingress_core::Effect) -> Vec<Step> {
+    pub fn from_ingress(&mut self, _: Now, effect: jaco_ingress_core::Effect) -> Vec<Step> {
         let mut steps = Vec::new();
         if let jaco_ingress_core::Effect::ReportListenErrors(closed) = &effect {
             let is_taken = closed.values().any(|fault| fault.is_address_in_use);
@@ -135,18 +132,8 @@ impl EffectRouter {
         steps
     }
 
-    /// Handles a change of the container addresses that the runtime core has assigned.
-    pub(crate) fn addresses_changed(
-        &mut self,
-        addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
-    ) -> Vec<Step> {
-        self.network.addresses = addresses;
-        self.send_addresses().into()
-    }
-
     /// Sends the addresses of this node's containers to the firewall, DNS and ingress cores.
-    pub(crate) fn send_addresses(&self) -> [Step; 3] {
-        let addresses = &self.network.addresses;
+    pub(crate) fn send_addresses(addresses: &LocalAddresses) -> [Step; 3] {
         [
             Delivery::Firewall(jaco_firewall_core::Input::LocalAddressesChanged(addresses.clone())),
             Delivery::Dns(jaco_dns_core::Input::LocalAddresses(addresses.clone())),
@@ -217,20 +204,11 @@ impl EffectRouter {
     }
 
     /// Sends the mesh's MTU and pool conflict condition to the runtime.
-    pub(crate) fn send_mesh_status(&self) -> Vec<Step> {
-        let Some(view) = &self.network.mesh else { return Vec::new() };
+    fn send_mesh_status(view: &MeshView) -> Vec<Step> {
         let mtu =
             view.mtu.map(|mtu| deliver(Delivery::Runtime(jaco_runtime_core::Input::Mtu(mtu))));
         let conflict = set_condition(Condition::PoolConflict, view.conflict.is_some());
         mtu.into_iter().chain([conflict]).collect()
-    }
-
-    /// Resends the last isolation status, for a rebuilt runtime core.
-    pub(crate) fn resend_isolation(&self) -> Vec<Step> {
-        let status = self.network.sent_isolation.clone().map(jaco_runtime_core::Input::Isolation);
-        let missing =
-            self.network.is_exposed.then(|| set_condition(Condition::FirewallMissing, true));
-        status.map(Delivery::Runtime).map(deliver).into_iter().chain(missing).collect()
     }
 }
 
@@ -298,7 +276,6 @@ mod tests {
     fn the_isolation_status_is_sent_once() {
         let mut router = router();
         let now = Now::default();
-        assert!(router.resend_isolation().is_empty(), "nothing is known yet");
         let available = || report(Report::Isolation(Isolation::Available));
         assert_eq!(isolation(&router.from_firewall(now, available())), Some(&Ok(())));
         assert_eq!(isolation(&router.from_firewall(now, available())), None);
@@ -307,7 +284,6 @@ mod tests {
         let steps = router.from_firewall(now, failing);
         let Some(Err(fault)) = isolation(&steps) else { panic!("{steps:?}") };
         assert_eq!(fault.code, ErrorCode::IsolationUnavailable);
-        assert!(!router.resend_isolation().is_empty(), "a rebuilt runtime receives it too");
     }
 
     #[test]
@@ -328,7 +304,6 @@ mod tests {
         };
         assert_eq!(condition(router.from_firewall(now, failing(false))), None);
         assert_eq!(condition(router.from_firewall(now, failing(true))), Some(true));
-        assert_eq!(condition(router.publish_all()), Some(true));
         let available = report(Report::Isolation(Isolation::Available));
         assert_eq!(condition(router.from_firewall(now, available)), Some(false));
     }
@@ -337,7 +312,8 @@ mod tests {
     fn a_node_alone_needs_no_mesh() {
         let mut router = router();
         let view = MeshView { fault: Some("no tunnel".to_owned()), ..MeshView::default() };
-        router.from_netmesh(jaco_netmesh_core::Effect::PublishStatus(Arc::new(view)));
+        router
+            .from_netmesh(Now::default(), jaco_netmesh_core::Effect::PublishStatus(Arc::new(view)));
         let available = report(Report::Isolation(Isolation::Available));
         assert_eq!(isolation(&router.from_firewall(Now::default(), available)), Some(&Ok(())));
     }
@@ -350,8 +326,14 @@ mod tests {
         let show = |view| jaco_netmesh_core::Effect::PublishStatus(Arc::new(view));
         let available = report(Report::Isolation(Isolation::Available));
         assert_eq!(isolation(&router.from_firewall(Now::default(), available)), None);
-        assert_eq!(isolation(&router.from_netmesh(show(MeshView::default()))), None);
-        let steps = router.from_netmesh(show(MeshView { mtu: Some(1380), ..MeshView::default() }));
+        assert_eq!(
+            isolation(&router.from_netmesh(Now::default(), show(MeshView::default()))),
+            None
+        );
+        let steps = router.from_netmesh(
+            Now::default(),
+            show(MeshView { mtu: Some(1380), ..MeshView::default() }),
+        );
         let first = steps.iter().position(is_mtu).expect("the size");
         assert_eq!(isolation(&steps[..first]), None, "the size comes first");
         assert_eq!(isolation(&steps), Some(&Ok(())));
@@ -372,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rebuilt_runtime_receives_the_mesh_status() {
+    fn the_runtime_receives_the_mesh_status() {
         let mut router = router();
         let other = InUse { net: "10.83.0.0/16".parse().unwrap(), interface: "eth1".to_owned() };
         let view = MeshView { mtu: Some(1380), conflict: Some(other), ..MeshView::default() };
@@ -386,17 +368,16 @@ mod tests {
                 ))
             )
         };
-        let first = router.from_netmesh(jaco_netmesh_core::Effect::PublishStatus(Arc::new(view)));
-        for steps in [first, router.publish_all()] {
-            assert!(steps.iter().any(is_mtu), "{steps:?}");
-            assert!(steps.iter().any(is_conflict), "{steps:?}");
-        }
+        let steps = router
+            .from_netmesh(Now::default(), jaco_netmesh_core::Effect::PublishStatus(Arc::new(view)));
+        assert!(steps.iter().any(is_mtu), "{steps:?}");
+        assert!(steps.iter().any(is_conflict), "{steps:?}");
     }
 
     #[test]
-    fn addresses_are_forwarded_and_resent_to_a_rebuilt_core() {
+    fn addresses_are_forwarded() {
         let mut router = router();
-        let addresses: BTreeMap<_, _> = [(
+        let addresses: LocalAddresses = [(
             "shop-web-0.g1".parse().unwrap(),
             [("_default".to_owned(), "10.80.32.2".to_owned())].into(),
         )]
@@ -414,7 +395,6 @@ mod tests {
         };
         let effect = jaco_runtime_core::Effect::LocalAddresses(addresses.clone());
         assert!(addresses_changed(&router.from_runtime(Now::default(), effect)));
-        assert!(addresses_changed(&router.publish_all()));
     }
 
     #[test]

@@ -10,12 +10,10 @@ use jaco_model::{ErrorCode, Fault, Identity, NodeId, RequestId, WallMs, level};
 use jaco_raft_core::Rejection;
 
 /// The recipient of a proposal's result.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) enum Origin {
-    Scheduler(OpId),
-    Runtime(OpId),
-    Liveness(OpId),
-    Acme(OpId),
+    /// An operation of a core, and the function that turns its result into an input.
+    Core(OpId, fn(OpId, Result<(), Fault>) -> Delivery),
     /// A node removal step; after a failure it is retried on the next state change.
     Forget(NodeId),
     /// A `SetClockBack` command.
@@ -194,24 +192,8 @@ impl EffectRouter {
         index: u64,
         outcome: ProposalResult,
     ) -> Vec<Step> {
-        let result = |outcome: ProposalResult| outcome.map(|_| ());
         vec![match origin {
-            Origin::Scheduler(op) => {
-                let result = result(outcome);
-                deliver(Delivery::Scheduler(jaco_scheduler::Input::Proposed { op, result }))
-            }
-            Origin::Runtime(op) => {
-                let result = result(outcome);
-                deliver(Delivery::Runtime(jaco_runtime_core::Input::Proposed { op, result }))
-            }
-            Origin::Liveness(op) => {
-                let result = result(outcome);
-                deliver(Delivery::Liveness(jaco_liveness_core::Input::Proposed { op, result }))
-            }
-            Origin::Acme(op) => {
-                let result = result(outcome);
-                deliver(Delivery::Acme(jaco_acme_core::Input::Proposed { op, result }))
-            }
+            Origin::Core(op, reply) => deliver(reply(op, outcome.map(drop))),
             Origin::Forget(node) => {
                 self.removing.remove(&node);
                 return Vec::new();

@@ -16,7 +16,6 @@ use jaco_model::event::Event;
 use jaco_model::load::NodeLoad;
 use jaco_raft_core::{Committed, Members, Payload, Role, Status};
 use jaco_runtime_core::Condition;
-use jaco_scheduler::Dirty;
 use jaco_state::{Applied, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -151,20 +150,11 @@ impl EffectRouter {
         &self.members
     }
 
-    /// Sends the current state and leadership to all cores, at startup or after a core was rebuilt.
-    /// The member list is sent even if the state is stale, because catching up needs the peers.
+    /// Sends the state to all cores, at startup or after it was replaced. The member list is sent
+    /// even if the state is stale, because catching up needs the peers.
     pub fn publish_all(&mut self) -> Vec<Step> {
-        let mut steps = vec![
-            deliver(Delivery::Scheduler(jaco_scheduler::Input::Leadership(self.leads))),
-            deliver(Delivery::Liveness(jaco_liveness_core::Input::Leadership(self.leads))),
-            deliver(Delivery::Liveness(jaco_liveness_core::Input::Applied(
-                self.state.applied_index,
-            ))),
-        ];
-        steps.extend(self.send_mesh_status());
-        steps.extend(self.resend_isolation());
-        steps.extend(self.send_addresses());
-        steps.push(self.send_acme_leadership());
+        let applied = jaco_liveness_core::Input::Applied(self.state.applied_index);
+        let mut steps = vec![deliver(Delivery::Liveness(applied))];
         steps.extend(self.publish(vec![Event::ClusterChanged]));
         if !self.state.nodes.is_empty() {
             steps.extend(self.publish_members());
@@ -180,17 +170,22 @@ impl EffectRouter {
     /// Routes an effect of the scheduler.
     pub fn from_scheduler(&mut self, now: Now, effect: jaco_scheduler::Effect) -> Vec<Step> {
         let jaco_scheduler::Effect::Propose { op, command } = effect;
-        self.propose_own(now, Origin::Scheduler(op), command)
+        let reply =
+            |op, result| Delivery::Scheduler(jaco_scheduler::Input::Proposed { op, result });
+        self.propose_own(now, Origin::Core(op, reply), command)
     }
 
     /// Routes an effect of the runtime core.
     pub fn from_runtime(&mut self, now: Now, effect: jaco_runtime_core::Effect) -> Vec<Step> {
         match effect {
             jaco_runtime_core::Effect::Propose { op, command } => {
-                self.propose_own(now, Origin::Runtime(op), command)
+                let reply = |op, result| {
+                    Delivery::Runtime(jaco_runtime_core::Input::Proposed { op, result })
+                };
+                self.propose_own(now, Origin::Core(op, reply), command)
             }
             jaco_runtime_core::Effect::LocalAddresses(addresses) => {
-                self.addresses_changed(addresses)
+                Self::send_addresses(&addresses).into()
             }
             jaco_runtime_core::Effect::RenewLease { op } => {
                 self.request_read_index(now, Reader::Lease(op))
@@ -229,7 +224,10 @@ impl EffectRouter {
                 vec![set_condition(Condition::WitnessMissing, holds)]
             }
             jaco_liveness_core::Effect::Propose { op, command } => {
-                self.propose_own(now, Origin::Liveness(op), command)
+                let reply = |op, result| {
+                    Delivery::Liveness(jaco_liveness_core::Input::Proposed { op, result })
+                };
+                self.propose_own(now, Origin::Core(op, reply), command)
             }
         }
     }
@@ -269,10 +267,7 @@ impl EffectRouter {
         let leads = status.role == Role::Leader;
         if leads != self.leads {
             self.leads = leads;
-            let input = jaco_scheduler::Input::Leadership(leads);
-            steps.push(deliver(Delivery::Scheduler(input)));
-            let input = jaco_liveness_core::Input::Leadership(leads);
-            steps.push(deliver(Delivery::Liveness(input)));
+            steps.extend(self.send_leadership());
         }
         steps.extend(self.set_leader_term(leads.then_some(status.term)));
         if status.leader != self.leader {
@@ -399,18 +394,8 @@ impl EffectRouter {
             return Vec::new();
         }
         let state = Arc::new(self.state.clone());
-        let dirty = dirty(&events);
-        let network = self.send_network_state(&state, &events);
-        let mut steps = vec![
-            Step::Io(Io::Publish { state: state.clone(), events }),
-            deliver(Delivery::Scheduler(jaco_scheduler::Input::StateChanged {
-                state: state.clone(),
-                dirty,
-            })),
-            deliver(Delivery::Runtime(jaco_runtime_core::Input::StateChanged(state))),
-        ];
-        steps.extend(network);
-        steps
+        let inputs = self.send_state(&state, &events);
+        [Step::Io(Io::Publish { state, events })].into_iter().chain(inputs).collect()
     }
 }
 
@@ -421,23 +406,4 @@ pub(crate) fn deliver(delivery: Delivery) -> Step {
 /// Sets or clears a condition of this node through the runtime core.
 pub(crate) fn set_condition(condition: Condition, holds: bool) -> Step {
     deliver(Delivery::Runtime(jaco_runtime_core::Input::Condition(condition, holds)))
-}
-
-/// Returns the deployments that the scheduler must reconcile.
-fn dirty(events: &[Event]) -> Dirty {
-    let mut deployments = BTreeSet::new();
-    for event in events {
-        match event {
-            Event::ClusterChanged | Event::NodeChanged(_) => return Dirty::All,
-            Event::DeploymentChanged(name) => {
-                deployments.insert(name.clone());
-            }
-            // The scheduler finds changed instances by diffing states.
-            Event::InstanceChanged { .. }
-            | Event::CertificateChanged { .. }
-            | Event::Audited(_)
-            | Event::Dropped { .. } => {}
-        }
-    }
-    Dirty::Deployments(deployments)
 }

@@ -1,5 +1,6 @@
 //! The steps that the router returns for the daemon or simulator to run.
 
+pub(crate) use crate::cores::Delivery;
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::Reply;
 use jaco_model::event::Event;
@@ -15,20 +16,6 @@ pub enum Step {
     /// Put an input into a core's mailbox.
     Deliver(Box<Delivery>),
     Io(Io),
-}
-
-/// An input and the core it is for.
-#[derive(Debug)]
-pub enum Delivery {
-    Raft(jaco_raft_core::Input),
-    Scheduler(jaco_scheduler::Input),
-    Runtime(jaco_runtime_core::Input),
-    Liveness(jaco_liveness_core::Input),
-    Netmesh(jaco_netmesh_core::Input),
-    Firewall(jaco_firewall_core::Input),
-    Dns(jaco_dns_core::Input),
-    Ingress(jaco_ingress_core::Input),
-    Acme(jaco_acme_core::Input),
 }
 
 /// Identifies a pending API request or peer call.

@@ -1,6 +1,7 @@
 //! Host time, cluster time and the wiring's timer.
 
 use super::Hub;
+use jaco_kit::task;
 use jaco_kit_core::Now;
 
 impl Hub {
@@ -31,7 +32,7 @@ impl Hub {
             (at, at.since(inner.clock.mono()))
         };
         let hub = self.clone();
-        actix::spawn(async move {
+        actix::spawn(task::operation(async move {
             tokio::time::sleep(wait).await;
             // Superseded timers are not cancelled; they expire here without effect.
             if hub.inner.borrow().timer != Some(at) {
@@ -41,6 +42,6 @@ impl Hub {
             let now = hub.now();
             let steps = hub.inner.borrow_mut().member.wake(now);
             hub.run(steps);
-        });
+        }));
     }
 }

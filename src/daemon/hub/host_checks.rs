@@ -3,9 +3,9 @@
 use super::Hub;
 use crate::daemon::address::Addresses;
 use crate::daemon::logging;
+use jaco_kit::task;
 use jaco_runtime_core::{Condition, Input};
 use std::time::Duration;
-use tokio::task::spawn_blocking;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -14,7 +14,8 @@ impl Hub {
     /// node conditions that other programs cause.
     pub(crate) async fn watch_host(self) {
         let mut logged = None;
-        while let Ok(outcome) = spawn_blocking(jaco_firewall::add_exemptions).await {
+        loop {
+            let outcome = task::blocking(jaco_firewall::add_exemptions).await;
             let error = outcome.err().map(|error| logging::chain(&error));
             if error.is_some() && error != logged {
                 tracing::warn!(target: "firewall", error, "overlay_exempt_failed");
@@ -37,7 +38,8 @@ impl Hub {
     pub(crate) async fn watch_addresses(self, addresses: Addresses, endpoint: String, port: u16) {
         let locate = move || addresses.locate(&endpoint, port);
         let mut is_failing = false;
-        while let Ok(outcome) = spawn_blocking(locate.clone()).await {
+        loop {
+            let outcome = task::blocking(locate.clone()).await;
             let was_failing = std::mem::replace(&mut is_failing, outcome.is_err());
             match outcome {
                 Ok((endpoints, others)) => {

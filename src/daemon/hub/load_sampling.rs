@@ -2,6 +2,7 @@
 
 use super::Hub;
 use crate::daemon::witness;
+use jaco_kit::task;
 use jaco_model::ClusterId;
 use jaco_runtime::LoadSampler;
 use std::time::Duration;
@@ -37,10 +38,10 @@ impl Hub {
 
     pub(super) fn probe_witness(&self) {
         let (hub, addresses) = (self.clone(), self.inner.borrow().witness.clone());
-        actix::spawn(async move {
+        actix::spawn(task::operation(async move {
             let is_reached = witness::probe(&addresses).await;
             let input = jaco_liveness_core::Input::WitnessProbed { is_reached };
             hub.inner.borrow().shells.liveness.send(input);
-        });
+        }));
     }
 }

@@ -1,12 +1,8 @@
-//! Drivers of the cluster network's shells: mesh, firewall, DNS, ingress and ACME.
+//! Holds the drivers of the cluster network, and passes effects to those of the mesh and the ingress.
 
 use super::{Hub, Inner};
 use crate::daemon::{sd_notify, socket_activation};
-use jaco_firewall_core::{Isolation, Report};
-use jaco_kit::{Clock, DriverFailed, EffectDriver};
-use jaco_kit_core::Now;
-use jaco_netmesh_core::{MeshView, Notice};
-use jaco_wiring::Step;
+use jaco_netmesh_core::MeshView;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
@@ -30,67 +26,6 @@ pub(crate) struct NetworkDrivers {
     pub(crate) acme: Option<jaco_acme::AcmeDriver>,
     /// True if this node orders certificates while it is the leader.
     pub(crate) orders: Option<bool>,
-}
-
-/// Performs the effects of the mesh core.
-pub(crate) struct NetmeshDriver(pub(crate) Hub);
-
-impl EffectDriver<jaco_netmesh_core::Effect> for NetmeshDriver {
-    fn perform(&mut self, effect: jaco_netmesh_core::Effect) -> Result<(), DriverFailed> {
-        let steps = self.0.inner.borrow_mut().member.from_netmesh(effect);
-        self.0.run(steps);
-        Ok(())
-    }
-}
-
-/// Performs the effects of the firewall core.
-pub(crate) struct FirewallDriver(pub(crate) Hub);
-
-impl EffectDriver<jaco_firewall_core::Effect> for FirewallDriver {
-    fn perform(&mut self, effect: jaco_firewall_core::Effect) -> Result<(), DriverFailed> {
-        let now = self.0.now();
-        let steps = self.0.inner.borrow_mut().member.from_firewall(now, effect);
-        self.0.run(steps);
-        Ok(())
-    }
-}
-
-/// Performs the effects of the DNS core.
-pub(crate) struct DnsDriver(pub(crate) Hub);
-
-impl EffectDriver<jaco_dns_core::Effect> for DnsDriver {
-    fn perform(&mut self, effect: jaco_dns_core::Effect) -> Result<(), DriverFailed> {
-        let steps: Vec<Step> = self.0.inner.borrow_mut().member.from_dns(effect);
-        self.0.run(steps);
-        Ok(())
-    }
-}
-
-/// Performs the effects of the ingress core.
-pub(crate) struct IngressDriver(pub(crate) Hub);
-
-impl EffectDriver<jaco_ingress_core::Effect> for IngressDriver {
-    fn perform(&mut self, effect: jaco_ingress_core::Effect) -> Result<(), DriverFailed> {
-        let steps: Vec<Step> = self.0.inner.borrow_mut().member.from_ingress(effect);
-        self.0.run(steps);
-        Ok(())
-    }
-}
-
-/// Performs the effects of the ACME core.
-pub(crate) struct AcmeShellDriver(pub(crate) Hub);
-
-impl EffectDriver<jaco_acme_core::Effect> for AcmeShellDriver {
-    fn perform(&mut self, effect: jaco_acme_core::Effect) -> Result<(), DriverFailed> {
-        let now = self.0.now();
-        let steps = self.0.inner.borrow_mut().member.from_acme(now, effect);
-        self.0.run(steps);
-        Ok(())
-    }
-
-    fn now(&self, _: Clock) -> Now {
-        self.0.cluster_now()
-    }
 }
 
 impl Hub {
@@ -171,13 +106,10 @@ impl IngressHandles {
 
 impl Inner {
     pub(super) fn netmesh(&self, effect: jaco_netmesh_core::Effect) {
-        match (&effect, &self.drivers.netmesh) {
-            (jaco_netmesh_core::Effect::Notify(notice), _) => log_notice(notice),
-            (jaco_netmesh_core::Effect::PublishStatus(view), Some(driver)) => {
-                self.publish_mesh(view, driver)
-            }
-            (_, Some(driver)) => driver.run(effect),
-            (_, None) => {}
+        let Some(driver) = &self.drivers.netmesh else { return };
+        match effect {
+            jaco_netmesh_core::Effect::PublishStatus(view) => self.publish_mesh(&view, driver),
+            effect => driver.run(effect),
         }
     }
 
@@ -194,51 +126,17 @@ impl Inner {
         self.channels.mesh.send_replace(view.clone());
     }
 
-    pub(super) fn firewall(&self, effect: jaco_firewall_core::Effect) {
-        match (&effect, &self.drivers.firewall) {
-            (jaco_firewall_core::Effect::Report(report), _) => self.log_report(report),
-            (_, Some(driver)) => driver.run(effect),
-            (_, None) => {}
-        }
-    }
-
-    fn log_report(&self, report: &Report) {
-        match report {
-            Report::Isolation(Isolation::Available) => {
-                tracing::info!(target: "firewall", "the firewall is installed");
-            }
-            Report::Isolation(Isolation::Unavailable { reason, exposed }) => {
-                tracing::warn!(target: "firewall", %reason, exposed, "isolation is unavailable");
-            }
-            Report::SelfTestFailed { difference } => {
-                tracing::error!(target: "firewall", difference, "firewall self-test failed");
-            }
-            Report::Reconciled { difference, by, took, count } => {
-                let (by, ms) = (by.as_deref().unwrap_or("unknown"), took.as_millis());
-                tracing::warn!(
-                    target: "firewall", difference, by, ms, count,
-                    "the firewall had been changed and was repaired"
-                );
-            }
-        }
-    }
-
-    pub(super) fn call_acme(
-        &self,
-        op: jaco_kit_core::OpId,
-        at: jaco_model::WallMs,
-        call: jaco_acme_core::Call,
-    ) {
-        if let Some(driver) = &self.drivers.acme {
-            driver.start_call(op, at, call);
-        }
-    }
-
     pub(super) fn ingress(&self, effect: jaco_ingress_core::Effect) {
         use jaco_ingress_core::{Effect, Input, ListenKind};
         if let Some(l4) = &self.drivers.ports {
             match &effect {
-                Effect::Serve(table) => l4.serve(table.clone()),
+                Effect::Serve(table) => {
+                    l4.serve(table.clone());
+                    // A rebuilt core does not close the ports that only its predecessor opened.
+                    let unpublished =
+                        l4.counts().into_keys().filter(|key| !table.ports.contains_key(key));
+                    unpublished.for_each(|key| l4.close(key));
+                }
                 Effect::Listen { op, key } if matches!(key.kind, ListenKind::Port(_)) => {
                     let (op, mailbox) = (*op, self.shells.ingress.clone());
                     l4.open(*key, move |result| {
@@ -277,29 +175,6 @@ impl Inner {
                 }
             }
             Effect::Serve(_) | Effect::ReportListenErrors(_) => driver.run(effect),
-        }
-    }
-
-    pub(super) fn dns(&self, effect: jaco_dns_core::Effect) {
-        if let Some(driver) = &self.drivers.dns {
-            driver.run(effect);
-        }
-    }
-}
-
-fn log_notice(notice: &Notice) {
-    match notice {
-        Notice::PathDegraded { node, condition } => {
-            tracing::warn!(%node, condition, "a mesh path is down");
-        }
-        Notice::MtuLowered { node, mtu } => {
-            tracing::warn!(%node, mtu, "full-size packets were lost; lowered the MTU");
-        }
-        Notice::PoolConflict(other) => {
-            tracing::error!(%other, "the address pool conflicts with another network");
-        }
-        Notice::DataplaneImpaired { broken, of } => {
-            tracing::error!(broken, of, "most mesh paths are down");
         }
     }
 }

@@ -3,6 +3,7 @@
 use jaco_api::Membership;
 use jaco_ingress::{PortStatsReader, StatsReader};
 use jaco_ingress_core::{ListenError, ListenKey};
+use jaco_kit::Supervisor;
 use jaco_model::NodeId;
 use jaco_netmesh_core::MeshView;
 use jaco_peers::rpc::Rpc;
@@ -15,6 +16,8 @@ use tokio::sync::watch;
 /// The sending ends of all status channels.
 #[derive(Clone)]
 pub(crate) struct StatusChannels {
+    /// The tree of supervisors, which has the status of its children.
+    pub(crate) supervisor: Option<Supervisor>,
     /// The replicated state.
     pub(crate) state: watch::Sender<Arc<State>>,
     /// This daemon's membership, with the leader.
@@ -49,6 +52,7 @@ impl Default for StatusChannels {
     fn default() -> StatusChannels {
         let (state, states) = watch::channel(Arc::new(State::default()));
         StatusChannels {
+            supervisor: Supervisor::current(),
             state,
             rpc: Rpc::new(move |node| jaco_state::host_of(&states.borrow(), node)),
             membership: watch::Sender::new(Membership::Uninitialized),

@@ -123,6 +123,7 @@ impl World {
             Fault::Reboot => self.reboot(host),
             Fault::ContainerPause => self.pause_container(host),
             Fault::DaemonOutage => self.lose_daemon(host),
+            Fault::CorePanic => self.break_cores(host),
             Fault::ContainerEnds => self.end_container(host),
             Fault::FlushFirewall => self.flush_firewall(host),
             Fault::DropTunnel => self.drop_tunnel(host),
@@ -153,6 +154,13 @@ impl World {
             let time = self.random.between(15, 35) * SECOND;
             self.boot_after(host, time);
         }
+    }
+
+    fn break_cores(&mut self, host: HostId) {
+        let World { hosts, random, .. } = self;
+        let Some(process) = hosts[host.0].process.as_deref_mut() else { return };
+        let shells = process.cores.all().into_iter().filter(|_| random.chance(400));
+        shells.for_each(|shell| shell.panic_at_next_step());
     }
 
     fn toggle_drain(&mut self, host: HostId) {

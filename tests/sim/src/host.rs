@@ -1,25 +1,18 @@
 //! One machine: its clock, disk and engine, and the daemon that may run on it.
 
 use crate::clock::Clock;
+use crate::cores::Cores;
 use crate::disk::Disk;
 use crate::engine::Engine;
 use crate::event::{Attempt, EngineOp, Event, HostId, Incarnation, OpenCall};
 use crate::kernel::Kernel;
 use crate::queue::{Key, Micros};
-use crate::random::Random;
-use jaco_acme_core::AcmeCore;
-use jaco_dns_core::{DnsCore, Zones};
-use jaco_firewall_core::FirewallCore;
-use jaco_ingress_core::IngressCore;
+use jaco_dns_core::Zones;
 use jaco_kit_core::OpId;
-use jaco_liveness_core::LivenessCore;
 use jaco_model::{NodeId, NodeName};
-use jaco_netmesh_core::{MeshView, NetmeshCore};
-use jaco_raft_core::RaftCore;
-use jaco_runtime_core::RuntimeCore;
-use jaco_scheduler::Scheduler;
+use jaco_netmesh_core::MeshView;
 use jaco_state::State;
-use jaco_wiring::{CallId, Delivery, EffectRouter, Peer};
+use jaco_wiring::{CallId, EffectRouter, Peer};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -124,20 +117,11 @@ pub(crate) struct Process {
     pub(crate) raft_id: u64,
     pub(crate) is_old: bool,
     pub(crate) member: EffectRouter,
-    pub(crate) raft: RaftCore,
-    pub(crate) scheduler: Scheduler,
-    pub(crate) runtime: RuntimeCore,
-    pub(crate) liveness: LivenessCore,
-    pub(crate) firewall: FirewallCore,
-    pub(crate) dns: DnsCore,
-    pub(crate) ingress: IngressCore,
-    pub(crate) acme: AcmeCore,
-    pub(crate) netmesh: NetmeshCore,
+    pub(crate) cores: Cores,
     /// The latest status from the mesh core.
     pub(crate) mesh: Arc<MeshView>,
     /// The DNS responder's current tables.
     pub(crate) zones: Arc<Zones>,
-    pub(crate) mailboxes: Mailboxes,
     /// The state visible to readers; `None` until the daemon has caught up.
     pub(crate) published: Option<Arc<State>>,
     pub(crate) leader: Option<NodeId>,
@@ -176,34 +160,4 @@ pub(crate) struct ReportedMembers {
     pub(crate) applied_index: u64,
     /// Pairs of node ID and raft ID.
     pub(crate) peers: Vec<(NodeId, u64)>,
-}
-
-/// One FIFO mailbox per core. The next mailbox is chosen at random, to model actors that share a
-/// thread.
-#[derive(Debug, Default)]
-pub(crate) struct Mailboxes {
-    boxes: [VecDeque<Delivery>; 9],
-}
-
-impl Mailboxes {
-    pub(crate) fn push(&mut self, delivery: Delivery) {
-        let at = match delivery {
-            Delivery::Raft(_) => 0,
-            Delivery::Scheduler(_) => 1,
-            Delivery::Runtime(_) => 2,
-            Delivery::Liveness(_) => 3,
-            Delivery::Firewall(_) => 4,
-            Delivery::Dns(_) => 5,
-            Delivery::Netmesh(_) => 6,
-            Delivery::Ingress(_) => 7,
-            Delivery::Acme(_) => 8,
-        };
-        self.boxes[at].push_back(delivery);
-    }
-
-    pub(crate) fn pop(&mut self, random: &mut Random) -> Option<Delivery> {
-        let full: Vec<usize> = (0..9).filter(|at| !self.boxes[*at].is_empty()).collect();
-        let at = if full.len() == 1 { full.first().copied() } else { random.pick(&full) };
-        self.boxes[at?].pop_front()
-    }
 }

@@ -14,12 +14,14 @@ mod trace_format;
 
 mod acme_ca;
 mod clock;
+mod cores;
 mod data_moves;
 mod disk;
 mod engine;
 mod event;
 mod host;
 mod kernel;
+mod shell;
 mod world;
 
 mod admin;

@@ -193,9 +193,12 @@ impl World {
     /// Rejoins stranded members. A member that was down while the others got new raft IDs does not
     /// recognize the leader, so its transport rejects the leader's messages.
     fn rescue_stranded(&mut self) {
-        let leads = |process: &&Process| process.raft.status().role == Role::Leader;
+        let leads = |process: &&Process| process.cores.raft.core.status().role == Role::Leader;
         let leader = self.hosts.iter().filter_map(Host::running).filter(leads);
-        let Some(leader) = leader.max_by_key(|process| process.raft.status().term) else { return };
+        let Some(leader) = leader.max_by_key(|process| process.cores.raft.core.status().term)
+        else {
+            return;
+        };
         let (node, raft_id) = (leader.me.clone(), leader.raft_id);
         let is_stranded = |host: &&Host| {
             host.running().is_some_and(|process| {

@@ -70,10 +70,12 @@ pub(crate) enum Fault {
     ContainerPause,
     /// kill -9 of one daemon, which stays down for longer than a lease lasts.
     DaemonOutage,
+    /// Some cores of one daemon panic, and are rebuilt.
+    CorePanic,
 }
 
 /// All faults, with their weights when enabled.
-pub(crate) const FAULTS: [(Fault, u64); 29] = [
+pub(crate) const FAULTS: [(Fault, u64); 30] = [
     (Fault::Crash, 10),
     (Fault::CrashAll, 2),
     (Fault::Stop, 3),
@@ -103,6 +105,7 @@ pub(crate) const FAULTS: [(Fault, u64); 29] = [
     (Fault::Reboot, 3),
     (Fault::ContainerPause, 3),
     (Fault::DaemonOutage, 2),
+    (Fault::CorePanic, 8),
 ];
 
 /// Delay, loss and duplication of messages.

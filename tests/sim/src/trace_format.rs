@@ -3,7 +3,6 @@
 use crate::event::HostId;
 use jaco_raft_core::eraftpb::Message;
 use jaco_raft_core::{Batch, Effect, Input};
-use jaco_wiring::Delivery;
 use std::fmt;
 
 /// Longest text of one input.
@@ -15,21 +14,13 @@ impl fmt::Display for HostId {
     }
 }
 
-/// Returns the number that represents an input in the trace hash.
-pub(crate) fn delivery_number(delivery: &Delivery) -> u64 {
-    match delivery {
-        Delivery::Raft(Input::PeerMessage(message)) => message_number(message),
-        Delivery::Raft(Input::Persisted { seq, result }) => seq << 8 | u64::from(result.is_ok()),
-        Delivery::Raft(Input::Propose { op, data }) => op.0 << 20 | data.len() as u64,
-        Delivery::Raft(_) => 1,
-        Delivery::Scheduler(_) => 2,
-        Delivery::Runtime(_) => 3,
-        Delivery::Liveness(_) => 4,
-        Delivery::Firewall(_) => 5,
-        Delivery::Dns(_) => 6,
-        Delivery::Netmesh(_) => 7,
-        Delivery::Ingress(_) => 8,
-        Delivery::Acme(_) => 9,
+/// Returns the number that represents a raft input in the trace hash.
+pub(crate) fn input_number(input: &Input) -> u64 {
+    match input {
+        Input::PeerMessage(message) => message_number(message),
+        Input::Persisted { seq, result } => seq << 8 | u64::from(result.is_ok()),
+        Input::Propose { op, data } => op.0 << 20 | data.len() as u64,
+        _ => 1,
     }
 }
 
@@ -39,55 +30,26 @@ fn message_number(message: &Message) -> u64 {
     place ^ kind << 56 ^ message.entries.len() as u64
 }
 
-/// An input as text.
-pub(crate) fn describe(delivery: &Delivery) -> String {
-    match delivery {
-        Delivery::Raft(Input::PeerMessage(message)) => {
+/// An input of the raft core as text.
+pub(crate) fn describe(input: &Input) -> String {
+    match input {
+        Input::PeerMessage(message) => {
             format!("raft ← {}", describe_message(message))
         }
-        Delivery::Raft(Input::Propose { op, data }) => {
+        Input::Propose { op, data } => {
             let what = jaco_wiring::decode(data).map(|envelope| {
                 let id = envelope.request_id;
                 clip(format!("{:?} by {} as {id}", envelope.command, envelope.identity))
             });
             format!("raft ← propose {} {}", op.0, what.unwrap_or_else(|error| error.to_string()))
         }
-        Delivery::Raft(Input::SnapshotTaken { at, data }) => {
+        Input::SnapshotTaken { at, data } => {
             format!("raft ← snapshot taken at {at:?}, {} bytes", data.len())
         }
-        Delivery::Raft(Input::SnapshotLoaded { at, data }) => {
+        Input::SnapshotLoaded { at, data } => {
             format!("raft ← snapshot loaded at {at:?}, {}", data.is_some())
         }
-        Delivery::Raft(input) => clip(format!("raft ← {input:?}")),
-        Delivery::Scheduler(jaco_scheduler::Input::StateChanged { state, .. }) => {
-            format!("scheduler ← state {}", state.applied_index)
-        }
-        Delivery::Scheduler(input) => clip(format!("scheduler ← {input:?}")),
-        Delivery::Runtime(jaco_runtime_core::Input::StateChanged(state)) => {
-            format!("runtime ← state {}", state.applied_index)
-        }
-        Delivery::Runtime(input) => clip(format!("runtime ← {input:?}")),
-        Delivery::Liveness(input) => clip(format!("liveness ← {input:?}")),
-        Delivery::Firewall(jaco_firewall_core::Input::StateChanged(state)) => {
-            format!("firewall ← state {}", state.applied_index)
-        }
-        Delivery::Firewall(input) => clip(format!("firewall ← {input:?}")),
-        Delivery::Dns(jaco_dns_core::Input::StateChanged(state)) => {
-            format!("dns ← state {}", state.applied_index)
-        }
-        Delivery::Dns(input) => clip(format!("dns ← {input:?}")),
-        Delivery::Ingress(jaco_ingress_core::Input::StateChanged(state)) => {
-            format!("ingress ← state {}", state.applied_index)
-        }
-        Delivery::Ingress(input) => clip(format!("ingress ← {input:?}")),
-        Delivery::Acme(jaco_acme_core::Input::StateChanged(state)) => {
-            format!("acme ← state {}", state.applied_index)
-        }
-        Delivery::Acme(input) => clip(format!("acme ← {input:?}")),
-        Delivery::Netmesh(jaco_netmesh_core::Input::StateChanged(state)) => {
-            format!("netmesh ← state {}", state.applied_index)
-        }
-        Delivery::Netmesh(input) => clip(format!("netmesh ← {input:?}")),
+        input => clip(format!("raft ← {input:?}")),
     }
 }
 
@@ -174,7 +136,7 @@ fn describe_batch(batch: &Batch) -> String {
     )
 }
 
-fn clip(mut text: String) -> String {
+pub(crate) fn clip(mut text: String) -> String {
     if text.len() > WIDTH {
         text.truncate(text.floor_char_boundary(WIDTH));
         text.push('…');

@@ -7,7 +7,7 @@ use super::in_flight::{InFlightMap, Subject, SubjectState, Waiting};
 use super::input::{Input, PeerProgress, Settings};
 use super::name_checks::NameWatch;
 use super::schedule;
-use jaco_kit_core::{Core, Mono, Now, OpId, OpIds};
+use jaco_kit_core::{Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::{AcmeChange, AcmeStep};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::{State, needs_acme_sweep};
@@ -37,7 +37,7 @@ impl AcmeCore {
     /// Creates a core with an empty state.
     pub fn new(settings: Settings) -> AcmeCore {
         AcmeCore {
-            ops: OpIds::of_epoch(settings.epoch),
+            ops: OpIds::default(),
             settings,
             state: Arc::new(State::default()),
             term: None,
@@ -216,5 +216,11 @@ impl Core for AcmeCore {
 
     fn deadline(&self) -> Option<Mono> {
         self.wake_at
+    }
+}
+
+impl Restart for AcmeCore {
+    fn resume(&mut self, _: Now, epoch: u32) {
+        self.ops = OpIds::of_epoch(epoch);
     }
 }

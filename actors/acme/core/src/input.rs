@@ -1,7 +1,7 @@
 //! Inputs and settings of the ACME core.
 
 use super::effect::{CallFailure, CallResponse};
-use jaco_kit_core::OpId;
+use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::{Fault, NodeId};
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -26,6 +26,17 @@ pub enum Input {
         op: OpId,
         result: Result<CallResponse, CallFailure>,
     },
+}
+
+impl Queued for Input {
+    fn policy(&self) -> Policy {
+        match self {
+            Input::StateChanged(_) => Policy::State,
+            Input::Leadership(_) => Policy::Change("leadership"),
+            Input::Progress(_) => Policy::Newest("progress"),
+            Input::Proposed { .. } | Input::CallFinished { .. } => Policy::Keep,
+        }
+    }
 }
 
 /// The replication progress and liveness of a peer.
@@ -55,8 +66,6 @@ pub struct Settings {
     pub providers: BTreeMap<String, Duration>,
     /// Seed for the jitter of renewal times.
     pub seed: u64,
-    /// Distinguishes restarts of the core in one process, so that stale results are ignored.
-    pub epoch: u32,
 }
 
 impl Settings {

@@ -126,7 +126,6 @@ impl World {
             has_binding: false,
             providers: waits(&config),
             seed: 1,
-            epoch: 0,
         };
         let (sender, outcomes) = channel();
         let served_state = Arc::new(Mutex::new(State::default()));

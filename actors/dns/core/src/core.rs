@@ -9,7 +9,7 @@ use crate::listeners::Listeners;
 use crate::settings::Settings;
 use crate::zone_input::ZoneInput;
 use crate::zones::Zones;
-use jaco_kit_core::{Core, Mono, Now, OpIds};
+use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
 use jaco_model::NodeId;
 use jaco_state::State;
 use std::net::Ipv4Addr;
@@ -20,7 +20,8 @@ use std::sync::Arc;
 pub struct DnsCore {
     me: NodeId,
     settings: Settings,
-    state: Arc<State>,
+    /// `None` until the first state. Empty zones would replace those of a predecessor.
+    state: Option<Arc<State>>,
     facts: LocalFacts,
     /// The input from which the current zones were built.
     served: Option<ZoneInput>,
@@ -32,12 +33,12 @@ pub struct DnsCore {
 }
 
 impl DnsCore {
-    /// Creates a core with an empty state.
+    /// Creates a core. It serves nothing before the first [`Input::StateChanged`].
     pub fn new(me: NodeId, settings: Settings) -> DnsCore {
         DnsCore {
             me,
             settings,
-            state: Arc::new(State::default()),
+            state: None,
             facts: LocalFacts::default(),
             served: None,
             serial: 0,
@@ -55,9 +56,9 @@ impl DnsCore {
     fn handle_input(&mut self, input: Input) -> Vec<Effect> {
         match input {
             Input::StateChanged(state) => {
-                self.state = state;
+                let wanted = bridges(&state, &self.me);
+                self.state = Some(state);
                 let mut effects = self.refresh();
-                let wanted = bridges(&self.state, &self.me);
                 effects.extend(self.listeners.set_bridges(self.now, &wanted, &self.settings));
                 effects
             }
@@ -84,11 +85,12 @@ impl DnsCore {
 
     /// Rebuilds the zones if their input has changed.
     fn refresh(&mut self) -> Vec<Effect> {
-        let input = zone_input(&self.state, &self.me, &self.facts, self.settings.ttl);
+        let Some(state) = &self.state else { return Vec::new() };
+        let input = zone_input(state, &self.me, &self.facts, self.settings.ttl);
         if self.served.as_ref() == Some(&input) {
             return Vec::new();
         }
-        self.serial = self.serial.wrapping_add(1).max(self.state.applied_index as u32);
+        self.serial = self.serial.wrapping_add(1).max(state.applied_index as u32);
         let zones = Zones::build(&input, self.serial);
         self.served = Some(input);
         vec![Effect::Serve(Arc::new(zones))]
@@ -117,5 +119,11 @@ impl Core for DnsCore {
 
     fn check_invariants(&self) {
         debug_assert!(self.deadline().is_none_or(|at| at > self.now), "a timer in the past");
+    }
+}
+
+impl Restart for DnsCore {
+    fn resume(&mut self, _: Now, epoch: u32) {
+        self.ops = OpIds::of_epoch(epoch);
     }
 }

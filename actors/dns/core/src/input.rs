@@ -1,6 +1,6 @@
 //! Inputs of the DNS core.
 
-use jaco_kit_core::OpId;
+use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,4 +22,15 @@ pub enum Input {
         /// The error is a human-readable reason why the sockets could not be opened.
         result: Result<(), String>,
     },
+}
+
+impl Queued for Input {
+    fn policy(&self) -> Policy {
+        match self {
+            Input::StateChanged(_) => Policy::State,
+            Input::Suspects(_) => Policy::Newest("suspects"),
+            Input::LocalAddresses(_) => Policy::Newest("addresses"),
+            Input::Listening { .. } => Policy::Keep,
+        }
+    }
 }

@@ -24,7 +24,7 @@ use crate::policy::Policy;
 use crate::policy_source::PolicySource;
 use crate::settings::{Options, Settings};
 use crate::types::Ruleset;
-use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds};
+use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::NodeId;
 use std::sync::Arc;
 
@@ -449,5 +449,11 @@ impl Core for FirewallCore {
         let has_table = self.installed.is_some();
         debug_assert!(!self.isolation.is_available() || has_table, "available without a table");
         debug_assert!(!self.isolation.is_available() || !self.rewrite, "available and damaged");
+    }
+}
+
+impl Restart for FirewallCore {
+    fn resume(&mut self, _: Now, epoch: u32) {
+        self.ops = OpIds::of_epoch(epoch);
     }
 }

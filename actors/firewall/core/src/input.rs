@@ -2,7 +2,7 @@
 
 use crate::policy::Policy;
 use crate::types::Ruleset;
-use jaco_kit_core::OpId;
+use jaco_kit_core::{OpId, Policy as QueuePolicy, Queued};
 use jaco_model::NodeId;
 use jaco_state::{LocalAddresses, State};
 use std::collections::BTreeSet;
@@ -37,6 +37,21 @@ pub enum Input {
         /// Number of deleted conntrack entries.
         result: Result<usize, FirewallError>,
     },
+}
+
+impl Queued for Input {
+    fn policy(&self) -> QueuePolicy {
+        match self {
+            Input::StateChanged(_) | Input::PolicyChanged(_) => QueuePolicy::State,
+            Input::LocalAddressesChanged(_) => QueuePolicy::Newest("addresses"),
+            Input::Suspects(_) => QueuePolicy::Newest("suspects"),
+            Input::Blocked(_) => QueuePolicy::Newest("blocked"),
+            Input::Drifted { .. } => QueuePolicy::Drop,
+            Input::Written { .. } | Input::ReadBack { .. } | Input::FlowsEnded { .. } => {
+                QueuePolicy::Keep
+            }
+        }
+    }
 }
 
 /// The result of a successful write.

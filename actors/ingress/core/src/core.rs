@@ -8,7 +8,7 @@ use crate::input::Input;
 use crate::listeners::{Listeners, Settings};
 use crate::table::Table;
 use imbl::ordmap::DiffItem;
-use jaco_kit_core::{Core, Mono, Now, OpIds};
+use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
 use jaco_model::entity::ClusterCaPem;
 use jaco_model::{DeploymentName, InstanceId};
 use jaco_state::State;
@@ -25,6 +25,8 @@ pub struct IngressCore {
     table: Arc<Table>,
     listeners: Listeners,
     has_state: bool,
+    /// The driver still serves the table of a failed core.
+    is_driver_stale: bool,
     ops: OpIds,
     now: Mono,
 }
@@ -40,6 +42,7 @@ impl IngressCore {
             table: Arc::new(Table::default()),
             listeners: Listeners::default(),
             has_state: false,
+            is_driver_stale: false,
             ops: OpIds::default(),
             now: Mono::default(),
         }
@@ -55,11 +58,11 @@ impl IngressCore {
             Input::StateChanged(state) => {
                 let before = std::mem::replace(&mut self.state, state);
                 let touched = touched_deployments(&before, &self.state);
-                let mut effects = match touched.filter(|_| self.has_state) {
+                let had_state = std::mem::replace(&mut self.has_state, true);
+                let mut effects = match touched.filter(|_| had_state) {
                     Some(touched) => self.refresh(&touched),
                     None => self.rebuild(),
                 };
-                self.has_state = true;
                 effects.extend(self.sync_listeners());
                 effects
             }
@@ -105,7 +108,8 @@ impl IngressCore {
 
     /// Publishes `table` unless it equals the current table.
     fn publish(&mut self, table: Table) -> Vec<Effect> {
-        if table.is_same(&self.table) {
+        let must_replace = self.has_state && std::mem::take(&mut self.is_driver_stale);
+        if table.is_same(&self.table) && !must_replace {
             return Vec::new();
         }
         self.table = Arc::new(table);
@@ -187,6 +191,13 @@ impl Core for IngressCore {
     }
 }
 
+impl Restart for IngressCore {
+    fn resume(&mut self, _: Now, epoch: u32) {
+        self.ops = OpIds::of_epoch(epoch);
+        self.is_driver_stale = true;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -235,6 +246,19 @@ mod tests {
         let other = secrets(vec![state(1, Some("k")), state(2, Some("other"))]);
         assert!(other.len() == 2 && other[0] == one[0] && other[1] != one[0], "{other:?}");
         assert_eq!(format!("{:?}", one[0]), "Some((ticket secret))");
+    }
+
+    #[test]
+    fn a_rebuilt_core_replaces_the_old_table_only_once_it_has_the_state() {
+        let (me, retry) = (NodeId::new("n1"), std::time::Duration::from_secs(5));
+        let mut core = IngressCore::new(Settings { me, http: vec![], https: vec![], retry });
+        core.resume(Now::default(), 1);
+        let mut serves = |input| {
+            core.step(Now::default(), input).iter().any(|it| matches!(it, Effect::Serve(_)))
+        };
+        assert!(!serves(Input::Suspects([NodeId::new("n2")].into())));
+        assert!(serves(state(1, None)), "even a table without routes");
+        assert!(!serves(Input::Suspects(BTreeSet::new())));
     }
 
     #[test]

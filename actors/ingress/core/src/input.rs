@@ -1,7 +1,7 @@
 //! Inputs of the ingress core.
 
 use crate::listeners::ListenError;
-use jaco_kit_core::OpId;
+use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,4 +22,15 @@ pub enum Input {
         op: OpId,
         result: Result<(), ListenError>,
     },
+}
+
+impl Queued for Input {
+    fn policy(&self) -> Policy {
+        match self {
+            Input::StateChanged(_) => Policy::State,
+            Input::Suspects(_) => Policy::Newest("suspects"),
+            Input::LocalAddresses(_) => Policy::Newest("addresses"),
+            Input::Listening { .. } => Policy::Keep,
+        }
+    }
 }

@@ -7,6 +7,7 @@ use super::telemetry::counters::{decrement, increment};
 use super::upstream::pool::Pool;
 use super::upstream::registry::RouteCache;
 use jaco_ingress_core::{ListenKey, ListenKind};
+use jaco_kit::{Branch, task};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{AbortHandle, JoinSet, LocalSet, spawn_local};
+use tokio::task::{AbortHandle, JoinSet, spawn_local};
 
 /// A message from the driver handle to a worker.
 #[derive(Debug)]
@@ -36,20 +37,12 @@ pub(crate) fn start(
     phase: watch::Receiver<Phase>,
     seed: u64,
 ) -> Result<(), Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let tls = shared.certificates.server(&shared.tickets)?;
-    std::thread::Builder::new().name("ingress".to_owned()).spawn(move || {
-        let set = LocalSet::new();
-        set.block_on(&runtime, async move {
-            let pool = Rc::new(Pool::default());
-            // The state of xorshift must not be zero.
-            let random = Cell::new(seed | 1);
-            run(
-                Rc::new(Worker { shared, pool, tls, phase, routes: RouteCache::default(), random }),
-                inbox,
-            )
-            .await;
-        });
+    task::event_loop(Branch::Network, "ingress-http", move || {
+        let (pool, routes) = (Rc::new(Pool::default()), RouteCache::default());
+        // The state of xorshift must not be zero.
+        let random = Cell::new(seed | 1);
+        run(Rc::new(Worker { shared, pool, tls, phase, routes, random }), inbox)
     })?;
     Ok(())
 }
@@ -67,7 +60,7 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Command>) {
                 None => return,
                 Some(Command::Listen(key, listener)) => {
                     let accept = accept(worker.clone(), key.kind, listener);
-                    open.insert(key, accepting.spawn_local(accept));
+                    open.insert(key, accepting.spawn_local(task::essential(Branch::Network, "http-listener", accept)));
                 }
                 Some(Command::Unlisten(key)) => {
                     if let Some(task) = open.remove(&key) {
@@ -133,10 +126,10 @@ async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net
             let _ = configure_socket(&stream, worker.shared.config.send_timeout);
             let worker = worker.clone();
             increment(&worker.shared.counters.open);
-            spawn_local(async move {
+            spawn_local(task::connection(async move {
                 handshake::serve(worker.clone(), stream, from, kind, node_permit).await;
                 decrement(&worker.shared.counters.open);
-            });
+            }));
         }
         Err(error) => {
             tracing::warn!(%error, "cannot accept a connection");

@@ -34,7 +34,7 @@ pub(super) fn serve(listener: Rc<Listener>, protocol: Protocol) -> io::Result<Jo
     if bound.keys().all(IpAddr::is_loopback) {
         outcome?;
     }
-    Ok(tokio::task::spawn_local(async move {
+    Ok(super::spawn_listener(async move {
         loop {
             tokio::time::sleep(RESCAN).await;
             if let Err(error) = bind_all(&listener, protocol, &mut bound) {

@@ -15,7 +15,7 @@ mod udp;
 use counters::Counters;
 pub use counters::PortCounts;
 use jaco_ingress_core::{ListenKey, ListenKind, Table};
-use jaco_kit::Entropy;
+use jaco_kit::{Branch, Entropy, task};
 use jaco_model::spec::{PortSpec, Protocol};
 use listener::Listener;
 use node::NodePorts;
@@ -30,7 +30,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 pub(crate) use tcp::Handover;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{JoinHandle, LocalSet};
+use tokio::task::{JoinHandle, spawn_local};
 
 /// An error from starting the port balancer.
 #[derive(Debug, thiserror::Error)]
@@ -96,12 +96,10 @@ impl L4 {
         let (commands, inbox) = mpsc::unbounded_channel();
         let counters = SharedCounters::default();
         let seed = Entropy.seed()?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let published = counters.clone();
-        std::thread::Builder::new().name("ingress-l4".to_owned()).spawn(move || {
+        task::event_loop(Branch::Network, "ingress-l4", move || {
             let (node, table) = (Rc::new(NodePorts::new(max)), Arc::default());
-            let balancer = Balancer { seed, published, table, node, open: BTreeMap::new() };
-            LocalSet::new().block_on(&runtime, balancer.run(inbox));
+            Balancer { seed, published, table, node, open: BTreeMap::new() }.run(inbox)
         })?;
         Ok(L4 { commands, counters })
     }
@@ -188,15 +186,15 @@ impl Balancer {
                     if self.open(key).is_ok()
                         && let Some((listener, _)) = self.open.get(&key)
                     {
-                        tokio::task::spawn_local(tcp::take_over(listener.clone(), handover));
+                        spawn_local(task::connection(tcp::take_over(listener.clone(), handover)));
                     }
                 }
                 Command::Settle(within, done) => {
                     let node = self.node.clone();
-                    tokio::task::spawn_local(async move {
+                    spawn_local(task::connection(async move {
                         node.tcp.settle(within, SETTLE_PAUSE).await;
                         let _ = done.send(());
-                    });
+                    }));
                 }
                 Command::Stop(within, done) => {
                     self.stop(within).await;
@@ -236,7 +234,7 @@ impl Balancer {
             vec![dns_port::serve(listener.clone(), protocol)?]
         } else {
             let ipv4 = serve(listener.clone(), protocol, key.address)?;
-            vec![ipv4, tokio::task::spawn_local(serve_ipv6(listener.clone(), protocol))]
+            vec![ipv4, spawn_listener(serve_ipv6(listener.clone(), protocol))]
         };
         self.publish_counters(key, Some(listener.counters.clone()));
         self.open.insert(key, (listener, tasks));
@@ -279,9 +277,13 @@ fn serve(
     address: SocketAddr,
 ) -> io::Result<JoinHandle<()>> {
     Ok(match protocol {
-        Protocol::Tcp => tokio::task::spawn_local(tcp::serve(listener, tcp::open(address)?)),
-        Protocol::Udp => tokio::task::spawn_local(udp::serve(listener, udp::open(address)?)),
+        Protocol::Tcp => spawn_listener(tcp::serve(listener, tcp::open(address)?)),
+        Protocol::Udp => spawn_listener(udp::serve(listener, udp::open(address)?)),
     })
+}
+
+fn spawn_listener(serve: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
+    spawn_local(task::essential(Branch::Network, "port-listener", serve))
 }
 
 /// Serves the IPv6 side of a port published on all addresses, retrying until the bind succeeds.

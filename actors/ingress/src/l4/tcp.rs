@@ -7,6 +7,7 @@ use super::proxy_protocol::encode_header;
 use super::sys::set_client_option;
 use crate::hold::hold_while;
 use jaco_ingress_core::{ConnectionAddrs, PortTarget, Service, idle_timeout};
+use jaco_kit::task;
 use jaco_model::spec::Protocol;
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
@@ -53,12 +54,12 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
             Ok((stream, client)) => {
                 let Ok(local) = stream.local_addr() else { continue };
                 let addrs = ConnectionAddrs { client, local };
-                tokio::task::spawn_local(proxy_connection(
+                tokio::task::spawn_local(task::connection(proxy_connection(
                     listener.clone(),
                     stream,
                     addrs,
                     Vec::new(),
-                ));
+                )));
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection on a published port");

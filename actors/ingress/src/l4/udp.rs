@@ -5,6 +5,7 @@ use super::listener::{ConnectionPermit, Listener};
 use super::proxy_protocol::encode_header;
 use super::traffic::Traffic;
 use jaco_ingress_core::{SessionGroup, SessionKey, idle_timeout};
+use jaco_kit::task;
 use jaco_model::spec::{Protocol, ProxyVersion};
 use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
 use nix::sys::socket::{
@@ -203,7 +204,7 @@ impl Port {
         let permit = listener.acquire(&endpoint.instance);
         let idle = idle_timeout(Protocol::Udp, options);
         let replies = relay_replies(port.clone(), key, socket.clone(), Rc::clone(&traffic), idle);
-        let replies = tokio::task::spawn_local(replies);
+        let replies = tokio::task::spawn_local(task::connection(replies));
         let session = Session { port, socket: socket.clone(), permit, traffic, replies };
         node.udp.borrow_mut().insert(node.clock.mono(), key, session);
         add(&counters.connections, 1);

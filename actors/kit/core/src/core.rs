@@ -33,3 +33,15 @@ pub trait Core {
     /// Shells call it after every step in debug builds, the simulator always.
     fn check_invariants(&self) {}
 }
+
+/// A core that a new one can replace while its driver and the other cores go on.
+///
+/// The new core receives the last input of each subject again; see [`crate::Policy`].
+pub trait Restart: Core {
+    /// Prepares a new core to replace a failed one, before its first input.
+    ///
+    /// The core takes its operation ids from [`crate::OpIds::of_epoch`], because results for its
+    /// predecessor may still arrive. If it reports only changes of a value, it must report that
+    /// value once, because the receivers still have the predecessor's.
+    fn resume(&mut self, now: Now, epoch: u32);
+}

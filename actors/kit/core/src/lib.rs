@@ -1,8 +1,8 @@
 //! The contract between a pure core and its shell.
 //!
 //! A core makes decisions and a shell performs I/O. This crate has the trait that separates them,
-//! the time types, operation ids, and helpers that several cores share: back-off, stable hashes and
-//! a `resolv.conf` parser. It depends on no runtime, I/O or domain type.
+//! the inbox, the time types, operation ids, and helpers that several cores share: back-off, stable
+//! hashes and a `resolv.conf` parser. It depends on no runtime, I/O or domain type.
 
 #![forbid(unsafe_code)]
 
@@ -10,11 +10,13 @@ mod backoff;
 mod clocks;
 mod core;
 pub mod hash;
+mod inbox;
 mod op;
 mod resolv_conf;
 
 pub use backoff::Backoff;
 pub use clocks::{Mono, Now, Wall};
-pub use core::Core;
+pub use core::{Core, Restart};
+pub use inbox::{INBOX_CAPACITY, Inbox, InboxCounts, Policy, Queued};
 pub use op::{OpId, OpIds};
 pub use resolv_conf::name_servers;

@@ -15,7 +15,7 @@ use crate::reports::Reports;
 use crate::stall::StallDetector;
 use crate::witness::Witness;
 use crate::{Effect, Heartbeat, Input, Peer, PeerView, Settings};
-use jaco_kit_core::{Core, Mono, Now, OpIds};
+use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
 use jaco_model::command::Command;
 use jaco_model::{NodeId, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +37,8 @@ pub struct LivenessCore {
     stall: StallDetector,
     /// The set from the last `Effect::Suspects`.
     reported_suspects: BTreeSet<NodeId>,
+    /// The time at which a rebuilt core has probed enough to replace its predecessor's reports.
+    report_at: Option<Mono>,
     proposals: Proposals,
     ops: OpIds,
 }
@@ -57,6 +59,7 @@ impl LivenessCore {
             reports: Reports::default(),
             stall: StallDetector::default(),
             reported_suspects: BTreeSet::new(),
+            report_at: None,
             proposals: Proposals::default(),
             ops: OpIds::default(),
         }
@@ -227,7 +230,11 @@ impl LivenessCore {
         let detector = self.detector(self.is_impaired());
         let suspects = detector.suspects();
         let decisions = self.decisions(detector);
-        if suspects != self.reported_suspects {
+        let must_report = self.report_at.take_if(|at| *at <= self.now).is_some();
+        if must_report {
+            effects.push(Effect::WitnessMissing(self.witness.is_reported_missing));
+        }
+        if must_report || suspects != self.reported_suspects {
             self.reported_suspects.clone_from(&suspects);
             effects.push(Effect::Suspects(suspects));
         }
@@ -306,5 +313,13 @@ impl Core for LivenessCore {
         debug_assert!(self.deadline().is_none_or(|at| at > self.now), "a timer in the past");
         let heartbeat = self.heartbeat();
         debug_assert!(heartbeat.suspects.len() <= SUSPECTS_MAX, "too many suspects");
+    }
+}
+
+impl Restart for LivenessCore {
+    fn resume(&mut self, now: Now, epoch: u32) {
+        self.ops = OpIds::of_epoch(epoch);
+        let Settings { probe_every, suspect_after, .. } = self.settings;
+        self.report_at = Some(now.mono.plus(probe_every * 2 * suspect_after));
     }
 }

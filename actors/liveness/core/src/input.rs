@@ -1,7 +1,7 @@
 //! Inputs of the liveness core.
 
 use crate::Heartbeat;
-use jaco_kit_core::OpId;
+use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::{Fault, NodeId, NodeName};
 
 /// An event or operation result for the liveness core.
@@ -31,6 +31,22 @@ pub enum Input {
     },
     /// A proposal was applied or rejected.
     Proposed { op: OpId, result: Result<(), Fault> },
+}
+
+impl Queued for Input {
+    fn policy(&self) -> Policy {
+        match self {
+            Input::Members(_) => Policy::Newest("members"),
+            Input::Applied(_) => Policy::Newest("index"),
+            Input::Leadership(_) => Policy::Change("leadership"),
+            Input::Pausing | Input::Leaving => Policy::Change("stop"),
+            Input::ProbeReceived { .. } => Policy::Drop,
+            Input::WitnessProbed { .. }
+            | Input::ProbeSucceeded { .. }
+            | Input::ProbeFailed { .. }
+            | Input::Proposed { .. } => Policy::Keep,
+        }
+    }
 }
 
 /// A cluster member as recorded in the replicated state.

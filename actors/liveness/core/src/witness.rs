@@ -23,7 +23,7 @@ pub(crate) struct Witness {
     probed: Option<Mono>,
     replied_at: Option<Mono>,
     failures: u32,
-    is_reported_missing: bool,
+    pub(crate) is_reported_missing: bool,
 }
 
 impl Witness {

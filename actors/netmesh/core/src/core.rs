@@ -28,7 +28,7 @@ use crate::{
     PublicKey,
 };
 use ipnet::Ipv4Net;
-use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds};
+use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::NodeId;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -428,5 +428,11 @@ impl Core for NetmeshCore {
             all.push(*net);
         }
         assert!(self.monitors.keys().eq(desired.peers.keys()), "a path for each peer");
+    }
+}
+
+impl Restart for NetmeshCore {
+    fn resume(&mut self, _: Now, epoch: u32) {
+        self.ops = OpIds::of_epoch(epoch);
     }
 }

@@ -1,7 +1,7 @@
 //! Inputs of the mesh core.
 
 use crate::{Installed, Probe};
-use jaco_kit_core::OpId;
+use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::NodeId;
 use jaco_state::State;
 use std::collections::BTreeSet;
@@ -36,6 +36,20 @@ pub enum Input {
         from: Ipv4Addr,
         probe: Probe,
     },
+}
+
+impl Queued for Input {
+    fn policy(&self) -> Policy {
+        match self {
+            Input::StateChanged(_) => Policy::State,
+            Input::StateMayBeStale(_) => Policy::Change("staleness"),
+            Input::Suspected(_) => Policy::Newest("suspects"),
+            Input::KernelChanged | Input::Probed { .. } => Policy::Drop,
+            Input::Observed { .. } | Input::Applied { .. } | Input::Listening { .. } => {
+                Policy::Keep
+            }
+        }
+    }
 }
 
 /// The error of a failed operation.

@@ -121,7 +121,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<(), Error> {
     ended
 }
 
-/// Aborts the process on any panic, as release builds do. A panicked task would leave a broken
+/// Aborts the process on any panic. A panicked task would leave a broken
 /// tunnel that appears to run, whereas the daemon replaces a helper that has exited.
 fn abort_on_panic() {
     let default_hook = std::panic::take_hook();

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_kit_core::OpId;
-use raft::eraftpb::Message;
+use jaco_kit_core::{OpId, Policy, Queued};
+use raft::eraftpb::{Message, MessageType};
 
 use crate::durable::Position;
 
@@ -71,6 +71,28 @@ pub enum Input {
     /// Transfer leadership before shutdown, if this member leads and has a successor. Success shows
     /// as `RoleChanged`.
     TransferLeadership,
+}
+
+impl Queued for Input {
+    fn policy(&self) -> Policy {
+        match self {
+            Input::Roster(_) => Policy::Newest("roster"),
+            Input::Propose { .. } | Input::ChangeMembers { .. } | Input::ReadIndex { .. } => {
+                Policy::Refuse
+            }
+            // The sender of a snapshot waits for the result.
+            Input::PeerMessage(message) if message.msg_type == MessageType::MsgSnapshot as i32 => {
+                Policy::Keep
+            }
+            Input::PeerMessage(_) | Input::PeerUnreachable { .. } => Policy::Drop,
+            Input::Persisted { .. }
+            | Input::SnapshotReported { .. }
+            | Input::SnapshotTaken { .. }
+            | Input::SnapshotFailed { .. }
+            | Input::SnapshotLoaded { .. }
+            | Input::TransferLeadership => Policy::Keep,
+        }
+    }
 }
 
 impl Input {

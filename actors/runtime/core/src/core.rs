@@ -17,7 +17,7 @@ use crate::report::Reporter;
 use crate::shared_namespaces::NamespaceHosts;
 use crate::task::{Phase, Task};
 use crate::{Effect, EngineEvent, Host, Input, Settings, garbage_collect, restart_budget};
-use jaco_kit_core::{Core, Mono, Now, OpId};
+use jaco_kit_core::{Core, Mono, Now, OpId, Restart};
 use jaco_model::command::VolumeReport;
 use jaco_model::entity::NodeStatus;
 use jaco_model::{ErrorCode, Fault, InstanceId};
@@ -66,8 +66,8 @@ pub struct RuntimeCore {
     mtu: u16,
     /// Volumes whose creation or removal is not in the replicated state yet.
     volumes: BTreeMap<String, VolumeReport>,
-    /// The container addresses that were last published.
-    local_addresses: BTreeMap<InstanceId, BTreeMap<String, String>>,
+    /// The container addresses that were last published; `None` if a predecessor did that.
+    local_addresses: Option<BTreeMap<InstanceId, BTreeMap<String, String>>>,
     lease: Lease,
     /// The watchdog's list as it was set last.
     kill_list: Option<BTreeMap<String, Mono>>,
@@ -96,7 +96,7 @@ impl RuntimeCore {
             isolation: None,
             mtu: DEFAULT_MTU,
             volumes: BTreeMap::new(),
-            local_addresses: BTreeMap::new(),
+            local_addresses: Some(BTreeMap::new()),
             lease: Lease::default(),
             kill_list: None,
         }
@@ -309,10 +309,12 @@ impl RuntimeCore {
         };
         let local_addresses: BTreeMap<_, _> =
             self.tasks.values().filter_map(local_addresses).collect();
-        if self.local_addresses == local_addresses {
+        // The addresses of a predecessor stay in force until this core has seen the containers.
+        let is_early = self.local_addresses.is_none() && !self.node.is_engine_observed();
+        if is_early || self.local_addresses.as_ref() == Some(&local_addresses) {
             return None;
         }
-        self.local_addresses.clone_from(&local_addresses);
+        self.local_addresses = Some(local_addresses.clone());
         Some(Effect::LocalAddresses(local_addresses))
     }
 
@@ -472,5 +474,12 @@ impl Core for RuntimeCore {
                 "tasks are unseen until the engine is observed"
             );
         }
+    }
+}
+
+impl Restart for RuntimeCore {
+    fn resume(&mut self, _: Now, epoch: u32) {
+        self.ops = Operations::of_epoch(epoch);
+        self.local_addresses = None;
     }
 }

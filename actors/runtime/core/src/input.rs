@@ -1,7 +1,7 @@
 //! Inputs of the runtime core, and the data that the engine reports.
 
 use crate::{Condition, ContainerPlan, Writer};
-use jaco_kit_core::OpId;
+use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::entity::{Capacity, InstanceStatus, MeshFacts, Platform};
 use jaco_model::spec::Probe;
 use jaco_model::{Fault, InstanceId};
@@ -120,6 +120,36 @@ pub enum Input {
         /// Stopping or removing something that no longer exists is `Ok`.
         result: Result<(), EngineFault>,
     },
+}
+
+impl Queued for Input {
+    fn policy(&self) -> Policy {
+        match self {
+            Input::StateChanged(_) => Policy::State,
+            Input::StateMayBeStale(_) => Policy::Change("staleness"),
+            Input::Isolation(_) => Policy::Change("isolation"),
+            Input::Mtu(_) => Policy::Newest("mtu"),
+            Input::Condition(condition, _) => Policy::Newest(condition.as_str()),
+            Input::DiskSampled { .. } => Policy::Newest("disk"),
+            Input::Mesh(_) => Policy::Newest("mesh"),
+            Input::HostAddresses(..) => Policy::Newest("addresses"),
+            Input::EngineUp(_) | Input::EngineDown { .. } => Policy::Change("engine"),
+            Input::Event { .. }
+            | Input::Proposed { .. }
+            | Input::LeaseRenewed { .. }
+            | Input::Observed { .. }
+            | Input::ProcessesFound { .. }
+            | Input::Pulled { .. }
+            | Input::Created { .. }
+            | Input::WritersListed { .. }
+            | Input::Inspected { .. }
+            | Input::Executed { .. }
+            | Input::Counted { .. }
+            | Input::PortsListed { .. }
+            | Input::Probed { .. }
+            | Input::Finished { .. } => Policy::Keep,
+        }
+    }
 }
 
 /// A container event from the engine.

@@ -33,7 +33,7 @@ pub enum Condition {
 }
 
 impl Condition {
-    fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Condition::IsolationUnavailable => "isolation_unavailable",
             Condition::FirewallMissing => Node::FIREWALL_MISSING,

@@ -47,6 +47,10 @@ pub(crate) struct Operations {
 }
 
 impl Operations {
+    pub(crate) fn of_epoch(epoch: u32) -> Operations {
+        Operations { ids: OpIds::of_epoch(epoch), ..Operations::default() }
+    }
+
     pub(crate) fn issue(&mut self, subject: Subject, effect: impl FnOnce(OpId) -> Effect) -> OpId {
         let op = self.ids.next_id();
         self.pending.insert(op, subject);

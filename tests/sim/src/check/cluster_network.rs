@@ -24,10 +24,14 @@ pub(super) fn check(host: &Host, process: &Process, state: &State) -> Result<(),
 }
 
 fn check_firewall(host: &Host, process: &Process) -> Result<(), String> {
-    if !process.firewall.is_settled() {
-        return Err(format!("{}: the firewall is {:?}", host.id, process.firewall.isolation()));
+    if !process.cores.firewall.core.is_settled() {
+        return Err(format!(
+            "{}: the firewall is {:?}",
+            host.id,
+            process.cores.firewall.core.isolation()
+        ));
     }
-    let Some(policy) = process.firewall.policy() else {
+    let Some(policy) = process.cores.firewall.core.policy() else {
         return Err(format!("{}: the firewall has no policy", host.id));
     };
     match host.kernel.table() == Some(&jaco_firewall_core::ruleset(policy)) {
@@ -91,7 +95,7 @@ fn check_names(
             other => return Err(format!("{} resolves {service} to {other:?}", client.id)),
         };
         // DNS may return slot addresses, which the firewall translates to container addresses.
-        let targets = process.firewall.policy().map(|policy| &policy.slot_targets);
+        let targets = process.cores.firewall.core.policy().map(|policy| &policy.slot_targets);
         let reached =
             |address| targets.and_then(|all| all.get(&address)).copied().unwrap_or(address);
         let resolved: BTreeSet<Ipv4Addr> = resolved.into_iter().map(reached).collect();

@@ -113,13 +113,13 @@ fn check_agreement(running: &[(&Host, &Process)], newest: &State) -> Result<(), 
 }
 
 fn check_leader(running: &[(&Host, &Process)]) -> Result<(), String> {
-    let leads = |process: &&Process| process.raft.status().role == Role::Leader;
+    let leads = |process: &&Process| process.cores.raft.core.status().role == Role::Leader;
     let leaders: Vec<u64> =
         running.iter().map(|(_, p)| *p).filter(leads).map(|p| p.raft_id).collect();
     let [leader] = leaders[..] else {
         return Err(format!("{} members lead", leaders.len()));
     };
-    let follows = |process: &Process| process.raft.status().leader == Some(leader);
+    let follows = |process: &Process| process.cores.raft.core.status().leader == Some(leader);
     match running.iter().find(|(_, process)| !follows(process)) {
         Some((host, _)) => Err(format!("{} does not follow the leader", host.id)),
         None => Ok(()),

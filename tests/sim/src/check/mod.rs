@@ -30,7 +30,7 @@ impl World {
     /// Checks a raft effect before it is executed.
     pub(crate) fn before_raft_effect(&mut self, host: HostId, effect: &Effect) {
         let running = self.host(host).running();
-        let in_term = running.map_or(0, |process| process.raft.status().term);
+        let in_term = running.map_or(0, |process| process.cores.raft.core.status().term);
         let check = match effect {
             Effect::RoleChanged(status) if status.role == Role::Leader => {
                 self.check_leader(host, status.term)
@@ -45,7 +45,7 @@ impl World {
     fn check_leader(&mut self, host: HostId, term: u64) -> Result<(), String> {
         let Some(process) = self.hosts[host.0].process.as_deref() else { return Ok(()) };
         self.ledger.record_leader(term, process.raft_id)?;
-        self.ledger.is_complete(term, process.raft.durable())
+        self.ledger.is_complete(term, process.cores.raft.core.durable())
     }
 
     /// Returns false for injected durability bugs. These must be detected by their visible result,

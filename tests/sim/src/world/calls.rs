@@ -62,13 +62,13 @@ impl World {
                 self.reply(to, from, op, Return::Members(members));
             }
             Call::Probe(word) => {
-                let steps = process.member.heartbeat_received(now, &sender, &word);
+                let mut steps = process.member.heartbeat_received(now, &sender, &word);
                 let input =
                     jaco_liveness_core::Input::ProbeReceived { from: sender, heartbeat: word };
-                let effects = process.liveness.step(now, input);
-                let word = process.outgoing_heartbeat(now, process.liveness.heartbeat());
+                let effects = process.cores.liveness.core.step(now, input);
+                let word = process.outgoing_heartbeat(now, process.cores.liveness.core.heartbeat());
+                steps.extend(process.cores.liveness.route(&mut process.member, now, effects));
                 self.run_steps(to, now, steps);
-                self.handle_liveness_effects(to, now, effects);
                 self.reply(to, from, op, Return::Probed(word));
                 self.run_daemon(to);
             }

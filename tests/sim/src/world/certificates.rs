@@ -63,7 +63,8 @@ impl World {
             Phase::Chaos => faults[self.random.weighted(&[70, 5, 10, 5, 8, 2])],
             _ => AcmeFault::None,
         };
-        let term = self.host(incarnation.host).running().map_or(0, |p| p.raft.status().term);
+        let term =
+            self.host(incarnation.host).running().map_or(0, |p| p.cores.raft.core.status().term);
         let delay = self.acme_delay();
         let request = AcmeRequest { op, at, term, call, fault };
         self.after(delay, Event::AcmeRequest(incarnation, Box::new(request)));

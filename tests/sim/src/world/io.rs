@@ -65,7 +65,7 @@ impl World {
                     process.published = Some(state);
                     process.drop_stale_report();
                     let input = jaco_liveness_core::Input::Applied(index);
-                    process.mailboxes.push(Delivery::Liveness(input));
+                    process.cores.push(Delivery::Liveness(input));
                 }
             }
             Io::PublishLeader(leader) => {

@@ -1,25 +1,17 @@
 //! Daemon lifecycle: start from disk, pause, resume, kill and removal.
 
 use super::World;
-use super::mesh::WIREGUARD_PORT;
-use crate::acme_ca::DIRECTORY;
+use crate::cores::Cores;
 use crate::disk::Disk;
 use crate::event::{Event, HostId, Incarnation};
-use crate::host::{Host, Mailboxes, Membership, Process, ReportedMembers};
+use crate::host::{Host, Membership, Process, ReportedMembers};
 use crate::kernel::Kernel;
 use crate::queue::{Micros, SECOND};
-use jaco_acme_core::AcmeCore;
-use jaco_dns_core::DnsCore;
-use jaco_firewall_core::FirewallCore;
-use jaco_ingress_core::IngressCore;
 use jaco_kit_core::Now;
-use jaco_liveness_core::LivenessCore;
 use jaco_model::NodeId;
 use jaco_model::entity::Capacity;
-use jaco_netmesh_core::NetmeshCore;
 use jaco_raft_core::{Config, RaftCore};
-use jaco_runtime_core::{Host as RuntimeHost, RuntimeCore, Settings};
-use jaco_scheduler::Scheduler;
+use jaco_runtime_core::{Host as RuntimeHost, Settings};
 use jaco_state::State;
 use jaco_wiring::{EffectRouter, LocalMember, RouterInit, decode_state};
 use std::collections::BTreeMap;
@@ -89,38 +81,15 @@ impl World {
             raft_id: disk.raft_id,
             is_old: self.host_of(&node).is_some_and(|host| self.host(host).is_old),
             member: EffectRouter::new(now, me, start),
-            raft,
-            scheduler: Scheduler::new(jaco_scheduler::Settings::default(), self.random.next()),
-            runtime: RuntimeCore::new(
+            cores: Cores::new(
+                raft,
                 self.runtime_host(&node),
                 self.runtime_settings(),
                 self.random.next(),
             ),
-            liveness: LivenessCore::new(node.clone(), Default::default(), self.random.next()),
-            firewall: FirewallCore::new(
-                node.clone(),
-                jaco_firewall_core::Options::default(),
-                jaco_firewall_core::Settings::default(),
-                self.random.next(),
-            ),
-            dns: DnsCore::new(node.clone(), jaco_dns_core::Settings::default()),
-            ingress: IngressCore::new(jaco_ingress_core::Settings {
-                me: node.clone(),
-                http: vec![([0, 0, 0, 0], 80).into()],
-                https: vec![([0, 0, 0, 0], 443).into()],
-                retry: Duration::from_secs(5),
-            }),
-            acme: AcmeCore::new(acme(&node)),
-            netmesh: NetmeshCore::new(jaco_netmesh_core::Settings {
-                me: node.clone(),
-                port: WIREGUARD_PORT,
-                mtu: None,
-                seed: self.random.next(),
-            }),
             mesh: Arc::default(),
             zones: Arc::default(),
             me: node,
-            mailboxes: Mailboxes::default(),
             published: None,
             leader: None,
             roster: Vec::new(),
@@ -291,19 +260,5 @@ impl World {
     pub(crate) fn stopped(&mut self, incarnation: Incarnation) {
         self.kill(incarnation.host);
         self.boot_later(incarnation.host);
-    }
-}
-
-fn acme(node: &NodeId) -> jaco_acme_core::Settings {
-    jaco_acme_core::Settings {
-        me: node.clone(),
-        enabled: true,
-        directory: DIRECTORY.to_owned(),
-        contact: String::new(),
-        skip_staging: false,
-        has_binding: false,
-        providers: BTreeMap::new(),
-        seed: 1,
-        epoch: 0,
     }
 }

@@ -39,9 +39,7 @@ impl World {
                 let Some(process) = self.process_mut(incarnation.host) else { return };
                 process.mesh = view;
                 let input = facts.map(jaco_runtime_core::Input::Mesh);
-                input
-                    .into_iter()
-                    .for_each(|input| process.mailboxes.push(Delivery::Runtime(input)));
+                input.into_iter().for_each(|input| process.cores.push(Delivery::Runtime(input)));
             }
         }
     }

@@ -18,6 +18,8 @@ mod raft_transport;
 
 pub(crate) use certificates::AcmeRequest;
 
+pub(crate) use mesh::WIREGUARD_PORT;
+
 use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
 use crate::check::{Doubts, Ledger, OneShot};

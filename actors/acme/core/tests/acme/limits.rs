@@ -5,7 +5,7 @@ use jaco_acme_core::{
     AcmeCore, CaaRecord, CaaRequest, Call, CallFailure, CallResponse, Effect, Input, NameCheck,
     Settings, caa_permits, is_skewed,
 };
-use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
+use jaco_kit_core::{Core, Mono, Now, OpId, Restart, Wall};
 use jaco_model::WallMs;
 use jaco_model::command::Command;
 use jaco_model::spec::{Challenge, SecretText};
@@ -172,8 +172,9 @@ fn restarted_cores_do_not_reuse_operation_ids() {
     world.run_for(1_000);
     let now = Now { mono: Mono(5_000), wall: Wall(START + 5_000) };
     let start_core = |epoch: u32| {
-        let settings = Settings { enabled: true, epoch, ..world.settings.clone() };
+        let settings = Settings { enabled: true, ..world.settings.clone() };
         let mut core = AcmeCore::new(settings);
+        core.resume(now, epoch);
         core.step(now, Input::StateChanged(Arc::new(world.state.clone())));
         let effects = core.step(now, Input::Leadership(Some(9)));
         let ops: BTreeSet<OpId> = effects

@@ -100,7 +100,6 @@ impl World {
             has_binding: false,
             providers: BTreeMap::from([(PROVIDER.to_owned(), Duration::from_secs(120))]),
             seed: 7,
-            epoch: 0,
         };
         let mut world = World {
             state: State::default(),

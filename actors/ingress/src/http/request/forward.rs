@@ -24,6 +24,7 @@ use jaco_ingress_core::Route;
 use jaco_ingress_core::request::compress::accepts_gzip;
 use jaco_ingress_core::request::header_values::host_of;
 use jaco_ingress_core::request::{sticky, stripped};
+use jaco_kit::task;
 use jaco_kit_core::hash::fnv;
 use jaco_model::spec::{
     HeaderRules, HostHeader, LbPolicy, RouteOptions, RouteTarget, UpstreamProtocol,
@@ -302,12 +303,12 @@ impl RequestContext {
                 is_retired: Box::new(move || upstreams.is_retired(at, &shared.table.load())),
             };
             let active_request = self.downstream.state.start_request();
-            tokio::task::spawn_local(async move {
+            tokio::task::spawn_local(task::connection(async move {
                 if let Err(error) = tunnel::run(upgrade.client, replica, tunnel_options).await {
                     tracing::debug!(%error, "tunnel failed");
                 }
                 drop((permit, active_request));
-            });
+            }));
             return Ok(response.map(|_| Body::empty()));
         }
         self.upstream_guards = Some((permit, unsent_body));

@@ -3,6 +3,7 @@
 //! A line contains the request line and three non-sensitive headers, never passwords or cookies.
 
 use hyper::header::HeaderValue;
+use jaco_kit::{Branch, task};
 use jaco_kit_core::Mono;
 use serde_json::json;
 use std::fs::{File, OpenOptions};
@@ -132,8 +133,7 @@ impl AccessLogger {
     fn to_file(path: &Path) -> io::Result<AccessLogger> {
         let rotated = RotatingFile::open(path.to_owned(), FILE_BYTES)?;
         let (sender, lines) = sync_channel(QUEUE_CAPACITY);
-        let thread = std::thread::Builder::new().name("access-log".to_owned());
-        thread.spawn(move || write_all(rotated, &lines))?;
+        task::thread(Branch::Network, "access-log", move || write_all(rotated, &lines))?;
         Ok(AccessLogger { file: Some(sender), ..AccessLogger::default() })
     }
 

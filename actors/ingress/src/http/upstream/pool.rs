@@ -7,6 +7,7 @@ use crate::http::util::executor::LocalExecutor;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jaco_ingress_core::Table;
+use jaco_kit::task;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -181,8 +182,8 @@ async fn http2_handshake(stream: MaybeTlsStream) -> io::Result<Http2> {
         .handshake(TokioIo::new(stream))
         .await
         .map_err(io::Error::other)?;
-    spawn_local(async move {
+    spawn_local(task::connection(async move {
         let _ = connection.await;
-    });
+    }));
     Ok(sender)
 }

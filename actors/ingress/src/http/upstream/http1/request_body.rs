@@ -6,6 +6,7 @@ use crate::http::body::Body;
 use crate::http::upstream::connect::MaybeTlsStream;
 use bytes::{Buf, Bytes};
 use http_body_util::BodyExt;
+use jaco_kit::task;
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
@@ -38,11 +39,11 @@ pub(super) fn spawn(
 ) -> UploadTask {
     let is_complete = Rc::new(Cell::new(false));
     let (stream, completed) = (connection.stream(), is_complete.clone());
-    let task = spawn_local(async move {
+    let task = spawn_local(task::connection(async move {
         send(&stream, body, framing).await?;
         completed.set(true);
         Ok(())
-    });
+    }));
     UploadTask { task, is_complete, is_joined: false }
 }
 

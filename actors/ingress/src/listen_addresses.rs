@@ -10,19 +10,21 @@ const IPV4: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 const IPV6: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 
 /// Properties of the host that decide which wildcard addresses are opened.
-pub(super) struct Host {
+#[derive(Debug)]
+pub struct ListenHost {
     /// False if the kernel was booted with `ipv6.disable=1`.
     has_ipv6: bool,
     /// Ports of inherited sockets on `[::]` that accept IPv4 too, as with `ListenStream=80`.
     dual_stack: Vec<u16>,
 }
 
-impl Host {
-    pub(super) fn new(inherited: &[(ListenKey, TcpListener)]) -> Host {
+impl ListenHost {
+    /// Examines the kernel and the sockets that systemd has passed.
+    pub fn new(inherited: &[(ListenKey, TcpListener)]) -> ListenHost {
         let is_dual_stack = |(key, socket): &&(ListenKey, TcpListener)| {
             key.address.ip() == IPV6 && rustix::net::sockopt::ipv6_v6only(socket) == Ok(false)
         };
-        Host {
+        ListenHost {
             has_ipv6: UdpSocket::bind((IPV6, 0)).is_ok(),
             dual_stack: inherited
                 .iter()
@@ -34,7 +36,7 @@ impl Host {
 
     /// Drops each wildcard address that its counterpart makes unnecessary. An address without a
     /// counterpart is always kept, so that its failure is reported.
-    pub(super) fn addresses(&self, configured: &[SocketAddr]) -> Vec<SocketAddr> {
+    pub fn addresses(&self, configured: &[SocketAddr]) -> Vec<SocketAddr> {
         let is_needed = |address: &&SocketAddr| {
             let has = |ip| configured.contains(&SocketAddr::new(ip, address.port()));
             match address.ip() {
@@ -52,7 +54,7 @@ mod tests {
     use super::*;
     use jaco_ingress_core::ListenKind;
 
-    fn left(host: &Host, configured: &[&str]) -> Vec<String> {
+    fn left(host: &ListenHost, configured: &[&str]) -> Vec<String> {
         let configured: Vec<_> = configured.iter().map(|text| text.parse().unwrap()).collect();
         host.addresses(&configured).iter().map(SocketAddr::to_string).collect()
     }
@@ -60,8 +62,8 @@ mod tests {
     #[test]
     fn a_host_without_ipv6_listens_on_ipv4_alone() {
         let both = ["0.0.0.0:80", "[::]:80"];
-        let with = Host { has_ipv6: true, dual_stack: Vec::new() };
-        let without = Host { has_ipv6: false, dual_stack: Vec::new() };
+        let with = ListenHost { has_ipv6: true, dual_stack: Vec::new() };
+        let without = ListenHost { has_ipv6: false, dual_stack: Vec::new() };
         assert_eq!(left(&with, &both), both);
         assert_eq!(left(&without, &both), ["0.0.0.0:80"]);
         for named in [&["[::]:80"][..], &["0.0.0.0:80", "[::]:81"], &["0.0.0.0:80", "[::1]:80"]] {
@@ -79,7 +81,7 @@ mod tests {
         // The standard library leaves IPV6_V6ONLY as the host has it, which is off by default.
         let inherited = [socket("[::]:0"), socket("127.0.0.1:0")];
         let port = inherited[0].0.address.port();
-        let host = Host::new(&inherited);
+        let host = ListenHost::new(&inherited);
         let both = [format!("0.0.0.0:{port}"), format!("[::]:{port}")];
         assert_eq!(left(&host, &[&both[0], &both[1]]), [both[1].as_str()]);
         assert_eq!(left(&host, &[&both[0]]), [both[0].as_str()]);

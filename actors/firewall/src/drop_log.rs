@@ -3,21 +3,21 @@
 //! The lines come from the table's counters, so they name no addresses. A `log` rule would, but a
 //! kernel without its module would reject the whole table.
 
-use jaco_firewall::{DropCounter, drop_counters};
+use crate::{DropCounter, drop_counters};
+use jaco_kit::task;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::task::spawn_blocking;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
 type Counters = BTreeMap<String, DropCounter>;
 
-/// Runs until the daemon stops. Drops before the start are not logged.
-pub(crate) async fn run() {
+/// Logs dropped packets for as long as it runs. Drops before the start are not logged.
+pub async fn log_drops() {
     let mut previous = None;
-    while let Ok(outcome) = spawn_blocking(drop_counters).await {
+    loop {
         // The firewall core reports a table that cannot be read.
-        if let Ok(current) = outcome {
+        if let Ok(current) = task::blocking(drop_counters).await {
             for (reason, packets) in increases(previous.as_ref().unwrap_or(&current), &current) {
                 tracing::info!(
                     target: "firewall", reason, packets,

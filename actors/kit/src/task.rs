@@ -1,0 +1,132 @@
+//! The forms in which the daemon starts tasks and threads. Each states the consequence of a panic.
+//!
+//! | form | lifetime | consequence of a panic |
+//! |---|---|---|
+//! | [`essential`], [`thread`], [`event_loop`] | long | the daemon exits |
+//! | [`restarting`] | long | the task starts again, with back-off |
+//! | [`operation`] | short | the daemon exits |
+//! | [`connection`] | short | only the task ends |
+//!
+//! The long-lived ones are named children of [`Supervisor::current`]. One that returns or is
+//! aborted has finished its work and leaves the tree. Without a supervisor, as in the tests of a
+//! driver, a panic ends only the task. `cargo xtask tidy` rejects a spawn without one of these.
+
+use crate::Supervisor;
+use crate::child::{Branch, Child};
+use crate::supervisor::EXIT_PANIC;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::task::Poll;
+use std::thread::JoinHandle;
+use tokio::task::LocalSet;
+
+/// Wraps a long-lived task that the daemon cannot do without.
+pub fn essential(
+    branch: Branch,
+    name: &'static str,
+    task: impl Future<Output = ()>,
+) -> impl Future<Output = ()> {
+    let (supervisor, task) = (Supervisor::current(), catch_async(task));
+    async move {
+        let child = supervisor.map(|it| Child::new(&it, branch, name, None));
+        if let (Err(message), Some(child)) = (task.await, &child) {
+            child.escalate(message, EXIT_PANIC);
+        }
+    }
+}
+
+/// Wraps a long-lived task that can begin again.
+pub fn restarting<F: Future<Output = ()>>(
+    branch: Branch,
+    name: &'static str,
+    mut start: impl FnMut() -> F,
+) -> impl Future<Output = ()> {
+    let supervisor = Supervisor::current();
+    async move {
+        let child = supervisor.map(|it| Child::new(&it, branch, name, None));
+        while let (Err(message), Some(child)) = (catch_async(async { start().await }).await, &child)
+        {
+            child.await_restart(message).await;
+        }
+    }
+}
+
+/// Starts a thread that the daemon cannot do without.
+///
+/// # Errors
+/// Fails if the thread cannot be created.
+pub fn thread(
+    branch: Branch,
+    name: &'static str,
+    run: impl FnOnce() + Send + 'static,
+) -> io::Result<JoinHandle<()>> {
+    let supervisor = Supervisor::current();
+    std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let child = supervisor.as_ref().map(|it| Child::new(it, branch, name, None));
+        Supervisor::set_current(supervisor);
+        if let (Err(message), Some(child)) = (catch(run), &child) {
+            child.escalate(message, EXIT_PANIC);
+        }
+    })
+}
+
+/// Starts a [`thread`] that runs one future and the local tasks that it spawns.
+///
+/// # Errors
+/// Fails if the thread or its runtime cannot be created.
+pub fn event_loop<F: Future<Output = ()>>(
+    branch: Branch,
+    name: &'static str,
+    start: impl FnOnce() -> F + Send + 'static,
+) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let task = move || essential(branch, name, async { start().await });
+    thread(branch, name, move || LocalSet::new().block_on(&runtime, task())).map(drop)
+}
+
+/// Wraps a short task whose result a core waits for. Without the result, the core would wait
+/// forever.
+pub fn operation(task: impl Future<Output = ()>) -> impl Future<Output = ()> {
+    let (supervisor, task) = (Supervisor::current(), catch_async(task));
+    async move {
+        if let (Err(message), Some(supervisor)) = (task.await, &supervisor) {
+            Child::new(supervisor, Branch::Root, "operation", None).escalate(message, EXIT_PANIC);
+        }
+    }
+}
+
+/// Marks a short task that serves one connection or request. The runtime catches its panic and
+/// drops its sockets, so that no client can end the daemon.
+pub fn connection<F: Future>(task: F) -> F {
+    task
+}
+
+/// Runs blocking work on another thread. A panic in it becomes a panic of the calling task.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
+        Ok(value) => value,
+        Err(Ok(panic)) => resume_unwind(panic),
+        // The runtime is shutting down, and is about to drop the caller.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+/// Runs `work` and catches its panic. The caller must discard whatever `work` has changed.
+///
+/// # Errors
+/// Returns the message of the panic.
+pub fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned()
+    })
+}
+
+fn catch_async(task: impl Future<Output = ()>) -> impl Future<Output = Result<(), String>> {
+    // Without the box, each wrapper would double the size of the future.
+    let mut task = Box::pin(task);
+    std::future::poll_fn(move |context| match catch(|| task.as_mut().poll(context)) {
+        Ok(poll) => poll.map(Ok),
+        Err(message) => Poll::Ready(Err(message)),
+    })
+}

@@ -1,0 +1,120 @@
+//! The cores of one simulated daemon.
+
+use crate::acme_ca::DIRECTORY;
+use crate::shell::{AnyShell, Shell};
+use crate::world::WIREGUARD_PORT;
+use jaco_acme_core::AcmeCore;
+use jaco_dns_core::DnsCore;
+use jaco_firewall_core::FirewallCore;
+use jaco_ingress_core::IngressCore;
+use jaco_kit_core::Restart;
+use jaco_liveness_core::LivenessCore;
+use jaco_model::NodeId;
+use jaco_netmesh_core::NetmeshCore;
+use jaco_raft_core::RaftCore;
+use jaco_runtime_core::{Host, RuntimeCore};
+use jaco_scheduler::Scheduler;
+use jaco_wiring::{Delivery, Routed};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The position of raft in [`Cores::all`].
+pub(crate) const RAFT: usize = 0;
+
+/// One shell per core.
+#[derive(Debug)]
+pub(crate) struct Cores {
+    pub(crate) raft: Shell<RaftCore>,
+    scheduler: Shell<Scheduler>,
+    pub(crate) liveness: Shell<LivenessCore>,
+    acme: Shell<AcmeCore>,
+    runtime: Shell<RuntimeCore>,
+    netmesh: Shell<NetmeshCore>,
+    pub(crate) firewall: Shell<FirewallCore>,
+    dns: Shell<DnsCore>,
+    ingress: Shell<IngressCore>,
+}
+
+impl Cores {
+    pub(crate) fn new(
+        raft: RaftCore,
+        host: Host,
+        runtime: jaco_runtime_core::Settings,
+        seed: u64,
+    ) -> Cores {
+        let node = host.node.clone();
+        let me = move || node.clone();
+        Cores {
+            raft: Shell::essential(raft),
+            scheduler: Shell::restarting(move || Scheduler::new(Default::default(), seed)),
+            liveness: shell(me(), move |me| LivenessCore::new(me, Default::default(), seed)),
+            acme: shell(me(), |me| AcmeCore::new(acme(me))),
+            runtime: Shell::restarting(move || {
+                RuntimeCore::new(host.clone(), runtime.clone(), seed)
+            }),
+            netmesh: shell(me(), move |me| {
+                let port = WIREGUARD_PORT;
+                NetmeshCore::new(jaco_netmesh_core::Settings { me, port, mtu: None, seed })
+            }),
+            firewall: shell(me(), move |me| {
+                FirewallCore::new(me, Default::default(), Default::default(), seed)
+            }),
+            dns: shell(me(), |me| DnsCore::new(me, Default::default())),
+            ingress: shell(me(), |me| IngressCore::new(ingress(me))),
+        }
+    }
+
+    pub(crate) fn push(&mut self, delivery: Delivery) {
+        match delivery {
+            Delivery::Raft(input) => self.raft.push(input),
+            Delivery::Scheduler(input) => self.scheduler.push(input),
+            Delivery::Liveness(input) => self.liveness.push(input),
+            Delivery::Acme(input) => self.acme.push(input),
+            Delivery::Runtime(input) => self.runtime.push(input),
+            Delivery::Netmesh(input) => self.netmesh.push(input),
+            Delivery::Firewall(input) => self.firewall.push(input),
+            Delivery::Dns(input) => self.dns.push(input),
+            Delivery::Ingress(input) => self.ingress.push(input),
+        }
+    }
+
+    pub(crate) fn all(&mut self) -> [&mut dyn AnyShell; 9] {
+        [
+            &mut self.raft,
+            &mut self.scheduler,
+            &mut self.liveness,
+            &mut self.acme,
+            &mut self.runtime,
+            &mut self.netmesh,
+            &mut self.firewall,
+            &mut self.dns,
+            &mut self.ingress,
+        ]
+    }
+}
+
+fn shell<C: Routed + Restart>(me: NodeId, make: impl Fn(NodeId) -> C + 'static) -> Shell<C> {
+    Shell::restarting(move || make(me.clone()))
+}
+
+fn acme(me: NodeId) -> jaco_acme_core::Settings {
+    jaco_acme_core::Settings {
+        me,
+        enabled: true,
+        directory: DIRECTORY.to_owned(),
+        contact: String::new(),
+        skip_staging: false,
+        has_binding: false,
+        providers: BTreeMap::new(),
+        seed: 1,
+    }
+}
+
+fn ingress(me: NodeId) -> jaco_ingress_core::Settings {
+    jaco_ingress_core::Settings {
+        me,
+        http: vec![([0, 0, 0, 0], 80).into()],
+        https: vec![([0, 0, 0, 0], 443).into()],
+        retry: Duration::from_secs(5),
+    }
+}
