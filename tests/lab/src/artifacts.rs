@@ -111,9 +111,8 @@ pub fn static_flags() -> String {
 
 /// Returns the compiler flags that make a static release smaller.
 fn size_flags(glibc: Option<(u32, u32)>) -> String {
-    // A release aborts on panic and has no symbols, so nothing reads its unwind tables. The linker
-    // merges generic functions that several crates have compiled to the same code.
-    let mut flags = " -C force-unwind-tables=no -C link-arg=-Wl,--icf=all".to_owned();
+    // The linker merges generic functions that several crates have compiled to the same code.
+    let mut flags = " -C link-arg=-Wl,--icf=all".to_owned();
     // With full RELRO, rustc calls other crates through a table, which a static binary does not
     // need. The linker still makes all relocated data read-only.
     flags += " -C relro-level=partial -C link-arg=-Wl,-z,now";
