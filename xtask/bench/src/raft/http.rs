@@ -29,16 +29,26 @@ impl Http {
 
     /// Posts JSON and returns the body of a successful response.
     pub(super) fn post(&mut self, path: &str, body: &str) -> Result<Vec<u8>> {
+        self.send(path, body)?;
+        let (status, body) = self.receive()?;
+        let text = || String::from_utf8_lossy(&body).into_owned();
+        ensure!((200..300).contains(&status), "POST {path}: status {status}: {}", text());
+        Ok(body)
+    }
+
+    /// Posts JSON without waiting for the response.
+    pub(super) fn send(&mut self, path: &str, body: &str) -> Result<()> {
         let request = format!(
             "POST {path} HTTP/1.1\r\nHost: jaco\r\nContent-Type: application/json\r\n\
              Content-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        self.stream.get_mut().write_all(request.as_bytes())?;
-        let (status, body) = read_response(&mut self.stream)?;
-        let text = || String::from_utf8_lossy(&body).into_owned();
-        ensure!((200..300).contains(&status), "POST {path}: status {status}: {}", text());
-        Ok(body)
+        Ok(self.stream.get_mut().write_all(request.as_bytes())?)
+    }
+
+    /// Returns the status and the body of the next response.
+    pub(super) fn receive(&mut self) -> Result<(u16, Vec<u8>)> {
+        read_response(&mut self.stream)
     }
 }
 

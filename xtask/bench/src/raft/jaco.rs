@@ -86,7 +86,11 @@ impl Jaco {
 
     /// The API of a member.
     pub(super) fn api(&self, member: usize) -> Result<Engine> {
-        Ok(Engine::new(self.member(member)?.daemon.socket()))
+        Ok(Engine::new(self.socket(member)?))
+    }
+
+    pub(super) fn socket(&self, member: usize) -> Result<std::path::PathBuf> {
+        Ok(self.member(member)?.daemon.socket())
     }
 
     pub(super) fn daemon_mut(&mut self, member: usize) -> Option<&mut Daemon> {
@@ -229,12 +233,12 @@ fn service_names() -> impl Iterator<Item = String> {
     (1..=SERVICES).map(|number| format!("a-service-with-a-long-name-{number}"))
 }
 
-fn path() -> String {
+pub(super) fn path() -> String {
     format!("/v1/deployments/{TARGET}/scale")
 }
 
 /// Returns a request body that commits a log entry but causes no work on any node.
-fn change() -> String {
+pub(super) fn change() -> String {
     let services: Value = service_names().map(|name| (name, json!(0))).collect();
     json!({ "services": services }).to_string()
 }
