@@ -390,3 +390,11 @@ fn a_listener_is_retried_and_checked_periodically() {
     assert_eq!(cluster.answer(Ok(())), 0);
     assert_eq!(cluster.core.deadline(), None, "nothing to do, so no timer");
 }
+
+#[test]
+fn a_core_without_a_state_leaves_the_zones_of_its_predecessor_alone() {
+    let mut core = DnsCore::new(NodeId::from("n1"), Settings::default());
+    for input in [Input::Suspects([].into()), Input::LocalAddresses(BTreeMap::new())] {
+        assert!(core.step(Now::default(), input).is_empty());
+    }
+}

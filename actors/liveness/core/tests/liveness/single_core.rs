@@ -1,6 +1,6 @@
 //! Tests of a single core: late and unknown replies, observer quorums and proposals.
 
-use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
+use jaco_kit_core::{Core, Mono, Now, OpId, Restart, Wall};
 use jaco_liveness_core::{Effect, Heartbeat, Input, LivenessCore, Peer, Settings};
 use jaco_model::command::Command;
 use jaco_model::{NodeId, NodeName};
@@ -260,4 +260,27 @@ fn a_restart_that_does_not_come_is_announced_for_thirty_seconds() {
     assert!(core.heartbeat().pausing);
     run_without_replies(&mut core, 30_700);
     assert!(!core.heartbeat().pausing);
+}
+
+#[test]
+fn a_rebuilt_core_withdraws_the_suspects_of_its_predecessor_once_it_has_probed() {
+    let mut core = LivenessCore::new(id(0), Settings::default(), 3);
+    core.resume(at(0), 1);
+    assert!(core.step(at(0), Input::Members(peers(3, 3))).is_empty());
+    let mut reports = Vec::new();
+    while let Some(now) = core.deadline().map(|due| due.0).filter(|due| *due <= 10_000) {
+        let mut effects = core.wake(at(now));
+        while let Some(effect) = effects.pop() {
+            match effect {
+                Effect::Probe { op, .. } => {
+                    assert_eq!(op.0 >> 32, 1, "an id of the new epoch");
+                    let heartbeat = Heartbeat::default();
+                    effects.extend(core.step(at(now), Input::ProbeSucceeded { op, heartbeat }));
+                }
+                Effect::Suspects(suspects) => reports.push((now >= 3_000, suspects.len())),
+                _ => {}
+            }
+        }
+    }
+    assert_eq!(reports, [(true, 0)]);
 }
