@@ -13,12 +13,12 @@ use jaco_api::{
 };
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::TakeInventory;
-use jaco_kit::Clock;
+use jaco_kit::{Clock, Supervisor};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::Instance;
 use jaco_model::view::{
-    InitView, JoinRequest, JoinTokenView, JoinView, ProjectFiles, SettingsView, VersionView,
-    WhyQuestion, WhyView,
+    ChildView, InitView, JoinRequest, JoinTokenView, JoinView, ProjectFiles, SettingsView,
+    VersionView, WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::NodeFiles;
@@ -187,6 +187,20 @@ impl Backend for DaemonBackend {
 
     fn logs(&self, instance: &Instance, host: &str, query: LogQuery) -> LogStream {
         jaco_inspect::logs(&self.channels.rpc, instance, host, query)
+    }
+
+    fn children(&self) -> Vec<ChildView> {
+        let children = self.channels.supervisor.iter().flat_map(Supervisor::children);
+        children
+            .map(|child| ChildView {
+                name: child.name.to_owned(),
+                supervisor: child.branch.as_str().to_owned(),
+                running: child.is_running,
+                restarts: child.restarts,
+                failure: child.failure,
+                mailbox_peak: child.mailbox.map(|mailbox| mailbox.peak as u64),
+            })
+            .collect()
     }
 
     fn metrics(&self) -> Option<String> {

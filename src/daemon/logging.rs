@@ -5,7 +5,6 @@ mod journald;
 pub(crate) use jaco_kit::error_chain as chain;
 
 use crate::daemon::config::Config;
-pub(crate) use jaco_kit::error_chain as chain;
 use journald::Journald;
 use std::error::Error;
 use std::io::IsTerminal;

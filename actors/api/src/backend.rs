@@ -5,7 +5,7 @@ use jaco_images::{Lookup, ResolvedImage};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{Instance, Ipam};
 use jaco_model::view::{
-    InitView, JoinRequest, JoinTokenView, JoinView, LogLine, ProjectFiles, SettingsView,
+    ChildView, InitView, JoinRequest, JoinTokenView, JoinView, LogLine, ProjectFiles, SettingsView,
     WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
@@ -167,6 +167,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// This node's metrics in the Prometheus text format, or `None` if they are disabled.
     fn metrics(&self) -> Option<String>;
+
+    /// The status of the daemon's cores, tasks and threads.
+    fn children(&self) -> Vec<ChildView>;
 
     /// The effective values of the cluster-wide settings on this node, given the overrides in
     /// `shared`.

@@ -32,6 +32,7 @@ impl Handle for GetCluster {
         let key_error = api.content.key_error().await.map(Into::into);
         let view = cluster_view(&state, leader.as_ref(), &contacts);
         let (features, warnings) = (Some(features), api.missing_leader().into_iter().collect());
+        let view = ClusterView { children: api.backend.children(), ..view };
         Ok(ClusterView { free_bind_paths, requires_label, features, warnings, key_error, ..view })
     }
 }
@@ -97,6 +98,7 @@ fn cluster_view(
         }),
         free_bind_paths: Vec::new(),
         requires_label: false,
+        children: Vec::new(),
         features: None,
         warnings: Vec::new(),
     }

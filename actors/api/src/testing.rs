@@ -181,6 +181,10 @@ impl Backend for TestDaemon {
         Box::pin(futures_util::stream::empty())
     }
 
+    fn children(&self) -> Vec<jaco_model::view::ChildView> {
+        Vec::new()
+    }
+
     fn metrics(&self) -> Option<String> {
         Some("# nothing\n".to_owned())
     }

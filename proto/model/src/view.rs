@@ -28,10 +28,10 @@ pub use image::{
     CredentialView, EngineImage, ImageView, Login, PruneRequest, PrunedView, PushRequest,
 };
 pub use node::{
-    CapacityView, ChangeSettingsRequest, ClusterView, DrainNodeRequest, FeatureView, InitRequest,
-    InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView, LabelNodeRequest,
-    MeshNodeView, NodeView, NodesView, QuorumView, RaisedView, RemoveNodeRequest, RemovedNodeView,
-    SettingView, SettingsView, VersionView,
+    CapacityView, ChangeSettingsRequest, ChildView, ClusterView, DrainNodeRequest, FeatureView,
+    InitRequest, InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView,
+    LabelNodeRequest, MeshNodeView, NodeView, NodesView, QuorumView, RaisedView, RemoveNodeRequest,
+    RemovedNodeView, SettingView, SettingsView, VersionView,
 };
 pub use resource::{
     ClusterNetworkView, ContentRequest, ContentView, MountedFileView, ObjectRequest, ObjectView,

@@ -1,5 +1,6 @@
 //! `jaco doctor`: checks the daemon, the cluster, this host and the configuration.
 
+mod children;
 mod firewall;
 mod host;
 
@@ -139,6 +140,7 @@ fn daemon(globals: &Globals) -> Vec<Check> {
     checks.extend(view.key_error.iter().map(|fault| {
         Check::fail("keys", &fault.message, fault.detail("hint").unwrap_or_default())
     }));
+    checks.extend(children::checks(&view.children));
     checks.extend(view.nodes.iter().map(engine));
     checks.extend(view.nodes.iter().filter_map(ports));
     checks.extend(host::boot());

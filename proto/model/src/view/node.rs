@@ -179,6 +179,26 @@ pub struct ClusterView {
     /// `quorum_lost` or `no_leader` if this node's state may be out of date.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<super::Warning>,
+    /// The cores, long-lived tasks and threads of this node's daemon.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub children: Vec<ChildView>,
+}
+
+/// A supervised part of a daemon.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChildView {
+    pub name: String,
+    /// `root`, `control`, `node` or `network`.
+    pub supervisor: String,
+    /// False from a failure until the restart.
+    pub running: bool,
+    pub restarts: u64,
+    /// The message of the last panic or error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// For a core, the most inputs that have waited at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mailbox_peak: Option<u64>,
 }
 
 /// Response to `cluster feature raise`.

@@ -73,7 +73,7 @@ pub(crate) async fn send_request(
     let mut waiter = HeadWaiter { began, upload, response_timeout, continue_timeout };
     loop {
         if has_body && waiter.continue_timeout.is_none() && upload_task.is_none() {
-            upload_task = body.take().map(|body| request_body::spawn(&connection, body, framing));
+            upload_task = body.take().map(|body| request_body::upload(&connection, body, framing));
         }
         let read = poll_fn(|cx| {
             if upload_task.as_mut().is_some_and(|upload_task| upload_task.has_client_failed(cx)) {

@@ -32,7 +32,7 @@ enum UploadError {
 }
 
 /// Spawns the upload task.
-pub(super) fn spawn(
+pub(super) fn upload(
     connection: &UpstreamConnection,
     body: Body,
     framing: BodyFraming,
