@@ -5,24 +5,24 @@ use jaco_kit::Supervisor;
 use rustix::net::{
     SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix, sendmsg_addr,
 };
-use std::io::{self, IoSlice};
+use std::io::IoSlice;
 use std::mem::MaybeUninit;
 use std::os::fd::BorrowedFd;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 pub(crate) fn ready() {
-    send("READY=1");
+    send("READY=1", None);
 }
 
 pub(crate) fn reloading() {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000;
-    send(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
+    send(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"), None);
 }
 
 pub(crate) fn stopping() {
-    send("STOPPING=1");
+    send("STOPPING=1", None);
 }
 
 /// Returns true if the whole host is shutting down, or `None` if systemd gives no clear result.
@@ -41,27 +41,28 @@ pub(crate) async fn is_host_stopping() -> Option<bool> {
 
 /// Adds a socket to systemd's file descriptor store, which passes it to the next daemon.
 pub(crate) fn store_socket(name: &str, socket: BorrowedFd<'_>) {
-    let message = format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}");
-    let result = service_manager().map_or(Ok(()), |address| send_with(&message, socket, &address));
-    if let Err(error) = result {
-        tracing::debug!(%error, "cannot give a socket to the service manager");
-    }
+    send(&format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}"), Some(socket));
 }
 
 /// Removes a socket from the file descriptor store.
 pub(crate) fn remove_socket(name: &str) {
-    send(&format!("FDSTOREREMOVE=1\nFDNAME={name}"));
+    send(&format!("FDSTOREREMOVE=1\nFDNAME={name}"), None);
 }
 
-fn send_with(message: &str, socket: BorrowedFd<'_>, to: &SocketAddrUnix) -> io::Result<()> {
-    let from = UnixDatagram::unbound()?;
+/// Sends one notification, optionally with a socket. A failure is only logged.
+fn send(message: &str, socket: Option<BorrowedFd<'_>>) {
+    let Some(to) = service_manager() else { return };
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = SendAncillaryBuffer::new(&mut space);
-    let sockets = [socket];
-    control.push(SendAncillaryMessage::ScmRights(&sockets));
+    if socket.is_some() {
+        control.push(SendAncillaryMessage::ScmRights(socket.as_slice()));
+    }
     let text = [IoSlice::new(message.as_bytes())];
-    sendmsg_addr(&from, to, &text, &mut control, SendFlags::NOSIGNAL)?;
-    Ok(())
+    let sent = UnixDatagram::unbound()
+        .and_then(|from| Ok(sendmsg_addr(&from, &to, &text, &mut control, SendFlags::NOSIGNAL)?));
+    if let Err(error) = sent {
+        tracing::debug!(%error, "cannot notify the service manager");
+    }
 }
 
 /// Returns the address in `NOTIFY_SOCKET`.
@@ -83,20 +84,8 @@ pub(crate) async fn watchdog(supervisor: Supervisor) {
     loop {
         every.tick().await;
         match supervisor.check_health().await {
-            Ok(()) => send("WATCHDOG=1"),
+            Ok(()) => send("WATCHDOG=1", None),
             Err(problem) => tracing::error!(problem, "health check failed"),
         }
-    }
-}
-
-/// Sends one notification. A failure is only logged.
-fn send(message: &str) {
-    let Some(address) = service_manager() else { return };
-    let sent = UnixDatagram::unbound().and_then(|socket| {
-        let sent = rustix::net::sendto(&socket, message.as_bytes(), SendFlags::NOSIGNAL, &address);
-        sent.map_err(io::Error::from)
-    });
-    if let Err(error) = sent {
-        tracing::debug!(%error, "cannot notify the service manager");
     }
 }

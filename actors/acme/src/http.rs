@@ -10,6 +10,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use jaco_acme_core::{http_date, is_skewed, retry_after};
+pub(super) use jaco_kit::error_chain;
 use jaco_model::WallMs;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -62,18 +63,6 @@ fn read_roots(path: &Path) -> Result<RootCertStore, String> {
         true => Err(format!("there is no certificate in {shown}")),
         false => Ok(roots),
     }
-}
-
-/// Formats an error with all of its sources.
-pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        text.push_str(": ");
-        text.push_str(&inner.to_string());
-        cause = inner.source();
-    }
-    text
 }
 
 /// The status, headers and body of a session's most recent response.

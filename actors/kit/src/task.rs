@@ -18,7 +18,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::task::Poll;
 use std::thread::JoinHandle;
-use tokio::task::LocalSet;
+use tokio::task::{AbortHandle, LocalSet};
 
 /// Wraps a long-lived task that the daemon cannot do without.
 pub fn essential(
@@ -99,6 +99,22 @@ pub fn operation(task: impl Future<Output = ()>) -> impl Future<Output = ()> {
 /// drops its sockets, so that no client can end the daemon.
 pub fn connection<F: Future>(task: F) -> F {
     task
+}
+
+/// Aborts a task when dropped.
+#[derive(Debug)]
+pub struct AbortOnDrop(AbortHandle);
+
+impl<T> From<tokio::task::JoinHandle<T>> for AbortOnDrop {
+    fn from(task: tokio::task::JoinHandle<T>) -> AbortOnDrop {
+        AbortOnDrop(task.abort_handle())
+    }
+}
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
 }
 
 /// Runs blocking work on another thread. A panic in it becomes a panic of the calling task.

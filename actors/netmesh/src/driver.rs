@@ -18,7 +18,6 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::runtime::Handle;
-use tokio::task::AbortHandle;
 
 /// Configuration of the mesh driver.
 #[derive(Clone, Debug)]
@@ -67,7 +66,7 @@ pub struct Driver;
 pub struct DriverHandle {
     inner: Arc<Inner>,
     runtime: Handle,
-    _watch: Arc<AbortOnDrop>,
+    _watch: Arc<task::AbortOnDrop>,
 }
 
 impl Driver {
@@ -93,7 +92,7 @@ impl Driver {
             let changed = changed.clone();
             monitor::watch(interface.clone(), move || changed(Input::KernelChanged))
         }));
-        let watch = Arc::new(AbortOnDrop(watch.abort_handle()));
+        let watch = Arc::new(watch.into());
         let inner =
             Inner { interface: config.interface, key, tunnel, probes: Mutex::new(None), deliver };
         Ok(DriverHandle { inner: Arc::new(inner), runtime, _watch: watch })
@@ -190,15 +189,6 @@ impl fmt::Debug for DriverHandle {
             .field("kind", &self.kind())
             .field("key", &self.inner.key)
             .finish_non_exhaustive()
-    }
-}
-
-/// Aborts the monitor task when dropped.
-struct AbortOnDrop(AbortHandle);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 

@@ -45,12 +45,6 @@ impl Error {
 
     /// Converts the error and its sources into a result for the core.
     pub(crate) fn fault(&self, op: &'static str) -> MeshError {
-        let mut reason = self.to_string();
-        let mut cause = std::error::Error::source(self);
-        while let Some(error) = cause {
-            reason = format!("{reason}: {error}");
-            cause = error.source();
-        }
-        MeshError { op, reason }
+        MeshError { op, reason: jaco_kit::error_chain(self) }
     }
 }

@@ -8,7 +8,6 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UdpSocket;
-use tokio::task::AbortHandle;
 
 /// Larger than any probe.
 const PACKET: usize = 65_536;
@@ -18,7 +17,7 @@ const PACKET: usize = 65_536;
 pub(crate) struct ProbeSocket {
     pub(crate) address: Ipv4Addr,
     socket: Arc<UdpSocket>,
-    receiving: AbortHandle,
+    _receiving: task::AbortOnDrop,
 }
 
 impl ProbeSocket {
@@ -34,7 +33,7 @@ impl ProbeSocket {
             .map_err(|error| Error::io("disable fragmentation")(error.into()))?;
         let receive = receive(socket.clone(), on_probe);
         let receiving = tokio::spawn(task::essential(Branch::Network, "mesh-probes", receive));
-        Ok(ProbeSocket { address, socket, receiving: receiving.abort_handle() })
+        Ok(ProbeSocket { address, socket, _receiving: receiving.into() })
     }
 
     /// Sends a probe. A failed send counts as packet loss.
@@ -43,12 +42,6 @@ impl ProbeSocket {
         if let Err(error) = sent {
             tracing::trace!(%to, %error, "probe not sent");
         }
-    }
-}
-
-impl Drop for ProbeSocket {
-    fn drop(&mut self) {
-        self.receiving.abort();
     }
 }
 

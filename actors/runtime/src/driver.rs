@@ -20,7 +20,6 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use tokio::task::AbortHandle;
 
 /// Configuration of the engine driver.
 #[derive(Clone, Debug)]
@@ -46,7 +45,7 @@ pub struct Driver;
 pub struct DriverHandle {
     inner: Arc<Inner>,
     runtime: Handle,
-    _watch: Arc<WatchGuard>,
+    _watch: Arc<task::AbortOnDrop>,
 }
 
 impl Driver {
@@ -68,7 +67,7 @@ impl Driver {
         let watch = runtime.spawn(task::restarting(Branch::Node, "engine-watch", move || {
             watch(host.clone(), cluster.clone(), current.clone(), events.clone())
         }));
-        let watch = Arc::new(WatchGuard(watch.abort_handle()));
+        let watch = Arc::new(watch.into());
         let files = Files { directory: config.files, content: config.content };
         let inner = Inner {
             engine,
@@ -114,15 +113,6 @@ impl DriverHandle {
 impl fmt::Debug for DriverHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DriverHandle").field("engine", &self.engine()).finish_non_exhaustive()
-    }
-}
-
-/// Aborts the engine watcher when dropped.
-struct WatchGuard(AbortHandle);
-
-impl Drop for WatchGuard {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 

@@ -2,6 +2,7 @@
 //! the responders on the bridges, and with a stub resolver such as that of systemd.
 
 use super::listener::Listener;
+use jaco_kit::task::AbortOnDrop;
 use jaco_model::name::BRIDGE_PREFIX;
 use jaco_model::spec::{PortSpec, Protocol};
 use nix::ifaddrs::getifaddrs;
@@ -14,15 +15,6 @@ use tokio::task::JoinHandle;
 
 /// Interval between scans of the host's addresses.
 const RESCAN: Duration = Duration::from_secs(30);
-
-/// A task that serves one socket until this is dropped.
-struct Bound(JoinHandle<()>);
-
-impl Drop for Bound {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
 
 /// Serves the port on every address that is free, now or later, until the task is aborted.
 ///
@@ -48,7 +40,7 @@ pub(super) fn serve(listener: Rc<Listener>, protocol: Protocol) -> io::Result<Jo
 fn bind_all(
     listener: &Rc<Listener>,
     protocol: Protocol,
-    bound: &mut BTreeMap<IpAddr, Bound>,
+    bound: &mut BTreeMap<IpAddr, AbortOnDrop>,
 ) -> io::Result<()> {
     let mut missing = own_addresses()?;
     // Closes the sockets of removed addresses and leaves only unbound addresses in `missing`.
@@ -56,7 +48,7 @@ fn bind_all(
     let mut outcome = Ok(());
     for address in missing {
         match super::serve(listener.clone(), protocol, (address, PortSpec::DNS).into()) {
-            Ok(task) => drop(bound.insert(address, Bound(task))),
+            Ok(task) => drop(bound.insert(address, task.into())),
             Err(error) => outcome = Err(error),
         }
     }

@@ -21,7 +21,6 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
-use tokio::task::JoinHandle;
 
 const PACKET_MAX: usize = 65_536;
 const SESSIONS_MAX: u32 = 65_536;
@@ -87,13 +86,7 @@ pub(super) struct Session {
     socket: Rc<UdpSocket>,
     permit: ConnectionPermit,
     traffic: Rc<Traffic>,
-    replies: JoinHandle<()>,
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        self.replies.abort();
-    }
+    _replies: task::AbortOnDrop,
 }
 
 /// Forwards until it is aborted; its sessions end with it.
@@ -205,7 +198,8 @@ impl Port {
         let idle = idle_timeout(Protocol::Udp, options);
         let replies = relay_replies(port.clone(), key, socket.clone(), Rc::clone(&traffic), idle);
         let replies = tokio::task::spawn_local(task::connection(replies));
-        let session = Session { port, socket: socket.clone(), permit, traffic, replies };
+        let session =
+            Session { port, socket: socket.clone(), permit, traffic, _replies: replies.into() };
         node.udp.borrow_mut().insert(node.clock.mono(), key, session);
         add(&counters.connections, 1);
         let local = SocketAddr::new(key.local, key.port.address.port());
