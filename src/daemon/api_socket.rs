@@ -1,6 +1,8 @@
 //! The unix socket of the local API: inherited from systemd, or bound here.
 
 use crate::daemon::config::Config;
+use actix_web::dev::{Server, ServerHandle};
+use jaco_kit::{Branch, task};
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -78,6 +80,17 @@ fn restrict(path: &Path, group: &str) -> io::Result<()> {
         tracing::warn!(group, %error, "cannot set the socket's group");
     }
     Ok(())
+}
+
+/// Runs an HTTP server as a child of the root supervisor.
+pub(crate) fn spawn_server(name: &'static str, server: Server) -> ServerHandle {
+    let handle = server.handle();
+    actix::spawn(task::essential(Branch::Root, name, async move {
+        if let Err(error) = server.await {
+            tracing::error!(server = name, %error, "a server has stopped");
+        }
+    }));
+    handle
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::daemon::membership::system_envelope;
 use futures_util::future::BoxFuture;
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;
+use jaco_kit::{Branch, task};
 use jaco_model::command::Command;
 use jaco_model::spec::{FileMount, IdShift};
 use jaco_model::{DeploymentName, Fault, NodeId};
@@ -36,7 +37,10 @@ pub(crate) fn start(
 ) -> Content {
     let store = Arc::new(Store::new(cluster.clone(), &config.data_dir, config.run_dir()));
     let background = store.clone();
-    actix::spawn(async move { background.run().await });
+    actix::spawn(task::restarting(Branch::Node, "content-store", move || {
+        let store = background.clone();
+        async move { store.run().await }
+    }));
     Content { images: Arc::new(Images::new(cluster.clone(), store.clone(), engine)), store }
 }
 

@@ -113,7 +113,8 @@ async fn serve(
     let engine = Arc::new(OnceLock::new());
     let cluster = ClusterHandle { channels: channels.clone(), requests: requests.clone() };
     let content = super::content::start(&config, &cluster, engine.clone());
-    actix::spawn(jaco_inspect::take_back_data(cluster));
+    let take_back = move || jaco_inspect::take_back_data(cluster.clone());
+    actix::spawn(task::restarting(Branch::Node, "returned-data", take_back));
     let (stop, ready) = (options.stop.take(), options.ready.take());
     let cluster = super::api_backend::cluster(
         requests.clone(),
@@ -151,8 +152,7 @@ async fn serve(
     }
     let listener = api_socket::listen(&daemon.config, api)?;
     let server = jaco_api::serve(cluster.clone(), listener)?;
-    let handle = server.handle();
-    actix::spawn(server);
+    let handle = api_socket::spawn_server("api", server);
     let metrics_server = start_metrics_server(&daemon.config, cluster)?;
     sd_notify::ready();
     tracing::info!(socket = %daemon.config.unix_socket.display(), "daemon is ready");
@@ -186,8 +186,7 @@ fn start_metrics_server(
         return Ok(None);
     }
     let server = jaco_api::serve_metrics(cluster, TcpListener::bind(&keys.listen)?)?;
-    let handle = server.handle();
-    actix::spawn(server);
+    let handle = api_socket::spawn_server("metrics-server", server);
     tracing::info!(address = keys.listen, "metrics are served");
     Ok(Some(handle))
 }

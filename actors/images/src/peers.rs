@@ -4,6 +4,7 @@ use crate::calls::{Export, Find, Progress, Release};
 use crate::{Images, policy};
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, TryFutureExt, stream};
+use jaco_kit::task;
 use jaco_model::entity::Instance;
 use jaco_model::view::{EngineImage, Login};
 use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, NodeId};
@@ -28,11 +29,11 @@ impl Images {
         let (known, states, id) =
             (self.progress.clone(), self.cluster.states(), instance.id.clone());
         let reply = self.cluster.rpc().call(&instance.node, Progress { progress: id.clone() });
-        tokio::spawn(async move {
+        tokio::spawn(task::connection(async move {
             let (reply, mut known) = (reply.await, known.lock().await);
             known.retain(|id, _| states.borrow().instances.contains_key(id));
             known.extend(reply.ok().flatten().map(|text| (id, text)));
-        });
+        }));
         self.progress.try_lock().ok()?.get(&instance.id).cloned()
     }
 
@@ -118,7 +119,7 @@ impl Images {
             store.release(content).await
         };
         let at_end = async {
-            tokio::spawn(release);
+            tokio::spawn(task::connection(release));
             stream::empty()
         };
         Ok(archive.chain(stream::once(at_end).flatten()).boxed())

@@ -105,8 +105,8 @@ pub fn connection<F: Future>(task: F) -> F {
 #[derive(Debug)]
 pub struct AbortOnDrop(AbortHandle);
 
-impl<T> From<tokio::task::JoinHandle<T>> for AbortOnDrop {
-    fn from(task: tokio::task::JoinHandle<T>) -> AbortOnDrop {
+impl AbortOnDrop {
+    pub fn of<T>(task: &tokio::task::JoinHandle<T>) -> AbortOnDrop {
         AbortOnDrop(task.abort_handle())
     }
 }

@@ -92,7 +92,7 @@ impl Driver {
             let changed = changed.clone();
             monitor::watch(interface.clone(), move || changed(Input::KernelChanged))
         }));
-        let watch = Arc::new(watch.into());
+        let watch = Arc::new(task::AbortOnDrop::of(&watch));
         let inner =
             Inner { interface: config.interface, key, tunnel, probes: Mutex::new(None), deliver };
         Ok(DriverHandle { inner: Arc::new(inner), runtime, _watch: watch })

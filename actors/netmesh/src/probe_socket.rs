@@ -33,7 +33,7 @@ impl ProbeSocket {
             .map_err(|error| Error::io("disable fragmentation")(error.into()))?;
         let receive = receive(socket.clone(), on_probe);
         let receiving = tokio::spawn(task::essential(Branch::Network, "mesh-probes", receive));
-        Ok(ProbeSocket { address, socket, _receiving: receiving.into() })
+        Ok(ProbeSocket { address, socket, _receiving: task::AbortOnDrop::of(&receiving) })
     }
 
     /// Sends a probe. A failed send counts as packet loss.

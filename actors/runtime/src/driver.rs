@@ -67,7 +67,7 @@ impl Driver {
         let watch = runtime.spawn(task::restarting(Branch::Node, "engine-watch", move || {
             watch(host.clone(), cluster.clone(), current.clone(), events.clone())
         }));
-        let watch = Arc::new(watch.into());
+        let watch = Arc::new(task::AbortOnDrop::of(&watch));
         let files = Files { directory: config.files, content: config.content };
         let inner = Inner {
             engine,

@@ -3,6 +3,7 @@
 use super::Hub;
 use crate::daemon::api_backend::send_request;
 use jaco_api::BoxFuture;
+use jaco_kit::task;
 use jaco_model::Fault;
 use tokio::sync::mpsc;
 
@@ -31,7 +32,7 @@ impl HubHandle {
             Box::new(move |hub| {
                 let result = work(hub.clone());
                 // The caller may have disconnected.
-                actix::spawn(async move { drop(reply_tx.send(result.await)) });
+                actix::spawn(task::operation(async move { drop(reply_tx.send(result.await)) }));
             })
         })
     }

@@ -3,6 +3,7 @@
 
 use super::{Hub, Inner};
 use crate::daemon::api_backend::stopping;
+use jaco_kit::task;
 use jaco_kit_core::OpId;
 use jaco_liveness_core::Heartbeat;
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -114,7 +115,7 @@ impl Hub {
         then: impl FnOnce(&Hub, Result<C::Reply, Fault>) -> Vec<Step> + 'static,
     ) {
         let (hub, reply) = (self.clone(), self.rpc().call(node, request));
-        actix::spawn(async move { hub.run(then(&hub, reply.await)) });
+        actix::spawn(task::operation(async move { hub.run(then(&hub, reply.await)) }));
     }
 
     /// Forwards a command to the leader.

@@ -24,6 +24,7 @@ const LEASE: Duration = Duration::from_secs(17);
 fn cores_panic_under_load_and_no_request_fails() -> Result<()> {
     with_cluster("panics", 3, 3, |c| {
         import_client(c)?;
+        c.node(0).ok(&["cluster", "set", "rebalance=off"])?;
         let mut compose = served_stack(3);
         compose["services"]["one"] = probe(json!({ "x-jaco": { "singleton": true } }));
         let stack = Stack::new("shop", compose)?;

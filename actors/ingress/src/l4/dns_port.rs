@@ -48,7 +48,7 @@ fn bind_all(
     let mut outcome = Ok(());
     for address in missing {
         match super::serve(listener.clone(), protocol, (address, PortSpec::DNS).into()) {
-            Ok(task) => drop(bound.insert(address, task.into())),
+            Ok(task) => drop(bound.insert(address, AbortOnDrop::of(&task))),
             Err(error) => outcome = Err(error),
         }
     }

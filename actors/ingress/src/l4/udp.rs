@@ -198,8 +198,13 @@ impl Port {
         let idle = idle_timeout(Protocol::Udp, options);
         let replies = relay_replies(port.clone(), key, socket.clone(), Rc::clone(&traffic), idle);
         let replies = tokio::task::spawn_local(task::connection(replies));
-        let session =
-            Session { port, socket: socket.clone(), permit, traffic, _replies: replies.into() };
+        let session = Session {
+            port,
+            socket: socket.clone(),
+            permit,
+            traffic,
+            _replies: task::AbortOnDrop::of(&replies),
+        };
         node.udp.borrow_mut().insert(node.clock.mono(), key, session);
         add(&counters.connections, 1);
         let local = SocketAddr::new(key.local, key.port.address.port());

@@ -1,5 +1,6 @@
 //! Accepts and authenticates connections from peers.
 
+use jaco_kit::task;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +47,8 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener, config: Arc<
             count(&shared.counters.over_handshake_limit);
             continue;
         };
-        tokio::spawn(handle_connection(shared.clone(), acceptor.clone(), socket, address, permit));
+        let serve = handle_connection(shared.clone(), acceptor.clone(), socket, address, permit);
+        tokio::spawn(task::connection(serve));
     }
 }
 

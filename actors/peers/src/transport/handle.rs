@@ -1,5 +1,6 @@
 //! [`Peers`], the public handle of the transport.
 
+use jaco_kit::{Branch, task};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
@@ -18,7 +19,7 @@ use crate::tls::{Identity, RosterEntry, peer_server_config};
 use crate::transport::call_error::{CallError, CallResult, PAYLOAD_MAX};
 use crate::transport::config::{Config, Handler};
 use crate::transport::counters::{Counters, count};
-use crate::transport::shared::{AbortOnDrop, Shared, lock};
+use crate::transport::shared::{Shared, lock};
 use crate::transport::stream::ByteStream;
 use crate::transport::{accept, rpc_client, snapshot_send, stream_client};
 
@@ -82,7 +83,8 @@ impl Peers {
         let shared = Arc::new(shared);
         let server = peer_server_config(&shared.identity, &shared.roster)?;
         shared.set_roster(roster);
-        handle.spawn(accept::run(shared.clone(), listener, server));
+        let accept = accept::run(shared.clone(), listener, server);
+        handle.spawn(task::essential(Branch::Control, "peer-listener", accept));
         let threads = [
             Thread::start("peers", runtime, &shared)?,
             Thread::start("streams", streams, &shared)?,
@@ -151,8 +153,8 @@ impl Transport for Peers {
     ) -> BoxFuture<'static, CallResult> {
         let peer = self.shared.peer(node).ok_or(CallError::Unreachable);
         let call = async move { rpc_client::call(peer?, method, payload, timeout).await };
-        let task = self.shared.runtime.spawn(call);
-        let abort = AbortOnDrop(task.abort_handle());
+        let task = self.shared.runtime.spawn(task::connection(call));
+        let abort = task::AbortOnDrop::of(&task);
         Box::pin(async move {
             let _abort = abort;
             task.await.unwrap_or(Err(CallError::Closed))
@@ -176,9 +178,9 @@ impl Transport for Peers {
 struct Thread(Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>);
 
 impl Thread {
-    fn start(name: &str, runtime: Runtime, shared: &Arc<Shared>) -> Result<Thread, Error> {
+    fn start(name: &'static str, runtime: Runtime, shared: &Arc<Shared>) -> Result<Thread, Error> {
         let ((stop, stopped), shared) = (oneshot::channel(), shared.clone());
-        let running = thread::Builder::new().name(name.into()).spawn(move || {
+        let running = task::thread(Branch::Control, name, move || {
             // Dropping the sender is the stop signal.
             let _ = runtime.block_on(stopped);
             shared.retire_all();
@@ -192,7 +194,7 @@ impl Thread {
         let Some((stop, running)) = lock(&self.0).take() else { return };
         drop(stop);
         if running.thread().id() != thread::current().id() {
-            // In the daemon a panic on that thread has already ended the process.
+            // The thread reports its own panic.
             let _ = running.join();
         }
     }

@@ -1,5 +1,6 @@
 //! Server side of RPC: runs the calls of one connection, and the streams of a peer older than 0.6.
 
+use jaco_kit::task;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::transport::call_error::PAYLOAD_MAX;
 use crate::transport::dial::Connection;
 use crate::transport::frames::{ConnectionError, FrameReader, FrameWriter};
 use crate::transport::outbox::{Outbox, Outgoing};
-use crate::transport::shared::{AbortOnDrop, Shared, lock};
+use crate::transport::shared::{Shared, lock};
 
 /// Upper bound on the timeout that a caller requests.
 const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
@@ -37,7 +38,7 @@ struct Session {
 
 /// One request in progress; dropping it ends its task.
 struct RunningRequest {
-    _task: AbortOnDrop,
+    _task: task::AbortOnDrop,
     /// Remaining flow-control credit in items; `None` for a call.
     credit: Option<Arc<Semaphore>>,
 }
@@ -137,7 +138,7 @@ async fn start(session: &Arc<Session>, method: Method, request: Request, is_stre
     let task_credit = credit.clone();
     // Hold the lock across the spawn, so that the task cannot remove its entry before it exists.
     let mut open = lock(&session.open);
-    let task = session.shared.runtime.spawn(async move {
+    let task = session.shared.runtime.spawn(task::connection(async move {
         let session = task_session;
         let outcome = match task_credit {
             Some(credit) => {
@@ -154,8 +155,8 @@ async fn start(session: &Arc<Session>, method: Method, request: Request, is_stre
         session.outbox.push(Frame::Answer { id, outcome }).await;
         let ended = lock(&session.open).remove(&id);
         drop(ended);
-    });
-    open.insert(id, RunningRequest { _task: AbortOnDrop(task.abort_handle()), credit });
+    }));
+    open.insert(id, RunningRequest { _task: task::AbortOnDrop::of(&task), credit });
 }
 
 impl Session {

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use jaco_kit::{Clock, Entropy};
+use jaco_kit::{Branch, Clock, Entropy, task};
 use jaco_kit_core::Backoff;
 use jaco_model::NodeId;
 use jaco_wire::peer::{Method, Purpose};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
 
 use crate::pki::PeerId;
 use crate::tls::{Identity, Roster, RosterEntry};
@@ -54,15 +53,6 @@ impl std::fmt::Debug for Shared {
 /// Locks a mutex and ignores poisoning, because a panic ends the process anyway.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Aborts a task when its owner is dropped.
-pub(super) struct AbortOnDrop(pub(super) AbortHandle);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
 }
 
 impl Shared {
@@ -118,11 +108,12 @@ impl Shared {
     fn start_peer(self: &Arc<Shared>, entry: &RosterEntry) -> Arc<Peer> {
         let (peer, requests) = Peer::new(entry, &self.config.limits);
         let peer = Arc::new(peer);
-        peer.register_task(
-            self.runtime.spawn(raft_send::run(self.clone(), peer.clone())).abort_handle(),
-        );
+        let raft = raft_send::run(self.clone(), peer.clone());
+        let raft = self.runtime.spawn(task::essential(Branch::Control, "peer-raft", raft));
         let calls = rpc_connection::run(self.clone(), peer.clone(), requests);
-        peer.register_task(self.runtime.spawn(calls).abort_handle());
+        let calls = self.runtime.spawn(task::essential(Branch::Control, "peer-calls", calls));
+        peer.register_task(raft.abort_handle());
+        peer.register_task(calls.abort_handle());
         peer
     }
 
@@ -154,7 +145,7 @@ impl Shared {
         if peer.may_report(self.clock.mono(), interval) {
             let (handler, raft_id) = (self.handler.clone(), peer.raft_id);
             // Run on the transport's thread, because the handler may send to the caller's thread.
-            self.runtime.spawn(async move { handler.unreachable(raft_id) });
+            self.runtime.spawn(task::connection(async move { handler.unreachable(raft_id) }));
         }
     }
 

@@ -1,5 +1,6 @@
 //! Sends a snapshot on a dedicated connection and reports the result.
 
+use jaco_kit::task;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ pub(super) fn send(shared: &Arc<Shared>, message: Message) {
     // Only one snapshot at a time is sent to a peer.
     let permitted = peer.clone().zip(shared.sending.try_acquire(raft_id, 1));
     let task_shared = shared.clone();
-    let task = shared.runtime.spawn(async move {
+    let task = shared.runtime.spawn(task::connection(async move {
         // Move the whole guard into the task, not just the field that is assigned below.
         let mut report = report;
         let shared = task_shared;
@@ -52,7 +53,7 @@ pub(super) fn send(shared: &Arc<Shared>, message: Message) {
         if report.installed {
             count(&shared.counters.snapshots_sent);
         }
-    });
+    }));
     if let Some(peer) = peer {
         peer.register_task(task.abort_handle());
     }

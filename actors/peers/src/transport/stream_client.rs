@@ -1,5 +1,6 @@
 //! Opens streams to a peer, each on a connection of its own.
 
+use jaco_kit::task;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -13,7 +14,7 @@ use crate::transport::dial::{Connection, DialError, dial};
 use crate::transport::frames::ConnectionError;
 use crate::transport::peer::Peer;
 use crate::transport::rpc_client;
-use crate::transport::shared::{AbortOnDrop, Shared};
+use crate::transport::shared::Shared;
 use crate::transport::stream::{self, ByteStream, ItemSender};
 
 /// Concurrent handshakes of streams to one peer. The peer learns a connection's purpose only after
@@ -52,7 +53,7 @@ pub(super) fn open(
     let permit = permit.ok_or(CallError::TooMany)?;
     let request = Request { id: 0, method: method.number(), payload, timeout_ms: 0 };
     let (sender, output) = stream::queue();
-    let task = shared.stream_runtime.spawn({
+    let task = shared.stream_runtime.spawn(task::connection({
         let (shared, peer) = (shared.clone(), peer.clone());
         async move {
             let ended = match connect(&shared, &peer).await {
@@ -63,9 +64,9 @@ pub(super) fn open(
             // The reader may be gone.
             let _ = sender.send(ended.err().map(Err)).await;
         }
-    });
+    }));
     peer.register_task(task.abort_handle());
-    let guards = (permit, AbortOnDrop(task.abort_handle()));
+    let guards = (permit, task::AbortOnDrop::of(&task));
     Ok(output.inspect(move |_| _ = &guards).boxed())
 }
 

@@ -1,5 +1,6 @@
 //! Serves the connection of one stream.
 
+use jaco_kit::task;
 use std::sync::Arc;
 
 use futures_util::StreamExt;
@@ -8,7 +9,7 @@ use jaco_wire::peer::{Frame, Method};
 use crate::transport::call_error::CallError;
 use crate::transport::dial::Connection;
 use crate::transport::frames::ConnectionError;
-use crate::transport::shared::{AbortOnDrop, Shared};
+use crate::transport::shared::Shared;
 use crate::transport::stream;
 
 /// Runs the stream on the streams' thread until the caller closes the connection.
@@ -17,8 +18,8 @@ pub(super) async fn serve(
     connection: Connection,
 ) -> Result<(), ConnectionError> {
     let connection = connection.for_stream().map_err(ConnectionError::Io)?;
-    let task = shared.stream_runtime.spawn(run(shared.clone(), connection));
-    let _abort = AbortOnDrop(task.abort_handle());
+    let task = shared.stream_runtime.spawn(task::connection(run(shared.clone(), connection)));
+    let _abort = task::AbortOnDrop::of(&task);
     task.await.unwrap_or(Err(ConnectionError::Closed))
 }
 

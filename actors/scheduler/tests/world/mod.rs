@@ -302,7 +302,7 @@ pub(crate) fn describe(world: &World, commands: &[Command]) -> String {
             Command::Witness { sight, facts, .. } => {
                 lines += &format!("{} {facts:?}\n", sight.audit_type())
             }
-            other => lines += &format!("{}\n", other.().name),
+            other => lines += &format!("{}\n", other.describe().name),
         }
     }
     lines
