@@ -29,6 +29,8 @@ struct World {
     streamed: AtomicUsize,
     /// The members reject streams, as those of 0.5 do.
     is_old: AtomicBool,
+    /// A member that accepts a stream answers nothing from then on.
+    freezes: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -95,6 +97,10 @@ impl Transport for Link {
         if world.is_old.load(Relaxed) {
             return CallError::UnknownMethod.into_stream();
         }
+        if world.freezes.load(Relaxed) {
+            world.stores.lock().unwrap().remove(node);
+            return futures_util::stream::pending().boxed();
+        }
         let count = move |item: &Vec<u8>| {
             world.transferred.fetch_add(item.len(), Relaxed);
             world.streamed.fetch_add(item.len(), Relaxed);
@@ -117,6 +123,7 @@ impl World {
             transferred: AtomicUsize::new(0),
             streamed: AtomicUsize::new(0),
             is_old: AtomicBool::new(false),
+            freezes: AtomicBool::new(false),
         });
         let init = InitCluster {
             cluster_id: "c".into(),
@@ -279,6 +286,17 @@ async fn chunks_come_by_stream_and_from_an_old_member_by_calls() {
         assert!(world.store("b").read(id, usize::MAX).await.unwrap() == bytes);
         assert_eq!(world.streamed.load(Relaxed) < bytes.len(), is_old);
     }
+}
+
+#[tokio::test]
+async fn a_download_ends_once_its_source_fails_a_call() {
+    let world = World::new(&["a", "b"]);
+    let id = world.upload("a", b"hush").await;
+    world.lose("a");
+    world.freezes.store(true, Relaxed);
+    world.join("c");
+    let fault = Fault::from(world.store("c").fetch(&id).await.unwrap_err());
+    assert!(fault.message.contains(&CallError::Unreachable.to_string()), "{fault}");
 }
 
 #[tokio::test]

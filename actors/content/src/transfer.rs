@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// Chunks of one stream, and of one `Keep`, so that each ends soon.
 pub(crate) const BATCH: usize = 16;
@@ -149,7 +149,11 @@ impl Store {
     async fn download(&self, node: &NodeId, chunks: Vec<ContentId>) -> Result<()> {
         let mut items = self.cluster.rpc().stream(node, ReadChunks(chunks.clone())).fuse();
         for id in chunks {
-            let sealed = match timeout(CHUNK_TIMEOUT, items.next()).await.map_err(timed_out)? {
+            let item = tokio::select! {
+                item = timeout(CHUNK_TIMEOUT, items.next()) => item.map_err(timed_out)?,
+                error = self.await_failure(node, &id) => return Err(error),
+            };
+            let sealed = match item {
                 Some(Ok(Raw(sealed))) => sealed,
                 Some(Err(fault)) if fault.code != ErrorCode::VersionSkew => {
                     return Err(Error::Cluster(fault));
@@ -160,6 +164,16 @@ impl Store {
             self.on_disk(move |disk| disk.write_sealed(Area::Chunks, &id, &sealed)).await?;
         }
         Ok(())
+    }
+
+    /// Returns once a peer fails a call. This tells a frozen peer from a slow link.
+    async fn await_failure(&self, node: &NodeId, id: &ContentId) -> Error {
+        loop {
+            sleep(PROBE_TIMEOUT).await;
+            if let Err(error) = self.is_on(node, id).await {
+                return error;
+            }
+        }
     }
 
     async fn read_pieces(&self, node: &NodeId, area: Area, id: &ContentId) -> Result<Vec<u8>> {
