@@ -4,7 +4,6 @@
 use crate::daemon::config::{self, Config};
 use crate::daemon::content::Content;
 use crate::daemon::hub::{StatusChannels, overloaded};
-use crate::daemon::join::Joined;
 use crate::daemon::network_setup::forwarders;
 use jaco_acme::Resolvers;
 use jaco_api::{
@@ -41,7 +40,10 @@ pub(crate) enum Request {
     /// Join a cluster, or with `None` rejoin this node's cluster.
     Join(Option<JoinRequest>, oneshot::Sender<Result<JoinView, Fault>>),
     /// A join or rejoin has finished; start the member if it succeeded.
-    Begin(Result<Box<Joined>, Fault>, oneshot::Sender<Result<JoinView, Fault>>),
+    Begin(
+        Result<Box<(jaco_membership::Storage, JoinView)>, Fault>,
+        oneshot::Sender<Result<JoinView, Fault>>,
+    ),
     /// Store this node's first certificate and open the cluster ports.
     OpenPorts(NodeFiles),
 }

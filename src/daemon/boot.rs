@@ -1,38 +1,30 @@
 //! Starts a member from its data directory. Storage, cores and drivers are assembled here.
 
-use crate::daemon::address::{self, Addresses};
 use crate::daemon::config::Config;
 use crate::daemon::host_lock::HostLocked;
 use crate::daemon::hub::{Cores, Hub, HubParts, Mailboxes, StatusChannels, start_encoder};
-use crate::daemon::membership::PeerRecord;
 use crate::daemon::network_setup::NetworkSetup;
-use crate::daemon::node_files::PeersFile;
 use crate::daemon::peer_server::{self, PeerServer, PeerServerDeps};
 use crate::daemon::socket_activation::InheritedSockets;
-use ipnet::Ipv4Net;
 use jaco_api::Membership;
 use jaco_kit::{Branch, Entropy, Mailbox, Supervisor, task};
+use jaco_membership::{Addresses, Cluster, PeerPort, Storage};
 use jaco_model::entity::Capacity;
 use jaco_model::{ClusterId, Millis, NodeId};
-use jaco_netmesh_core::InUse;
 use jaco_peers::NodeFiles;
-use jaco_raft::{HostDisk, Loaded, Marker, Persister, Store};
+use jaco_raft::{Loaded, Marker, Persister};
 use jaco_raft_core::RaftCore;
 use jaco_runtime::{Driver, DriverHandle, EngineConfig, Watchdog};
 use jaco_runtime_core::Host;
 use jaco_state::State;
 use jaco_wiring::{ClockSettings, EffectRouter, LocalMember, RouterInit, decode_state};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// An error starting a member.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// The durable state cannot be used.
-    #[error("cannot use the data directory")]
-    Store(#[from] jaco_raft::Error),
     /// The raft core rejected the stored data.
     #[error("cannot start raft")]
     Raft(#[from] jaco_raft_core::Error),
@@ -44,9 +36,6 @@ pub(crate) enum Error {
     Identity(#[from] jaco_peers::Error),
     #[error("cannot open this node's ports")]
     PeerServer(#[from] peer_server::Error),
-    /// The address pool overlaps a network of this host.
-    #[error("the address pool {pool} overlaps {other}")]
-    Pool { pool: Ipv4Net, other: InUse },
     /// Another member runs on this host.
     #[error("cannot lock this host")]
     HostLocked(#[from] HostLocked),
@@ -55,23 +44,15 @@ pub(crate) enum Error {
     System(#[from] io::Error),
 }
 
-/// Opens the data directory, creating it if needed. Returns `None` if it holds no cluster.
-pub(crate) fn open(config: &Config) -> Result<Option<(Store, Loaded)>, Error> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o711).create(&config.data_dir)?;
-    Ok(Store::open(Arc::new(HostDisk), &config.data_dir)?)
-}
-
 /// Configuration and shared handles for starting a member.
 pub(crate) struct StartOptions<'a> {
-    pub(crate) config: &'a Config,
+    pub(crate) host: &'a jaco_membership::Host,
     pub(crate) supervisor: &'a Supervisor,
     pub(crate) channels: &'a StatusChannels,
     pub(crate) engine: &'a Arc<OnceLock<DriverHandle>>,
     pub(crate) content: &'a super::content::Content,
     /// The main thread's queue of peer requests.
     pub(crate) requests: &'a super::hub::HubHandle,
-    /// False for `jaco up`, which opens no cluster ports.
-    pub(crate) opens_ports: bool,
 }
 
 /// A running member.
@@ -88,50 +69,33 @@ impl RunningMember {
     /// Opens the peer port and the join API. Does nothing if the node has no certificate.
     pub(crate) fn open_ports(
         &mut self,
-        config: &Config,
+        host: &jaco_membership::Host,
         addresses: &Addresses,
     ) -> Result<(), Error> {
-        let Some(files) = NodeFiles::read(&config.data_dir)? else { return Ok(()) };
-        let known = PeersFile::of(&config.data_dir).read();
-        let peer_server = PeerServer::start(addresses, &self.marker, &files, &known, &self.deps)?;
-        self.hub.init_discovery(addresses, known);
-        self.hub.connect(peer_server.peers.clone());
-        self.hub.find_members();
-        self.peer_server = Some(peer_server);
+        let Some(files) = NodeFiles::read(&host.config.data_dir)? else { return Ok(()) };
+        let handler = Arc::new(self.deps.clone());
+        let port = PeerPort::open(host, &self.marker, files, addresses.clone(), handler);
+        let port = port.map_err(peer_server::Error::from)?;
+        self.peer_server = Some(PeerServer::start(&port, addresses, &self.deps)?);
+        self.hub.connect(port.peers.clone());
+        self.hub.driver().attach(port);
         Ok(())
-    }
-}
-
-/// Resolves the listen addresses. Logs the error and returns `None` if that fails.
-pub(crate) fn addresses(config: &Config) -> Option<Addresses> {
-    let preferred = address::preferred(&config.data_dir);
-    let found = address::resolve(
-        &config.listen_addr,
-        &config.cluster_addr,
-        &config.advertise_addr,
-        preferred,
-    );
-    match found {
-        Ok(addresses) => Some(addresses),
-        Err(error) => {
-            tracing::warn!(%error, "cluster ports are not opened");
-            None
-        }
     }
 }
 
 /// Starts a member from its opened store.
 pub(crate) fn start(
     options: &StartOptions<'_>,
-    (store, loaded): (Store, Loaded),
+    (store, loaded): Storage,
     inherited: InheritedSockets,
 ) -> Result<RunningMember, Error> {
-    let StartOptions { config, supervisor, channels, opens_ports, .. } = options;
+    let StartOptions { host: local, supervisor, channels, .. } = *options;
+    let (config, opens_ports) = (&local.config, local.opens_ports);
     let mailboxes = Mailboxes::default();
-    let addresses = if *opens_ports { addresses(config) } else { None };
+    let addresses = if opens_ports { local.addresses() } else { None };
 
     let node = NodeId::new(loaded.marker.node_id.clone());
-    let cluster = ClusterId::new(crate::daemon::init::uuid_text(loaded.marker.cluster_id));
+    let cluster = ClusterId::from_bytes(loaded.marker.cluster_id);
     let start = RouterInit {
         state: initial_state(&loaded)?,
         members: loaded.durable.snapshot.members.clone(),
@@ -161,27 +125,32 @@ pub(crate) fn start(
         engine,
         watchdog: watchdog(config),
         witness: config.witness.clone(),
-        channels: (*channels).clone(),
+        channels: channels.clone(),
         clock: supervisor.clock(),
-        peers_file: opens_ports.then(|| PeersFile::of(&config.data_dir)),
+        membership: jaco_membership::Driver::new(
+            local.clone(),
+            channels.rpc.clone(),
+            mailboxes.membership.clone(),
+            channels.removed.clone(),
+        ),
     };
     let hub = Hub::new(parts, mailboxes.clone());
     let deps =
         PeerServerDeps { raft: mailboxes.raft.clone(), hub: options.requests.clone(), handlers };
     let mut running = RunningMember { hub: hub.clone(), peer_server: None, deps, marker };
     if let Some(addresses) = &addresses {
-        running.open_ports(config, addresses)?;
-        if address::preferred(&config.data_dir).is_none() {
-            address::store_preferred(&config.data_dir, addresses.peer.ip());
+        running.open_ports(local, addresses)?;
+        if local.node_dir().preferred_address().is_none() {
+            local.node_dir().prefer_address(addresses.peer.ip());
         }
     }
 
     let host = host(config, node.clone(), cluster.clone(), addresses.as_ref());
     start_samplers(&hub, config, cluster.clone(), addresses);
     let cores = Cores::new(&hub, supervisor, config);
-    let (clock, opens_ports) = (supervisor.clock(), *opens_ports);
+    let clock = supervisor.clock();
     let network = NetworkSetup { config, clock, hub: &hub, node, cluster, opens_ports };
-    cores.start_all(raft, host, network.start(&cores, inherited)?)?;
+    cores.start_all(raft, running.marker.raft_id, host, network.start(&cores, inherited)?)?;
     hub.set_scheduling(scheduling(config));
     hub.publish_state();
     Ok(running)
@@ -204,8 +173,8 @@ fn start_engine(
     mailbox: &Mailbox<jaco_runtime_core::Input>,
 ) -> DriverHandle {
     let config = EngineConfig {
-        docker_host: options.config.docker_host.clone(),
-        files: options.config.data_dir.join("files"),
+        docker_host: options.host.config.docker_host.clone(),
+        files: options.host.config.data_dir.join("files"),
         content: Some(Arc::new(options.content.clone())),
         images: Some(options.content.images.clone()),
     };
@@ -230,12 +199,6 @@ pub(super) fn initial_state(loaded: &Loaded) -> Result<State, Error> {
         0 => Ok(State::default()),
         index => Ok(decode_state(index, &loaded.snapshot)?),
     }
-}
-
-/// Returns the members in the peers file, except `me`.
-pub(crate) fn known_peers(config: &Config, me: &str) -> Vec<PeerRecord> {
-    let known = PeersFile::of(&config.data_dir).read();
-    known.into_iter().filter(|peer| peer.node.as_str() != me).collect()
 }
 
 /// Extracts the scheduler's settings.

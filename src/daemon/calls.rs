@@ -1,11 +1,11 @@
 //! The table of all calls and streams that this node serves, to its peers and to itself.
 
 use crate::daemon::content::Content;
-use crate::daemon::hub::{AdvertisedAddresses, Hub, HubHandle};
-use crate::daemon::membership::{self, AdmitRequest, RejoinRequest, RenewCertificate};
+use crate::daemon::hub::{Hub, HubHandle};
 use jaco_inspect::{CollectFacts, ReadLogs, TakeInventory};
+use jaco_membership::calls::Admit;
 use jaco_model::{Fault, NodeId};
-use jaco_peers::rpc::{Call, Forward, Handlers, Ping, Raw, ReadIndex, Removed};
+use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::DriverHandle;
 
 pub(crate) fn table(hub: &HubHandle, engine: &DriverHandle, content: &Content) -> Handlers {
@@ -16,12 +16,10 @@ pub(crate) fn table(hub: &HubHandle, engine: &DriverHandle, content: &Content) -
     table.on_hub(async |hub, from, Removed| hub.handle_removal_notice(&from));
     table.on_hub(async |hub, _, CollectFacts(it)| Ok(hub.fact_sources().collect(&it).await));
 
-    table.on_hub(async |hub, _, it: AdmitRequest| membership::admit(&hub, it).await);
-    table.on_hub(async |hub, from, it: RejoinRequest| membership::rejoin(&hub, from, it).await);
-    table.on_hub(async |hub, from, RenewCertificate(csr)| {
-        Ok(Raw(membership::renew(&hub, &from, csr).await?.into_bytes()))
-    });
-    table.on_hub(async |hub, from, it: AdvertisedAddresses| Ok(hub.report_members(&from, it)));
+    table.on_hub(async |hub, _, call: Admit| jaco_membership::admit(hub, call).await);
+    table.on_hub(jaco_membership::readmit);
+    table.on_hub(jaco_membership::renew);
+    table.on_hub(jaco_membership::list_members);
 
     let mut handlers = table.handlers;
     handlers.call(engine.clone(), |driver, _, it: TakeInventory| it.serve(driver.engine()));

@@ -5,35 +5,11 @@
 
 pub(crate) use jaco_config::*;
 
-use super::node_files::{SETTINGS, node_dir};
-use jaco_kit::write_atomic;
+use jaco_membership::NodeDir;
 use jaco_model::view::SettingsView;
 use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-
-/// This node's copy of the cluster's settings.
-pub(crate) struct SettingsFile(PathBuf);
-
-impl SettingsFile {
-    pub(crate) fn of(data_dir: &Path) -> SettingsFile {
-        SettingsFile(node_dir(data_dir).join(SETTINGS))
-    }
-
-    /// Reads the cached settings. A missing or corrupt file counts as empty.
-    pub(crate) fn read(&self) -> Settings {
-        let bytes = std::fs::read(&self.0).unwrap_or_default();
-        serde_json::from_slice(&bytes).unwrap_or_default()
-    }
-
-    /// Stores the settings for the next start. A failure is only logged.
-    pub(crate) fn write(&self, settings: &Settings) {
-        let bytes = serde_json::to_vec_pretty(settings).unwrap_or_default();
-        if let Err(error) = write_atomic(&self.0, &bytes) {
-            tracing::warn!(path = %self.0.display(), %error, "cannot store the cluster's settings");
-        }
-    }
-}
+use std::path::Path;
 
 /// Loads the configuration, including the cluster settings cached in the data directory.
 ///
@@ -45,7 +21,7 @@ pub(crate) fn load(
 ) -> Result<Loaded, Vec<String>> {
     // The first pass finds the data directory, which holds the cached settings.
     let loaded = load_with(file, variables, &Settings::new())?;
-    let settings = SettingsFile::of(&loaded.config.data_dir).read();
+    let settings = NodeDir::of(&loaded.config.data_dir).settings();
     if settings.is_empty() { Ok(loaded) } else { load_with(file, variables, &settings) }
 }
 

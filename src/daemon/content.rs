@@ -3,11 +3,11 @@
 use crate::daemon::api_backend::{Request, send_request};
 use crate::daemon::config::Config;
 use crate::daemon::hub::StatusChannels;
-use crate::daemon::membership::system_envelope;
 use futures_util::future::BoxFuture;
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;
 use jaco_kit::{Branch, task};
+use jaco_membership::system_envelope;
 use jaco_model::command::Command;
 use jaco_model::spec::{FileMount, IdShift};
 use jaco_model::{DeploymentName, Fault, NodeId};

@@ -7,21 +7,18 @@
 mod clocks;
 mod cores;
 mod fatal_error;
-mod find_members;
 mod handle;
 mod host_checks;
 mod load_sampling;
+mod membership;
 mod network_drivers;
 mod peer_calls;
 mod publish;
-mod removal_check;
 mod snapshot_encoder;
 mod status_channels;
 mod why_facts;
 
 pub(crate) use cores::{Cores, Mailboxes};
-pub(crate) use find_members::AdvertisedAddresses;
-use find_members::ReportedMembers;
 pub(crate) use handle::{HubHandle, HubTask};
 pub(crate) use network_drivers::IngressHandles;
 use network_drivers::NetworkDrivers;
@@ -29,7 +26,6 @@ use publish::publish;
 pub(crate) use snapshot_encoder::{SnapshotEncoder, start_encoder};
 pub(crate) use status_channels::StatusChannels;
 
-use crate::daemon::node_files::PeersFile;
 use crate::daemon::sys::KernelClock;
 use jaco_api::Membership;
 use jaco_kit::Clock;
@@ -42,7 +38,7 @@ use jaco_raft::Persister;
 use jaco_raft_core::RaftCore;
 use jaco_runtime::{DriverHandle, Watchdog};
 use jaco_state::State;
-use jaco_wiring::{CallId, EffectRouter, Io, Peer, Routed, Step};
+use jaco_wiring::{CallId, EffectRouter, Io, Routed, Step};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -67,23 +63,13 @@ struct Inner {
     engine: DriverHandle,
     watchdog: Watchdog,
     witness: Vec<String>,
+    membership: jaco_membership::Driver,
     drivers: NetworkDrivers,
     channels: StatusChannels,
     pending_commands: BTreeMap<CallId, oneshot::Sender<CommandResult>>,
     pending_reads: BTreeMap<CallId, oneshot::Sender<Result<u64, Fault>>>,
     last_ticket: u64,
     peers: Option<Peers>,
-    /// The members according to the local log, kept because the transport may open later.
-    roster: Vec<Peer>,
-    /// Persists the members for a start without a usable log.
-    peers_file: Option<PeersFile>,
-    /// Members from the peers file or from a peer, used while the local log is behind.
-    reported: ReportedMembers,
-    advertised: AdvertisedAddresses,
-    /// Peer addresses resolved from hostnames.
-    lookups: find_members::Lookups,
-    /// True while the member discovery task runs.
-    is_discovering: bool,
     /// Snapshots from the leader that are being installed, by index.
     installing: Vec<(u64, oneshot::Sender<bool>)>,
     /// The last heartbeat sent, which is reused in replies to probes.
@@ -158,7 +144,6 @@ impl Inner {
                 publish(&self.channels, state, &events, self.leader.as_ref() == Some(&self.me));
                 self.is_published = true;
                 self.publish_membership();
-                self.drop_stale_report();
             }
             Io::PublishLeader(leader) => {
                 self.leader = leader;
@@ -167,7 +152,7 @@ impl Inner {
             Io::PublishSuspects(suspects) => {
                 self.channels.suspects.send_replace(suspects);
             }
-            Io::Peers(roster) => self.update_roster(roster),
+            Io::Membership(effect) => self.membership.perform(effect),
             Io::Send(messages) => match &self.peers {
                 Some(peers) => peers.send(messages),
                 None => tracing::debug!(count = messages.len(), "no peers to send to"),
@@ -197,19 +182,6 @@ impl Inner {
             tracing::error!(%error, "no lease watchdog: only the daemon can stop singletons");
         }
     }
-
-    fn update_roster(&mut self, roster: Vec<Peer>) {
-        if roster == self.roster {
-            return;
-        }
-        // During log replay the file may be newer than the roster, so do not overwrite it.
-        let is_current = roster.iter().all(|peer| peer.is_current);
-        if let Some(file) = self.peers_file.as_ref().filter(|_| is_current) {
-            file.write(&roster);
-        }
-        self.roster = roster;
-        self.update_transport();
-    }
 }
 
 /// The arguments of [`Hub::new`].
@@ -229,8 +201,7 @@ pub(crate) struct HubParts {
     pub(crate) witness: Vec<String>,
     pub(crate) channels: StatusChannels,
     pub(crate) clock: Clock,
-    /// `None` if the node opens no cluster ports.
-    pub(crate) peers_file: Option<PeersFile>,
+    pub(crate) membership: jaco_membership::Driver,
 }
 
 impl Hub {
@@ -246,7 +217,7 @@ impl Hub {
             witness,
             channels,
             clock,
-            peers_file,
+            membership,
         } = parts;
         let inner = Inner {
             me,
@@ -263,12 +234,7 @@ impl Hub {
             pending_reads: BTreeMap::new(),
             last_ticket: 0,
             peers: None,
-            roster: Vec::new(),
-            peers_file,
-            reported: ReportedMembers::default(),
-            advertised: AdvertisedAddresses::default(),
-            lookups: find_members::Lookups::default(),
-            is_discovering: false,
+            membership,
             installing: Vec::new(),
             last_heartbeat: Heartbeat::default(),
             timer: None,
@@ -302,16 +268,6 @@ impl Hub {
         self.run(steps);
     }
 
-    /// The async form of [`Hub::submit`], for tasks on the main thread.
-    pub(crate) async fn propose(&self, envelope: &Envelope) -> Result<Reply, Fault> {
-        let (sender, receiver) = oneshot::channel();
-        self.submit(envelope, sender);
-        match receiver.await {
-            Ok((_, result)) => result,
-            Err(_) => Err(crate::daemon::api_backend::stopping()),
-        }
-    }
-
     /// Starts a consistent read, which sees all writes acknowledged before it. With `forwarded`,
     /// the caller expects this node to be the leader.
     pub(crate) fn read(&self, forwarded: bool, reply_tx: oneshot::Sender<Result<u64, Fault>>) {
@@ -338,7 +294,6 @@ impl Hub {
         inner.channels.peers.send_replace(Some(peers.clone()));
         inner.channels.rpc.set_transport(peers.clone());
         inner.peers = Some(peers);
-        inner.update_transport();
     }
 
     /// Returns a snapshot of the replicated state.
@@ -353,17 +308,6 @@ impl Hub {
     pub(crate) fn is_leader(&self) -> bool {
         let inner = self.inner.borrow();
         inner.leader.as_ref() == Some(&inner.me)
-    }
-
-    /// Returns the leader if it is another node.
-    pub(crate) fn remote_leader(&self) -> Option<NodeId> {
-        let inner = self.inner.borrow();
-        inner.leader.clone().filter(|leader| *leader != inner.me)
-    }
-
-    /// Returns the retryable error for a command that found no leader.
-    pub(crate) fn no_leader_error(&self) -> Fault {
-        Fault::new(ErrorCode::NoLeader, "an election is under way").with("retry_after", 1)
     }
 
     /// Transfers leadership, if this node has it, before a planned stop.
@@ -419,11 +363,6 @@ impl Hub {
             Io::Probe { op, to, heartbeat } => self.probe(op, to, heartbeat),
             Io::ProbeWitness => self.probe_witness(),
             Io::NotifyRemoved(node) => self.notify_removed(node),
-            Io::PublishLeader(None) => {
-                self.inner.borrow_mut().io(Io::PublishLeader(None));
-                // The new leader may be a node that this one does not know yet.
-                self.find_members();
-            }
             other => self.inner.borrow_mut().io(other),
         }
     }

@@ -1,7 +1,5 @@
 //! The daemon: configuration, the supervisor tree, the API, signals.
 
-mod address;
-mod address_change;
 mod api_backend;
 mod api_socket;
 mod boot;
@@ -10,27 +8,19 @@ pub(crate) mod config;
 mod content;
 mod host_lock;
 mod hub;
-mod init;
-mod join;
 mod logging;
-mod membership;
 mod metrics;
 mod network_setup;
-mod node_cert_renewal;
-mod node_files;
 mod peer_server;
 #[cfg(test)]
 mod releases;
 mod sd_notify;
 mod serve;
-mod single_node_recovery;
 mod socket_activation;
 mod sys;
 mod witness;
 
-pub(crate) use init::node_name;
 pub(crate) use logging::start as log;
-pub(crate) use node_files::has_peers;
 pub(crate) use serve::{Options, run};
 
 use crate::cli::eprint_line;

@@ -1,16 +1,14 @@
 //! Starts the peer transport and the join API, and hands their messages to the rest of the daemon.
 
-use crate::daemon::address::Addresses;
 use crate::daemon::hub::{Hub, HubHandle, overloaded};
-use crate::daemon::membership::{self, AdmitRequest, PeerRecord};
 use jaco_api::{BoxFuture, JoinService};
 use jaco_kit::Mailbox;
-use jaco_model::{ClusterId, ErrorCode, Fault, NodeId};
-use jaco_peers::NodeFiles;
-use jaco_peers::rpc::{Handlers, Method, Payload};
-use jaco_peers::tls::{Identity, RosterEntry, api_server_config};
-use jaco_peers::transport::{ByteStream, CallResult, Config, Handler, Limits, Peers};
-use jaco_raft::Marker;
+use jaco_membership::calls::Admit;
+use jaco_membership::{Addresses, PeerPort};
+use jaco_model::{Fault, NodeId};
+use jaco_peers::rpc::{Handlers, Method};
+use jaco_peers::tls::api_server_config;
+use jaco_peers::transport::{ByteStream, CallResult, Handler, Peers};
 use jaco_raft_core::Input;
 use jaco_raft_core::eraftpb::Message;
 use std::net::TcpListener;
@@ -99,19 +97,11 @@ impl JoinHandler {
 
 impl JoinService for JoinHandler {
     fn admit(&self, payload: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>> {
-        self.submit(async move |hub| {
-            let request = AdmitRequest::decode(payload).map_err(|error| {
-                Fault::new(
-                    ErrorCode::ParseFailed,
-                    format!("cannot decode the join request: {error}"),
-                )
-            })?;
-            Ok(membership::admit(&hub, request).await?.encode())
-        })
+        self.submit(async move |hub| Ok(jaco_membership::admit(hub, Admit(payload)).await?.0))
     }
 
     fn membership_status(&self, payload: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>> {
-        self.submit(async move |hub| hub.membership_status(&payload))
+        self.submit(async move |hub| jaco_membership::standing(&hub, &payload))
     }
 }
 
@@ -134,42 +124,27 @@ pub(crate) enum Error {
 
 /// The running peer transport and join API.
 pub(crate) struct PeerServer {
-    pub(crate) peers: Peers,
-    pub(crate) identity: Identity,
-    pub(crate) addresses: Addresses,
+    peers: Peers,
     join_api: actix_web::dev::ServerHandle,
 }
 
 impl PeerServer {
-    /// Opens both ports.
+    /// Opens the join API beside the peer port.
     pub(crate) fn start(
+        port: &PeerPort,
         addresses: &Addresses,
-        marker: &Marker,
-        files: &NodeFiles,
-        peers: &[PeerRecord],
         deps: &PeerServerDeps,
     ) -> Result<PeerServer, Error> {
-        let identity = files.identity()?;
-        let config = Config {
-            listen: addresses.peer,
-            cluster_id: ClusterId::new(crate::daemon::init::uuid_text(marker.cluster_id)),
-            epoch: marker.epoch,
-            me: NodeId::new(marker.node_id.clone()),
-            raft_id: marker.raft_id,
-            limits: Limits::default(),
-        };
         let permits = Arc::new(Semaphore::new(ADMISSIONS_MAX));
         let join_api = JoinHandler { hub: deps.hub.clone(), permits };
-        let roster = peers.iter().map(known_peer).collect();
-        let peers = Peers::start(config, identity.clone(), roster, Arc::new(deps.clone()))?;
         let listen = |source| Error::Listen { address: addresses.api, source };
         let listener = TcpListener::bind(addresses.api).map_err(listen)?;
         listener.set_nonblocking(true).map_err(listen)?;
-        let tls = api_server_config(&identity)?.as_ref().clone();
+        let tls = api_server_config(&port.identity)?.as_ref().clone();
         let server = jaco_api::serve_join_api(Arc::new(join_api), listener, tls)?;
         let join_api = server.handle();
         actix::spawn(server);
-        Ok(PeerServer { peers, identity, addresses: addresses.clone(), join_api })
+        Ok(PeerServer { peers: port.peers.clone(), join_api })
     }
 
     /// Closes both ports.
@@ -180,19 +155,3 @@ impl PeerServer {
         let _ = tokio::task::spawn_blocking(move || peers.shutdown()).await;
     }
 }
-
-/// Converts a record of the peers file. It has no certificate serials, which only the state holds.
-pub(crate) fn known_peer(record: &PeerRecord) -> RosterEntry {
-    RosterEntry {
-        node: record.node.clone(),
-        raft_id: record.raft_id,
-        address: record.address.clone(),
-        serials: Vec::new(),
-        is_current: false,
-    }
-}
-
-/// Ignores or rejects all incoming messages. Used by the temporary transport of a rejoin.
-pub(crate) struct NoopHandler;
-
-impl Handler for NoopHandler {}

@@ -5,7 +5,6 @@
 //! covered by the golden files in `actors/state/testdata`.
 
 use super::boot::initial_state;
-use super::node_files::PeersFile;
 use futures_util::future::BoxFuture;
 use jaco_kit_core::{Core, Now};
 use jaco_model::{ContentId, Fault, NodeId};
@@ -140,7 +139,7 @@ fn every_member_knows_itself_and_the_others() {
         let marker = open(&home).marker;
         let identity = NodeFiles::read(home.path()).unwrap().unwrap().identity().unwrap();
         assert_eq!(identity.id().node_id.as_str(), marker.node_id);
-        let roster = PeersFile::of(home.path()).read();
+        let roster = jaco_membership::NodeDir::of(home.path()).peers();
         assert_eq!(roster.len(), 3);
         assert!(roster.iter().any(|peer| peer.raft_id == marker.raft_id));
     }

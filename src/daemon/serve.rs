@@ -1,27 +1,24 @@
 //! The daemon's lifecycle: startup, the main loop, signals and configuration reloads.
 
-mod recovery;
+mod life;
 mod requests;
 mod shutdown;
+#[cfg(test)]
+mod tests;
 
-use recovery::is_corrupt;
-use requests::EXIT_RESTART;
-
-use crate::daemon::address_change::{self, AddressWatcher};
 use crate::daemon::api_backend::{REQUESTS_MAX, Request};
-use crate::daemon::boot::{self, RunningMember, StartOptions};
-use crate::daemon::config::{self, Config, SettingsFile};
+use crate::daemon::boot::{self, RunningMember};
+use crate::daemon::config::{self, Config};
 use crate::daemon::content::ClusterHandle;
 use crate::daemon::host_lock::HostLock;
 use crate::daemon::hub::{Hub, HubHandle, HubTask, StatusChannels};
-use crate::daemon::node_cert_renewal::{self, Renewal};
-use crate::daemon::node_files::PeersFile;
 use crate::daemon::socket_activation::InheritedSockets;
-use crate::daemon::{api_socket, init, logging, membership, sd_notify};
+use crate::daemon::{api_socket, logging, sd_notify};
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
 use jaco_kit::{Branch, Clock, Supervisor, task};
-use jaco_model::NodeId;
+use jaco_membership::{AddressWatcher, Cluster, Host};
+use jaco_membership_core::Life;
 use jaco_raft::{Disk, HostDisk, Space};
 use jaco_runtime::DriverHandle;
 use std::error::Error;
@@ -32,7 +29,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
 
 /// Options that differ between a standalone daemon and the one embedded in `jaco up`.
 pub(crate) struct Options {
@@ -60,6 +56,12 @@ impl Options {
 /// Exit code of a daemon that could not start (`EX_SOFTWARE`).
 const EXIT_START: u8 = 70;
 
+/// Exit code that requests a restart (`EX_TEMPFAIL`), after a removal or an address change.
+const EXIT_RESTART: u8 = 75;
+
+/// Interval between checks of the cluster's settings and the host's addresses.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
 /// Runs a daemon until a signal, a fatal error or `stop` ends it. Returns the exit code.
 pub(crate) fn run(config: Config, options: Options) -> u8 {
     let clock = Clock::new();
@@ -80,7 +82,7 @@ pub(crate) fn run(config: Config, options: Options) -> u8 {
 
 /// The parts of a running daemon.
 struct Daemon {
-    config: Config,
+    host: Host,
     options: Options,
     supervisor: Supervisor,
     channels: StatusChannels,
@@ -89,16 +91,13 @@ struct Daemon {
     /// The queue of requests from the API threads and from local tasks.
     requests: mpsc::Sender<Request>,
     peer_requests: HubHandle,
-    member: Option<RunningMember>,
+    life: Life<RunningMember>,
     /// The cluster settings that were last applied.
     settings: config::Settings,
     /// Held once a member has started.
     host_lock: Option<HostLock>,
     /// Inherited sockets that are not in use yet.
     inherited: InheritedSockets,
-    /// A join or rejoin is in progress.
-    is_joining: bool,
-    renewal: Option<JoinHandle<()>>,
 }
 
 async fn serve(
@@ -124,9 +123,11 @@ async fn serve(
         &config,
         options.file.clone(),
     );
-    let settings = SettingsFile::of(&config.data_dir).read();
+    let (version, opens_ports) = (crate::version::VERSION, options.opens_ports);
+    let host = Host { config, version, opens_ports, clock: supervisor.clock() };
+    let settings = host.node_dir().settings();
     let mut daemon = Daemon {
-        config,
+        host,
         options,
         supervisor: supervisor.clone(),
         channels,
@@ -134,12 +135,10 @@ async fn serve(
         content,
         requests,
         peer_requests,
-        member: None,
+        life: Life::Uninitialized,
         host_lock: None,
         settings,
         inherited: InheritedSockets::default(),
-        is_joining: false,
-        renewal: None,
     };
     if daemon.options.signals {
         daemon.inherited = InheritedSockets::take();
@@ -147,15 +146,15 @@ async fn serve(
     let api = daemon.inherited.api.take();
     daemon.boot()?;
     // Without a member there is no ingress to accept on the inherited sockets.
-    if daemon.member.is_none() {
+    if daemon.member().is_none() {
         daemon.inherited.retain_ingress(|_| false);
     }
-    let listener = api_socket::listen(&daemon.config, api)?;
+    let listener = api_socket::listen(&daemon.host.config, api)?;
     let server = jaco_api::serve(cluster.clone(), listener)?;
     let handle = api_socket::spawn_server("api", server);
-    let metrics_server = start_metrics_server(&daemon.config, cluster)?;
+    let metrics_server = start_metrics_server(&daemon.host.config, cluster)?;
     sd_notify::ready();
-    tracing::info!(socket = %daemon.config.unix_socket.display(), "daemon is ready");
+    tracing::info!(socket = %daemon.host.config.unix_socket.display(), "daemon is ready");
     if let Some(ready) = ready {
         // The receiver may have timed out.
         let _ = ready.send(());
@@ -169,7 +168,7 @@ async fn serve(
     if let Some(metrics_server) = metrics_server {
         metrics_server.stop(false).await;
     }
-    if let Some(peer_server) = daemon.member.take().and_then(|member| member.peer_server) {
+    if let Life::Member(RunningMember { peer_server: Some(peer_server), .. }) = daemon.life {
         peer_server.stop().await;
     }
     tracing::info!("daemon has stopped");
@@ -192,104 +191,8 @@ fn start_metrics_server(
 }
 
 impl Daemon {
-    /// Starts the member in the data directory, or initialises a cluster if the options request it.
-    fn boot(&mut self) -> Result<(), boot::Error> {
-        if let Some(fence) = PeersFile::of(&self.config.data_dir).fenced() {
-            self.report_fenced(fence);
-            return Ok(());
-        }
-        let opened = match boot::open(&self.config) {
-            Ok(opened) => opened,
-            Err(error) => {
-                if let Some(fault) = self.recovery_advice(&error) {
-                    // Keep the API up, so that the user sees the advice and can rejoin.
-                    tracing::error!(%fault, "this node's log cannot be used");
-                    self.channels.membership.send_replace(Membership::Failed(fault));
-                    return Ok(());
-                }
-                if matches!(&error, boot::Error::Store(error) if is_corrupt(error)) {
-                    let advice = "restore it from a copy, or move it away and begin again";
-                    tracing::error!(advice, "the data directory cannot be used");
-                }
-                return Err(error);
-            }
-        };
-        let standalone = !self.options.opens_ports;
-        let store = match (opened, &self.options.init) {
-            (Some(store), _) => store,
-            (None, Some(name)) => {
-                let clock = self.supervisor.clock();
-                init::create_cluster(&self.config, &clock, Some(name.clone()), standalone)?.store
-            }
-            (None, None) => {
-                tracing::info!("this node is not in a cluster yet; run `jaco cluster init`");
-                return Ok(());
-            }
-        };
-        self.start(store)
-    }
-
-    /// Takes the host lock and starts the member.
-    fn start(&mut self, store: (jaco_raft::Store, jaco_raft::Loaded)) -> Result<(), boot::Error> {
-        if self.host_lock.is_none() {
-            self.host_lock = Some(HostLock::acquire()?);
-        }
-        let options = StartOptions {
-            config: &self.config,
-            supervisor: &self.supervisor,
-            channels: &self.channels,
-            engine: &self.engine,
-            content: &self.content,
-            requests: &self.peer_requests,
-            opens_ports: self.options.opens_ports,
-        };
-        let running = boot::start(&options, store, std::mem::take(&mut self.inherited))?;
-        self.member = Some(running);
-        self.watch_certificate();
-        if self.options.opens_ports {
-            self.ensure_cluster_ca();
-        }
-        Ok(())
-    }
-
-    /// Starts or restarts the certificate renewal task if the peer server runs.
-    fn watch_certificate(&mut self) {
-        let Some(member) = &self.member else { return };
-        let Some(peer_server) = &member.peer_server else { return };
-        let renewal = Renewal {
-            hub: member.hub.clone(),
-            membership: self.channels.membership.subscribe(),
-            node: NodeId::new(member.marker.node_id.clone()),
-            identity: peer_server.identity.clone(),
-            data_dir: self.config.data_dir.clone(),
-            jitter: member.marker.raft_id % 101,
-        };
-        if let Some(old) = self.renewal.replace(actix::spawn(node_cert_renewal::watch(renewal))) {
-            old.abort();
-        }
-    }
-
-    /// Creates the cluster CA for a single-node cluster that was initialised without one, as soon
-    /// as this node is the leader.
-    fn ensure_cluster_ca(&self) {
-        let Some(member) = self.member.as_ref().filter(|member| member.peer_server.is_none())
-        else {
-            return;
-        };
-        let (hub, requests) = (member.hub.clone(), self.requests.clone());
-        let node = NodeId::new(member.marker.node_id.clone());
-        let mut membership = self.channels.membership.subscribe();
-        actix::spawn(async move {
-            let is_leader = |it: &Membership| matches!(it, Membership::Member { node, leader } if leader.as_ref() == Some(node));
-            if membership.wait_for(is_leader).await.is_err() || hub.state().nodes.len() != 1 {
-                return;
-            }
-            match membership::create_cluster_ca(&hub, &node).await {
-                // Sending fails only if the daemon is stopping.
-                Ok(files) => drop(requests.send(Request::OpenPorts(files)).await),
-                Err(fault) => tracing::warn!(%fault, "cannot create the cluster CA"),
-            }
-        });
+    fn member(&self) -> Option<&RunningMember> {
+        self.life.member().ok()
     }
 
     /// The main loop; returns the exit code. After a write fails on a full disk, the daemon exits
@@ -314,12 +217,12 @@ impl Daemon {
         let mut removed = self.channels.removed.subscribe();
         let handles_signals = self.options.signals;
         let mut moved = AddressWatcher::default();
-        let mut checks = tokio::time::interval(address_change::CHECK_INTERVAL);
+        let mut checks = tokio::time::interval(CHECK_INTERVAL);
         loop {
             tokio::select! {
                 Some(request) = inbox.recv() => self.request(request),
                 Some(task) = peer_inbox.recv() => {
-                    if let Some(member) = &self.member {
+                    if let Some(member) = self.member() {
                         task(&member.hub);
                     }
                 }
@@ -336,8 +239,8 @@ impl Daemon {
                     }
                 }
                 code = &mut fatal => {
-                    let dir = self.config.data_dir.clone();
-                    let hub = self.member.as_ref().map(|member| &member.hub);
+                    let dir = self.host.config.data_dir.clone();
+                    let hub = self.member().map(|member| &member.hub);
                     if !hub.is_some_and(Hub::has_write_failed) || !is_full(&dir) {
                         return code;
                     }
@@ -360,13 +263,13 @@ impl Daemon {
     /// Caches changed cluster settings and applies those that need no restart.
     fn follow_settings(&mut self) {
         let is_member = matches!(*self.channels.membership.borrow(), Membership::Member { .. });
-        let Some(member) = self.member.as_ref().filter(|_| is_member) else { return };
+        let (Life::Member(member), true) = (&self.life, is_member) else { return };
         let Some(cluster) = member.hub.state().cluster.clone() else { return };
         if cluster.settings == self.settings {
             return;
         }
         self.settings.clone_from(&cluster.settings);
-        SettingsFile::of(&self.config.data_dir).write(&self.settings);
+        self.host.node_dir().store_settings(&self.settings);
         match config::load(self.options.file.as_deref(), &super::variables()) {
             Ok(loaded) => {
                 member.hub.set_scheduling(boot::scheduling(&loaded.config));
@@ -381,11 +284,8 @@ impl Daemon {
     /// Returns the host's new address if it has lost the one that the member listens on.
     fn has_moved(&self, moved: &mut AddressWatcher) -> Option<String> {
         let options = &self.options;
-        let member = self.member.as_ref().filter(|_| options.opens_ports && options.signals)?;
-        moved.check(
-            &self.config,
-            member.peer_server.as_ref().map(|peer_server| &peer_server.addresses),
-        )
+        let member = self.member().filter(|_| options.opens_ports && options.signals)?;
+        moved.check(&self.host, member.hub.driver().addresses())
     }
 
     /// Reloads the log levels; other keys need a restart. An invalid file changes nothing.
@@ -394,7 +294,7 @@ impl Daemon {
         match config::load(self.options.file.as_deref(), &super::variables()) {
             Ok(loaded) => {
                 logging::set_levels(&loaded.config);
-                self.config.log_level = loaded.config.log_level;
+                self.host.config.log_level = loaded.config.log_level;
                 tracing::info!("log levels were reloaded; other keys need a restart");
             }
             Err(faults) => {

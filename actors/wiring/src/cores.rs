@@ -51,6 +51,7 @@ macro_rules! cores {
 cores! {
     Raft(jaco_raft_core::RaftCore): "raft", Time::Host, from_raft;
     Scheduler(jaco_scheduler::Scheduler): "scheduler", Time::Cluster, from_scheduler;
+    Membership(jaco_membership_core::MembershipCore): "membership", Time::Host, from_membership;
     Liveness(jaco_liveness_core::LivenessCore): "liveness", Time::Host, from_liveness;
     Acme(jaco_acme_core::AcmeCore): "acme", Time::Cluster, from_acme;
     Runtime(jaco_runtime_core::RuntimeCore): "runtime", Time::Host, from_runtime;

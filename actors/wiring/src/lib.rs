@@ -29,4 +29,4 @@ pub use cores::{Delivery, Routed, Time};
 pub use entry::{decode, encode};
 pub use router::{EffectRouter, LocalMember, RouterInit};
 pub use snapshot::{decode_state, encode_state};
-pub use step::{CallId, Error, Io, Peer, ProposalResult, Step};
+pub use step::{CallId, Error, Io, ProposalResult, Step};

@@ -2,12 +2,14 @@
 
 use crate::propose::Origin;
 use crate::router::{EffectRouter, deliver};
-use crate::step::{Delivery, Io, Peer, Step};
+use crate::step::{Delivery, Io, Step};
 use jaco_kit_core::Now;
+use jaco_membership_core::{Effect, Input, View};
 use jaco_model::NodeId;
 use jaco_model::command::Command;
 use jaco_model::entity::{Leaving, Node, NodeStatus, Slot};
 use jaco_raft_core::{MemberStatus, Roster, RosterMember};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Label of a node's zone; voters are spread over zones.
@@ -21,7 +23,22 @@ const VOTER_REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
 const ABANDONED_JOIN_AFTER_MS: u64 = 15 * 60 * 1_000;
 
 impl EffectRouter {
-    /// Sends the member list to the transport, raft and liveness.
+    /// Returns the cluster according to this node, also while it is catching up.
+    pub fn view(&self) -> View {
+        let (me, state) = (self.me.node.clone(), Arc::new(self.state.clone()));
+        View { me, state, has_caught_up: self.has_caught_up(), leader: self.leader_node() }
+    }
+
+    pub(crate) fn send_view(&self) -> Step {
+        deliver(Delivery::Membership(Input::Observed(self.view())))
+    }
+
+    /// Routes an effect of the membership core.
+    pub fn from_membership(&mut self, _: Now, effect: Effect) -> Vec<Step> {
+        vec![Step::Io(Io::Membership(effect))]
+    }
+
+    /// Sends the member list to raft and liveness.
     pub(crate) fn publish_members(&self) -> Vec<Step> {
         let roster = Roster {
             members: self.state.nodes.values().map(|node| self.roster_member(node)).collect(),
@@ -34,15 +51,7 @@ impl EffectRouter {
             is_down: node.status == NodeStatus::Down,
             epoch: node.liveness_epoch,
         });
-        let peers = self.state.nodes.values().map(|node| Peer {
-            node: node.id.clone(),
-            raft_id: node.raft_id,
-            address: node.facts.address.clone(),
-            serials: node.serials.clone(),
-            is_current: self.has_caught_up(),
-        });
         vec![
-            Step::Io(Io::Peers(peers.collect())),
             deliver(Delivery::Raft(jaco_raft_core::Input::Roster(roster))),
             deliver(Delivery::Liveness(jaco_liveness_core::Input::Members(watched.collect()))),
         ]

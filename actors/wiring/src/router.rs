@@ -154,7 +154,7 @@ impl EffectRouter {
     /// even if the state is stale, because catching up needs the peers.
     pub fn publish_all(&mut self) -> Vec<Step> {
         let applied = jaco_liveness_core::Input::Applied(self.state.applied_index);
-        let mut steps = vec![deliver(Delivery::Liveness(applied))];
+        let mut steps = vec![self.send_view(), deliver(Delivery::Liveness(applied))];
         steps.extend(self.publish(vec![Event::ClusterChanged]));
         if !self.state.nodes.is_empty() {
             steps.extend(self.publish_members());
@@ -276,17 +276,13 @@ impl EffectRouter {
         }
         steps.extend(self.request_catch_up(now));
         steps.extend(self.advance_removals(now));
-        steps.push(self.publish_leader());
+        steps.extend([self.send_view(), Step::Io(Io::PublishLeader(self.leader_node()))]);
         steps
     }
 
-    fn publish_leader(&self) -> Step {
-        let leader = match self.leader {
-            Some(id) if id == self.me.raft_id => Some(self.me.node.clone()),
-            Some(id) => self.node_of(id).cloned(),
-            None => None,
-        };
-        Step::Io(Io::PublishLeader(leader))
+    pub(crate) fn leader_node(&self) -> Option<NodeId> {
+        let id = self.leader?;
+        if id == self.me.raft_id { Some(&self.me.node) } else { self.node_of(id) }.cloned()
     }
 
     /// Replaces the whole state by a snapshot of the leader.
@@ -302,7 +298,7 @@ impl EffectRouter {
                     steps = self.publish_all();
                 }
                 // The previous state may not have had a node for the leader's raft id.
-                steps.push(self.publish_leader());
+                steps.push(Step::Io(Io::PublishLeader(self.leader_node())));
                 steps.extend(self.release_waiters());
                 steps
             }
@@ -346,7 +342,8 @@ impl EffectRouter {
             }
         }
         self.follow_clock(now);
-        let mut steps = self.publish_members_after(&events);
+        let mut steps = vec![self.send_view()];
+        steps.extend(self.publish_members_after(&events));
         // Events of replayed entries are not published again; the state is published once after the
         // catch-up.
         if was_caught_up {

@@ -2,6 +2,7 @@
 
 pub(crate) use crate::cores::Delivery;
 use jaco_kit_core::{Mono, OpId};
+use jaco_membership_core::Fence;
 use jaco_model::command::Reply;
 use jaco_model::event::Event;
 use jaco_model::{Fault, NodeId, WallMs};
@@ -25,22 +26,6 @@ pub struct CallId(pub u64);
 /// The result of a command.
 pub type ProposalResult = Result<Reply, Fault>;
 
-/// A member's entry in the transport's roster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Peer {
-    /// Identity, as in its certificate.
-    pub node: NodeId,
-    /// Id in the raft group.
-    pub raft_id: u64,
-    /// Peer port as `host:port`; empty until the node has reported it.
-    pub address: String,
-    /// Serial numbers of its accepted certificates.
-    pub serials: Vec<String>,
-    /// True if `serials` is complete. False while this node is catching up, so that a peer with a
-    /// renewed certificate is not locked out.
-    pub is_current: bool,
-}
-
 /// I/O for a driver to perform.
 #[derive(Debug)]
 pub enum Io {
@@ -62,6 +47,7 @@ pub enum Io {
     Runtime(jaco_runtime_core::Effect),
     /// Set the watchdog's kill deadline per container. Must take effect before the next step.
     SetKillList(BTreeMap<String, Mono>),
+    Membership(jaco_membership_core::Effect),
     Netmesh(jaco_netmesh_core::Effect),
     Firewall(jaco_firewall_core::Effect),
     Dns(jaco_dns_core::Effect),
@@ -113,8 +99,6 @@ pub enum Io {
     NotifyRemoved(NodeId),
     /// Publish the suspected nodes, which routing should avoid.
     PublishSuspects(BTreeSet<NodeId>),
-    /// Replace the transport's roster.
-    Peers(Vec<Peer>),
     /// Publish the new state to readers and watchers.
     Publish {
         state: Arc<State>,
@@ -162,4 +146,17 @@ pub enum Error {
         #[source]
         source: jaco_state::SnapshotError,
     },
+}
+
+impl Error {
+    /// Returns the fence if the error shows that the local state is wrong.
+    pub fn fence(&self) -> Option<Fence> {
+        match self {
+            Error::Diverged { index } => Some(Fence::Diverged(index.to_string())),
+            Error::Raft(jaco_raft_core::Error::LogRolledBack { acknowledged, .. }) => {
+                Some(Fence::OldCopy(acknowledged.to_string()))
+            }
+            Error::Raft(_) | Error::Decode { .. } | Error::Snapshot { .. } => None,
+        }
+    }
 }

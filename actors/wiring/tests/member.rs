@@ -167,6 +167,7 @@ impl World {
             }
             // These cores are not part of the test.
             Delivery::Liveness(_)
+            | Delivery::Membership(_)
             | Delivery::Netmesh(_)
             | Delivery::Firewall(_)
             | Delivery::Dns(_)
@@ -205,7 +206,7 @@ impl World {
                 self.replies.push((call_id, answer, self.published.applied_index));
             }
             // The fake engine never replies, and no test reads the leader or roster.
-            Io::Runtime(_) | Io::PublishLeader(_) | Io::Peers(_) => {}
+            Io::Runtime(_) | Io::PublishLeader(_) | Io::Membership(_) => {}
             // There are no peers.
             Io::Send(_) | Io::EncodeSnapshot { .. } => {}
             Io::NotifyRemoved(node) => self.notified.push(node),

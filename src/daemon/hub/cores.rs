@@ -10,6 +10,7 @@ use jaco_ingress_core::IngressCore;
 use jaco_kit::{Branch, Clock, DriverFailed, EffectDriver, Entropy, Mailbox, Shell, Supervisor};
 use jaco_kit_core::{Now, Restart};
 use jaco_liveness_core::LivenessCore;
+use jaco_membership_core::MembershipCore;
 use jaco_netmesh_core::NetmeshCore;
 use jaco_raft_core::{Effect, Input, RaftCore, Rejection};
 use jaco_runtime_core::{Host, RuntimeCore};
@@ -25,6 +26,7 @@ pub(crate) struct Mailboxes {
     pub(crate) raft: Mailbox<Input>,
     pub(crate) scheduler: Mailbox<jaco_scheduler::Input>,
     pub(crate) liveness: Mailbox<jaco_liveness_core::Input>,
+    pub(crate) membership: Mailbox<jaco_membership_core::Input>,
     pub(crate) acme: Mailbox<jaco_acme_core::Input>,
     pub(crate) runtime: Mailbox<jaco_runtime_core::Input>,
     pub(crate) netmesh: Mailbox<jaco_netmesh_core::Input>,
@@ -44,6 +46,7 @@ impl Mailboxes {
             Delivery::Raft(input) => self.raft.send(input),
             Delivery::Scheduler(input) => self.scheduler.send(input),
             Delivery::Liveness(input) => self.liveness.send(input),
+            Delivery::Membership(input) => self.membership.send(input),
             Delivery::Acme(input) => self.acme.send(input),
             Delivery::Runtime(input) => self.runtime.send(input),
             Delivery::Netmesh(input) => self.netmesh.send(input),
@@ -73,6 +76,7 @@ impl Cores {
     pub(crate) fn start_all(
         &self,
         raft: RaftCore,
+        raft_id: u64,
         host: Host,
         NetworkSettings { firewall, ingress, acme }: NetworkSettings,
     ) -> io::Result<()> {
@@ -83,6 +87,7 @@ impl Cores {
         let me = host.node.clone();
         let liveness = move || LivenessCore::new(me.clone(), Default::default(), seed);
         self.start(Control, &to.liveness, liveness);
+        self.start(Control, &to.membership, move || MembershipCore::new(raft_id));
         self.start(Control, &to.acme, move || AcmeCore::new(acme.clone()));
         let me = host.node.clone();
         self.start(Network, &to.firewall, move || {

@@ -1,7 +1,6 @@
 //! Fatal errors of a member: stops raft and fences the node if its state is wrong.
 
 use super::{Hub, Inner};
-use crate::daemon::node_files::Fence;
 use jaco_kit::DriverFailed;
 use jaco_model::{ErrorCode, Fault};
 use jaco_raft_core::Error as RaftError;
@@ -10,15 +9,8 @@ use jaco_wiring::Error;
 impl Inner {
     /// Records a fatal error. If the local state is wrong, the node is fenced until it rejoins.
     pub(super) fn fail(&mut self, error: Error) {
-        let fence = match &error {
-            Error::Diverged { index } => Some(Fence::Diverged(index.to_string())),
-            Error::Raft(RaftError::LogRolledBack { acknowledged, .. }) => {
-                Some(Fence::OldCopy(acknowledged.to_string()))
-            }
-            _ => None,
-        };
-        if let Some((file, why)) = self.peers_file.as_ref().zip(fence) {
-            file.fence(&why);
+        if let Some(fence) = error.fence() {
+            self.membership.fence(&fence);
         }
         self.has_write_failed = matches!(error, Error::Raft(RaftError::StorageFailed(_)));
         if self.has_write_failed {

@@ -1,9 +1,9 @@
 //! Periodic checks of host state that other programs can change: iptables, port 53 and addresses.
 
 use super::Hub;
-use crate::daemon::address::Addresses;
 use crate::daemon::logging;
 use jaco_kit::task;
+use jaco_membership::Addresses;
 use jaco_runtime_core::{Condition, Input};
 use std::time::Duration;
 

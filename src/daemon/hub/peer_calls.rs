@@ -8,8 +8,7 @@ use jaco_kit_core::OpId;
 use jaco_liveness_core::Heartbeat;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::rpc::{Call, Empty, Forward, ForwardReply, Ping, ReadIndex, Removed, Rpc};
-use jaco_peers::tls::RosterEntry;
-use jaco_wiring::{Peer, Step};
+use jaco_wiring::Step;
 use tokio::sync::oneshot;
 
 impl Hub {
@@ -83,17 +82,9 @@ impl Hub {
         outcome
     }
 
-    /// Returns true if a removal notice is credible: the local log marks this node as leaving, or
-    /// the notice comes from the leader. No other peer may make this node remove its containers.
-    pub(crate) fn accepts_removal_notice(&self, from: &NodeId) -> bool {
-        let inner = self.inner.borrow();
-        let own = inner.member.state().nodes.get(&inner.me);
-        own.is_some_and(|own| own.leaving.is_some()) || inner.leader.as_ref() == Some(from)
-    }
-
     /// Makes the main loop leave the cluster, if the notice is credible.
     pub(crate) fn handle_removal_notice(&self, from: &NodeId) -> Result<Empty, Fault> {
-        if !self.accepts_removal_notice(from) {
+        if !self.inner.borrow().member.view().accepts_removal_notice(from) {
             tracing::warn!(by = %from, "ignoring a removal notice from a non-leader");
             let message = "this node is not leaving, and the notice is not from its leader";
             return Err(Fault::new(ErrorCode::Forbidden, message));
@@ -171,15 +162,5 @@ impl Inner {
                 self.installing.push((at, installed));
             }
         }
-    }
-}
-
-pub(super) fn entry(peer: &Peer) -> RosterEntry {
-    RosterEntry {
-        node: peer.node.clone(),
-        raft_id: peer.raft_id,
-        address: peer.address.clone(),
-        serials: peer.serials.clone(),
-        is_current: peer.is_current,
     }
 }

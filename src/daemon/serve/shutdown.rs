@@ -24,8 +24,8 @@ impl Daemon {
     /// Stops the API and, after a clean end of the main loop, the ingress.
     pub(super) async fn stop_serving(&self, code: u8, api: &ServerHandle) {
         let began = tokio::time::Instant::now();
-        let within = Duration::from_millis(self.config.ingress.stop_timeout);
-        let member = self.member.as_ref().filter(|_| code == 0);
+        let within = Duration::from_millis(self.host.config.ingress.stop_timeout);
+        let member = self.member().filter(|_| code == 0);
         let ingress = member.map(|member| member.hub.ingress_handles());
         tokio::join!(self.hand_over(code), self.drain(ingress.as_ref(), within));
         self.supervisor.shutting_down();
@@ -37,7 +37,7 @@ impl Daemon {
 
     /// Announces the stop and transfers leadership. Does nothing unless the exit code is 0.
     async fn hand_over(&self, code: u8) {
-        let Some(member) = self.member.as_ref().filter(|_| code == 0) else { return };
+        let Some(member) = self.member().filter(|_| code == 0) else { return };
         if let Some(host_stops) = sd_notify::is_host_stopping().await {
             member.hub.announce_stop(host_stops);
         }

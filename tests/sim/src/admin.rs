@@ -3,9 +3,10 @@
 use crate::bug::Bug;
 use crate::disk::Disk;
 use crate::event::HostId;
-use crate::host::Membership;
+use crate::host::{Host, Membership};
 use crate::requests::{Owner, Request, RequestKind};
 use crate::world::World;
+use jaco_membership_core::messages::PeerRecord;
 use jaco_model::command::{Command, NodeAction, Reply};
 use jaco_model::entity::Leaving;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
@@ -114,12 +115,12 @@ impl World {
     }
 
     /// Returns the members from the newest published state that includes `joiner`.
-    fn peers_for(&self, joiner: &NodeId) -> Vec<(NodeId, u64)> {
-        let states = self.hosts.iter().filter_map(|host| host.running()?.published.as_ref());
-        let knows = states.filter(|state| state.nodes.contains_key(joiner));
-        let newest = knows.max_by_key(|state| state.applied_index);
-        let nodes = newest.into_iter().flat_map(|state| state.nodes.values());
-        nodes.map(|node| (node.id.clone(), node.raft_id)).collect()
+    fn peers_for(&self, joiner: &NodeId) -> Vec<PeerRecord> {
+        let running = self.hosts.iter().filter_map(Host::running);
+        let views = running.filter(|it| it.published.is_some()).map(|it| it.member.view());
+        let knows = views.filter(|view| view.state.nodes.contains_key(joiner));
+        let newest = knows.max_by_key(|view| view.state.applied_index);
+        newest.map(|view| view.member_list("").peers).unwrap_or_default()
     }
 
     /// Wipes a data directory and starts a rejoin under a new raft ID.

@@ -9,6 +9,7 @@ use jaco_firewall_core::FirewallCore;
 use jaco_ingress_core::IngressCore;
 use jaco_kit_core::Restart;
 use jaco_liveness_core::LivenessCore;
+use jaco_membership_core::MembershipCore;
 use jaco_model::NodeId;
 use jaco_netmesh_core::NetmeshCore;
 use jaco_raft_core::RaftCore;
@@ -27,6 +28,7 @@ pub(crate) struct Cores {
     pub(crate) raft: Shell<RaftCore>,
     scheduler: Shell<Scheduler>,
     pub(crate) liveness: Shell<LivenessCore>,
+    membership: Shell<MembershipCore>,
     acme: Shell<AcmeCore>,
     runtime: Shell<RuntimeCore>,
     netmesh: Shell<NetmeshCore>,
@@ -38,6 +40,7 @@ pub(crate) struct Cores {
 impl Cores {
     pub(crate) fn new(
         raft: RaftCore,
+        raft_id: u64,
         host: Host,
         runtime: jaco_runtime_core::Settings,
         seed: u64,
@@ -48,6 +51,7 @@ impl Cores {
             raft: Shell::essential(raft),
             scheduler: Shell::restarting(move || Scheduler::new(Default::default(), seed)),
             liveness: shell(me(), move |me| LivenessCore::new(me, Default::default(), seed)),
+            membership: Shell::restarting(move || MembershipCore::new(raft_id)),
             acme: shell(me(), |me| AcmeCore::new(acme(me))),
             runtime: Shell::restarting(move || {
                 RuntimeCore::new(host.clone(), runtime.clone(), seed)
@@ -69,6 +73,7 @@ impl Cores {
             Delivery::Raft(input) => self.raft.push(input),
             Delivery::Scheduler(input) => self.scheduler.push(input),
             Delivery::Liveness(input) => self.liveness.push(input),
+            Delivery::Membership(input) => self.membership.push(input),
             Delivery::Acme(input) => self.acme.push(input),
             Delivery::Runtime(input) => self.runtime.push(input),
             Delivery::Netmesh(input) => self.netmesh.push(input),
@@ -78,11 +83,12 @@ impl Cores {
         }
     }
 
-    pub(crate) fn all(&mut self) -> [&mut dyn AnyShell; 9] {
+    pub(crate) fn all(&mut self) -> [&mut dyn AnyShell; 10] {
         [
             &mut self.raft,
             &mut self.scheduler,
             &mut self.liveness,
+            &mut self.membership,
             &mut self.acme,
             &mut self.runtime,
             &mut self.netmesh,

@@ -1,10 +1,10 @@
 //! The events of the simulation.
 
-use crate::host::ReportedMembers;
 use crate::queue::Key;
 use crate::world::AcmeRequest;
 use jaco_kit_core::OpId;
 use jaco_liveness_core::Heartbeat;
+use jaco_membership_core::messages::MemberList;
 use jaco_model::{Fault, NodeId};
 use jaco_raft_core::eraftpb::Message;
 use jaco_runtime_core::Effect;
@@ -62,7 +62,7 @@ pub(crate) enum Call {
 pub(crate) enum Return {
     Forwarded(Result<(u64, ProposalResult), Fault>),
     Read(Result<u64, Fault>),
-    Members(ReportedMembers),
+    Members(MemberList),
     Probed(Heartbeat),
     ProbeFailed,
 }
@@ -121,8 +121,6 @@ pub(crate) enum Event {
     Removed { incarnation: Incarnation, by: HostId },
     /// A leader's removal notice was delivered or timed out.
     RemovalNotified(Incarnation, NodeId),
-    /// A daemon without a leader requests the member list from its peers.
-    DiscoverMembers(Incarnation),
     /// A client or operator sends an attempt.
     Request(Attempt),
     /// An attempt arrives.
@@ -178,7 +176,6 @@ impl Event {
             | Event::Return { incarnation, .. }
             | Event::Expire { incarnation, .. }
             | Event::RemovalNotified(incarnation, _)
-            | Event::DiscoverMembers(incarnation)
             | Event::Removed { incarnation, .. } => Some(incarnation.host),
             Event::Raft { to, .. } | Event::Call { to, .. } => Some(*to),
             Event::RequestArrives { host, .. } => Some(*host),
@@ -217,7 +214,6 @@ impl Event {
             | Event::Expire { incarnation, .. }
             | Event::Stopped(incarnation)
             | Event::RemovalNotified(incarnation, _)
-            | Event::DiscoverMembers(incarnation)
             | Event::Removed { incarnation, .. } => Some(*incarnation),
             _ => None,
         }

@@ -9,10 +9,11 @@ use crate::kernel::Kernel;
 use crate::queue::{Key, Micros};
 use jaco_dns_core::Zones;
 use jaco_kit_core::OpId;
+use jaco_membership_core::messages::PeerRecord;
 use jaco_model::{NodeId, NodeName};
 use jaco_netmesh_core::MeshView;
 use jaco_state::State;
-use jaco_wiring::{CallId, EffectRouter, Peer};
+use jaco_wiring::{CallId, EffectRouter};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -37,8 +38,8 @@ pub(crate) struct Host {
     /// The node ID in the host's certificate.
     pub(crate) node: Option<NodeId>,
     pub(crate) disk: Option<Disk>,
-    /// Stored member list as (node, raft ID), from the last run or the join response.
-    pub(crate) known_peers: Vec<(NodeId, u64)>,
+    /// The peers file, from the last run or the join response.
+    pub(crate) known_peers: Vec<PeerRecord>,
     /// Incremented each time the daemon exits.
     pub(crate) incarnation: u64,
     pub(crate) process: Option<Box<Process>>,
@@ -125,10 +126,6 @@ pub(crate) struct Process {
     /// The state visible to readers; `None` until the daemon has caught up.
     pub(crate) published: Option<Arc<State>>,
     pub(crate) leader: Option<NodeId>,
-    /// The members according to the local log.
-    pub(crate) roster: Vec<Peer>,
-    /// The members according to peers or the stored list.
-    pub(crate) reported: ReportedMembers,
     /// The peers that the transport accepts, with their raft IDs.
     pub(crate) peers: BTreeMap<NodeId, u64>,
     pub(crate) callers: BTreeMap<CallId, Caller>,
@@ -151,13 +148,4 @@ impl Process {
         self.callers.insert(call_id, caller);
         call_id
     }
-}
-
-/// A member list from a peer or from the stored file.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ReportedMembers {
-    /// The reporter's applied index; 0 for the stored file.
-    pub(crate) applied_index: u64,
-    /// Pairs of node ID and raft ID.
-    pub(crate) peers: Vec<(NodeId, u64)>,
 }

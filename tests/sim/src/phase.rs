@@ -17,8 +17,9 @@ const SETUP_MAX: Micros = 40 * SECOND;
 const CLIENTS_LINGER: Micros = 3 * SECOND;
 /// Maximum time for which the voter count may be wrong while membership is stable.
 const VOTERS_MAX: Micros = 60 * SECOND;
-/// Time after healing at which the operator rejoins stranded members.
-const STRANDED_AFTER: Micros = 15 * SECOND;
+/// Time after healing at which the operator helps stranded nodes. It allows for the three silent
+/// rounds of discovery that precede a removal check.
+const STRANDED_AFTER: Micros = 25 * SECOND;
 /// Timeout for a healed cluster to converge.
 const HEAL_MAX: Micros = 120 * SECOND;
 
@@ -128,11 +129,8 @@ impl World {
 
     fn tick_healing(&mut self, since: Micros, clients: bool, probed: bool) {
         let time = self.now - since;
-        for host in self.stale_members() {
-            let incarnation = self.host(host).current_incarnation();
-            self.removed(incarnation);
-        }
         if time > STRANDED_AFTER {
+            self.reset_removed();
             self.rescue_stranded();
         }
         if let Some(host) = self.dead_engine {
@@ -188,6 +186,14 @@ impl World {
     /// Lets the faults go on for at least a random number of seconds.
     pub(crate) fn prolong_chaos(&mut self, least: u64, most: u64) {
         self.chaos_ends = self.chaos_ends.max(self.now + self.random.between(least, most) * SECOND);
+    }
+
+    /// Resets the removed nodes that cannot find out, because too few of their peers are left.
+    fn reset_removed(&mut self) {
+        for host in self.stale_members() {
+            self.stranded += 1;
+            self.removed(self.host(host).current_incarnation());
+        }
     }
 
     /// Rejoins stranded members. A member that was down while the others got new raft IDs does not

@@ -34,7 +34,7 @@ pub struct Outcome {
     pub entries: u64,
     /// Operations of clients whose outcome is known.
     pub operations: u64,
-    /// Members that had to rejoin because they were down while all others got new raft IDs.
+    /// Nodes that the operator had to rejoin or reset, because too many of their peers were gone.
     pub stranded: u64,
     pub failure: Option<Failure>,
 }

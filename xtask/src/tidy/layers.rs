@@ -104,6 +104,12 @@ impl<'a> Layer<'a> {
             Self::Shell("inspect") => {
                 other.is_pure() || matches!(other, Self::Shell(_) | Self::Kit | Self::Api)
             }
+            // Membership creates a member's storage and transport, before there is a daemon around them.
+            Self::Shell("membership") => {
+                let is_used =
+                    matches!(other, Self::Shell("peers" | "raft") | Self::Kit | Self::Config);
+                is_used || other.is_pure()
+            }
             Self::Shell(name) => {
                 // The transport has no core of its own and carries the messages of two others.
                 let carried = name == "peers" && matches!(other, Self::Core("raft" | "liveness"));

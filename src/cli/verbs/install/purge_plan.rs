@@ -52,10 +52,10 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Polls the daemon until its state is stable, and builds the plan.
 pub(super) fn plan(globals: &Globals, config: &Config) -> Result<PurgePlan, Failure> {
     let client = Client::new(globals)?;
-    let mut host = crate::daemon::node_name(config).to_string();
+    let mut host = jaco_membership::node_name(config).to_string();
     let cannot_leave = |fault: &Fault| Kind::CannotLeave {
         why: fault.message.clone(),
-        has_others: crate::daemon::has_peers(&config.data_dir),
+        has_others: jaco_membership::NodeDir::of(&config.data_dir).has_peers(),
         is_running: fault.code != ErrorCode::Unreachable,
     };
     let clock = Clock::new();

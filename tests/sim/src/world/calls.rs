@@ -58,7 +58,7 @@ impl World {
                 self.run_daemon(to);
             }
             Call::Members => {
-                let members = process.report_members();
+                let members = process.member.view().member_list("");
                 self.reply(to, from, op, Return::Members(members));
             }
             Call::Probe(word) => {
@@ -124,7 +124,11 @@ impl World {
                 let input = jaco_liveness_core::Input::ProbeFailed { op };
                 return self.deliver(host, Delivery::Liveness(input));
             }
-            Return::Members(heard) => return self.receive_members(host, heard),
+            Return::Members(list) => {
+                let Some(peer) = self.host(from).node.clone() else { return };
+                let input = jaco_membership_core::Input::MembersReported(peer, Some(list));
+                return self.deliver(host, Delivery::Membership(input));
+            }
             Return::Forwarded(_) | Return::Read(_) => {}
         }
         let Some(process) = self.process_mut(host) else { return };

@@ -57,13 +57,12 @@ impl World {
             Io::Ingress(effect) => self.ingress_effect(incarnation, effect),
             Io::Netmesh(effect) => self.mesh_effect(incarnation, effect),
             Io::PublishSuspects(_) | Io::ProbeWitness => {}
-            Io::Peers(peers) => self.set_roster(host, peers),
+            Io::Membership(effect) => self.membership_effect(incarnation, effect),
             Io::Publish { state, .. } => {
                 let index = state.applied_index;
                 self.check_publication(host, &state);
                 if let Some(process) = self.process_mut(host) {
                     process.published = Some(state);
-                    process.drop_stale_report();
                     let input = jaco_liveness_core::Input::Applied(index);
                     process.cores.push(Delivery::Liveness(input));
                 }

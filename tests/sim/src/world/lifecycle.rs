@@ -4,7 +4,7 @@ use super::World;
 use crate::cores::Cores;
 use crate::disk::Disk;
 use crate::event::{Event, HostId, Incarnation};
-use crate::host::{Host, Membership, Process, ReportedMembers};
+use crate::host::{Host, Membership, Process};
 use crate::kernel::Kernel;
 use crate::queue::{Micros, SECOND};
 use jaco_kit_core::Now;
@@ -49,7 +49,7 @@ impl World {
             Err(what) => return self.violate(format!("{host} cannot start: {what}")),
         }
         self.update_clock(host);
-        self.start_discovery(host);
+        self.open_ports(host);
         self.state_changed(host);
         let Some(process) = self.process_mut(host) else { return };
         process.member.expect_mesh();
@@ -83,6 +83,7 @@ impl World {
             member: EffectRouter::new(now, me, start),
             cores: Cores::new(
                 raft,
+                disk.raft_id,
                 self.runtime_host(&node),
                 self.runtime_settings(),
                 self.random.next(),
@@ -92,8 +93,6 @@ impl World {
             me: node,
             published: None,
             leader: None,
-            roster: Vec::new(),
-            reported: ReportedMembers::default(),
             peers: BTreeMap::new(),
             callers: BTreeMap::new(),
             last_ticket: 0,
@@ -226,17 +225,6 @@ impl World {
             self.queue.push(now, event);
         }
         self.run_daemon(host);
-    }
-
-    /// Accepts a removal notice if the local log shows the node leaving, or its leader sent it.
-    pub(crate) fn receive_removal_notice(&mut self, incarnation: Incarnation, by: HostId) {
-        let leader = self.host(by).node.clone();
-        let Some(process) = self.process_mut(incarnation.host) else { return };
-        let own = process.member.state().nodes.get(&process.me);
-        let leaves = own.is_some_and(|own| own.leaving.is_some());
-        if leaves || (leader.is_some() && process.leader == leader) {
-            self.removed(incarnation);
-        }
     }
 
     /// Stops a removed node and resets its host to a spare.

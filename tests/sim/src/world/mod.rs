@@ -7,11 +7,11 @@ mod calls;
 mod certificates;
 mod clocks;
 mod cores;
-mod discovery;
 mod engine;
 mod engine_faults;
 mod io;
 mod lifecycle;
+mod membership;
 mod mesh;
 mod network_drivers;
 mod raft_transport;
@@ -68,7 +68,7 @@ pub(crate) struct World {
     /// Time of the last change to `last_members`.
     pub(crate) stable_since: Micros,
     pub(crate) last_members: Vec<u64>,
-    /// Number of members that had to rejoin because they did not recognize the leader.
+    /// Number of nodes that the operator had to rejoin or reset.
     pub(crate) stranded: u64,
     /// The first invariant violation.
     pub(crate) violation: Option<String>,
@@ -124,7 +124,6 @@ impl World {
                 self.transition_engine(host, serial, transition)
             }
             Event::Removed { incarnation, by } => self.receive_removal_notice(incarnation, by),
-            Event::DiscoverMembers(incarnation) => self.discover_members(incarnation),
             Event::RemovalNotified(incarnation, node) => {
                 self.removal_notified(incarnation.host, node)
             }

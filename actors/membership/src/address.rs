@@ -3,25 +3,22 @@
 //! An unspecified host (0.0.0.0) in the configuration selects one private address of this machine,
 //! so that cluster ports are never exposed to the Internet by default.
 
-use crate::daemon::node_files::{ADDRESS, node_dir};
-use jaco_kit::write_atomic;
 use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
-use std::path::Path;
 
 /// The listen and advertised addresses of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Addresses {
+pub struct Addresses {
     /// Listen address of the join API.
-    pub(crate) api: SocketAddr,
+    pub api: SocketAddr,
     /// Listen address of the peer transport.
-    pub(crate) peer: SocketAddr,
+    pub peer: SocketAddr,
     /// Advertised `host:port` of the join API.
-    pub(crate) public_api: String,
+    pub public_api: String,
     /// Advertised `host:port` of the peer transport.
-    pub(crate) public_peer: String,
+    pub public_peer: String,
 }
 
 impl Addresses {
@@ -34,7 +31,7 @@ impl Addresses {
     /// Returns the WireGuard endpoints and host addresses that `public_peer` does not state
     /// literally. `endpoint` is the value of `wireguard.endpoint`. Blocks, and fails if a name does
     /// not resolve.
-    pub(crate) fn locate(
+    pub fn locate(
         &self,
         endpoint: &str,
         port: u16,
@@ -100,18 +97,6 @@ pub(crate) fn resolve(
         host => format!("{host}:{}", at.port()),
     };
     Ok(Addresses { api, peer, public_api: public(api), public_peer: public(peer) })
-}
-
-/// Reads the stored address with which this node became a member.
-pub(crate) fn preferred(data_dir: &Path) -> Option<IpAddr> {
-    std::fs::read_to_string(node_dir(data_dir).join(ADDRESS)).ok()?.parse().ok()
-}
-
-/// Stores the preferred address.
-pub(crate) fn store_preferred(data_dir: &Path, ip: IpAddr) {
-    if let Err(error) = write_atomic(&node_dir(data_dir).join(ADDRESS), ip.to_string().as_bytes()) {
-        tracing::warn!(%error, "cannot store the address of this node");
-    }
 }
 
 /// Returns the source address of the route to `peer`. May block on name resolution.

@@ -1,37 +1,20 @@
-//! Tests of the renewal schedule and of automatic renewal in a running daemon.
+//! Tests the renewal of a certificate in a running daemon.
 
-use super::*;
+use super::{Options, run};
 use crate::daemon::config::{self, Config};
-use crate::daemon::{Options, boot, run};
-use jaco_model::ClusterId;
 use jaco_model::command::Command;
-use jaco_peers::pki::{ClusterCa, PeerId, certificates_from_pem, validity};
+use jaco_model::{ClusterId, NodeId, WallMs};
+use jaco_peers::NodeFiles;
+use jaco_peers::pki::{ClusterCa, NodeKey, PeerId, certificates_from_pem, validity};
+use jaco_raft::{HostDisk, Loaded, Store};
 use jaco_wiring::{decode, decode_state};
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
 const DAY: u64 = 24 * 60 * 60 * 1_000;
-
-#[test]
-fn renewal_is_due_with_a_third_of_the_lifetime_left() {
-    let validity = Validity { not_before: WallMs(0), not_after: WallMs(90 * DAY) };
-    for (at, jitter, due) in [
-        (0, 100, false),
-        (56 * DAY, 100, false),
-        (57 * DAY, 100, true),
-        (60 * DAY, 50, true),
-        (59 * DAY, 50, false),
-        (62 * DAY, 0, false),
-        (63 * DAY, 0, true),
-        (200 * DAY, 0, true),
-    ] {
-        assert_eq!(is_due(validity, WallMs(at), jitter), due, "{} {jitter}", at / DAY);
-    }
-    let early = Validity { not_before: WallMs(DAY), not_after: WallMs(91 * DAY) };
-    assert!(is_due(early, WallMs(0), 0), "by a clock that was ahead");
-}
 
 fn config(dir: &Path) -> Config {
     let variables = BTreeMap::from([
@@ -86,6 +69,11 @@ fn copied(from: &Path) -> tempfile::TempDir {
     to
 }
 
+fn stored(dir: &Path) -> Loaded {
+    let opened = Store::open(Arc::new(HostDisk), &copied(dir).path().join("data"));
+    opened.expect("a usable store").expect("a member").1
+}
+
 #[test]
 fn a_daemon_renews_a_certificate_that_is_due_or_over() {
     let dir = tempfile::tempdir().unwrap();
@@ -93,8 +81,7 @@ fn a_daemon_renews_a_certificate_that_is_due_or_over() {
     run_until(dir.path(), "the first certificate", || {
         NodeFiles::read(&data_dir).is_ok_and(|files| files.is_some())
     });
-    let opened = copied(dir.path());
-    let (_, loaded) = boot::open(&config(opened.path())).unwrap().expect("a member");
+    let loaded = stored(dir.path());
     let index = loaded.durable.snapshot.at.index;
     let state = decode_state(index, &loaded.snapshot).unwrap();
     let cluster = state.cluster.as_ref().unwrap();
@@ -126,8 +113,7 @@ fn a_daemon_renews_a_certificate_that_is_due_or_over() {
     assert!(files.identity().is_ok(), "key and certificate belong together");
     let serial = PeerId::from_der(&certificates_from_pem(&files.certificate).unwrap()[0]).unwrap();
     // Peers accept the certificate only if its serial is in the log.
-    let dir = copied(dir.path());
-    let (_, loaded) = boot::open(&config(dir.path())).unwrap().expect("a member");
+    let loaded = stored(dir.path());
     let commands = loaded.durable.entries.iter().filter_map(|entry| decode(&entry.data).ok());
     let recorded: Vec<_> = commands
         .filter_map(|envelope| match envelope.command {

@@ -3,16 +3,14 @@
 //! The cluster accepts a repeated join only with the same token and the same key. Storing the key
 //! allows a retry after a lost response or a crash.
 
-use crate::daemon::membership::internal;
-use crate::daemon::node_files::node_dir;
+use crate::error::internal;
+use crate::node_dir::{NodeDir, allow_missing};
 use jaco_kit::write_atomic;
 use jaco_model::Fault;
 use jaco_peers::pki::{JoinToken, NodeKey};
 use serde::{Deserialize, Serialize};
 use std::fs::DirBuilder;
-use std::io;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
 
 const FILE: &str = "join.json";
 
@@ -25,9 +23,9 @@ struct StoredKey {
 }
 
 /// Returns the key previously used with this token, or creates and stores a new one.
-pub(super) fn load_or_create(data_dir: &Path, token: &JoinToken) -> Result<NodeKey, Fault> {
+pub(crate) fn load_or_create(node_dir: &NodeDir, token: &JoinToken) -> Result<NodeKey, Fault> {
     let secret_hash = token.secret_hash();
-    let path = node_dir(data_dir).join(FILE);
+    let path = node_dir.0.join(FILE);
     let bytes = std::fs::read(&path).unwrap_or_default();
     let stored = serde_json::from_slice::<StoredKey>(&bytes).ok();
     if let Some(stored) = stored.filter(|stored| stored.secret_hash == secret_hash) {
@@ -37,20 +35,16 @@ pub(super) fn load_or_create(data_dir: &Path, token: &JoinToken) -> Result<NodeK
     let (key_pem, csr_der) = (key.key_pem.clone(), key.csr_der.clone());
     let bytes =
         serde_json::to_vec(&StoredKey { secret_hash, key_pem, csr_der }).map_err(internal)?;
-    let directory = node_dir(data_dir);
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(&node_dir.0);
     made.and_then(|()| write_atomic(&path, &bytes)).map_err(internal)?;
     Ok(key)
 }
 
 /// Removes the stored key once the join is complete.
-pub(super) fn remove(data_dir: &Path) {
-    let path = node_dir(data_dir).join(FILE);
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(path = %path.display(), %error, "cannot remove the stored join key");
-        }
-        Ok(()) | Err(_) => {}
+pub(crate) fn remove(node_dir: &NodeDir) {
+    let path = node_dir.0.join(FILE);
+    if let Err(error) = allow_missing(std::fs::remove_file(&path)) {
+        tracing::warn!(path = %path.display(), %error, "cannot remove the stored join key");
     }
 }
 
@@ -62,17 +56,18 @@ mod tests {
     #[test]
     fn the_same_token_gets_the_same_key_until_the_node_is_a_member() {
         let dir = tempfile::tempdir().unwrap();
+        let node_dir = NodeDir::of(dir.path());
         let (one, other) =
             (JoinToken::create([1; 32]).unwrap(), JoinToken::create([1; 32]).unwrap());
-        let first = load_or_create(dir.path(), &one).unwrap();
-        let path = node_dir(dir.path()).join(FILE);
+        let first = load_or_create(&node_dir, &one).unwrap();
+        let path = node_dir.0.join(FILE);
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         assert!(!std::fs::read_to_string(&path).unwrap().contains(&one.secret_text()));
-        let again = load_or_create(dir.path(), &one).unwrap();
+        let again = load_or_create(&node_dir, &one).unwrap();
         assert_eq!((again.key_pem, again.csr_der), (first.key_pem.clone(), first.csr_der));
-        assert_ne!(load_or_create(dir.path(), &other).unwrap().key_pem, first.key_pem);
-        remove(dir.path());
+        assert_ne!(load_or_create(&node_dir, &other).unwrap().key_pem, first.key_pem);
+        remove(&node_dir);
         assert!(!path.try_exists().unwrap());
-        remove(dir.path());
+        remove(&node_dir);
     }
 }

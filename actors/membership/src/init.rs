@@ -1,33 +1,22 @@
 //! `cluster init`: generates ids and the cluster CA, picks the address pool and writes the first
 //! snapshot.
 
-use crate::daemon::boot::Error;
-use crate::daemon::config::Config;
-use crate::daemon::logging;
+use crate::{Error, Host, Storage, node_name};
 use ipnet::Ipv4Net;
-use jaco_kit::{Clock, Entropy};
+use jaco_kit::Entropy;
 use jaco_model::command::{Command, Envelope, InitCluster};
 use jaco_model::entity::{ClusterCaPem, Ipam, Node, NodeFacts};
 use jaco_model::view::InitView;
-use jaco_model::{ClusterId, Identity, NodeId, NodeName, RequestId, WallMs, level};
+use jaco_model::{ClusterId, Identity, NodeId, RequestId, WallMs, level};
 use jaco_netmesh_core::InUse;
 use jaco_peers::NodeFiles;
-use jaco_peers::pki::NODE_LIFETIME;
-use jaco_peers::pki::{ClusterCa, NodeKey};
-use jaco_raft::{HostDisk, Loaded, Marker, Store};
+use jaco_peers::pki::{ClusterCa, NODE_LIFETIME, NodeKey};
+use jaco_raft::{HostDisk, Marker, Store};
 use jaco_raft_core::{Members, Position, SnapshotFile, SnapshotMeta};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
-
-/// A newly initialised cluster.
-pub(crate) struct NewCluster {
-    /// The opened store.
-    pub(crate) store: (Store, Loaded),
-    /// The API response.
-    pub(crate) view: InitView,
-}
 
 /// The position of the first snapshot, which holds the state after `InitCluster` with one voter. It
 /// is written as one batch, so that a crash leaves either no cluster or a complete one.
@@ -35,45 +24,38 @@ const FIRST: Position = Position { index: 1, term: 1 };
 
 /// Creates the files of a new single-member cluster atomically.
 ///
-/// With `standalone`, no cluster CA is created, so no other node can join.
-pub(crate) fn create_cluster(
-    config: &Config,
-    clock: &Clock,
+/// A host that opens no ports creates no cluster CA, so no other node can join. `in_use` has the
+/// networks of this host.
+pub fn create_cluster(
+    host: &Host,
     name: Option<String>,
-    standalone: bool,
-) -> Result<NewCluster, Error> {
-    let cluster = uuid_v4()?;
-    let node_id = NodeId::new(format!("{:032x}", Entropy.id()?));
-    // raft-rs reserves id 0 as invalid.
-    let raft_id = Entropy.seed()?.max(1);
-    let now = WallMs(clock.wall().0);
+    in_use: &BTreeSet<InUse>,
+) -> Result<(Storage, InitView), Error> {
+    let (config, hostname) = (&host.config, node_name(&host.config));
+    let (node_id, raft_id, now) = (new_node_id()?, new_raft_id()?, host.now());
     let marker = Marker {
-        cluster_id: cluster,
+        cluster_id: ClusterId::generate(Entropy.bytes()?),
         epoch: 1,
         node_id: node_id.to_string(),
         raft_id,
         created_at_ms: now.0,
     };
-    let (pool, pool_reason) = pool(config)?;
-    let plan = Ipam { pool, block_prefix: config.block_prefix, mesh: None };
-    let hostname = node_name(config);
-    let cluster_id = ClusterId::new(uuid_text(cluster));
+    let (pool, pool_reason) = choose_pool(config.ipam_pool, config.has_ipam_pool, in_use)?;
+    let cluster_id = ClusterId::from_bytes(marker.cluster_id);
     let name = name.unwrap_or_else(|| hostname.to_string());
-    let hash_key: [u8; 32] = Entropy.bytes()?;
-    let own = if standalone { None } else { Some(create_identity(&cluster_id, &node_id, now)?) };
-    let serials = own.iter().map(|own| own.serial.clone()).collect();
+    let own = host.opens_ports.then(|| create_identity(&cluster_id, &node_id, now)).transpose()?;
     let command = Command::InitCluster(Box::new(InitCluster {
         cluster_id: cluster_id.clone(),
         name: name.clone(),
-        hash_key: hash_key.iter().map(|byte| format!("{byte:02x}")).collect(),
+        hash_key: hex::encode(Entropy.bytes::<32>()?),
         history_limit: config.history_limit,
-        ipam: Some(plan),
+        ipam: Some(Ipam { pool, block_prefix: config.block_prefix, mesh: None }),
         trust: own.as_ref().map(|own| own.trust.clone()),
         node: Node {
             voter: true,
-            facts: facts(config, standalone),
+            facts: facts(host),
             joined_at: now,
-            serials,
+            serials: own.iter().map(|own| own.serial.clone()).collect(),
             ..Node::new(node_id, hostname.clone(), raft_id)
         },
     }));
@@ -90,27 +72,13 @@ pub(crate) fn create_cluster(
     if let Some(own) = own {
         own.files.write(&config.data_dir)?;
     }
-    let store = Store::bootstrap(Arc::new(HostDisk), &config.data_dir, &marker, file)?;
-    let cluster_id = cluster_id.to_string();
-    let node = hostname.to_string();
-    let view = InitView { cluster_id, name, node, pool: Some(pool), pool_reason };
-    Ok(NewCluster { store, view })
+    let storage = Store::bootstrap(Arc::new(HostDisk), &config.data_dir, &marker, file)?;
+    let (cluster_id, node) = (cluster_id.to_string(), hostname.to_string());
+    Ok((storage, InitView { cluster_id, name, node, pool: Some(pool), pool_reason }))
 }
 
 /// Picks the address pool. If the default overlaps a network of this host, returns another pool and
 /// the reason. An explicitly configured pool is never replaced.
-fn pool(config: &Config) -> Result<(Ipv4Net, Option<String>), Error> {
-    let in_use = match jaco_netmesh::host_networks() {
-        Ok(in_use) => in_use,
-        Err(error) => {
-            let error = logging::chain(&error);
-            tracing::warn!(error, "cannot list the addresses of this host");
-            return Ok((config.ipam_pool, None));
-        }
-    };
-    choose_pool(config.ipam_pool, config.has_ipam_pool, &in_use)
-}
-
 fn choose_pool(
     pool: Ipv4Net,
     is_chosen: bool,
@@ -130,16 +98,11 @@ fn choose_pool(
 
 /// Returns the facts available without the engine, so that a node that joins immediately can reach
 /// this one.
-fn facts(config: &Config, standalone: bool) -> NodeFacts {
-    let addresses = if standalone { None } else { crate::daemon::boot::addresses(config) };
+fn facts(host: &Host) -> NodeFacts {
+    let addresses = if host.opens_ports { host.addresses() } else { None };
     let (address, api_address) =
         addresses.map(|at| (at.public_peer, at.public_api)).unwrap_or_default();
-    NodeFacts {
-        address,
-        api_address,
-        version: crate::version::VERSION.to_owned(),
-        ..NodeFacts::default()
-    }
+    NodeFacts { address, api_address, version: host.version.to_owned(), ..NodeFacts::default() }
 }
 
 /// A new cluster CA and the first member's certificate.
@@ -183,34 +146,13 @@ fn first_snapshot(marker: &Marker, init: &Envelope) -> Result<SnapshotFile, Erro
     Ok(SnapshotFile { meta: SnapshotMeta { at: FIRST, members }, data: Arc::new(data) })
 }
 
-/// Returns the configured name, or the lower-case hostname up to the first dot.
-pub(crate) fn node_name(config: &Config) -> NodeName {
-    if !config.node_name.is_empty() {
-        return NodeName::new(config.node_name.clone());
-    }
-    let uname = rustix::system::uname();
-    let host = uname.nodename().to_string_lossy().to_ascii_lowercase();
-    NodeName::new(host.split('.').next().unwrap_or("localhost"))
+pub(crate) fn new_node_id() -> io::Result<NodeId> {
+    Ok(NodeId::new(format!("{:032x}", Entropy.id()?)))
 }
 
-/// Generates a version 4 UUID (RFC 9562).
-fn uuid_v4() -> io::Result<[u8; 16]> {
-    let mut bytes: [u8; 16] = Entropy.bytes()?;
-    bytes[6] = bytes[6] & 0x0f | 0x40;
-    bytes[8] = bytes[8] & 0x3f | 0x80;
-    Ok(bytes)
-}
-
-/// Formats a UUID in its hyphenated form.
-pub(crate) fn uuid_text(bytes: [u8; 16]) -> String {
-    let mut text = String::with_capacity(36);
-    for (index, byte) in bytes.iter().enumerate() {
-        if matches!(index, 4 | 6 | 8 | 10) {
-            text.push('-');
-        }
-        text.push_str(&format!("{byte:02x}"));
-    }
-    text
+/// Generates an id other than 0, which raft-rs reserves as invalid.
+pub(crate) fn new_raft_id() -> io::Result<u64> {
+    Ok(Entropy.seed()?.max(1))
 }
 
 #[cfg(test)]
@@ -228,13 +170,5 @@ mod tests {
         assert_eq!(why.as_deref(), Some("this host has 10.81.0.0/16 on tun0"));
         let refused = choose_pool(pool, true, &in_use).unwrap_err().to_string();
         assert_eq!(refused, "the address pool 10.80.0.0/12 overlaps 10.81.0.0/16 on tun0");
-    }
-
-    #[test]
-    fn a_uuid_has_version_4_and_five_groups() {
-        let text = uuid_text(uuid_v4().unwrap());
-        let groups: Vec<usize> = text.split('-').map(str::len).collect();
-        assert_eq!(groups, [8, 4, 4, 4, 12]);
-        assert_eq!(text.as_bytes()[14], b'4');
     }
 }

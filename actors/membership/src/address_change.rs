@@ -4,28 +4,18 @@
 //! does not interrupt containers or requests. An additional interface, such as a VPN, does not
 //! trigger a restart while the current address exists.
 
-use crate::daemon::address::{Addresses, preferred, resolve};
-use crate::daemon::config::Config;
-use std::time::Duration;
-
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+use crate::{Addresses, Host};
 
 /// Remembers the new addresses that the previous check found.
 #[derive(Debug, Default)]
-pub(super) struct AddressWatcher(Option<Addresses>);
+pub struct AddressWatcher(Option<Addresses>);
 
 impl AddressWatcher {
     /// Returns the new address once two consecutive checks agree on it. Returns `None` while the
     /// host has no usable address.
-    pub(super) fn check(&mut self, config: &Config, used: Option<&Addresses>) -> Option<String> {
-        let keys = (&config.listen_addr, &config.cluster_addr, &config.advertise_addr);
+    pub fn check(&mut self, host: &Host, used: Option<&Addresses>) -> Option<String> {
         let is_lost = !used.is_some_and(Addresses::are_assigned);
-        self.record(
-            is_lost
-                .then(|| resolve(keys.0, keys.1, keys.2, preferred(&config.data_dir)).ok())
-                .flatten(),
-            used,
-        )
+        self.record(is_lost.then(|| host.resolve().ok()).flatten(), used)
     }
 
     fn record(&mut self, found: Option<Addresses>, used: Option<&Addresses>) -> Option<String> {
@@ -39,6 +29,7 @@ impl AddressWatcher {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::address::resolve;
 
     fn at(host: &str) -> Addresses {
         resolve(&format!("{host}:7000"), &format!("{host}:7001"), "", None).unwrap()

@@ -1,0 +1,88 @@
+//! The leader's checks of a joining node. The state machine then decides about its token and name.
+
+use crate::messages::{AdmitRequest, LEVEL_OFFSET};
+use jaco_model::entity::{Node, NodeFacts, NodeStatus};
+use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs};
+use jaco_state::State;
+
+/// Maximum clock skew between a joining node and the leader.
+const SKEW_MAX_MS: u64 = 5 * 60 * 1_000;
+
+/// Checks the joiner's clock, version and name. `version` is that of this daemon.
+pub fn check_request(
+    request: &AdmitRequest,
+    state: &State,
+    now: WallMs,
+    version: &str,
+) -> Result<(), Fault> {
+    let skew = now.0.abs_diff(request.now_ms);
+    if skew > SKEW_MAX_MS {
+        let message = "the clocks of the new node and the cluster are too far apart";
+        return Err(Fault::new(ErrorCode::ClockSkew, message)
+            .with("skew_seconds", skew / 1_000)
+            .with("hint", "set the clock of the new node, for instance by NTP"));
+    }
+    if request.level < state.feature_level() + LEVEL_OFFSET {
+        let message = "the new node's daemon is older than the cluster's";
+        return Err(Fault::new(ErrorCode::VersionSkew, message)
+            .with("have", &request.version)
+            .with("need", version));
+    }
+    if is_node_name(&request.name) { Ok(()) } else { Err(bad_request("name")) }
+}
+
+/// Returns true if `name` is a single lower-case RFC 1123 label.
+fn is_node_name(name: &str) -> bool {
+    let legal = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+    (1..=63).contains(&name.len())
+        && name.bytes().all(legal)
+        && !name.starts_with('-')
+        && !name.ends_with('-')
+}
+
+/// Returns the error for a malformed field of the request.
+pub fn bad_request(field: &str) -> Fault {
+    Fault::new(ErrorCode::ValidationFailed, format!("the join request has an invalid {field}"))
+        .with("field", field)
+        .with("reason", "format")
+}
+
+/// Builds the joiner's record, unless it advertises the address of another live member. The error
+/// names that member, so the token must be checked first.
+pub fn new_node(
+    request: &AdmitRequest,
+    state: &State,
+    id: NodeId,
+    raft_id: u64,
+) -> Result<Node, Fault> {
+    let AdmitRequest { name, address, api_address, version, .. } = request;
+    let has_it = |it: &&Node| it.name.as_str() != name && it.facts.address == *address;
+    if let Some(member) = members_up(state).find(has_it) {
+        let message = format!("{address} is the address of the member {}", member.name);
+        let hint = "set listen_addr and cluster_addr to an address that is unique to this host";
+        let fault = Fault::new(ErrorCode::Conflict, message);
+        return Err(fault.with("operation", "join").with("hint", hint));
+    }
+    let facts = NodeFacts {
+        address: address.clone(),
+        api_address: api_address.clone(),
+        version: version.clone(),
+        ..NodeFacts::default()
+    };
+    Ok(Node { facts, ..Node::new(id, NodeName::new(name.clone()), raft_id) })
+}
+
+/// Adds a hint to a refusal if a live member at another address has the joiner's name, as with
+/// cloned VMs.
+pub fn explain_refusal(request: &AdmitRequest, state: &State, fault: Fault) -> Fault {
+    let is_clone = members_up(state)
+        .any(|it| it.name.as_str() == request.name && it.facts.address != request.address);
+    if fault.code == ErrorCode::NodeAlreadyMember && is_clone {
+        return fault.with("hint", "give this host its own name: node_name in jacod.yaml");
+    }
+    fault
+}
+
+fn members_up(state: &State) -> impl Iterator<Item = &Node> {
+    state.nodes.values().map(|node| &**node).filter(|node| node.status != NodeStatus::Down)
+}

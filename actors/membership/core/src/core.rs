@@ -1,0 +1,99 @@
+//! [`MembershipCore`]: dispatches inputs to the roster, discovery and renewal.
+
+use crate::discovery::Discovery;
+use crate::renewal::Renewal;
+use crate::roster::Roster;
+use crate::{Effect, Input, View};
+use jaco_kit_core::{Core, Mono, Now, Restart};
+
+/// Keeps this node in contact with its cluster. It starts with the first [`Input::Observed`].
+#[derive(Debug)]
+pub struct MembershipCore {
+    view: Option<View>,
+    has_open_ports: bool,
+    roster: Roster,
+    discovery: Discovery,
+    renewal: Renewal,
+}
+
+impl MembershipCore {
+    pub fn new(raft_id: u64) -> MembershipCore {
+        let (roster, discovery, renewal) =
+            (Roster::default(), Discovery::default(), Renewal::new(raft_id));
+        MembershipCore { view: None, has_open_ports: false, roster, discovery, renewal }
+    }
+
+    /// Handles an input. Returns true if the roster may have changed.
+    fn handle(&mut self, now: Now, input: Input, effects: &mut Vec<Effect>) -> bool {
+        match input {
+            Input::Observed(view) => return self.observe(view, effects),
+            Input::PortsOpened(stored) => {
+                self.has_open_ports = true;
+                self.roster.set_stored(stored);
+                return true;
+            }
+            Input::MembersReported(node, list) => self.discovery.members_reported(node, list),
+            Input::LookedUp(found) => {
+                self.roster.set_lookups(found);
+                if let Some(view) = &self.view {
+                    self.discovery.looked_up(view, effects);
+                }
+                return true;
+            }
+            Input::StandingReported(node, standing) => {
+                self.discovery.standing_reported(node, standing);
+            }
+            Input::CertificateChanged(new) => {
+                effects.extend(self.renewal.certificate_changed(now, new))
+            }
+            Input::RenewalFailed => self.renewal.failed(now),
+        }
+        false
+    }
+
+    fn observe(&mut self, view: View, effects: &mut Vec<Effect>) -> bool {
+        // This runs for every applied batch, and few batches change a member.
+        let is_same = self.view.as_ref().is_some_and(|old| {
+            old.has_caught_up == view.has_caught_up && old.state.nodes == view.state.nodes
+        });
+        let mut has_changed = !is_same && self.roster.follow_log(&view, effects);
+        has_changed |= self.roster.drop_stale_list(&view);
+        self.view = Some(view);
+        has_changed
+    }
+}
+
+impl Core for MembershipCore {
+    type Input = Input;
+    type Effect = Effect;
+
+    fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        if self.handle(now, input, &mut effects)
+            && let Some(view) = &self.view
+        {
+            effects.extend(self.roster.publish(&view.state));
+        }
+        effects.extend(self.wake(now));
+        effects
+    }
+
+    fn wake(&mut self, now: Now) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        if let (Some(view), true) = (&self.view, self.has_open_ports) {
+            self.discovery.advance(now.mono, view, &mut self.roster, &mut effects);
+            self.renewal.advance(now, view, &mut effects);
+        }
+        effects
+    }
+
+    fn deadline(&self) -> Option<Mono> {
+        let next = self.discovery.deadline().into_iter().chain(self.renewal.deadline()).min();
+        next.filter(|_| self.view.is_some() && self.has_open_ports)
+    }
+}
+
+/// A late result for the previous core is still a true statement about its peer.
+impl Restart for MembershipCore {
+    fn resume(&mut self, _: Now, _: u32) {}
+}

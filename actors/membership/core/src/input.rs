@@ -1,0 +1,40 @@
+//! Inputs of the membership core.
+
+use crate::messages::{MemberList, PeerRecord, Standing};
+use crate::{Lookup, Validity, View};
+use jaco_kit_core::{Policy, Queued};
+use jaco_model::NodeId;
+
+/// An event, or the result of an effect. A missing result is a failure or a timeout.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// An entry was applied, the node caught up, or the leader changed.
+    Observed(View),
+    /// The cluster ports were opened, with the members in the peers file.
+    PortsOpened(Vec<PeerRecord>),
+    /// The transport uses this certificate: at its start, or as the result of
+    /// [`crate::Effect::Renew`].
+    CertificateChanged(Validity),
+    /// The result of [`crate::Effect::QueryMembers`].
+    MembersReported(NodeId, Option<MemberList>),
+    /// The result of [`crate::Effect::LookUp`]: the lookups that found another address.
+    LookedUp(Vec<(Lookup, String)>),
+    /// The result of [`crate::Effect::QueryStanding`].
+    StandingReported(NodeId, Option<Standing>),
+    /// The other result of [`crate::Effect::Renew`].
+    RenewalFailed,
+}
+
+impl Queued for Input {
+    fn policy(&self) -> Policy {
+        match self {
+            Input::Observed(_) => Policy::State,
+            Input::PortsOpened(_) => Policy::Newest("ports"),
+            Input::CertificateChanged(_) => Policy::Newest("certificate"),
+            Input::MembersReported(..)
+            | Input::LookedUp(_)
+            | Input::StandingReported(..)
+            | Input::RenewalFailed => Policy::Keep,
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Decisions about a node's place in its cluster, as a pure core.
+//!
+//! [`MembershipCore`] chooses the peers that the transport accepts, searches for the members while
+//! there is no leader, finds out that this node was removed, and times the renewal of its
+//! certificate. The requests of other nodes need no memory: [`View`] and [`admission`] decide them.
+//! [`Life`] is the daemon's state between start and exit.
+//!
+//! Tested in `tests/` and by the simulator.
+
+#![forbid(unsafe_code)]
+
+pub mod admission;
+mod core;
+mod discovery;
+mod effect;
+mod input;
+mod life;
+pub mod messages;
+mod renewal;
+mod roster;
+mod view;
+
+pub use crate::core::MembershipCore;
+pub use effect::{Effect, Lookup, Notice};
+pub use input::Input;
+pub use life::{Fence, Life};
+pub use renewal::Validity;
+pub use roster::Peer;
+pub use view::View;

@@ -1,0 +1,127 @@
+//! [`Life`]: the daemon's relation to a cluster, and the requests that each state allows.
+
+use jaco_model::{ErrorCode, Fault, NodeName};
+use jaco_state::State;
+
+/// The state of a daemon. `M` is its running member.
+///
+/// | state | event | next state |
+/// |---|---|---|
+/// | `Uninitialized` | `cluster init`, or a usable data directory at start | `Member` |
+/// | `Uninitialized` | a fence or unusable data at start | `Failed` |
+/// | `Uninitialized` | `node join` | `Joining` |
+/// | `Failed` | `node rejoin` | `Rejoining` |
+/// | `Joining`, `Rejoining` | success | `Member` |
+/// | `Joining`, `Rejoining` | failure | the state before |
+/// | any | the start of a member fails halfway | `HalfStarted` |
+/// | `Member` | the node is removed | `Failed`, until the daemon exits |
+#[derive(Debug)]
+pub enum Life<M> {
+    Uninitialized,
+    Joining,
+    /// The node must not serve, for this reason.
+    Failed(Fault),
+    Rejoining(Fault),
+    /// The files of a member are complete, but only a restart can run it.
+    HalfStarted,
+    Member(M),
+}
+
+impl<M> Life<M> {
+    /// Returns the running member, or the error for a request that needs one.
+    pub fn member(&self) -> Result<&M, Fault> {
+        match self {
+            Life::Member(member) => Ok(member),
+            Life::Failed(fault) | Life::Rejoining(fault) => Err(fault.clone()),
+            Life::Uninitialized | Life::Joining | Life::HalfStarted => {
+                let message = "this node is not in a cluster yet";
+                let fault = Fault::new(ErrorCode::ClusterUninitialized, message);
+                Err(fault.with("hint", "jaco cluster init"))
+            }
+        }
+    }
+
+    /// Allows `cluster init` and `node join` only outside a cluster. `state` is the published one.
+    pub fn check_uninitialized(&self, state: &State) -> Result<(), Fault> {
+        match self {
+            Life::Uninitialized => Ok(()),
+            Life::Joining | Life::Rejoining(_) => {
+                let message = "this node is joining a cluster at the moment";
+                Err(Fault::new(ErrorCode::Conflict, message).with("operation", "join"))
+            }
+            Life::Failed(_) | Life::HalfStarted | Life::Member(_) => {
+                let cluster = state.cluster.as_ref().map(|it| it.cluster_id.to_string());
+                let message = "this node is in a cluster already";
+                Err(Fault::new(ErrorCode::ClusterAlreadyInitialized, message)
+                    .with("cluster_id", cluster.unwrap_or_default()))
+            }
+        }
+    }
+
+    /// Enters `Rejoining`, if a rejoin can help.
+    pub fn begin_rejoin(&mut self) -> Result<(), Fault> {
+        match self {
+            // The data is intact and only needs a newer version, so do not discard it.
+            Life::Failed(fault) if fault.code == ErrorCode::VersionSkew => Err(fault.clone()),
+            Life::Failed(fault) => {
+                *self = Life::Rejoining(fault.clone());
+                Ok(())
+            }
+            Life::Joining | Life::Rejoining(_) => {
+                let message = "this node is already rejoining its cluster";
+                Err(Fault::new(ErrorCode::Conflict, message).with("operation", "rejoin"))
+            }
+            Life::Uninitialized => {
+                let message = "this node is not in a cluster";
+                let fault = Fault::new(ErrorCode::ClusterUninitialized, message);
+                Err(fault.with("hint", "jaco cluster init, or jaco node join"))
+            }
+            // Use a non-retryable code, because a retry would have the same result.
+            Life::HalfStarted | Life::Member(_) => {
+                let message = "this node's log is intact; no rejoin is needed";
+                Err(Fault::new(ErrorCode::NodeAlreadyMember, message))
+            }
+        }
+    }
+
+    /// Returns to the state before a join or rejoin.
+    pub fn end_join(&mut self) {
+        match self {
+            Life::Joining => *self = Life::Uninitialized,
+            Life::Rejoining(fault) => *self = Life::Failed(fault.clone()),
+            Life::Uninitialized | Life::Failed(_) | Life::HalfStarted | Life::Member(_) => {}
+        }
+    }
+}
+
+/// The reason why this node must not serve until it has rejoined, with the log index as stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fence {
+    /// The majority has a different state at this index.
+    Diverged(String),
+    /// The node acknowledged entries up to this index, but its log ends earlier. That needs no
+    /// investigation, so the node rejoins automatically.
+    OldCopy(String),
+}
+
+impl Fence {
+    /// Returns the error and the advice that users see.
+    pub fn fault(&self, host: &NodeName) -> Fault {
+        let (code, index, message, hint) = match self {
+            Fence::Diverged(index) => (
+                ErrorCode::StateDivergence,
+                index,
+                "this node's state differs from the majority's",
+                "jaco node rejoin",
+            ),
+            Fence::OldCopy(index) => (
+                ErrorCode::StorageFailed,
+                index,
+                "this node's log is an older copy that lacks acknowledged entries",
+                "wait: the node rejoins automatically",
+            ),
+        };
+        let fault = Fault::new(code, format!("{message} at index {index}"));
+        fault.with("host", host).with("index", index).with("hint", hint)
+    }
+}

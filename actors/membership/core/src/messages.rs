@@ -1,0 +1,55 @@
+//! The JSON that nodes exchange about membership. Released versions read and write these fields.
+
+use jaco_model::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// The data needed to contact a member before the replicated state is available.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerRecord {
+    pub node: NodeId,
+    pub raft_id: u64,
+    pub address: String,
+}
+
+/// A member list from a peer or from the peers file.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct MemberList {
+    /// The peer's applied index, or 0 for the file.
+    pub applied_index: u64,
+    pub peers: Vec<PeerRecord>,
+}
+
+/// A node's membership according to one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Standing {
+    Member,
+    Removed,
+    Unknown,
+}
+
+/// The request of a joining node. It is sent only after the server has been verified.
+#[derive(Serialize, Deserialize)]
+#[expect(missing_debug_implementations, reason = "the secret must not reach a log")]
+pub struct AdmitRequest {
+    /// The secret of the join token.
+    pub secret: String,
+    /// Certificate request, DER as hex.
+    pub csr: String,
+    /// Hostname.
+    pub name: String,
+    /// Advertised `host:port` of the peer transport.
+    pub address: String,
+    /// Advertised `host:port` of the join API.
+    pub api_address: String,
+    /// Daemon version.
+    pub version: String,
+    /// The node's wall clock, in milliseconds since the Unix epoch.
+    pub now_ms: u64,
+    /// The newest feature level that the node supports, plus [`LEVEL_OFFSET`].
+    pub level: u32,
+}
+
+/// Offset added to the feature level in join requests, because the first release numbered levels
+/// differently there.
+pub const LEVEL_OFFSET: u32 = 2;

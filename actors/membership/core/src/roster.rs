@@ -1,0 +1,119 @@
+//! The peers that the transport accepts and dials.
+//!
+//! They come from the local log. While the log is behind, a newer list from a peer overrides it,
+//! and the peers file adds to it. The result of a hostname lookup overrides a member's address.
+
+use crate::messages::{MemberList, PeerRecord};
+use crate::{Effect, Lookup, View};
+use jaco_model::NodeId;
+use jaco_state::State;
+use std::collections::BTreeMap;
+
+/// Maximum number of members in a peer's list.
+const MEMBERS_MAX: usize = 1_024;
+
+/// A member's entry in the transport's roster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    pub record: PeerRecord,
+    /// Serial numbers of its accepted certificates.
+    pub serials: Vec<String>,
+    /// True if `serials` is complete. False while this node is catching up, so that a peer with a
+    /// renewed certificate is not locked out.
+    pub is_current: bool,
+}
+
+/// The sources of the roster. Each `bool` result is true if the roster may have changed.
+#[derive(Debug, Default)]
+pub(crate) struct Roster {
+    logged: Vec<Peer>,
+    reported: MemberList,
+    /// The address in the log and its replacement, by node.
+    lookups: BTreeMap<NodeId, (String, String)>,
+}
+
+impl Roster {
+    pub(crate) fn set_stored(&mut self, peers: Vec<PeerRecord>) {
+        self.reported = MemberList { applied_index: 0, peers };
+    }
+
+    /// Takes the members from the local log.
+    pub(crate) fn follow_log(&mut self, view: &View, effects: &mut Vec<Effect>) -> bool {
+        let records = view.member_list("").peers;
+        let peers = records.iter().zip(view.state.nodes.values()).map(|(record, node)| Peer {
+            record: record.clone(),
+            serials: node.serials.clone(),
+            is_current: view.has_caught_up,
+        });
+        let logged: Vec<Peer> = peers.collect();
+        let has_changed = logged != self.logged;
+        self.logged = logged;
+        // During log replay the file may be newer than the log.
+        if has_changed && view.has_caught_up {
+            effects.push(Effect::StorePeers(records));
+        }
+        has_changed
+    }
+
+    /// Adopts a peer's list if it is newer than the log and than every earlier list.
+    pub(crate) fn accept(&mut self, list: MemberList, state: &State) -> bool {
+        let newest = self.reported.applied_index.max(state.applied_index);
+        let is_accepted = list.applied_index > newest && list.peers.len() <= MEMBERS_MAX;
+        if is_accepted {
+            self.reported = list;
+        }
+        is_accepted
+    }
+
+    /// Drops the reported list once the local log has caught up with it.
+    pub(crate) fn drop_stale_list(&mut self, view: &View) -> bool {
+        let is_known = self.reported.applied_index <= view.state.applied_index;
+        view.has_caught_up && is_known && !std::mem::take(&mut self.reported).peers.is_empty()
+    }
+
+    pub(crate) fn has_lookups(&self) -> bool {
+        !self.lookups.is_empty()
+    }
+
+    pub(crate) fn set_lookups(&mut self, found: Vec<(Lookup, String)>) {
+        self.lookups = found.into_iter().map(|(it, new)| (it.node, (it.known, new))).collect();
+    }
+
+    pub(crate) fn retain_lookups(&mut self, has_replied: impl Fn(&NodeId) -> bool) -> bool {
+        let count = self.lookups.len();
+        self.lookups.retain(|node, _| has_replied(node));
+        self.lookups.len() != count
+    }
+
+    /// Returns the effect that passes the roster to the transport, unless the roster is empty.
+    pub(crate) fn publish(&self, state: &State) -> Option<Effect> {
+        let peers = self.peers(state);
+        (!peers.is_empty()).then_some(Effect::SetRoster(peers))
+    }
+
+    /// Merges the sources. A raft id with a tombstone in the local log is never accepted again,
+    /// even if a peer still lists it.
+    pub(crate) fn peers(&self, state: &State) -> Vec<Peer> {
+        let logged = self.logged.iter().map(|peer| (peer.record.node.clone(), peer.clone()));
+        let mut peers: BTreeMap<NodeId, Peer> = logged.collect();
+        // The file never overrides the log, but during replay it may list additional members.
+        let is_replaying = self.logged.iter().all(|peer| !peer.is_current);
+        let is_newer = self.reported.applied_index > state.applied_index;
+        let reported = self.reported.peers.iter();
+        for record in reported.filter(|it| !state.tombstones.contains_key(&it.raft_id)) {
+            if is_newer || (is_replaying && !peers.contains_key(&record.node)) {
+                // Keep the known serials: they still identify a certificate that has expired.
+                let serials = peers.remove(&record.node).map(|it| it.serials).unwrap_or_default();
+                let peer = Peer { record: record.clone(), serials, is_current: false };
+                peers.insert(record.node.clone(), peer);
+            }
+        }
+        for (node, (old, new)) in &self.lookups {
+            // An address that has changed since the lookup is newer than its result.
+            if let Some(peer) = peers.get_mut(node).filter(|peer| peer.record.address == *old) {
+                peer.record.address.clone_from(new);
+            }
+        }
+        peers.into_values().collect()
+    }
+}

@@ -1,0 +1,88 @@
+//! [`View`]: the cluster according to this node, and the replies that follow from it.
+
+use crate::messages::{MemberList, PeerRecord, Standing};
+use jaco_model::NodeId;
+use jaco_model::command::Command;
+use jaco_model::entity::{Node, NodeFacts};
+use jaco_state::State;
+use std::sync::Arc;
+
+/// Maximum length of an address, in bytes.
+const ADDRESS_MAX: usize = 300;
+
+/// The cluster according to this node's log and raft core.
+#[derive(Clone, Debug)]
+pub struct View {
+    pub me: NodeId,
+    /// The state as of the last applied entry, also during log replay.
+    pub state: Arc<State>,
+    /// True once the state is published.
+    pub has_caught_up: bool,
+    pub leader: Option<NodeId>,
+}
+
+impl View {
+    pub fn is_leader(&self) -> bool {
+        self.leader.as_ref() == Some(&self.me)
+    }
+
+    /// Returns true if the node has caught up and has a leader to keep it so.
+    pub(crate) fn is_current(&self) -> bool {
+        self.has_caught_up && self.leader.is_some()
+    }
+
+    pub(crate) fn others(&self) -> impl Iterator<Item = &Node> {
+        self.state.nodes.values().map(|node| &**node).filter(|node| node.id != self.me)
+    }
+
+    /// Lists the members for a peer. This node's address is `own_address` unless that is empty,
+    /// because the state has the address only after the engine has responded.
+    pub fn member_list(&self, own_address: &str) -> MemberList {
+        let record = |node: &Arc<Node>| {
+            let is_own = node.id == self.me && !own_address.is_empty();
+            let address = if is_own { own_address } else { &node.facts.address };
+            PeerRecord { node: node.id.clone(), raft_id: node.raft_id, address: address.to_owned() }
+        };
+        let peers = self.state.nodes.values().map(record).collect();
+        MemberList { applied_index: self.state.applied_index, peers }
+    }
+
+    /// On the leader, returns the command that records a member's addresses, if they are valid and
+    /// have changed.
+    pub fn record_move(
+        &self,
+        member: &NodeId,
+        address: &str,
+        api_address: &str,
+    ) -> Option<Command> {
+        let node = self.state.nodes.get(member).filter(|_| self.is_leader())?;
+        let is_same = node.facts.address == address && node.facts.api_address == api_address;
+        let is_short = address.len() <= ADDRESS_MAX && api_address.len() <= ADDRESS_MAX;
+        if is_same || !is_short || address.is_empty() {
+            return None;
+        }
+        let (address, api_address) = (address.to_owned(), api_address.to_owned());
+        let facts = Box::new(NodeFacts { address, api_address, ..node.facts.clone() });
+        Some(Command::ReportNode { node: member.clone(), status: node.status, facts })
+    }
+
+    /// Returns a node's standing. `Removed` makes that node delete its data, so only a current
+    /// state may report it.
+    pub fn standing_of(&self, node: &NodeId) -> Standing {
+        let mut tombstones = self.state.tombstones.values();
+        if self.state.nodes.contains_key(node) {
+            Standing::Member
+        } else if self.is_current() && tombstones.any(|it| it.node == *node && !it.rejoined) {
+            Standing::Removed
+        } else {
+            Standing::Unknown
+        }
+    }
+
+    /// Returns true if a removal notice is credible: the local log marks this node as leaving, or
+    /// the notice comes from the leader. No other peer may make this node remove its containers.
+    pub fn accepts_removal_notice(&self, from: &NodeId) -> bool {
+        let own = self.state.nodes.get(&self.me);
+        own.is_some_and(|own| own.leaving.is_some()) || self.leader.as_ref() == Some(from)
+    }
+}

@@ -1,0 +1,114 @@
+//! Plays the scripts in `testdata/` on the core of the node `a`.
+//!
+//! | command | input |
+//! |---|---|
+//! | `open b2 …` | the ports open, with these members in the peers file, at port 2 |
+//! | `replay INDEX a1 -b2 …` | a view during log replay, with members at port 1 and tombstones |
+//! | `view INDEX LEADER a1 …` | a view after catching up; `-` is no leader |
+//! | `list NODE INDEX a1 …` | a peer's member list, with members at port 3 |
+//! | `silent NODE …` | the requests for the member list fail |
+//! | `found NODE …` | the lookups end; these names lead from port 1 to port 4 |
+//! | `standing NODE WORD` | a reply of the join API: `member`, `removed`, `unknown` or `silent` |
+//! | `certificate FROM TO` | the transport uses a certificate for these days |
+//! | `refused` | the renewal fails |
+//! | `wait` | time passes until a wakeup has effects |
+
+use crate::{at, record, view};
+use jaco_fixtures::golden;
+use jaco_kit_core::Core;
+use jaco_membership_core::messages::{MemberList, PeerRecord, Standing};
+use jaco_membership_core::{Effect, Input, Lookup, MembershipCore, Peer};
+use jaco_model::WallMs;
+
+const HOUR: u64 = 3_600_000;
+
+/// The raft id that gives a renewal no jitter.
+const RAFT_ID: u64 = 50;
+
+#[test]
+fn scripts_have_their_recorded_effects() {
+    golden::check_scripts("tests/testdata", |script| {
+        let (mut core, mut now) = (MembershipCore::new(RAFT_ID), 0);
+        golden::play(script, |commands| {
+            commands.iter().map(|command| run(&mut core, &mut now, command)).collect()
+        })
+    });
+}
+
+fn run(core: &mut MembershipCore, now: &mut u64, command: &str) -> String {
+    let words: Vec<&str> = command.split(' ').collect();
+    let mut effects = Vec::new();
+    if words == ["wait"] {
+        while effects.is_empty() {
+            let Some(deadline) = core.deadline() else { return "idle\n".to_owned() };
+            *now = deadline.0;
+            effects = core.wake(at(*now));
+        }
+    } else {
+        effects = core.step_all(at(*now), inputs(&words));
+    }
+    let time = match *now / HOUR {
+        0 => format!("{} s", *now / 1_000),
+        hours => format!("day {} hour {}", hours / 24, hours % 24),
+    };
+    effects.iter().map(|effect| format!("{time}: {}\n", describe(effect))).collect()
+}
+
+fn inputs(words: &[&str]) -> Vec<Input> {
+    let number = |word: &str| word.parse::<u64>().expect("a number");
+    let records = |words: &[&str], port| words.iter().map(|word| record(word, port)).collect();
+    let day = |word| WallMs(number(word) * 24 * HOUR);
+    vec![match words {
+        ["open", stored @ ..] => Input::PortsOpened(records(stored, 2)),
+        ["replay", index, members @ ..] => {
+            Input::Observed(view(number(index), members, false, None))
+        }
+        ["view", index, leader, members @ ..] => {
+            let leader = Some(*leader).filter(|leader| *leader != "-");
+            Input::Observed(view(number(index), members, true, leader))
+        }
+        ["list", node, index, members @ ..] => {
+            let list = MemberList { applied_index: number(index), peers: records(members, 3) };
+            Input::MembersReported((*node).into(), Some(list))
+        }
+        ["silent", nodes @ ..] => {
+            return nodes.iter().map(|node| Input::MembersReported((*node).into(), None)).collect();
+        }
+        ["found", nodes @ ..] => {
+            let found = |node: &&str| {
+                let (name, known) = ((*node).into(), format!("{node}:1"));
+                (Lookup { node: (*node).into(), name, known }, format!("{node}:4"))
+            };
+            Input::LookedUp(nodes.iter().map(found).collect())
+        }
+        ["standing", node, word] => {
+            let all = [Standing::Member, Standing::Removed, Standing::Unknown];
+            let standing = all.into_iter().find(|it| format!("{it:?}").to_lowercase() == *word);
+            Input::StandingReported((*node).into(), standing)
+        }
+        ["certificate", from, to] => Input::CertificateChanged(day(from)..=day(to)),
+        ["refused"] => Input::RenewalFailed,
+        _ => panic!("unknown command {words:?}"),
+    }]
+}
+
+fn describe(effect: &Effect) -> String {
+    let record = |it: &PeerRecord| format!("{}{} at {}", it.node, it.raft_id, it.address);
+    let peer = |it: &Peer| {
+        let others = if it.is_current { "" } else { "*" };
+        format!("{} [{}{others}]", record(&it.record), it.serials.join(" "))
+    };
+    let list = |items: Vec<String>| items.join(", ");
+    match effect {
+        Effect::SetRoster(peers) => format!("roster {}", list(peers.iter().map(peer).collect())),
+        Effect::StorePeers(peers) => format!("store {}", list(peers.iter().map(record).collect())),
+        Effect::QueryMembers(node) => format!("query the members of {node}"),
+        Effect::LookUp(lookups) => {
+            format!("look up {}", list(lookups.iter().map(|it| it.name.to_string()).collect()))
+        }
+        Effect::QueryStanding(_, address) => format!("query the standing at {address}"),
+        Effect::Leave { confirmations } => format!("leave after {confirmations} confirmations"),
+        Effect::Renew { leader } => format!("renew through {leader}"),
+        Effect::Log(notice) => format!("log {notice:?}"),
+    }
+}

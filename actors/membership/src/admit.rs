@@ -1,0 +1,116 @@
+//! The cluster's side of joins, rejoins, discovery and the removal check.
+//!
+//! The state machine decides membership. These handlers do the non-deterministic work, such as
+//! generating ids, and propose ordinary commands.
+
+use crate::calls::{Admit, AdmitReply, ListMembers, Rejoin, RejoinReply, StandingRequest};
+use crate::cluster::{Cluster, no_leader, propose_as_leader};
+use crate::error::{internal, random_error};
+use crate::init::{new_node_id, new_raft_id};
+use crate::signing::{cluster_ca, sign};
+use jaco_kit::task;
+use jaco_membership_core::admission::{self, bad_request};
+use jaco_membership_core::messages::{AdmitRequest, MemberList};
+use jaco_model::command::{Command, JoinNode, Reply};
+use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_peers::pki::{self, JoinToken};
+use jaco_peers::rpc::Raw;
+
+/// Maximum length of a certificate request, in hex digits.
+const CSR_MAX: usize = 32 * 1024;
+
+/// Admits a joining node and signs its certificate. Followers forward the request to the leader.
+pub async fn admit(cluster: impl Cluster, call: Admit) -> Result<Raw, Fault> {
+    let request: AdmitRequest = serde_json::from_slice(&call.0).map_err(|error| {
+        Fault::new(ErrorCode::ParseFailed, format!("cannot decode the join request: {error}"))
+    })?;
+    let (view, driver) = (cluster.view(), cluster.driver());
+    if !view.is_leader() {
+        return driver.rpc.call(&view.leader.ok_or_else(no_leader)?, call).await;
+    }
+    admission::check_request(&request, &view.state, driver.host.now(), driver.host.version)?;
+    let csr = hex::decode(&request.csr).ok().filter(|_| request.csr.len() <= CSR_MAX);
+    let csr = csr.ok_or_else(|| bad_request("csr"))?;
+    let key_digest = pki::csr_key_digest(&csr).map_err(|_| bad_request("csr"))?;
+    let secret_hash = check_token(&cluster, &request.secret).await?;
+
+    let state = cluster.view().state;
+    let (id, raft_id) =
+        (new_node_id().map_err(random_error)?, new_raft_id().map_err(random_error)?);
+    let node = admission::new_node(&request, &state, id, raft_id)?;
+    let command = Command::JoinNode(Box::new(JoinNode { secret_hash, key_digest, node }));
+    let reply = propose_as_leader(&cluster, command).await;
+    let reply = reply.map_err(|fault| admission::explain_refusal(&request, &state, fault))?;
+    let Reply::Joined { node, raft_id } = reply else {
+        return Err(Fault::new(ErrorCode::Internal, "unexpected reply to the join command"));
+    };
+
+    let certificate = sign(&cluster, &csr, &node).await?;
+    let (cluster_id, epoch, cluster_ca) = cluster_ca(&cluster.view().state)?;
+    let (cluster_id, ca) = (cluster_id.to_string(), cluster_ca.cert_pem);
+    let peers = member_list(&cluster).peers;
+    let reply = AdmitReply { cluster_id, epoch, node, raft_id, ca, certificate, peers };
+    serde_json::to_vec(&reply).map(Raw).map_err(internal)
+}
+
+/// Returns the hash of a known token's secret. Unauthenticated callers reach this point, so it must
+/// run before anything is proposed to the log.
+async fn check_token(cluster: &impl Cluster, secret: &str) -> Result<String, Fault> {
+    let invalid = |message: &str, reason: &str| {
+        Fault::new(ErrorCode::TokenInvalid, message).with("kind", "join").with("reason", reason)
+    };
+    let hash = JoinToken::hash_of_secret(secret)
+        .map_err(|_| invalid("the secret of the join token is damaged", "malformed"))?;
+    let is_known = || cluster.view().state.join_tokens.contains_key(&hash);
+    if !is_known() {
+        // A new leader may not have applied the token yet.
+        cluster.read_as_leader().await?;
+    }
+    if !is_known() {
+        return Err(invalid("this join token is not known; issue a new one", "unknown"));
+    }
+    Ok(hash)
+}
+
+/// Assigns a new raft id to `node`, which has lost its log.
+pub async fn readmit(
+    cluster: impl Cluster,
+    node: NodeId,
+    Rejoin { old_raft_id }: Rejoin,
+) -> Result<RejoinReply, Fault> {
+    let raft_id = new_raft_id().map_err(random_error)?;
+    let command = Command::RejoinNode { node, old_raft_id, raft_id };
+    let Reply::Joined { raft_id, .. } = propose_as_leader(&cluster, command).await? else {
+        return Err(Fault::new(ErrorCode::Internal, "unexpected reply to the rejoin command"));
+    };
+    let epoch = cluster.view().state.cluster.as_ref().map_or(1, |cluster| cluster.epoch);
+    Ok(RejoinReply { raft_id, epoch, peers: member_list(&cluster).peers })
+}
+
+/// Returns this node's member list. A leader also records a changed address of the caller.
+pub async fn list_members(
+    cluster: impl Cluster,
+    node: NodeId,
+    ListMembers { address, api_address }: ListMembers,
+) -> Result<MemberList, Fault> {
+    let list = member_list(&cluster);
+    if let Some(command) = cluster.view().record_move(&node, &address, &api_address) {
+        tracing::info!(%node, address, "a member has moved");
+        actix::spawn(task::connection(async move {
+            if let Err(fault) = propose_as_leader(&cluster, command).await {
+                tracing::warn!(%fault, "the new address of a member was not written");
+            }
+        }));
+    }
+    Ok(list)
+}
+
+fn member_list(cluster: &impl Cluster) -> MemberList {
+    cluster.view().member_list(cluster.driver().addresses().map_or("", |own| &own.public_peer))
+}
+
+/// Handles the join API's request for a node's standing.
+pub fn standing(cluster: &impl Cluster, request: &[u8]) -> Result<Vec<u8>, Fault> {
+    let StandingRequest { node } = serde_json::from_slice(request).map_err(internal)?;
+    serde_json::to_vec(&cluster.view().standing_of(&node)).map_err(internal)
+}

@@ -1,0 +1,105 @@
+//! The membership calls between nodes. Released versions read and write these bytes.
+
+use jaco_membership_core::messages::{MemberList, PeerRecord};
+use jaco_model::NodeId;
+use jaco_peers::rpc::{Call, DecodeError, Method, Payload, Raw};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Timeout of calls that make the leader propose commands.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Passes a joiner's request to the leader unchanged, because both may be newer than this node.
+#[derive(Debug)]
+pub struct Admit(pub Vec<u8>);
+
+impl Call for Admit {
+    const METHOD: Method = Method::Join;
+    const TIMEOUT: Duration = LEADER_TIMEOUT;
+    type Reply = Raw;
+}
+
+impl Payload for Admit {
+    fn encode(self) -> Vec<u8> {
+        self.0
+    }
+
+    fn decode(bytes: Vec<u8>) -> Result<Self, DecodeError> {
+        Ok(Admit(bytes))
+    }
+}
+
+/// The JSON of the reply to [`Admit`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AdmitReply {
+    pub(crate) cluster_id: String,
+    pub(crate) epoch: u64,
+    pub(crate) node: NodeId,
+    pub(crate) raft_id: u64,
+    /// The cluster CA certificate, PEM.
+    pub(crate) ca: String,
+    /// The node's certificate, PEM.
+    pub(crate) certificate: String,
+    pub(crate) peers: Vec<PeerRecord>,
+}
+
+/// Requests a new raft id for a member that has lost its log.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Rejoin {
+    pub(crate) old_raft_id: u64,
+}
+
+impl Call for Rejoin {
+    const METHOD: Method = Method::Rejoin;
+    const TIMEOUT: Duration = LEADER_TIMEOUT;
+    type Reply = RejoinReply;
+}
+
+/// The reply to [`Rejoin`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RejoinReply {
+    pub(crate) raft_id: u64,
+    pub(crate) epoch: u64,
+    pub(crate) peers: Vec<PeerRecord>,
+}
+
+/// Requests a certificate in PEM for a signing request in DER.
+#[derive(Debug)]
+pub struct Renew(pub(crate) Vec<u8>);
+
+impl Call for Renew {
+    const METHOD: Method = Method::RenewCertificate;
+    const TIMEOUT: Duration = LEADER_TIMEOUT;
+    type Reply = Raw;
+}
+
+impl Payload for Renew {
+    fn encode(self) -> Vec<u8> {
+        self.0
+    }
+
+    fn decode(bytes: Vec<u8>) -> Result<Self, DecodeError> {
+        Ok(Renew(bytes))
+    }
+}
+
+/// Requests the member list. It has the caller's addresses, in case the caller has moved.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListMembers {
+    /// `host:port` of the peer transport.
+    pub(crate) address: String,
+    /// `host:port` of the join API.
+    pub(crate) api_address: String,
+}
+
+impl Call for ListMembers {
+    const METHOD: Method = Method::Status;
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    type Reply = MemberList;
+}
+
+/// The join API's request for a node's standing.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StandingRequest {
+    pub(crate) node: NodeId,
+}

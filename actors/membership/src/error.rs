@@ -1,0 +1,44 @@
+//! The errors of this crate, and their form for users.
+
+use ipnet::Ipv4Net;
+use jaco_kit::error_chain;
+use jaco_model::{ErrorCode, Fault};
+use jaco_netmesh_core::InUse;
+
+/// An error opening or creating the storage of a member.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot use the data directory")]
+    Store(#[from] jaco_raft::Error),
+    #[error("cannot read the state")]
+    State(#[from] jaco_wiring::Error),
+    #[error("cannot use this node's certificate")]
+    Identity(#[from] jaco_peers::Error),
+    #[error("the address pool {pool} overlaps {other}")]
+    Pool { pool: Ipv4Net, other: InUse },
+    #[error("a system call failed")]
+    System(#[from] std::io::Error),
+}
+
+impl From<Error> for Fault {
+    fn from(error: Error) -> Fault {
+        let Error::Pool { pool, other } = &error else { return storage_failed(error) };
+        Fault::new(ErrorCode::PoolConflict, error.to_string())
+            .with("pool", pool)
+            .with("interface", &other.interface)
+            .with("hint", "set ipam_pool in jacod.yaml to a prefix that no host uses")
+    }
+}
+
+/// Wraps an error and its causes as an internal error.
+pub(crate) fn internal(error: impl std::error::Error) -> Fault {
+    Fault::new(ErrorCode::Internal, error_chain(&error))
+}
+
+pub(crate) fn storage_failed(error: impl std::error::Error) -> Fault {
+    Fault::new(ErrorCode::StorageFailed, error_chain(&error))
+}
+
+pub(crate) fn random_error(error: std::io::Error) -> Fault {
+    Fault::new(ErrorCode::Internal, format!("cannot read random bytes from the kernel: {error}"))
+}

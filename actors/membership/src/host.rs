@@ -1,0 +1,70 @@
+//! [`Host`]: this node's configuration, name, addresses and clock.
+
+use crate::NodeDir;
+use crate::address::{self, Addresses};
+use jaco_config::Config;
+use jaco_kit::Clock;
+use jaco_model::view::JoinView;
+use jaco_model::{ClusterId, ErrorCode, Fault, NodeName, WallMs};
+use jaco_raft::Marker;
+
+/// The machine and the daemon, whether or not they are a member.
+#[derive(Clone, Debug)]
+pub struct Host {
+    pub config: Config,
+    /// The daemon's version.
+    pub version: &'static str,
+    /// False for `jaco up`, which has no peers.
+    pub opens_ports: bool,
+    pub clock: Clock,
+}
+
+impl Host {
+    pub fn node_dir(&self) -> NodeDir {
+        NodeDir::of(&self.config.data_dir)
+    }
+
+    /// Resolves the listen addresses. Logs the error and returns `None` if that fails.
+    pub fn addresses(&self) -> Option<Addresses> {
+        self.resolve()
+            .inspect_err(|error| tracing::warn!(%error, "cluster ports are not opened"))
+            .ok()
+    }
+
+    pub(crate) fn resolve(&self) -> Result<Addresses, address::Error> {
+        let preferred = self.node_dir().preferred_address();
+        let Config { listen_addr, cluster_addr, advertise_addr, .. } = &self.config;
+        address::resolve(listen_addr, cluster_addr, advertise_addr, preferred)
+    }
+
+    /// Returns the addresses for a join or rejoin.
+    pub(crate) fn require_addresses(&self) -> Result<Addresses, Fault> {
+        self.addresses().ok_or_else(|| {
+            Fault::new(ErrorCode::Unsupported, "this host has no private address to listen on")
+                .with("feature", "join")
+                .with("hint", "set listen_addr and cluster_addr in jacod.yaml")
+        })
+    }
+
+    /// Reads this host's wall clock, which may differ from cluster time.
+    pub(crate) fn now(&self) -> WallMs {
+        WallMs(self.clock.wall().0)
+    }
+
+    /// Returns the API's response to a join or rejoin.
+    pub(crate) fn joined(&self, marker: &Marker) -> JoinView {
+        let host = node_name(&self.config).to_string();
+        let cluster_id = ClusterId::from_bytes(marker.cluster_id).to_string();
+        JoinView { hostname: host.clone(), host, cluster_id }
+    }
+}
+
+/// Returns the configured name, or the lower-case hostname up to the first dot.
+pub fn node_name(config: &Config) -> NodeName {
+    if !config.node_name.is_empty() {
+        return NodeName::new(config.node_name.clone());
+    }
+    let uname = rustix::system::uname();
+    let host = uname.nodename().to_string_lossy().to_ascii_lowercase();
+    NodeName::new(host.split('.').next().unwrap_or("localhost"))
+}

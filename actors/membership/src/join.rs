@@ -1,0 +1,121 @@
+//! The node's side of `node join`. The cluster's side is in `admit`.
+
+use crate::calls::AdmitReply;
+use crate::error::{internal, storage_failed};
+use crate::{Host, Storage, address, join_key, node_name};
+use jaco_endpoints::ADMIT_PATH;
+use jaco_kit::error_chain;
+use jaco_membership_core::messages::{AdmitRequest, LEVEL_OFFSET};
+use jaco_model::view::{ErrorBody, JoinRequest, JoinView};
+use jaco_model::{ClusterId, ErrorCode, Fault, level};
+use jaco_peers::pki::{self, JoinToken};
+use jaco_peers::{JoinError, NodeFiles, join_call};
+use jaco_raft::{HostDisk, Marker, Store};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Retries while the cluster has no leader.
+pub(crate) const TRIES: u32 = 20;
+pub(crate) const PAUSE: Duration = Duration::from_millis(500);
+/// Retries after a lost response. They are few, because each may take a full timeout.
+const LOST_TRIES: u32 = 2;
+
+/// Joins a cluster. The secret is sent only after the peer was verified against the CA digest in
+/// the token.
+pub async fn join(host: &Host, request: JoinRequest) -> Result<(Storage, JoinView), Fault> {
+    // A pasted token may contain line breaks.
+    let token: String = request.token.split_whitespace().collect();
+    let token: JoinToken = token.parse().map_err(|error: pki::BadToken| {
+        Fault::new(ErrorCode::TokenInvalid, error.to_string())
+            .with("kind", "join")
+            .with("reason", "malformed")
+    })?;
+    let node_dir = host.node_dir();
+    let key = join_key::load_or_create(&node_dir, &token)?;
+    let peer = request.peer.clone();
+    // On a multi-homed host, listen on the address that routes to the cluster.
+    if let Ok(Some(ip)) = tokio::task::spawn_blocking(move || address::source_ip_for(&peer)).await {
+        node_dir.prefer_address(ip);
+    }
+    let addresses = host.require_addresses()?;
+    let admission = AdmitRequest {
+        secret: token.secret_text(),
+        csr: hex::encode(&key.csr_der),
+        name: node_name(&host.config).to_string(),
+        address: addresses.public_peer,
+        api_address: addresses.public_api,
+        version: host.version.to_owned(),
+        now_ms: host.now().0,
+        level: level::NEWEST + LEVEL_OFFSET,
+    };
+    let reply = request_admission(&request.peer, &token, &admission).await?;
+    let files = NodeFiles { roots: reply.ca, certificate: reply.certificate, key: key.key_pem };
+    let digest = pki::spki_digest(&files.roots).map_err(internal)?;
+    if digest != token.digest {
+        let message = "the cluster sent a CA certificate that does not match the token";
+        return Err(Fault::new(ErrorCode::CaDigestMismatch, message));
+    }
+    let invalid =
+        Fault::new(ErrorCode::Internal, "the cluster's response has an invalid cluster_id");
+    let marker = Marker {
+        cluster_id: ClusterId::new(reply.cluster_id).to_bytes().ok_or(invalid)?,
+        epoch: reply.epoch,
+        node_id: reply.node.to_string(),
+        raft_id: reply.raft_id,
+        created_at_ms: host.now().0,
+    };
+    // The marker is written last. Until then, a crash allows the join to be repeated.
+    files.write(&host.config.data_dir).map_err(internal)?;
+    node_dir.store_peers(&reply.peers);
+    let storage = Store::bootstrap_empty(Arc::new(HostDisk), &host.config.data_dir, &marker)
+        .map_err(storage_failed)?;
+    join_key::remove(&node_dir);
+    Ok((storage, host.joined(&marker)))
+}
+
+/// Sends the join request, retrying while there is no leader or after a lost response.
+async fn request_admission(
+    peer: &str,
+    token: &JoinToken,
+    admission: &AdmitRequest,
+) -> Result<AdmitReply, Fault> {
+    let body = serde_json::to_vec(admission).map_err(internal)?;
+    let (mut tries, mut lost) = (0, 0);
+    loop {
+        let response = join_call(peer, token, ADMIT_PATH, body.clone()).await;
+        let is_lost =
+            matches!(response, Err(JoinError::Timeout { .. } | JoinError::Response { .. }));
+        let fault = match response.map_err(|error| join_fault(peer, &error)) {
+            Ok((200, bytes)) => return serde_json::from_slice(&bytes).map_err(internal),
+            Ok((status, bytes)) => match serde_json::from_slice::<ErrorBody>(&bytes) {
+                Ok(body) => body.error,
+                Err(_) => Fault::new(ErrorCode::Internal, format!("{peer} returned {status}")),
+            },
+            Err(fault) => fault,
+        };
+        tries += 1;
+        lost += u32::from(is_lost);
+        let waits = matches!(fault.code, ErrorCode::NoLeader | ErrorCode::NodeUnreachable);
+        if !(waits || is_lost) || tries > TRIES || lost > LOST_TRIES {
+            return Err(fault);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn join_fault(peer: &str, error: &JoinError) -> Fault {
+    let text = error_chain(error);
+    match error {
+        JoinError::CaDigestMismatch(found) => {
+            let message = format!(
+                "{peer} is not in the cluster that issued the token; nothing secret was sent"
+            );
+            Fault::new(ErrorCode::CaDigestMismatch, message)
+                .with("expected", &found.expected)
+                .with("got", &found.got)
+        }
+        _ => Fault::new(ErrorCode::Unreachable, format!("cannot join through {peer}: {text}"))
+            .with("server", peer)
+            .with("hint", "run the same command again: the token stays valid for 15 minutes"),
+    }
+}

@@ -1,0 +1,224 @@
+//! The changes of the daemon's [`Life`]: start, init, join, rejoin and leaving the cluster.
+
+use super::Daemon;
+use crate::daemon::api_backend::Request;
+use crate::daemon::boot::{self, StartOptions};
+use crate::daemon::host_lock::HostLock;
+use jaco_api::Membership;
+use jaco_kit::{Branch, error_chain, task};
+use jaco_membership::{Found, NodeDir, Storage, create_cluster_ca, node_name};
+use jaco_membership_core::{Fence, Life};
+use jaco_model::view::{InitView, JoinRequest, JoinView};
+use jaco_model::{ClusterId, ErrorCode, Fault};
+use jaco_peers::NodeFiles;
+use jaco_runtime::DriverHandle;
+use std::error::Error;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+
+/// Maximum time that a removed node waits for its containers to stop.
+const CONTAINER_STOP_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// Delay between automatic rejoin attempts.
+const REJOIN_PAUSE: Duration = Duration::from_secs(30);
+
+impl Daemon {
+    /// Starts the member in the data directory, or initialises a cluster if the options request it.
+    /// With recoverable data the API still starts, so that the user sees the advice and can rejoin.
+    pub(super) fn boot(&mut self) -> Result<(), Box<dyn Error>> {
+        match (jaco_membership::open(&self.host)?, self.options.init.clone()) {
+            (Found::Member(storage), _) => self.start(*storage)?,
+            (Found::Nothing, Some(name)) => self.start(self.create_cluster(Some(name))?.0)?,
+            (Found::Nothing, None) => {
+                tracing::info!("this node is not in a cluster yet; run `jaco cluster init`");
+            }
+            (Found::Fenced(fence), _) => {
+                let fault = fence.fault(&node_name(&self.host.config));
+                tracing::error!(%fault, "this node is fenced");
+                self.fail(fault);
+                if matches!(fence, Fence::OldCopy(_)) {
+                    let rejoin = rejoin_until_done(self.requests.clone());
+                    actix::spawn(task::essential(Branch::Control, "rejoin", rejoin));
+                }
+            }
+            (Found::Unusable(fault), _) => {
+                tracing::error!(%fault, "this node's log cannot be used");
+                self.fail(fault);
+            }
+        }
+        Ok(())
+    }
+
+    /// Enters [`Life::Failed`] and returns the previous state.
+    fn fail(&mut self, fault: Fault) -> Life<boot::RunningMember> {
+        self.channels.membership.send_replace(Membership::Failed(fault.clone()));
+        std::mem::replace(&mut self.life, Life::Failed(fault))
+    }
+
+    /// Takes the host lock and starts the member.
+    fn start(&mut self, storage: Storage) -> Result<(), boot::Error> {
+        if self.host_lock.is_none() {
+            self.host_lock = Some(HostLock::acquire()?);
+        }
+        let options = StartOptions {
+            host: &self.host,
+            supervisor: &self.supervisor,
+            channels: &self.channels,
+            engine: &self.engine,
+            content: &self.content,
+            requests: &self.peer_requests,
+        };
+        let started = boot::start(&options, storage, std::mem::take(&mut self.inherited));
+        if started.is_err() && *self.channels.membership.borrow() == Membership::CatchingUp {
+            self.life = Life::HalfStarted;
+        }
+        let member = started?;
+        if self.host.opens_ports && member.peer_server.is_none() {
+            self.ensure_cluster_ca(&member);
+        }
+        self.life = Life::Member(member);
+        Ok(())
+    }
+
+    /// Creates the cluster CA for a single-node cluster that was initialised without one, as soon
+    /// as this node is the leader.
+    fn ensure_cluster_ca(&self, member: &boot::RunningMember) {
+        let (hub, requests) = (member.hub.clone(), self.requests.clone());
+        let mut membership = self.channels.membership.subscribe();
+        actix::spawn(task::essential(Branch::Control, "cluster-ca", async move {
+            let is_leader = |it: &Membership| matches!(it, Membership::Member { node, leader } if leader.as_ref() == Some(node));
+            if membership.wait_for(is_leader).await.is_err() || hub.state().nodes.len() != 1 {
+                return;
+            }
+            match create_cluster_ca(&hub).await {
+                // Sending fails only if the daemon is stopping.
+                Ok(files) => drop(requests.send(Request::OpenPorts(files)).await),
+                Err(fault) => tracing::warn!(%fault, "cannot create the cluster CA"),
+            }
+        }));
+    }
+
+    /// Stores this node's first certificate and opens the cluster ports.
+    pub(super) fn open_ports(&mut self, files: &NodeFiles) {
+        let Life::Member(member) = &mut self.life else { return };
+        if let Err(error) = files.write(&self.host.config.data_dir) {
+            return tracing::error!(%error, "cannot store this node's certificate");
+        }
+        let Some(addresses) = self.host.addresses() else { return };
+        if let Err(error) = member.open_ports(&self.host, &addresses) {
+            tracing::error!(error = error_chain(&error), "cannot open this node's ports");
+        }
+    }
+
+    /// Runs `cluster init` on this node.
+    pub(super) fn init(&mut self, name: Option<String>) -> Result<InitView, Fault> {
+        self.check_uninitialized()?;
+        let created = self.create_cluster(name)?;
+        self.begin(created)
+    }
+
+    fn create_cluster(
+        &self,
+        name: Option<String>,
+    ) -> Result<(Storage, InitView), jaco_membership::Error> {
+        let in_use = jaco_netmesh::host_networks().inspect_err(|error| {
+            tracing::warn!(error = error_chain(error), "cannot list the addresses of this host");
+        });
+        jaco_membership::create_cluster(&self.host, name, &in_use.unwrap_or_default())
+    }
+
+    fn check_uninitialized(&self) -> Result<(), Fault> {
+        self.life.check_uninitialized(&self.channels.state.borrow())?;
+        // Check the host lock now, to avoid creating a member that could not start.
+        let taken = HostLock::acquire().err();
+        taken.map_or(Ok(()), |taken| Err(Fault::new(ErrorCode::AlreadyExists, taken.to_string())))
+    }
+
+    /// Starts a new member and returns the response to the request that created it.
+    pub(super) fn begin<V>(&mut self, (storage, view): (Storage, V)) -> Result<V, Fault> {
+        let started = self.start(storage);
+        started.map_err(|error| Fault::new(ErrorCode::StorageFailed, error_chain(&error)))?;
+        Ok(view)
+    }
+
+    /// Runs `node join`, or `node rejoin` if `request` is `None`. The network calls run in a task,
+    /// so that the main loop stays responsive.
+    pub(super) fn join(
+        &mut self,
+        request: Option<JoinRequest>,
+        reply_tx: oneshot::Sender<Result<JoinView, Fault>>,
+    ) {
+        let allowed = match request {
+            Some(_) => self.check_uninitialized().map(|()| self.life = Life::Joining),
+            None => self.life.begin_rejoin(),
+        };
+        if let Err(fault) = allowed {
+            return drop(reply_tx.send(Err(fault)));
+        }
+        let (host, requests) = (self.host.clone(), self.requests.clone());
+        actix::spawn(task::operation(async move {
+            let joined = match request {
+                Some(request) => jaco_membership::join(&host, request).await,
+                None => jaco_membership::rejoin(&host).await,
+            };
+            // Sending fails only if the daemon is stopping.
+            let _ = requests.send(Request::Begin(joined.map(Box::new), reply_tx)).await;
+        }));
+    }
+
+    /// Removes this node's containers, mesh and firewall, and deletes its cluster data.
+    pub(super) async fn leave(&mut self) {
+        let fault = Fault::new(ErrorCode::NodeFenced, "this node was removed from its cluster")
+            .with("hint", "the daemon exits and restarts without a cluster");
+        let Life::Member(member) = self.fail(fault) else { return };
+        member.hub.stop_all_instances();
+        let engine = self.engine.get().and_then(DriverHandle::engine);
+        if let Some(engine) = engine {
+            let cluster = ClusterId::from_bytes(member.marker.cluster_id);
+            let gone = async {
+                while engine.has_containers_of(cluster.as_str()).await {
+                    tokio::time::sleep(Duration::from_millis(500)).await;
+                }
+            };
+            if tokio::time::timeout(CONTAINER_STOP_TIMEOUT, gone).await.is_err() {
+                tracing::warn!("containers of the cluster still run on this node");
+            }
+        }
+        // Remove the network only after the containers, which the firewall must isolate until then.
+        if let Some(mesh) = member.hub.netmesh()
+            && let Err(error) = mesh.remove().await
+        {
+            tracing::warn!(error = error_chain(&error), "cannot remove the mesh interface");
+        }
+        // Drop the driver first, or it would restore the table.
+        member.hub.update_drivers(|drivers| drivers.firewall = None);
+        if let Err(error) = jaco_firewall::remove_table() {
+            tracing::warn!(error = error_chain(&error), "cannot remove the firewall");
+        }
+        self.supervisor.shutting_down();
+        let config = &self.host.config;
+        if let Err(error) = NodeDir::delete_membership(&config.data_dir)
+            .and(jaco_content::wipe(&config.data_dir, config.run_dir()))
+        {
+            tracing::error!(%error, "cannot remove the old data of this node");
+        }
+    }
+}
+
+/// Retries the rejoin until it succeeds, either here or through a user's `node rejoin`.
+async fn rejoin_until_done(requests: mpsc::Sender<Request>) {
+    loop {
+        let (reply_tx, outcome) = oneshot::channel();
+        if requests.send(Request::Join(None, reply_tx)).await.is_err() {
+            return;
+        }
+        match outcome.await {
+            Ok(Err(fault)) if fault.code != ErrorCode::NodeAlreadyMember => {
+                tracing::warn!(%fault, "this node could not rejoin yet");
+            }
+            // The daemon is stopping, or the node is a member again.
+            _ => return,
+        }
+        tokio::time::sleep(REJOIN_PAUSE).await;
+    }
+}
