@@ -85,7 +85,7 @@ fn command_lines(now: u64, command: &Command) -> Vec<String> {
             );
             vec![stamped(now, &text)]
         }
-        other => vec![stamped(now, other.name())],
+        other => vec![stamped(now, other.describe().name)],
     }
 }
 
