@@ -5,7 +5,6 @@ use crate::context::{Api, Handle};
 use crate::custom_certificate::custom_leaf;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, rfc3339};
-use crate::target::suggest;
 use jaco_endpoints::{GetCertificate, ListCertificates};
 use jaco_model::entity::CaKind;
 use jaco_model::pem_bundle::Leaf;
@@ -37,7 +36,7 @@ impl Handle for GetCertificate {
         let message = format!("no route is served with a certificate for \"{domain}\"");
         let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "certificate");
         let domains = rows.iter().map(|row| row.domain.as_str());
-        Err(suggest(fault.with("name", &domain), &domain, domains).into())
+        Err(fault.with("name", &domain).suggesting(&domain, domains).into())
     }
 }
 

@@ -3,7 +3,6 @@
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
-use crate::target::suggest;
 use jaco_endpoints::{GetRoute, ListRoutes};
 use jaco_model::entity::{Desired, Instance};
 use jaco_model::spec::{DeploymentSpec, RouteSpec, TlsMode};
@@ -33,7 +32,7 @@ impl Handle for GetRoute {
             let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "route");
             let known = routed(&state, None);
             let domains = known.iter().map(|(_, route)| route.domain.as_str());
-            return Err(suggest(fault.with("name", &domain), &domain, domains).into());
+            return Err(fault.with("name", &domain).suggesting(&domain, domains).into());
         }
         let owner = domain_owner(&all).map(|(spec, _)| spec.name.to_string()).unwrap_or_default();
         // The longest path is tried first.

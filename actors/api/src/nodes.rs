@@ -4,7 +4,6 @@ use crate::backend::PeerReachability;
 use crate::context::{Api, Handle};
 use crate::request::{RequestContext, random_id};
 use crate::response::{ApiResult, rfc3339};
-use crate::target::suggest;
 use jaco_endpoints::{
     CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, RemoveNode, UncordonNode,
 };
@@ -127,7 +126,7 @@ pub(crate) fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node>
         .with("kind", "node")
         .with("name", name);
     let names = state.nodes.values().map(|node| node.name.as_str());
-    Err(suggest(fault, name, names).into())
+    Err(fault.suggesting(name, names).into())
 }
 
 /// Lists all nodes, sorted by hostname.

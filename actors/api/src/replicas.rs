@@ -3,7 +3,7 @@
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult, rfc3339, unexpected_reply};
-use crate::target::{Target, find_deployment, suggest};
+use crate::target::{Target, find_deployment};
 use jaco_endpoints::{GetReplica, ListReplicas, ReplicasQuery, Restart};
 use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{Instance, InstanceState, Replica, Slot, Transition};
@@ -146,7 +146,7 @@ fn no_such_replica(state: &State, id: &str) -> ApiError {
     let fault = Fault::new(ErrorCode::NotFound, format!("there is no replica named \"{id}\""))
         .with("kind", "replica")
         .with("name", id);
-    suggest(fault, id, ids).into()
+    fault.suggesting(id, ids).into()
 }
 
 fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {

@@ -2,7 +2,6 @@
 //! instance.
 
 use jaco_model::command::RestartTarget;
-use jaco_model::suggest::closest;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, ReplicaId, ServiceName};
 use jaco_state::State;
 
@@ -83,7 +82,8 @@ pub(crate) fn find_deployment(state: &State, name: &str) -> Result<DeploymentNam
         ErrorCode::DeploymentNotFound,
         format!("there is no deployment named \"{name}\""),
     );
-    Err(suggest(fault, name, state.deployments.keys().map(DeploymentName::as_str))
+    Err(fault
+        .suggesting(name, state.deployments.keys().map(DeploymentName::as_str))
         .with("deployment", name))
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn find_service(
         ErrorCode::UnknownService,
         format!("deployment \"{deployment}\" has no service named \"{name}\""),
     );
-    Err(suggest(fault, name, services.iter().map(ServiceName::as_str)).with("service", name))
+    Err(fault.suggesting(name, services.iter().map(ServiceName::as_str)).with("service", name))
 }
 
 /// The fault for a name that is neither a deployment nor a replica.
@@ -113,13 +113,5 @@ fn unknown(state: &State, text: &str) -> Fault {
     let names = state.deployments.keys().map(DeploymentName::as_str).chain(replicas);
     let code = if text.contains('-') { ErrorCode::NotFound } else { ErrorCode::DeploymentNotFound };
     let fault = Fault::new(code, format!("there is no deployment or replica named \"{text}\""));
-    suggest(fault, text, names).with("name", text)
-}
-
-/// Adds the name that is closest to `text`, if any, as a suggestion.
-pub(crate) fn suggest<'a>(fault: Fault, text: &str, names: impl Iterator<Item = &'a str>) -> Fault {
-    match closest(text, names) {
-        Some(name) => fault.with("suggestion", name),
-        None => fault,
-    }
+    fault.suggesting(text, names).with("name", text)
 }

@@ -153,7 +153,7 @@ fn retries_of_one_key_have_one_digest() {
     assert_eq!((digest.len(), csr_key_digest(&one.csr_der).unwrap()), (64, digest.clone()));
     assert_ne!(csr_key_digest(&other.csr_der).unwrap(), digest);
     let leaf = sign(&ca(), &one.csr_der).unwrap();
-    assert_eq!(jaco_peers::pki::hex(&spki_digest(&leaf).unwrap()), digest);
+    assert_eq!(hex::encode(spki_digest(&leaf).unwrap()), digest);
 }
 
 #[test]

@@ -8,7 +8,6 @@ use crate::cli::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{AuditQuery, ListAudit};
 use jaco_model::entity::{AuditEvent, AuditType};
-use jaco_model::suggest::closest;
 use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -109,10 +108,7 @@ fn check_types(list: &str) -> Result<(), Failure> {
     let Some(kind) = unknown else { return Ok(()) };
     let message = format!("--type: unknown event type \"{kind}\"");
     let fault = Fault::new(ErrorCode::Usage, message).with("flag", "--type");
-    Err(match closest(kind.as_str(), AuditType::NAMES.iter().copied()) {
-        Some(near) => fault.with("suggestion", near).into(),
-        None => fault.into(),
-    })
+    Err(fault.suggesting(kind.as_str(), AuditType::NAMES.iter().copied()).into())
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use x509_parser::oid_registry::OID_SIG_ED25519;
 use x509_parser::prelude::FromDer;
 
 use crate::error::Error;
-use crate::pki::encoding::{hex, sha256};
+use crate::pki::encoding::sha256;
 
 /// An Ed25519 CSR has about 150 bytes; the rest allows for ignored fields.
 const CSR_MAX: usize = 8 * 1024;
@@ -43,7 +43,7 @@ impl fmt::Debug for NodeKey {
 /// # Errors
 /// If the CSR is invalid.
 pub fn csr_key_digest(csr_der: &[u8]) -> Result<String, Error> {
-    Ok(hex(&sha256(&public_key_info(csr_der)?)))
+    Ok(hex::encode(sha256(&public_key_info(csr_der)?)))
 }
 
 /// Verifies a CSR's proof of possession and returns its SubjectPublicKeyInfo. All other fields are

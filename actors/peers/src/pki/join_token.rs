@@ -7,7 +7,7 @@ use jaco_kit::Entropy;
 
 use crate::error::Error;
 use crate::pki::base32;
-use crate::pki::encoding::{hex, sha256};
+use crate::pki::encoding::sha256;
 
 const PREFIX: &str = "JACO1";
 
@@ -30,7 +30,7 @@ impl JoinToken {
 
     /// Returns the hex SHA-256 of the secret, which is the form that the cluster stores.
     pub fn secret_hash(&self) -> String {
-        hex(&sha256(&self.secret))
+        hex::encode(sha256(&self.secret))
     }
 
     /// Like [`JoinToken::secret_hash`], for a secret in base32.
@@ -39,7 +39,7 @@ impl JoinToken {
     /// [`BadToken::Secret`] if the text is malformed.
     pub fn hash_of_secret(text: &str) -> Result<String, BadToken> {
         let secret: [u8; 16] = base32::decode(text).ok_or(BadToken::Secret)?;
-        Ok(hex(&sha256(&secret)))
+        Ok(hex::encode(sha256(&secret)))
     }
 
     /// Returns the secret in base32. Send it only to a verified member.
@@ -56,7 +56,7 @@ impl fmt::Display for JoinToken {
 
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let digest = hex(&self.digest);
+        let digest = hex::encode(self.digest);
         f.debug_struct("JoinToken").field("digest", &digest).finish_non_exhaustive()
     }
 }

@@ -12,7 +12,7 @@ mod peer_id;
 
 pub use ca::{ClusterCa, NODE_LIFETIME, NodeCertificate};
 pub use csr::{NodeKey, csr_key_digest};
-pub use encoding::{certificates_from_pem, hex, spki_digest};
+pub use encoding::{certificates_from_pem, spki_digest};
 pub(crate) use encoding::{key_from_pem, spki_digest_of_der};
 pub use join_token::{BadToken, JoinToken};
 pub use peer_id::dns_name;

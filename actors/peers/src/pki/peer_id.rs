@@ -6,7 +6,7 @@ use x509_parser::prelude::X509Certificate;
 use x509_parser::x509::AttributeTypeAndValue;
 
 use crate::error::Error;
-use crate::pki::encoding::{certificates_from_pem, hex, parse};
+use crate::pki::encoding::{certificates_from_pem, parse};
 
 /// Organisational unit (OU) of node certificates.
 pub(super) const NODE_UNIT: &str = "node";
@@ -86,7 +86,7 @@ pub(super) fn serial_text(bytes: &[u8]) -> Option<String> {
     // DER strips leading zeros and may add one for the sign, so the length varies.
     let significant = bytes.iter().position(|byte| *byte != 0).map_or(&[][..], |at| &bytes[at..]);
     let missing = 16_usize.checked_sub(significant.len())?;
-    Some("00".repeat(missing) + &hex(significant))
+    Some("00".repeat(missing) + &hex::encode(significant))
 }
 
 fn only<'a>(mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> Option<&'a str> {

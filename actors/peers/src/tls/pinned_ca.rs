@@ -7,7 +7,7 @@ use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, Error, OtherError, RootCertStore};
 
-use crate::pki::{PeerId, dns_name, hex, spki_digest_of_der};
+use crate::pki::{PeerId, dns_name, spki_digest_of_der};
 use crate::tls::identity::server_verifier;
 
 /// The server's chain does not contain the pinned CA.
@@ -43,7 +43,7 @@ impl PinnedCa {
             }
             got = digest;
         }
-        let mismatch = DigestMismatch { expected: hex(&self.digest), got: hex(&got) };
+        let mismatch = DigestMismatch { expected: hex::encode(self.digest), got: hex::encode(got) };
         Err(CertificateError::Other(OtherError(Arc::new(mismatch))).into())
     }
 }

@@ -108,8 +108,8 @@ async fn a_man_in_the_middle_with_another_root_gets_no_byte() {
     let token = token(&ca);
     let refused = join(&address, &token).await;
     let Err(JoinError::CaDigestMismatch(mismatch)) = refused else { panic!("{refused:?}") };
-    assert_eq!(mismatch.expected, jaco_peers::pki::hex(&token.digest));
-    let got = jaco_peers::pki::hex(&spki_digest(&other.0.cert_pem).unwrap());
+    assert_eq!(mismatch.expected, hex::encode(token.digest));
+    let got = hex::encode(spki_digest(&other.0.cert_pem).unwrap());
     assert_eq!(mismatch.got, got);
     assert_eq!(recorded.lock().unwrap().len(), 0);
     // Control: a client that trusts this CA is recorded.
