@@ -5,6 +5,7 @@ mod layers;
 mod logs;
 mod manifests;
 mod sources;
+mod spawns;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use argh::FromArgs;
 
 use crate::workspace::{metadata, root};
 
-/// Check layering, manifests, source files, doc comments and log messages.
+/// Check layering, manifests, source files, doc comments, log messages and spawns.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "tidy")]
 pub(crate) struct Tidy {}
@@ -37,8 +38,11 @@ pub(crate) fn check() -> Result<()> {
         let text = read(&path)?;
         let shown = path.strip_prefix(root).unwrap_or(&path).display().to_string();
         let checks = [sources::violations, doc_comments::violations, logs::violations];
-        let found = checks.into_iter().flat_map(|check| check(&text));
-        violations.extend(found.map(|violation| format!("{shown}{violation}")));
+        let mut found: Vec<_> = checks.into_iter().flat_map(|check| check(&text)).collect();
+        if spawns::applies_to(&shown) {
+            found.extend(spawns::violations(&text));
+        }
+        violations.extend(found.iter().map(|violation| format!("{shown}{violation}")));
     }
     for violation in &violations {
         println!("{violation}");
