@@ -142,8 +142,7 @@ impl PeerServer {
         listener.set_nonblocking(true).map_err(listen)?;
         let tls = api_server_config(&port.identity)?.as_ref().clone();
         let server = jaco_api::serve_join_api(Arc::new(join_api), listener, tls)?;
-        let join_api = server.handle();
-        actix::spawn(server);
+        let join_api = super::api_socket::spawn_server("join-api", server);
         Ok(PeerServer { peers: port.peers.clone(), join_api })
     }
 

@@ -70,12 +70,12 @@ impl Driver {
                 let Addresses { public_peer, public_api, .. } = port.addresses.clone();
                 let request = ListMembers { address: public_peer, api_address: public_api };
                 let list = self.rpc.call(&node, request);
-                self.spawn(async move { Input::MembersReported(node, list.await.ok()) });
+                self.start_operation(async move { Input::MembersReported(node, list.await.ok()) });
             }
-            (Effect::LookUp(lookups), _) => self.spawn(look_up(lookups)),
+            (Effect::LookUp(lookups), _) => self.start_operation(look_up(lookups)),
             (Effect::QueryStanding(node, address), Some(port)) => {
                 let standing = query_standing(port.me.clone(), address, port.roots.clone());
-                self.spawn(async move { Input::StandingReported(node, standing.await) });
+                self.start_operation(async move { Input::StandingReported(node, standing.await) });
             }
             (Effect::Leave { confirmations }, _) => {
                 tracing::warn!(confirmations, "other members report that this node was removed");
@@ -83,7 +83,7 @@ impl Driver {
             }
             (Effect::Renew { leader }, Some(port)) => {
                 let renewal = self.clone().renew(leader, port.clone());
-                self.spawn(async move {
+                self.start_operation(async move {
                     renewal.await.map(Input::CertificateChanged).unwrap_or_else(|fault| {
                         tracing::warn!(%fault, "the node's certificate was not renewed");
                         Input::RenewalFailed
@@ -94,7 +94,7 @@ impl Driver {
         }
     }
 
-    fn spawn(&self, result: impl Future<Output = Input> + 'static) {
+    fn start_operation(&self, result: impl Future<Output = Input> + 'static) {
         let mailbox = self.mailbox.clone();
         actix::spawn(task::operation(async move { mailbox.send(result.await) }));
     }
