@@ -67,6 +67,7 @@ pub(crate) async fn plan(cluster: &Cluster, wanted: PlanRequest) -> ApiResult<Pl
     // A plan warns about written files and goes on, so that the change can be previewed.
     warnings.extend(files::warnings(&state, &command.spec, false));
     command.discard_writes = true;
+    existing_data::settle_constraints(&state, &mut command.spec);
     let uploads = files::uploads(&command.spec);
     let without_nodes = wanted.without_nodes.into_iter().map(NodeName::new).collect();
     let preview = Preview { request: command, without_nodes };

@@ -246,6 +246,22 @@ async fn a_computation_runs_on_another_thread_and_its_panic_fails_only_its_calle
 }
 
 #[tokio::test]
+async fn a_plan_of_an_unchanged_project_has_no_new_revision_at_either_level() {
+    let mut world = World::new(&["a", "b"]);
+    world.documents.project = Some(ProjectFiles::default());
+    world.run("level 5").await;
+    world.run("has b dir /srv/data").await;
+    world.run(r#"compose {services: {db: {image: pg, volumes: ["/srv/data:/data"]}}}"#).await;
+    assert_eq!(world.run("apply").await, ["revision 1, new"]);
+    for level in ["level 5", "level 6"] {
+        world.run(level).await;
+        let wanted = PlanRequest { documents: world.documents.clone(), ..Default::default() };
+        let view = plan(&world.daemon.cluster(), wanted).await.unwrap();
+        assert_eq!((view.from_revision, view.to_revision), (1, 1), "{level}");
+    }
+}
+
+#[tokio::test]
 async fn only_a_revision_of_the_same_deployment_overtakes_an_apply() {
     let mut world = World::new(&["a"]);
     let seen = world.daemon.state();
