@@ -85,11 +85,13 @@ fn lift_exclusions(
     path: &str,
     to: Option<&NodeName>,
 ) {
+    // A service that only reads the path stays with the copies on other nodes.
+    let is_writer = service.local_folders().any(|it| is_part(it, path));
     let placement = &mut service.placement;
     let is_exclusion = |it: &Constraint| !it.equal && is_generated(record, it);
     let is_lifted = |it: &Constraint| match to {
         Some(to) => it.value == to.as_str(),
-        None => it.data.iter().all(|source| is_part(source, path)),
+        None => is_writer && it.data.iter().all(|source| is_part(source, path)),
     };
     placement.constraints.retain(|it| !(is_exclusion(it) && is_lifted(it)));
     // As in an apply, paths that no node has restrict nothing.
@@ -104,7 +106,7 @@ fn is_generated(record: &RevisionRecord, constraint: &Constraint) -> bool {
     let documents = [&record.documents.compose, &record.documents.jaco];
     !constraint.data.is_empty()
         || constraint.key == ConstraintKey::Hostname
-            && !documents.iter().any(|it| it.contains("node.hostname"))
+            && !documents.iter().any(|it| it.to_ascii_lowercase().contains("node.hostname"))
 }
 
 fn pinned_to<'a>(record: &RevisionRecord, service: &'a ServiceSpec) -> Option<&'a String> {
