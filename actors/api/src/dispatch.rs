@@ -58,7 +58,7 @@ async fn accept(
         let message = format!("this caller may not call {} {}", route.method.as_str(), route.path);
         return Err(Fault::new(ErrorCode::Forbidden, message));
     }
-    let context = RequestContext::of(http)?;
+    let context = RequestContext::of(route, http)?;
     let body = match route.method {
         Method::Post => read_body(payload, BODY_MAX).await?,
         Method::Get | Method::Delete => Vec::new(),

@@ -2,10 +2,9 @@
 
 use crate::caller::Caller;
 use actix_web::HttpRequest;
-use actix_web::http::Method;
 use actix_web::http::header::HeaderValue;
 use actix_web::web::Payload;
-use jaco_endpoints::bad_request;
+use jaco_endpoints::{Access, Method, Route, bad_request};
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault, RequestId};
 use serde::Serialize;
@@ -26,9 +25,10 @@ impl RequestContext {
         Ok(RequestContext { caller, id: random_id()?, digest: None })
     }
 
-    pub(crate) fn of(http: &HttpRequest) -> Result<RequestContext, Fault> {
+    pub(crate) fn of(route: Route, http: &HttpRequest) -> Result<RequestContext, Fault> {
         let caller = http.conn_data::<Caller>().cloned().unwrap_or_default();
-        let key = http.headers().get("Idempotency-Key").filter(|_| http.method() != Method::GET);
+        let is_write = route.method != Method::Get && route.access != Access::Documents;
+        let key = http.headers().get("Idempotency-Key").filter(|_| is_write);
         let Some(key) = key else { return RequestContext::new(caller) };
         let digest = digest_of(&(http.method().as_str(), http.path(), http.query_string()));
         Ok(RequestContext { caller, id: parse_key(key)?, digest: Some(digest) })

@@ -2,14 +2,16 @@
 
 use super::Server;
 use jaco_endpoints::{
-    AuditQuery, DeleteDeployment, DeploymentQuery, GetCertificate, GetDeployment, GetHistory,
-    GetLogs, GetReplica, GetRoute, GetStatus, ListAudit, ListDeployments, ListReplicas, LogsQuery,
-    ReplicasQuery, Restart, Rollback, Scale, StatusQuery, Wait, WaitQuery,
+    Apply, AuditQuery, DeleteDeployment, DeploymentQuery, GetCertificate, GetDeployment,
+    GetHistory, GetLogs, GetReplica, GetRoute, GetStatus, ListAudit, ListDeployments, ListReplicas,
+    LogsQuery, Plan, ReplicasQuery, Restart, Rollback, Scale, StatusQuery, Wait, WaitQuery,
 };
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
 use jaco_model::entity::AuditType;
-use jaco_model::view::{Progress, RestartRequest, ScaleRequest};
+use jaco_model::view::{
+    ApplyRequest, DocumentsRequest, PlanRequest, Progress, RestartRequest, ScaleRequest,
+};
 
 fn scale(deployment: &str, service: &str, replicas: u32) -> Scale {
     let services = [(service.to_owned(), replicas)].into();
@@ -156,4 +158,15 @@ async fn logs_need_a_container_and_an_ended_one_cannot_be_followed() {
     assert_eq!(server.refusal(logs(true)).await, ErrorCode::ValidationFailed);
     place_on_b(&server);
     assert_eq!(server.refusal(logs(false)).await, ErrorCode::NotFound);
+}
+
+#[actix_web::test]
+async fn only_a_write_needs_a_valid_idempotency_key() {
+    let server = Server { key: Some("job-7"), ..Server::with_shop().await };
+    let (name, compose) = ("blog".to_owned(), "services: {web: {image: web}}".to_owned());
+    let documents = DocumentsRequest { name, compose, ..Default::default() };
+    let body = PlanRequest { documents: documents.clone(), ..Default::default() };
+    assert_eq!(server.call(Plan { body }).await.unwrap().to_revision, 1);
+    let body = ApplyRequest { documents, ..Default::default() };
+    assert_eq!(server.refusal(Apply { body }).await, ErrorCode::ValidationFailed);
 }
