@@ -3,8 +3,9 @@
 use crate::Supervisor;
 use crate::supervisor::{Escalate, RequestRestart};
 use jaco_kit_core::InboxCounts;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, ThreadId};
 use tokio::runtime::Handle;
 
 /// The supervisor of a child. The root also supervises the other three.
@@ -54,8 +55,8 @@ pub(crate) struct Children(Arc<Mutex<BTreeMap<u64, Entry>>>);
 struct Entry {
     status: ChildStatus,
     count_mailbox: Option<CountMailbox>,
-    /// The event loop that runs the child.
-    runtime: Option<Handle>,
+    /// The event loop that runs the child, and its thread.
+    runtime: Option<(Handle, ThreadId)>,
 }
 
 impl Children {
@@ -71,10 +72,15 @@ impl Children {
         all
     }
 
+    /// Returns each event loop of a branch once, because thousands of listeners may share one.
     pub(crate) fn runtimes(&self, branch: Branch) -> Vec<(&'static str, Handle)> {
-        let children = self.lock();
+        let (children, mut seen) = (self.lock(), HashSet::new());
         let own = children.values().filter(|entry| entry.status.branch == branch);
-        own.filter_map(|entry| Some((entry.status.name, entry.runtime.clone()?))).collect()
+        own.filter_map(|entry| {
+            let (runtime, thread) = entry.runtime.as_ref()?;
+            seen.insert(*thread).then(|| (entry.status.name, runtime.clone()))
+        })
+        .collect()
     }
 
     fn update(&self, id: u64, change: impl FnOnce(&mut ChildStatus)) {
@@ -115,9 +121,10 @@ impl Child {
             failure: None,
             mailbox: None,
         };
+        let runtime = Handle::try_current().ok().map(|it| (it, thread::current().id()));
         let mut children = supervisor.children.lock();
         let id = children.last_key_value().map_or(0, |(id, _)| id + 1);
-        children.insert(id, Entry { status, count_mailbox, runtime: Handle::try_current().ok() });
+        children.insert(id, Entry { status, count_mailbox, runtime });
         Child { supervisor: supervisor.clone(), id, branch, name }
     }
 
