@@ -17,6 +17,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+/// Maximum number of `Listen` operations in flight, so that their results fit into the mailbox.
+const OPENING_MAX: usize = 1_024;
+
 /// Identifies a listening socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListenKey {
@@ -134,11 +137,18 @@ impl Listeners {
         };
     }
 
-    /// Starts a `Listen` operation for each socket that is due.
+    /// Returns the number of further `Listen` operations that may start.
+    fn room(&self) -> usize {
+        let opening = self.by_key.values().filter(|one| matches!(one.phase, Phase::Opening(_)));
+        OPENING_MAX.saturating_sub(opening.count())
+    }
+
+    /// Starts a `Listen` operation for each socket that is due, as far as there is room.
     pub(crate) fn open_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
-        let mut effects = Vec::new();
+        let (mut effects, room) = (Vec::new(), self.room());
         for (key, listener) in &mut self.by_key {
-            if matches!(listener.phase, Phase::Waiting { until } if until <= now) {
+            let is_due = matches!(listener.phase, Phase::Waiting { until } if until <= now);
+            if is_due && effects.len() < room {
                 let op = ops.next_id();
                 listener.phase = Phase::Opening(op);
                 effects.push(Effect::Listen { op, key: *key });
@@ -147,13 +157,13 @@ impl Listeners {
         effects
     }
 
-    /// Returns the time of the next retry.
+    /// Returns the time of the next retry. Without room, the next result starts it instead.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let due = |listener: &Listener| match listener.phase {
             Phase::Waiting { until } => Some(until),
             Phase::Opening(_) | Phase::Open => None,
         };
-        self.by_key.values().filter_map(due).min()
+        self.by_key.values().filter_map(due).min().filter(|_| self.room() > 0)
     }
 
     /// Returns a report of the bind errors if they changed since the last report.
@@ -213,6 +223,17 @@ mod tests {
             matches!(listeners.report_changes(), Some(Effect::ReportListenErrors(all)) if all.is_empty())
         );
         assert!(listeners.report_changes().is_none());
+    }
+
+    #[test]
+    fn a_socket_beyond_the_limit_opens_after_a_result() {
+        let (mut listeners, mut ops) = (Listeners::default(), OpIds::default());
+        let wanted = (1..u16::MAX).map(key).take(OPENING_MAX + 2).collect();
+        assert!(listeners.set_wanted(Mono(0), &wanted).is_empty());
+        let opening = listeners.open_due(Mono(0), &mut ops);
+        assert_eq!((opening.len(), listeners.deadline()), (OPENING_MAX, None));
+        listeners.on_result(Mono(0), listen_op(&opening[..1]), Ok(()), RETRY);
+        assert_eq!(listeners.open_due(Mono(0), &mut ops).len(), 1);
     }
 
     #[test]
