@@ -102,24 +102,21 @@ pub(crate) fn check_volume_drivers(node: &Node, drivers: &BTreeSet<&str>) -> Opt
 
 /// Filter 11: the state of the engine.
 pub(crate) fn check_engine(node: &Node) -> Option<Reason> {
-    let has_condition =
-        |condition: &str| node.facts.conditions.iter().any(|known| known == condition);
-    let condition = [Node::ENGINE_UNAVAILABLE, "disk_pressure"]
-        .into_iter()
-        .find(|condition| has_condition(condition));
-    condition.map(Reason::new)
+    check_conditions(node, [Node::ENGINE_UNAVAILABLE, "disk_pressure"])
 }
 
 fn check_status(node: &Node) -> Option<Reason> {
     match node.status {
         NodeStatus::Down => Some(Reason::new("node_down")),
         NodeStatus::Joining => Some(Reason::new("node_not_ready")),
-        NodeStatus::Ready => {
-            let has =
-                |condition: &&str| node.facts.conditions.iter().any(|known| known == condition);
-            ["isolation_unavailable", "pool_conflict"].into_iter().find(has).map(Reason::new)
-        }
+        NodeStatus::Ready => check_conditions(node, ["isolation_unavailable", "pool_conflict"]),
     }
+}
+
+/// Returns the first of `conditions` that the node reports.
+fn check_conditions(node: &Node, conditions: [&'static str; 2]) -> Option<Reason> {
+    let has = |condition: &&str| node.facts.conditions.iter().any(|known| known == condition);
+    conditions.into_iter().find(has).map(Reason::new)
 }
 
 fn runs_platform(node: &Node, wanted: &str) -> bool {

@@ -20,10 +20,9 @@ mod scheduler;
 mod settings;
 
 // A pass and its views of the state.
-mod feature_level;
 mod leftovers;
 mod pass;
-mod reclaim_blocks;
+mod proposal_timer;
 mod reconcile_service;
 mod removal;
 mod slot_view;

@@ -7,7 +7,7 @@ use crate::Settings;
 use crate::allocations::Allocations;
 use crate::capacity::{ClusterCapacity, NodeIndex};
 use crate::dependencies;
-use crate::reclaim_blocks;
+use crate::proposal_timer;
 use crate::reconcile_service::shared;
 use crate::timers::{LocalState, Timers};
 use jaco_kit_core::{Mono, Now};
@@ -42,7 +42,26 @@ pub(crate) fn plan(
     names: &[DeploymentName],
     steps_max: usize,
 ) -> Plan {
-    let mut pass = Pass::new(state, settings, allocations, local, now, steps_max);
+    let mut pass = Pass {
+        state,
+        local,
+        now,
+        settings,
+        rollbacks: Vec::new(),
+        old_timers: Timers::default(),
+        timers: Timers::default(),
+        evictions: BTreeMap::new(),
+        stopping: BTreeSet::new(),
+        placed_on: BTreeMap::new(),
+        unsettled: false,
+        contends: false,
+        wake: None,
+        steps: Vec::new(),
+        steps_max,
+        rollouts: BTreeMap::new(),
+        cluster: None,
+        allocations,
+    };
     let mut unsettled = BTreeMap::new();
     let mut n_visited = 0;
     let mut contending = Vec::new();
@@ -103,36 +122,6 @@ pub(crate) struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    fn new(
-        state: &'a State,
-        settings: &'a Settings,
-        allocations: &'a Allocations,
-        local: &'a mut LocalState,
-        now: Now,
-        steps_max: usize,
-    ) -> Pass<'a> {
-        Pass {
-            state,
-            local,
-            now,
-            settings,
-            rollbacks: Vec::new(),
-            old_timers: Timers::default(),
-            timers: Timers::default(),
-            evictions: BTreeMap::new(),
-            stopping: BTreeSet::new(),
-            placed_on: BTreeMap::new(),
-            unsettled: false,
-            contends: false,
-            wake: None,
-            steps: Vec::new(),
-            steps_max,
-            rollouts: BTreeMap::new(),
-            cluster: None,
-            allocations,
-        }
-    }
-
     fn visit(&mut self, name: &DeploymentName) {
         self.old_timers = self.local.take(name);
         self.timers = Timers::default();
@@ -252,7 +241,7 @@ impl<'a> Pass<'a> {
 
     /// Returns the timestamp that a command proposed by this pass would get.
     pub(crate) fn timestamp(&self) -> WallMs {
-        reclaim_blocks::timestamp(self.state, self.now)
+        proposal_timer::timestamp(self.state, self.now)
     }
 
     /// Returns the cluster time of the state, a lower bound for the timestamps of later commands.

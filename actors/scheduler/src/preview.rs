@@ -14,8 +14,8 @@ use jaco_model::entity::{Desired, Instance, InstanceState, Node, NodeStatus};
 use jaco_model::spec::{Condition, RestartCondition};
 use jaco_model::view::{ChangeView, PlanView, UnplacedView};
 use jaco_model::{
-    DeploymentName, ErrorCode, Fault, Identity, InstanceId, NodeName, ReplicaId, RequestId,
-    Revision, ServiceName, WallMs,
+    DeploymentName, ErrorCode, Fault, Identity, NodeName, ReplicaId, RequestId, Revision,
+    ServiceName, WallMs,
 };
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -380,9 +380,8 @@ struct ReplicaChange {
 }
 
 fn report(instance: &Instance, state: InstanceState) -> InstanceReport {
-    let id = InstanceId { ..instance.id.clone() };
     InstanceReport {
-        id,
+        id: instance.id.clone(),
         state,
         fault: None,
         container_id: None,

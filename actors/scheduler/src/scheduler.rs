@@ -7,16 +7,15 @@
 //! Tested by `tests/properties.rs` and `tests/golden.rs`.
 
 use crate::allocations::Allocations;
-use crate::feature_level::FeatureLevelTimer;
 use crate::pass::{Plan, plan};
+use crate::proposal_timer::ProposalTimer;
 use crate::rebalance::Rebalancer;
-use crate::reclaim_blocks::ReclaimTimer;
 use crate::timers::LocalState;
 use crate::{Dirty, Effect, Input, Settings};
 use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::{Command, Step};
 use jaco_model::entity::Ipam;
-use jaco_model::{DeploymentName, Fault, Revision, level};
+use jaco_model::{DeploymentName, Fault, Revision, WallMs, level};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,9 +58,9 @@ pub struct Scheduler {
     /// Unsettled deployments that every pass visits. The others wait for their own changes and
     /// timers.
     contending: BTreeSet<DeploymentName>,
-    block_timer: ReclaimTimer,
+    block_timer: ProposalTimer,
     /// `None` if the feature level is raised manually.
-    level_timer: Option<FeatureLevelTimer>,
+    level_timer: Option<ProposalTimer>,
     last_pass_at: Mono,
     /// Time of the last pass over all unsettled deployments.
     last_resync_at: Mono,
@@ -102,8 +101,8 @@ impl Scheduler {
             trigger: None,
             unsettled: BTreeMap::new(),
             contending: BTreeSet::new(),
-            block_timer: ReclaimTimer::default(),
-            level_timer: settings.raises_level.then(FeatureLevelTimer::default),
+            block_timer: block_timer(),
+            level_timer: settings.raises_level.then(level_timer),
             last_pass_at: Mono(0),
             last_resync_at: Mono(0),
             in_flight: BTreeMap::new(),
@@ -147,7 +146,7 @@ impl Scheduler {
         self.seen_index = None;
         self.backoff.reset();
         self.trigger = None;
-        self.block_timer = ReclaimTimer::default();
+        self.block_timer = block_timer();
         self.update_timers(now);
         if leader {
             self.trigger(now);
@@ -202,15 +201,16 @@ impl Scheduler {
             self.dirty = Dirty::Deployments(visited.iter().cloned().collect());
         }
         let limit = STEPS_MAX.saturating_sub(steps.len());
-        steps.extend(self.block_timer.due(&state, now, limit));
+        let releases = self.block_timer.fire(&state, now, |at| releases(&state, at, limit));
+        steps.extend(releases.into_iter().flatten());
         let mut effects = Vec::new();
         // A cluster created by an older version may have no IPAM configuration.
         if state.cluster.as_ref().is_some_and(|cluster| cluster.ipam.is_none()) {
             let command = Command::EstablishAddresses(Ipam::default());
             effects.push(self.propose(Proposal::Ipam, command));
         }
-        if let Some(level) =
-            self.level_timer.as_mut().and_then(|level_timer| level_timer.due(&state, now))
+        if let Some(timer) = &mut self.level_timer
+            && let Some(level) = timer.fire(&state, now, |at| due_level(&state, at))
         {
             effects.push(self.propose(Proposal::Level, Command::RaiseFeatureLevel { level }));
         }
@@ -275,6 +275,31 @@ fn first_batch_len(steps: &[Step]) -> usize {
     steps.iter().take(STEPS_MAX).take_while(fits).count().max(1)
 }
 
+/// Returns the timer for the block that has been idle longest. It repeats a release that was too
+/// early by cluster time.
+fn block_timer() -> ProposalTimer {
+    ProposalTimer::new(|state| Some(state.idle_blocks().next()?.0), Duration::from_secs(1))
+}
+
+/// Returns steps that give at most `limit` idle address blocks back to the pool. The state machine
+/// checks the idle time again against the timestamp of the command.
+fn releases(state: &State, at: WallMs, limit: usize) -> Option<Vec<Step>> {
+    let due = state.idle_blocks().take_while(|(due, ..)| *due <= at).take(limit);
+    let steps =
+        due.map(|(_, scope, node)| Step::ReleaseBlock { scope: scope.clone(), node: node.clone() });
+    Some(Vec::from_iter(steps)).filter(|steps| !steps.is_empty())
+}
+
+/// Returns the timer that raises the cluster's feature level one day after the last node was
+/// upgraded. It repeats a proposal that had no effect.
+fn level_timer() -> ProposalTimer {
+    ProposalTimer::new(State::level_rises_at, Duration::from_secs(60))
+}
+
+fn due_level(state: &State, at: WallMs) -> Option<u32> {
+    (state.level_rises_at()? <= at).then(|| state.supported_level())
+}
+
 impl Core for Scheduler {
     type Input = Input;
     type Effect = Effect;
@@ -294,7 +319,7 @@ impl Core for Scheduler {
             }
             Input::Leadership(leader) => self.set_leader(now, leader),
             Input::Settings(settings) => {
-                self.level_timer = settings.raises_level.then(FeatureLevelTimer::default);
+                self.level_timer = settings.raises_level.then(level_timer);
                 self.settings = settings;
                 self.local.rebalancer = Rebalancer::default();
                 self.update_timers(now);
@@ -329,7 +354,7 @@ impl Core for Scheduler {
         }
         let tick = (!self.unsettled.is_empty()).then_some(tick);
         let timers = self.unsettled.values().flatten().copied();
-        let level = self.level_timer.as_ref().and_then(FeatureLevelTimer::deadline);
+        let level = self.level_timer.as_ref().and_then(ProposalTimer::deadline);
         let timers = timers.chain(tick).chain(self.block_timer.deadline()).chain(level);
         let timers = timers.chain(self.local.rebalancer.deadline());
         timers.chain(self.trigger.map(|trigger| trigger.due)).min()

@@ -185,36 +185,25 @@ impl<'a> NodeSelector<'a> {
         }
         let freed = if request.freed.node == Some(node) { Some(&request.freed) } else { None };
         let nothing = Resources::default();
-        filter::check_resources(
-            candidate,
-            &self.claims.resources,
-            freed.map_or(&nothing, |freed| &freed.resources),
-        )
-        .or_else(|| {
-            cluster
-                .lacks_memory(node, request.footprint)
-                .then(|| filter::insufficient_measured_memory(request.footprint))
-        })
-        .or_else(|| {
-            filter::check_ports(
-                candidate,
-                &self.claims.ports,
-                freed.and_then(|freed| freed.replica),
-            )
-        })
-        .or_else(|| self.check_max_per_node(request, node))
-        .or_else(|| {
-            let own = freed.and_then(|freed| freed.replica);
-            cluster.addresses.rejection(demand, node, &candidate.allocated, own)
-        })
-        .or_else(|| {
-            // A nearly full disk must not block the update that would free it.
-            let has_no_choice = request.prefer == Some(node) || cluster.nodes().len() == 1;
-            candidate
-                .engine
-                .clone()
-                .filter(|reason| !(reason.code == "disk_pressure" && has_no_choice))
-        })
+        let resources = freed.map_or(&nothing, |freed| &freed.resources);
+        let own = freed.and_then(|freed| freed.replica);
+        filter::check_resources(candidate, &self.claims.resources, resources)
+            .or_else(|| {
+                cluster
+                    .lacks_memory(node, request.footprint)
+                    .then(|| filter::insufficient_measured_memory(request.footprint))
+            })
+            .or_else(|| filter::check_ports(candidate, &self.claims.ports, own))
+            .or_else(|| self.check_max_per_node(request, node))
+            .or_else(|| cluster.addresses.rejection(demand, node, &candidate.allocated, own))
+            .or_else(|| {
+                // A nearly full disk must not block the update that would free it.
+                let has_no_choice = request.prefer == Some(node) || cluster.nodes().len() == 1;
+                candidate
+                    .engine
+                    .clone()
+                    .filter(|reason| !(reason.code == "disk_pressure" && has_no_choice))
+            })
     }
 
     /// Filter 9: `max_replicas_per_node`. The slot's own instances do not count.
