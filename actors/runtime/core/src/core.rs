@@ -208,29 +208,38 @@ impl RuntimeCore {
         handle: impl FnOnce(&mut Task, &mut Context<'_>),
     ) {
         let Some(state) = self.state.clone() else { return };
-        let namespaces = NamespaceHosts::of(&self.tasks);
-        let (bridge_config, isolation_fault) = (self.bridge_config(), self.isolation_fault());
-        let Some(task) = self.tasks.get_mut(id) else { return };
-        task.changed_at = self.input_count;
-        let mut cx = Context {
+        let input_count = self.input_count;
+        let (tasks, mut cx) = self.context(now, &state);
+        let Some(task) = tasks.get_mut(id) else { return };
+        task.changed_at = input_count;
+        handle(task, &mut cx);
+    }
+
+    /// Lends out the tasks and their context. The sets that only [`Task::advance`] reads are empty.
+    fn context<'a>(
+        &'a mut self,
+        now: Now,
+        state: &'a State,
+    ) -> (&'a mut BTreeMap<InstanceId, Task>, Context<'a>) {
+        let cx = Context {
             now,
             host: &self.host,
             settings: &self.settings,
-            state: &state,
+            state,
             engine: self.node.engine(),
-            namespaces: &namespaces,
+            namespaces: NamespaceHosts::of(&self.tasks),
+            bridge_config: self.bridge_config(),
+            isolation_fault: self.isolation_fault(),
             ops: &mut self.ops,
             resources: &mut self.resources,
             addresses: &mut self.addresses,
-            bridge_config: &bridge_config,
-            attached: &BTreeSet::new(),
-            isolation_fault: isolation_fault.as_ref(),
             lease: self.lease,
-            active: &BTreeSet::new(),
-            orphan_names: &BTreeSet::new(),
-            restart_budgets: &mut BTreeMap::new(),
+            attached: BTreeSet::new(),
+            active: BTreeSet::new(),
+            orphan_names: BTreeSet::new(),
+            restart_budgets: BTreeMap::new(),
         };
-        handle(task, &mut cx);
+        (&mut self.tasks, cx)
     }
 
     fn handle_event(&mut self, now: Now, container: &str, event: &EngineEvent) {
@@ -319,42 +328,26 @@ impl RuntimeCore {
     }
 
     fn advance_all(&mut self, now: Now, state: &State) -> bool {
-        let namespaces = NamespaceHosts::of(&self.tasks);
-        let mut restart_budgets = restart_budget::remaining(&self.tasks, state, &self.host.node);
+        let restart_budgets = restart_budget::remaining(&self.tasks, state, &self.host.node);
         let orphan_names = self.orphans.names();
-        let (bridge_config, isolation_fault) = (self.bridge_config(), self.isolation_fault());
         // The networks of orphans are not tracked, so any network may be in use.
         let has_orphans = !self.orphans.is_empty();
         let attached = self.tasks.values().filter(|task| has_orphans || task.is_attached());
         let attached = attached.flat_map(Task::resource_names).collect();
         let active = self.tasks.values().filter(|task| task.is_wanted() || task.is_attached());
         let active = active.map(|task| task.id().clone()).collect();
-        let mut moved = false;
-        for task in self.tasks.values_mut() {
-            let mut cx = Context {
-                now,
-                host: &self.host,
-                settings: &self.settings,
-                state,
-                engine: self.node.engine(),
-                namespaces: &namespaces,
-                ops: &mut self.ops,
-                resources: &mut self.resources,
-                addresses: &mut self.addresses,
-                bridge_config: &bridge_config,
-                attached: &attached,
-                isolation_fault: isolation_fault.as_ref(),
-                lease: self.lease,
-                active: &active,
-                orphan_names: &orphan_names,
-                restart_budgets: &mut restart_budgets,
-            };
+        let input_count = self.input_count;
+        let (tasks, cx) = self.context(now, state);
+        let mut cx = Context { attached, active, orphan_names, restart_budgets, ..cx };
+        let (mut moved, mut has_gone) = (false, false);
+        for task in tasks.values_mut() {
             if task.advance(&mut cx) {
-                task.changed_at = self.input_count;
-                self.needs_gc |= matches!(task.phase, Phase::Gone);
+                task.changed_at = input_count;
+                has_gone |= matches!(task.phase, Phase::Gone);
                 moved = true;
             }
         }
+        self.needs_gc |= has_gone;
         garbage_collect::mark_stale_networks(&mut self.tasks, &self.resources.take_replaced());
         moved
     }

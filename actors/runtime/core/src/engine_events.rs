@@ -163,7 +163,7 @@ impl Task {
                     }
                 };
             }
-            Phase::Stopping(stop) => self.pre_stop_executed(stop, op, &result, cx),
+            Phase::Stopping(stop) => self.pre_stop_executed(stop, op, cx),
             _ => {}
         }
     }

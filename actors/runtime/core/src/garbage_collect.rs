@@ -18,11 +18,9 @@ pub(crate) fn needed_networks(
 ) -> BTreeSet<String> {
     let used = present(tasks).flat_map(Task::resource_names);
     let alive = state.deployments.values().filter(|deployment| deployment.deleting.is_none());
-    let declared = alive.filter_map(|deployment| state.current(&deployment.name)).flat_map(|r| {
-        let spec = r.spec.clone();
-        let keys: Vec<String> = spec.networks.keys().cloned().collect();
-        keys.into_iter().map(move |key| spec.scope_of(&key))
-    });
+    let declared = alive
+        .filter_map(|deployment| state.current(&deployment.name))
+        .flat_map(|r| r.spec.networks.keys().map(|key| r.spec.scope_of(key)));
     let stays = |scope: &Scope| {
         !planned.contains(&scope.engine_name()) || state.block(scope, node).is_some()
     };

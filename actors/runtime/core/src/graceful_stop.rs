@@ -3,7 +3,7 @@
 use crate::lifecycle::Context;
 use crate::operations::Subject;
 use crate::task::{Phase, Task};
-use crate::{Connections, Effect, EngineFault, ExecOutcome};
+use crate::{Connections, Effect, EngineFault};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::Millis;
 use jaco_model::entity::Desired;
@@ -343,13 +343,7 @@ impl Task {
     }
 
     /// Handles the result of a `pre_stop` hook. A failed hook does not prevent the stop.
-    pub(crate) fn pre_stop_executed(
-        &mut self,
-        stop: GracefulStop,
-        op: OpId,
-        _result: &Result<ExecOutcome, EngineFault>,
-        cx: &mut Context<'_>,
-    ) {
+    pub(crate) fn pre_stop_executed(&mut self, stop: GracefulStop, op: OpId, cx: &mut Context<'_>) {
         let Step::Hook { op: of, index } = stop.step else { return };
         if of != op {
             return;

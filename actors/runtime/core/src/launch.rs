@@ -8,7 +8,7 @@ use crate::operations::Subject;
 use crate::plan::ContainerExtras;
 use crate::shared_namespaces::HostStatus;
 use crate::task::{Phase, Task};
-use crate::{Effect, plan, resolv_conf};
+use crate::{Effect, NetworkPlan, plan, resolv_conf};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -59,14 +59,11 @@ impl Task {
 
     /// Ensures that the instance's networks and volumes exist.
     fn ensure_resources(&self, cx: &mut Context<'_>) -> Vec<Availability> {
-        let (spec, container) = (&self.record.spec, &self.service.container);
-        let cluster = &cx.host.cluster;
-        let networks =
-            plan::networks(cluster, cx.state, &self.instance, spec, container, cx.bridge_config);
+        let (cluster, spec) = (&cx.host.cluster, &self.record.spec);
         let mut found = Vec::new();
-        for plan in networks {
+        for plan in self.network_plans(cx) {
             let strict = cx.bridge_config.has_firewall;
-            found.push(cx.resources.ensure_network(&plan, cx.attached, strict, cx.ops));
+            found.push(cx.resources.ensure_network(&plan, &cx.attached, strict, cx.ops));
         }
         for plan in plan::volumes(cluster, cx.state, &self.instance, spec, &self.service) {
             found.push(cx.resources.ensure_volume(&plan, cx.ops));
@@ -119,7 +116,7 @@ impl Task {
 
     /// Returns true if the instance must wait for the firewall, and updates its fault.
     fn awaits_firewall(&mut self, cx: &Context<'_>) -> bool {
-        match cx.isolation_fault {
+        match &cx.isolation_fault {
             Some(fault) => self.fault = Some(fault.clone()),
             None => self.clear_fault(&[ErrorCode::IsolationUnavailable]),
         }
@@ -192,15 +189,14 @@ impl Task {
     /// Returns true if a network of the stopped container was or is about to be replaced. The
     /// container refers to the old network's id, so it cannot start in the new network.
     fn loses_network(&self, cx: &Context<'_>) -> bool {
-        let container = &self.service.container;
-        let plans = |bridge_config| {
-            let (cluster, spec) = (&cx.host.cluster, &self.record.spec);
-            plan::networks(cluster, cx.state, &self.instance, spec, container, bridge_config)
-        };
-        self.has_stale_network
-            || plans(cx.bridge_config)
-                .iter()
-                .any(|plan| cx.resources.will_be_replaced(plan, cx.attached))
+        let is_outdated = |plan: &NetworkPlan| cx.resources.will_be_replaced(plan, &cx.attached);
+        self.has_stale_network || self.network_plans(cx).iter().any(is_outdated)
+    }
+
+    fn network_plans(&self, cx: &Context<'_>) -> Vec<NetworkPlan> {
+        let (cluster, spec, container) =
+            (&cx.host.cluster, &self.record.spec, &self.service.container);
+        plan::networks(cluster, cx.state, &self.instance, spec, container, &cx.bridge_config)
     }
 
     /// Returns true if the container may be running, which prevents replacing its networks.

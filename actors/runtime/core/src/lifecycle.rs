@@ -30,22 +30,22 @@ pub(crate) struct Context<'a> {
     pub(crate) state: &'a State,
     /// `None` while the engine is down.
     pub(crate) engine: Option<&'a EngineFacts>,
-    pub(crate) namespaces: &'a NamespaceHosts,
+    pub(crate) namespaces: NamespaceHosts,
     pub(crate) ops: &'a mut Operations,
     pub(crate) resources: &'a mut Resources,
     pub(crate) addresses: &'a mut AddressAllocator,
-    pub(crate) bridge_config: &'a BridgeConfig,
+    pub(crate) bridge_config: BridgeConfig,
     /// Engine names of the networks that may have running containers.
-    pub(crate) attached: &'a BTreeSet<String>,
+    pub(crate) attached: BTreeSet<String>,
     /// Set while the firewall is not ready. No container is created or started until it is.
-    pub(crate) isolation_fault: Option<&'a Fault>,
+    pub(crate) isolation_fault: Option<Fault>,
     pub(crate) lease: Lease,
     /// The instances of this node that run, or are meant to.
-    pub(crate) active: &'a BTreeSet<InstanceId>,
+    pub(crate) active: BTreeSet<InstanceId>,
     /// Container names that orphans still hold.
-    pub(crate) orphan_names: &'a BTreeSet<InstanceId>,
+    pub(crate) orphan_names: BTreeSet<InstanceId>,
     /// Remaining health restarts per service. A service without an entry has no limit.
-    pub(crate) restart_budgets: &'a mut BTreeMap<ServiceKey, usize>,
+    pub(crate) restart_budgets: BTreeMap<ServiceKey, usize>,
 }
 
 impl Task {
@@ -147,8 +147,7 @@ impl Task {
             return None;
         }
         cx.ops.forget(op);
-        let message = "the pull timed out".to_owned();
-        let fault = PullFault { reason: PullReason::Network, message, retry_after_ms: None };
+        let fault = PullFault::new(PullReason::Network, "the pull timed out");
         Some(self.pull_failed(&fault, cx.now))
     }
 

@@ -162,25 +162,13 @@ impl Resources {
 
     /// The subnet of an existing network, if known.
     pub(crate) fn subnet(&self, name: &str) -> Option<Ipv4Net> {
-        match self.networks.get(name)? {
-            ResourceState::Present(config) | ResourceState::RemoveFailed(config) => config.subnet,
-            ResourceState::Creating(..)
-            | ResourceState::Failed(_)
-            | ResourceState::Removing(..) => None,
-        }
+        self.networks.get(name)?.existing()?.subnet
     }
 
     /// Engine names of the networks whose subnet is a block of the pool.
     pub(crate) fn planned_networks(&self) -> BTreeSet<String> {
-        let is_planned = |state: &ResourceState<NetworkConfig>| match state {
-            ResourceState::Present(config) | ResourceState::RemoveFailed(config) => {
-                config.revision.is_some()
-            }
-            ResourceState::Creating(..)
-            | ResourceState::Failed(_)
-            | ResourceState::Removing(..) => false,
-        };
-        let planned = self.networks.iter().filter(|(_, state)| is_planned(state));
+        let is_planned = |config: &NetworkConfig| config.revision.is_some();
+        let planned = self.networks.iter().filter(|(_, it)| it.existing().is_some_and(is_planned));
         planned.map(|(name, _)| name.clone()).collect()
     }
 
@@ -218,10 +206,7 @@ impl Resources {
     }
 
     pub(crate) fn has_volume(&self, name: &str) -> bool {
-        matches!(
-            self.volumes.get(name),
-            Some(ResourceState::Present(()) | ResourceState::RemoveFailed(()))
-        )
+        self.volumes.get(name).and_then(ResourceState::existing).is_some()
     }
 
     /// Removes the networks that are not in `needed`. A failed removal is retried after the next
@@ -282,6 +267,14 @@ fn outdated(name: &str) -> EngineFault {
 }
 
 impl<S> ResourceState<S> {
+    /// Returns the configuration of a resource that exists and is not being removed.
+    fn existing(&self) -> Option<&S> {
+        match self {
+            Self::Present(config) | Self::RemoveFailed(config) => Some(config),
+            Self::Creating(..) | Self::Failed(_) | Self::Removing(..) => None,
+        }
+    }
+
     fn is_changing(&self) -> bool {
         matches!(self, ResourceState::Creating(..) | ResourceState::Removing(..))
     }

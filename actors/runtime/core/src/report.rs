@@ -78,10 +78,7 @@ impl Reporter {
         let mut listed = BTreeMap::new();
         for task in tasks.filter(|task| task.listed) {
             let view = task.view();
-            let mut entry = match self.entries.remove(task.id()) {
-                Some(entry) => entry,
-                None => Entry::new(self.seed),
-            };
+            let mut entry = self.entries.remove(task.id()).unwrap_or_else(|| Entry::new(self.seed));
             if entry.current.is_none_or(|(state, _)| state != view.state) {
                 let status = &task.instance.status;
                 // Keep the stored transition time across a restart of the daemon.
@@ -235,15 +232,15 @@ fn reports(task: &Task, since: WallMs) -> Vec<InstanceReport> {
     let mut reports = Vec::new();
     if stored != view.state && !stored.may_become(view.state) {
         let between = Status { state: InstanceState::Pending, fault: None, ..view.clone() };
-        reports.push(report(&task.instance, task, between, since));
+        reports.push(report(task, between, since));
     }
-    reports.push(report(&task.instance, task, view, since));
+    reports.push(report(task, view, since));
     reports
 }
 
-fn report(instance: &Instance, task: &Task, view: Status, at: WallMs) -> InstanceReport {
+fn report(task: &Task, view: Status, at: WallMs) -> InstanceReport {
     InstanceReport {
-        id: instance.id.clone(),
+        id: task.id().clone(),
         state: view.state,
         fault: view.fault,
         container_id: view.container_id,

@@ -125,6 +125,5 @@ impl RuntimeCore {
 /// The addresses that were last reported for the instances on `node`.
 fn reported_addresses(state: &State, node: &NodeId) -> impl Iterator<Item = Ipv4Addr> {
     let all = state.instances_on(node).flat_map(|instance| instance.status.addresses.values());
-    let all: Vec<Ipv4Addr> = all.filter_map(|address| address.parse().ok()).collect();
-    all.into_iter()
+    all.filter_map(|address| address.parse().ok())
 }
