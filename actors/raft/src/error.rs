@@ -79,20 +79,4 @@ impl Error {
         let path = path.to_owned();
         move |source| Error::Io { action, path, source }
     }
-
-    /// Returns true if the disk was full. Freeing space and restarting is enough to recover.
-    pub fn is_disk_full(&self) -> bool {
-        let full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
-        match self {
-            Error::Io { source, .. } => full(source),
-            Error::Database { source, .. } => matches!(&**source, redb::Error::Io(e) if full(e)),
-            Error::StorageCorrupt { .. }
-            | Error::NeedsNewer { .. }
-            | Error::StorageIncomplete { .. }
-            | Error::AlreadyInitialized { .. }
-            | Error::Locked { .. }
-            | Error::SnapshotMismatch { .. }
-            | Error::Stopped => false,
-        }
-    }
 }

@@ -153,7 +153,7 @@ fn a_full_disk_is_named_and_loses_nothing_acknowledged() {
         let after = SimDisk::from_image(disk.image());
         scenario.check(&after, acknowledged).unwrap_or_else(|r| panic!("room {room}: {r}"));
         let Err(error) = result else { break };
-        assert!(error.is_disk_full(), "room {room}: {error:?}");
+        assert!(is_disk_full(&error), "room {room}: {error:?}");
         n_full += 1;
         room += 1_777;
     }
@@ -333,4 +333,15 @@ fn a_joiner_and_a_rejoin_are_one_member_or_the_other_at_every_crash_point() {
         }
     }
     assert!(seen.is_superset(&["nothing", "first", "second"].into()), "{seen:?}");
+}
+
+fn is_disk_full(error: &jaco_raft::Error) -> bool {
+    let full = |error: &std::io::Error| error.kind() == std::io::ErrorKind::StorageFull;
+    match error {
+        jaco_raft::Error::Io { source, .. } => full(source),
+        jaco_raft::Error::Database { source, .. } => {
+            matches!(&**source, redb::Error::Io(e) if full(e))
+        }
+        _ => false,
+    }
 }

@@ -8,7 +8,7 @@ use crate::durable::{DurableLog, Position, SnapshotMeta};
 use crate::storage::size_of_entry;
 
 /// Tracks log growth since the last snapshot, and the snapshot in progress.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     policy: SnapshotPolicy,
     entries: u64,
@@ -32,19 +32,7 @@ pub(crate) struct Snapshots {
 
 impl Snapshots {
     pub(crate) fn new(policy: SnapshotPolicy) -> Snapshots {
-        Snapshots {
-            policy,
-            entries: 0,
-            bytes: 0,
-            snapshot_bytes: 0,
-            is_demanded: false,
-            needs_retry: false,
-            changed: None,
-            begun: None,
-            taking: None,
-            taken: None,
-            loading: None,
-        }
+        Snapshots { policy, ..Snapshots::default() }
     }
 
     pub(crate) fn count_applied(&mut self, bytes: u64) {

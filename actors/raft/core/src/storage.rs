@@ -11,7 +11,7 @@ use crate::convert::members_to_pb;
 use crate::durable::DurableLog;
 
 /// Serves raft-rs from memory, so reads never block on the disk.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Log {
     durable: DurableLog,
     /// The bytes of the newest snapshot while a peer needs them.
@@ -24,12 +24,7 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn new(durable: DurableLog) -> Log {
-        Log {
-            durable,
-            snapshot_data: None,
-            snapshot_index_min: 0,
-            snapshot_wanted: Cell::new(false),
-        }
+        Log { durable, ..Log::default() }
     }
 
     pub(crate) fn durable(&self) -> &DurableLog {

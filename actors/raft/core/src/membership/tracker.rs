@@ -31,7 +31,7 @@ pub(crate) struct PeerProgress {
 }
 
 /// History and timer of the membership planner.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct MemberTracker {
     /// Nothing is planned until the first roster arrives.
     pub(crate) roster: Option<Roster>,
@@ -50,19 +50,7 @@ pub(crate) struct MemberTracker {
 impl MemberTracker {
     /// A member counts as active for `active_for` after each message.
     pub(crate) fn new(active_for: Duration) -> MemberTracker {
-        MemberTracker {
-            roster: None,
-            active_for,
-            last_contact: BTreeMap::new(),
-            caught_up_since: BTreeMap::new(),
-            down_since: BTreeMap::new(),
-            even_since: None,
-            last_transfer: None,
-            not_before: None,
-            next: None,
-            is_due: false,
-            is_settled: true,
-        }
+        MemberTracker { active_for, is_settled: true, ..MemberTracker::default() }
     }
 
     /// Resets the history when leadership is gained or lost.

@@ -81,8 +81,7 @@ impl RaftCore {
         result: Result<(), String>,
         out: &mut Vec<Effect>,
     ) {
-        let is_awaited = self.in_flight.as_ref().is_some_and(|it| it.batch.seq == seq);
-        let Some(in_flight) = self.in_flight.take_if(|_| is_awaited) else { return };
+        let Some(in_flight) = self.in_flight.take_if(|it| it.batch.seq == seq) else { return };
         match result {
             Ok(()) => self.finish(in_flight, out),
             Err(error) => self.halt(Error::StorageFailed(error), out),
