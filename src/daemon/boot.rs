@@ -14,7 +14,7 @@ use jaco_model::{ClusterId, Millis, NodeId};
 use jaco_peers::NodeFiles;
 use jaco_raft::{Loaded, Marker, Persister};
 use jaco_raft_core::RaftCore;
-use jaco_runtime::{Driver, DriverHandle, EngineConfig, Watchdog};
+use jaco_runtime::{DriverHandle, EngineConfig, Watchdog};
 use jaco_runtime_core::Host;
 use jaco_state::State;
 use jaco_wiring::{ClockSettings, EffectRouter, LocalMember, RouterInit, decode_state};
@@ -178,7 +178,7 @@ fn start_engine(
         content: Some(Arc::new(options.content.clone())),
         images: Some(options.content.images.clone()),
     };
-    let engine = Driver::spawn(config, cluster, mailbox.sender());
+    let engine = DriverHandle::spawn(config, cluster, mailbox.sender());
     // A process becomes a member at most once, so the cell is still empty.
     let _ = options.engine.set(engine.clone());
     engine

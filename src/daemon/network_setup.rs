@@ -66,7 +66,7 @@ impl NetworkSetup<'_> {
     }
 
     fn firewall(&self) -> jaco_firewall_core::Options {
-        let driver = jaco_firewall::Driver::spawn(self.hub.mailboxes().firewall.sender());
+        let driver = jaco_firewall::DriverHandle::spawn(self.hub.mailboxes().firewall.sender());
         self.hub.update_drivers(|drivers| drivers.firewall = started("firewall", driver));
         let isolation = &self.config.isolation;
         let ingress = &self.config.ingress;
@@ -86,7 +86,7 @@ impl NetworkSetup<'_> {
     fn dns(&self) {
         let mut config = jaco_dns::Config::new(self.clock);
         config.forwarders = forwarders(&self.config.dns.forwarders);
-        let driver = jaco_dns::Driver::spawn(config, self.hub.mailboxes().dns.sender());
+        let driver = jaco_dns::DriverHandle::spawn(config, self.hub.mailboxes().dns.sender());
         self.hub.update_drivers(|drivers| drivers.dns = started("DNS responder", driver));
     }
 
@@ -127,7 +127,8 @@ impl NetworkSetup<'_> {
         });
         let ports = started("port balancer", jaco_ingress::L4::start());
         config.passthrough.clone_from(&ports);
-        let proxy = jaco_ingress::Driver::spawn(config, self.hub.mailboxes().ingress.sender());
+        let proxy =
+            jaco_ingress::DriverHandle::spawn(config, self.hub.mailboxes().ingress.sender());
         let proxy = started("HTTP proxy", proxy);
         if let Some(proxy) = &proxy {
             inherited.ingress.into_iter().for_each(|(key, socket)| proxy.adopt(key, socket));
@@ -196,7 +197,8 @@ impl NetworkSetup<'_> {
         };
         let hub = self.hub.clone();
         actix::spawn(task::operation(async move {
-            match jaco_netmesh::Driver::spawn(config, hub.mailboxes().netmesh.sender()).await {
+            match jaco_netmesh::DriverHandle::spawn(config, hub.mailboxes().netmesh.sender()).await
+            {
                 Ok(driver) => {
                     hub.update_drivers(|it| (it.netmesh, it.port) = (Some(driver), settings.port));
                     cores.start_netmesh(settings);

@@ -1,7 +1,7 @@
 //! Purges the mesh and the firewall from a host whose containers have been removed.
 
 use jaco_model::name::MESH_INTERFACE;
-use jaco_netmesh::{Config, Driver, HelperCommand};
+use jaco_netmesh::{Config, DriverHandle, HelperCommand};
 use std::path::Path;
 
 /// Removes the mesh and the firewall. Returns a warning for each part that remains.
@@ -30,7 +30,8 @@ fn remove_mesh(data_dir: &Path) -> Result<(), String> {
         helper: HelperCommand::current_exe(),
     };
     runtime.block_on(async {
-        let driver = Driver::spawn(config, |_| {}).await.map_err(|error| error.to_string())?;
+        let driver =
+            DriverHandle::spawn(config, |_| {}).await.map_err(|error| error.to_string())?;
         driver.remove().await.map_err(|error| error.to_string())
     })
 }

@@ -5,23 +5,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A snapshot of the counters, cumulative since the responder started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct Counts<N = u64> {
     /// Queries answered from the zones.
-    pub answered: u64,
+    pub answered: N,
     /// Queries for external names.
-    pub forwarded: u64,
+    pub forwarded: N,
     /// Forwarded queries that were answered from the cache.
-    pub from_cache: u64,
+    pub from_cache: N,
     /// Forwarded queries that were answered with `SERVFAIL`.
-    pub failed: u64,
+    pub failed: N,
     /// Failed queries that were not sent upstream because too many were in flight.
-    pub overloaded: u64,
+    pub overloaded: N,
     /// Messages that were not queries or did not come from a local container.
-    pub ignored: u64,
+    pub ignored: N,
     /// Queries dropped by the per-container rate limit.
-    pub rate_limited: u64,
+    pub rate_limited: N,
     /// TCP connections closed by the per-container limit.
-    pub connections_refused: u64,
+    pub connections_refused: N,
 }
 
 /// The status of one upstream resolver.
@@ -34,18 +34,8 @@ pub struct UpstreamView {
     pub is_loop: bool,
 }
 
-/// The atomic counters behind [`Counts`].
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) answered: AtomicU64,
-    pub(crate) forwarded: AtomicU64,
-    pub(crate) from_cache: AtomicU64,
-    pub(crate) failed: AtomicU64,
-    pub(crate) overloaded: AtomicU64,
-    pub(crate) ignored: AtomicU64,
-    pub(crate) rate_limited: AtomicU64,
-    pub(crate) connections_refused: AtomicU64,
-}
+/// The live counters, which threads share.
+pub(crate) type Counters = Counts<AtomicU64>;
 
 pub(crate) fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);

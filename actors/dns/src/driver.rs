@@ -43,10 +43,6 @@ impl Config {
 #[error("cannot start the DNS responder")]
 pub struct Error(#[from] io::Error);
 
-/// Starts the responder; see [`Driver::spawn`].
-#[derive(Debug)]
-pub struct Driver;
-
 /// A handle to the running responder. Dropping the last clone closes the sockets.
 #[derive(Clone)]
 pub struct DriverHandle {
@@ -76,7 +72,7 @@ enum Command {
     Unlisten { gateway: Ipv4Addr },
 }
 
-impl Driver {
+impl DriverHandle {
     /// Starts the thread. Inputs go to `deliver`, which must not block.
     ///
     /// # Errors
@@ -102,9 +98,7 @@ impl Driver {
         })?;
         Ok(DriverHandle { commands, zones, counters, upstreams, listening })
     }
-}
 
-impl DriverHandle {
     /// Performs an effect. New zones apply immediately; a `Listen` produces exactly one input.
     pub fn run(&self, effect: Effect) {
         let command = match effect {

@@ -7,7 +7,7 @@ use crate::upstreams::Upstreams;
 use arc_swap::ArcSwap;
 use jaco_dns_core::{
     Cache, CacheKey, ConcurrencyLimiter, FORWARDS_PER_NODE, FORWARDS_PER_SOURCE, Query, Reply,
-    ReplyAction, Request, Transport, UpstreamHealth, UpstreamOrder, Zones, rcode,
+    Request, Transport, UpstreamHealth, UpstreamOrder, Zones, rcode,
 };
 use jaco_kit::Entropy;
 use std::cell::RefCell;
@@ -146,7 +146,7 @@ impl Forwarder {
             let case = u128::from_le_bytes(case.try_into().ok()?);
             let query = Query::new(request, u16::from_le_bytes(*id), case);
             match upstream_client::send_query(upstream, &query, wait).await {
-                Ok(reply) if reply.action() == ReplyAction::Final => {
+                Ok(reply) if reply.is_final() => {
                     self.record_success(upstream);
                     return Some(reply);
                 }

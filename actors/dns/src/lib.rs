@@ -17,5 +17,5 @@ mod upstream_client;
 mod upstreams;
 
 pub use counters::{Counts, UpstreamView};
-pub use driver::{Config, Driver, DriverHandle, Error};
+pub use driver::{Config, DriverHandle, Error};
 pub use jaco_dns_core::{Transport, respond_locally};

@@ -13,10 +13,6 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// Entry point for starting the firewall driver.
-#[derive(Debug)]
-pub struct Driver;
-
 /// A shared handle to the running driver. After the last clone is dropped, the threads finish the
 /// queued operations and exit.
 #[derive(Clone, Debug)]
@@ -25,7 +21,7 @@ pub struct DriverHandle {
     _stop: Arc<Stop>,
 }
 
-impl Driver {
+impl DriverHandle {
     /// Starts the driver in the network namespace of the calling thread. `deliver` is called from
     /// two threads and must not block.
     ///
@@ -50,9 +46,7 @@ impl Driver {
             .map_err(failed("start a thread"))?;
         Ok(DriverHandle { operations, _stop: stop })
     }
-}
 
-impl DriverHandle {
     /// Queues an operation. Operations run in order, and each yields exactly one input. Reports are
     /// only logged.
     pub fn run(&self, effect: Effect) {

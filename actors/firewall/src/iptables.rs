@@ -15,7 +15,7 @@
 use crate::error::Error;
 use jaco_model::name::{BRIDGE_PREFIX, MESH_INTERFACE};
 use std::io::ErrorKind;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 
 /// Inserts our rules at the top of `DOCKER-USER`, of `INPUT` if it filters, and of raw `PREROUTING`
 /// if it drops mesh traffic to our containers. Uses `iptables`, as the engine does. Returns the
@@ -46,7 +46,7 @@ pub fn remove_exemptions() {
 /// # Errors
 /// Fails if `iptables` is missing or exits with an error.
 pub fn list_host_filter() -> Result<String, Error> {
-    iptables(&["-S"])?.into_result()
+    checked(&["-S"])
 }
 
 /// Returns our rules for the `filter` table, spelled as `iptables -S` prints them.
@@ -70,19 +70,19 @@ fn missing(listed: &str) -> Vec<String> {
 
 fn change(verb: &str, rule: &str) -> Result<(), Error> {
     let args: Vec<&str> = [verb].into_iter().chain(rule.split(' ')).collect();
-    iptables(&args)?.into_result().map(drop)
+    checked(&args).map(drop)
 }
 
 fn exempt_raw() -> Result<usize, Error> {
     let listed = iptables(&["-t", "raw", "-S", "PREROUTING"])?;
-    if !listed.success || !drops_mesh_traffic(&listed.stdout) {
+    if !listed.status.success() || !drops_mesh_traffic(&text(&listed.stdout)) {
         return Ok(0);
     }
     let rule = ["PREROUTING", "-i", MESH_INTERFACE, "-j", "ACCEPT"];
     // The rule may exist below the engine's drop rules, where it has no effect.
-    while iptables(&[&["-t", "raw", "-D"], &rule[..]].concat())?.success {}
+    while iptables(&[&["-t", "raw", "-D"], &rule[..]].concat())?.status.success() {}
     let insert = [&["-t", "raw", "-I", rule[0], "1"], &rule[1..]].concat();
-    iptables(&insert)?.into_result()?;
+    checked(&insert)?;
     Ok(1)
 }
 
@@ -95,30 +95,24 @@ fn drops_mesh_traffic(listed: &str) -> bool {
     before.any(|rule| rule.contains(&from_elsewhere) && rule.ends_with("-j DROP"))
 }
 
-/// The result of running `iptables`.
-struct Output {
-    success: bool,
-    stdout: String,
-    stderr: String,
-}
-
-impl Output {
-    fn into_result(self) -> Result<String, Error> {
-        if self.success { Ok(self.stdout) } else { Err(Error::Exempt { stderr: self.stderr }) }
-    }
-}
-
 /// Runs `iptables`, waiting up to 5 s for the xtables lock.
 fn iptables(args: &[&str]) -> Result<Output, Error> {
-    let output = Command::new("iptables")
+    Command::new("iptables")
         .args(["--wait", "5"])
         .args(args)
         .stdin(Stdio::null())
         .output()
-        .map_err(|source| Error::Program { source })?;
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    let success = output.status.success();
-    Ok(Output { success, stdout: text(&output.stdout), stderr: text(&output.stderr) })
+        .map_err(|source| Error::Program { source })
+}
+
+/// Returns the output of a run that must succeed.
+fn checked(args: &[&str]) -> Result<String, Error> {
+    let Output { status, stdout, stderr } = iptables(args)?;
+    if status.success() { Ok(text(&stdout)) } else { Err(Error::Exempt { stderr: text(&stderr) }) }
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).trim().to_owned()
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ mod monitor;
 mod remove;
 
 pub use counters::{DropCounter, drop_counters};
-pub use driver::{Driver, DriverHandle};
+pub use driver::DriverHandle;
 pub use drop_log::log_drops;
 pub use dump::read_table;
 pub use error::Error;

@@ -4,7 +4,7 @@
 
 use crate::encode;
 use crate::error::Error;
-use crate::socket::{Socket, is_not_found};
+use crate::socket::{Socket, if_found};
 
 /// Deletes our table in the network namespace of the calling thread. Returns false if it did not
 /// exist.
@@ -12,9 +12,5 @@ use crate::socket::{Socket, is_not_found};
 /// # Errors
 /// Fails if the kernel rejects the request.
 pub fn remove_table() -> Result<bool, Error> {
-    match Socket::open()?.transact(None, encode::delete_table()) {
-        Ok(()) => Ok(true),
-        Err(error) if is_not_found(&error) => Ok(false),
-        Err(error) => Err(error),
-    }
+    Ok(if_found(Socket::open()?.transact(None, encode::delete_table()))?.is_some())
 }

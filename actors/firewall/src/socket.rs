@@ -167,11 +167,7 @@ impl Socket {
         fill: impl FnOnce(&mut Body),
     ) -> Result<Option<Vec<u8>>, Error> {
         let response = self.request(subsystem::NFTABLES, operation, family::INET, 0, fill);
-        match response {
-            Ok(bodies) => Ok(bodies.into_iter().next()),
-            Err(error) if is_not_found(&error) => Ok(None),
-            Err(error) => Err(error),
-        }
+        Ok(if_found(response)?.and_then(|bodies| bodies.into_iter().next()))
     }
 
     /// Executes a request outside a transaction. Returns false if its target does not exist.
@@ -182,11 +178,7 @@ impl Socket {
         family: u8,
         fill: impl FnOnce(&mut Body),
     ) -> Result<bool, Error> {
-        match self.request(subsystem, operation, family, flag::ACK, fill) {
-            Ok(_) => Ok(true),
-            Err(error) if is_not_found(&error) => Ok(false),
-            Err(error) => Err(error),
-        }
+        Ok(if_found(self.request(subsystem, operation, family, flag::ACK, fill))?.is_some())
     }
 
     /// Returns the generation id, which changes with every transaction in this namespace.
@@ -292,9 +284,12 @@ impl AsFd for Socket {
     }
 }
 
-/// Returns true if the requested object does not exist (`ENOENT`).
-pub(crate) fn is_not_found(error: &Error) -> bool {
-    matches!(error, Error::Rejected { source, .. } if source.raw_os_error() == Some(ENOENT))
+/// Turns the kernel's "no such object" into `None`.
+pub(crate) fn if_found<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Rejected { source, .. }) if source.raw_os_error() == Some(ENOENT) => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 /// Builds the begin or end marker of a batch.

@@ -7,8 +7,9 @@ mod hold;
 mod http;
 mod l4;
 mod listen_addresses;
+mod tcp_socket;
 
-pub use http::{Config, Counts, Driver, DriverHandle, Error, Health, Limits};
+pub use http::{Config, Counts, DriverHandle, Error, Health, Limits};
 pub use http::{Durations, RequestCounts, RouteStats, StatsReader, StatsSnapshot};
 pub use l4::{L4, L4Error, PortCounts, PortStatsReader};
 pub use listen_addresses::ListenHost;

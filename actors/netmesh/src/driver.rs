@@ -56,10 +56,6 @@ impl HelperCommand {
 /// Delivers an input to the core. Must not block.
 type Deliver = Arc<dyn Fn(Input) + Send + Sync>;
 
-/// Entry point for starting the mesh driver.
-#[derive(Debug)]
-pub struct Driver;
-
 /// A shared handle to the running driver. Dropping the last clone stops the netlink monitor but
 /// leaves the tunnel up.
 #[derive(Clone)]
@@ -69,7 +65,7 @@ pub struct DriverHandle {
     _watch: Arc<task::AbortOnDrop>,
 }
 
-impl Driver {
+impl DriverHandle {
     /// Loads or generates the key, selects the WireGuard implementation and starts the netlink
     /// monitor. `deliver` must not block. The tunnel is created later, when the core requests it.
     ///
@@ -106,9 +102,7 @@ impl Driver {
     pub fn rotate_key(data_dir: &Path) -> Result<PublicKey, Error> {
         KeyPair::generate(data_dir).map(|pair| pair.public)
     }
-}
 
-impl DriverHandle {
     /// Executes an effect. Operations run in the background, and each yields exactly one input.
     ///
     /// `PublishStatus` is ignored; the caller handles it.
@@ -159,11 +153,7 @@ impl DriverHandle {
     /// Returns this node's mesh facts for the replicated state. `path_mtu` is the core's
     /// `MeshView::path_mtu`; no facts should be published before it is known.
     pub fn facts(&self, port: u16, path_mtu: u16) -> MeshFacts {
-        MeshFacts { public_key: self.key_text(), port, kind: self.kind(), mtu: path_mtu }
-    }
-
-    fn key_text(&self) -> String {
-        self.inner.key.to_string()
+        MeshFacts { public_key: self.inner.key.to_string(), port, kind: self.kind(), mtu: path_mtu }
     }
 
     /// Removes the tunnel and our routes from a node that left the cluster. Its containers must

@@ -18,7 +18,7 @@ mod sysctls;
 mod tunnel;
 mod userspace;
 
-pub use driver::{Config, Driver, DriverHandle, HelperCommand};
+pub use driver::{Config, DriverHandle, HelperCommand};
 pub use error::Error;
 pub use host_prefixes::host_networks;
 pub use links::{Link, link};

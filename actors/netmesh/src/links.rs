@@ -162,6 +162,7 @@ struct RouteFields {
     to: Option<Ipv4Addr>,
     source: Option<Ipv4Addr>,
     out: Option<u32>,
+    mtu: Option<u32>,
 }
 
 impl RouteFields {
@@ -172,6 +173,12 @@ impl RouteFields {
                 RouteAttribute::Destination(RouteAddress::Inet(ip)) => fields.to = Some(*ip),
                 RouteAttribute::PrefSource(RouteAddress::Inet(ip)) => fields.source = Some(*ip),
                 RouteAttribute::Oif(index) => fields.out = Some(*index),
+                RouteAttribute::Metrics(metrics) => {
+                    fields.mtu = metrics.iter().find_map(|metric| match metric {
+                        RouteMetric::Mtu(mtu) => Some(*mtu),
+                        _ => None,
+                    });
+                }
                 _ => {}
             }
         }
@@ -184,7 +191,7 @@ fn route(message: &RouteMessage, tunnel: Option<u32>) -> Option<Route> {
     if message.header.protocol != RouteProtocol::Other(ROUTE_PROTOCOL) {
         return None;
     }
-    let RouteFields { to, source, out } = RouteFields::of(message);
+    let RouteFields { to, source, out, .. } = RouteFields::of(message);
     let to = to.unwrap_or(Ipv4Addr::UNSPECIFIED);
     let to = Ipv4Net::new(to, message.header.destination_prefix_length).ok()?;
     match message.header.kind {
@@ -307,19 +314,6 @@ async fn lookup_route(handle: &Handle, ip: IpAddr) -> Option<(u32, Option<u32>)>
     };
     let mut found = Box::pin(handle.route().get(message).execute());
     let route = found.next().await?.ok()?;
-    let mut cached = None;
-    let mut out = None;
-    for attribute in &route.attributes {
-        match attribute {
-            RouteAttribute::Oif(index) => out = Some(*index),
-            RouteAttribute::Metrics(metrics) => {
-                cached = metrics.iter().find_map(|metric| match metric {
-                    RouteMetric::Mtu(mtu) => Some(*mtu),
-                    _ => None,
-                });
-            }
-            _ => {}
-        }
-    }
-    Some((out?, cached))
+    let RouteFields { out, mtu, .. } = RouteFields::of(&route);
+    Some((out?, mtu))
 }

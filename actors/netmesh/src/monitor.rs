@@ -3,7 +3,6 @@
 //! Only events about the tunnel interface, addresses, and our own or static routes are reported,
 //! once per burst. The core then reads the configuration to find the change.
 
-use crate::links;
 use futures_util::StreamExt;
 use jaco_kit::task;
 use jaco_netmesh_core::ROUTE_PROTOCOL;
@@ -36,7 +35,6 @@ async fn follow(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
     let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv4Route];
     let (connection, _handle, mut messages) = new_multicast_connection(&groups)?;
     let connection = tokio::spawn(task::connection(connection));
-    let mut index = links::index(interface).await.ok().flatten();
     let mut is_due = false;
     loop {
         let message = if is_due {
@@ -52,17 +50,13 @@ async fn follow(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
             messages.next().await
         };
         let Some((message, _)) = message else { break };
-        is_due |= is_relevant(&message, interface, &mut index);
+        is_due |= is_relevant(&message, interface);
     }
     connection.abort();
     Ok(())
 }
 
-fn is_relevant(
-    message: &NetlinkMessage<RouteNetlinkMessage>,
-    interface: &str,
-    index: &mut Option<u32>,
-) -> bool {
+fn is_relevant(message: &NetlinkMessage<RouteNetlinkMessage>, interface: &str) -> bool {
     let inner = match &message.payload {
         NetlinkPayload::InnerMessage(inner) => inner,
         // Events were lost, and any of them may have been relevant.
@@ -70,11 +64,9 @@ fn is_relevant(
         _ => return false,
     };
     match inner {
-        RouteNetlinkMessage::NewLink(link) if is_named(link, interface) => {
-            *index = Some(link.header.index);
-            true
+        RouteNetlinkMessage::NewLink(link) | RouteNetlinkMessage::DelLink(link) => {
+            is_named(link, interface)
         }
-        RouteNetlinkMessage::DelLink(link) => is_named(link, interface),
         RouteNetlinkMessage::NewAddress(_) | RouteNetlinkMessage::DelAddress(_) => true,
         RouteNetlinkMessage::NewRoute(route) | RouteNetlinkMessage::DelRoute(route) => {
             is_stable(route.header.protocol)

@@ -11,9 +11,7 @@ use crate::watch::{Deliver, watch};
 use jaco_kit::{Branch, task};
 use jaco_model::spec::{FileMount, Hook, ProbeCheck};
 use jaco_model::{ClusterId, DeploymentName, ErrorCode, Fault, InstanceId, Millis};
-use jaco_runtime_core::{
-    Connections, Effect, EngineFault, Input, Processes, PullFault, PullReason, Writer,
-};
+use jaco_runtime_core::{Connections, Effect, EngineFault, Input, PullFault, PullReason};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -35,10 +33,6 @@ pub struct EngineConfig {
     pub images: Option<Arc<dyn ImageSources>>,
 }
 
-/// The engine driver, before it runs.
-#[derive(Debug)]
-pub struct Driver;
-
 /// A handle to a running driver. Dropping the last clone stops watching the engine; operations in
 /// flight still complete.
 #[derive(Clone)]
@@ -48,7 +42,7 @@ pub struct DriverHandle {
     _watch: Arc<task::AbortOnDrop>,
 }
 
-impl Driver {
+impl DriverHandle {
     /// Starts to watch the engine. Inputs go to `deliver`, which must not block.
     ///
     /// # Panics
@@ -79,9 +73,7 @@ impl Driver {
         };
         DriverHandle { inner: Arc::new(inner), runtime, _watch: watch }
     }
-}
 
-impl DriverHandle {
     /// Executes an effect in the background. An operation's result arrives as exactly one input.
     ///
     /// Operations that are not meant for the engine fail.
@@ -136,9 +128,10 @@ impl Inner {
                 let request = async { self.engine("observe")?.observe(&self.cluster_id).await };
                 Input::Observed { op, result: request.await }
             }
-            Effect::FindProcesses { op, containers } => {
-                Input::ProcessesFound { op, result: self.find_processes(containers).await }
-            }
+            Effect::FindProcesses { op, containers } => Input::ProcessesFound {
+                op,
+                result: processes::find(containers, &self.socket).await,
+            },
             Effect::Terminate { op, container, by_force } => {
                 Input::Finished { op, result: processes::terminate(&container, by_force) }
             }
@@ -159,16 +152,23 @@ impl Inner {
                 Input::Created { op, result: request.await }
             }
             Effect::ListWriters { op, container } => {
-                Input::WritersListed { op, result: self.writers(&container).await }
+                let request = async {
+                    self.engine("list")?.writers(&self.cluster_id, Some(&container)).await
+                };
+                Input::WritersListed { op, result: request.await }
             }
             Effect::Start { op, container, files } => {
                 Input::Finished { op, result: self.start(&container, &files).await }
             }
             Effect::Stop { op, container, grace } => {
-                Input::Finished { op, result: self.stop(&container, grace).await }
+                let request =
+                    async { self.engine("stop")?.stop_once(&container, grace, &self.files).await };
+                Input::Finished { op, result: request.await }
             }
             Effect::Remove { op, container } => {
-                Input::Finished { op, result: self.remove(&container).await }
+                let request =
+                    async { self.engine("remove")?.remove(&container, &self.files).await };
+                Input::Finished { op, result: request.await }
             }
             Effect::Inspect { op, container } => {
                 let request = async { self.engine("inspect")?.inspect(&container).await };
@@ -187,7 +187,8 @@ impl Inner {
                 Input::Counted { op, result }
             }
             Effect::ListPorts { op, container } => {
-                Input::PortsListed { op, result: self.open_ports(&container).await }
+                let request = async { self.engine("list ports")?.open_ports(&container).await };
+                Input::PortsListed { op, result: request.await }
             }
             Effect::RemoveNetwork { op, name } => {
                 let removed = async { self.engine("remove network")?.remove_network(&name).await };
@@ -210,26 +211,6 @@ impl Inner {
         let is_client =
             |peer: Ipv4Addr| from.contains(&peer) || !peer.is_loopback() && is_outside(peer);
         self.engine("count connections")?.connections(container, ports, is_client).await
-    }
-
-    async fn writers(&self, container: &str) -> Result<Vec<Writer>, EngineFault> {
-        self.engine("list")?.writers(&self.cluster_id, Some(container)).await
-    }
-
-    async fn open_ports(&self, container: &str) -> Result<BTreeSet<u16>, EngineFault> {
-        self.engine("list ports")?.open_ports(container).await
-    }
-
-    async fn find_processes(&self, containers: BTreeSet<String>) -> Option<Processes> {
-        processes::find(containers, &self.socket).await
-    }
-
-    async fn stop(&self, container: &str, grace: Millis) -> Result<(), EngineFault> {
-        self.engine("stop")?.stop_once(container, grace, &self.files).await
-    }
-
-    async fn remove(&self, container: &str) -> Result<(), EngineFault> {
-        self.engine("remove")?.remove(container, &self.files).await
     }
 
     async fn start(

@@ -43,13 +43,8 @@ pub(crate) fn error_message(error: &ClientError) -> String {
 
 /// The root cause. bollard's own layers add nothing useful.
 fn innermost(error: &ClientError) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        text = inner.to_string();
-        cause = inner.source();
-    }
-    text
+    let causes = std::iter::successors(error.source(), |&cause| cause.source());
+    causes.last().unwrap_or(error).to_string()
 }
 
 /// The HTTP status, or `None` if there was no response.
@@ -86,11 +81,7 @@ pub(crate) fn ignore_not_found(
 /// At most the last 512 bytes of `text`, cut at a character boundary.
 pub(crate) fn last_512(text: &str) -> String {
     let text = text.trim();
-    let mut start = text.len().saturating_sub(512);
-    while !text.is_char_boundary(start) {
-        start += 1;
-    }
-    text[start..].to_owned()
+    text[text.ceil_char_boundary(text.len().saturating_sub(512))..].to_owned()
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ mod watch;
 mod writers;
 
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
-pub use driver::{Driver, DriverHandle, EngineConfig, engine_unavailable};
+pub use driver::{DriverHandle, EngineConfig, engine_unavailable};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use files::Content;

@@ -31,16 +31,10 @@ impl SavedLogs {
             (line.ts_ns, line.stream == LogSource::Stderr, line.line)
         };
         let read = async {
-            let lines = engine
-                .logs(instance, LogQuery { tail: Some(LINES), ..LogQuery::default() })
-                .await
-                .ok()?;
-            Some(
-                lines
-                    .filter_map(|line| std::future::ready(line.ok().map(store)))
-                    .collect::<Vec<_>>()
-                    .await,
-            )
+            let query = LogQuery { tail: Some(LINES), ..LogQuery::default() };
+            let lines = engine.logs(instance, query).await.ok()?;
+            let stored = lines.filter_map(|line| std::future::ready(line.ok().map(store)));
+            Some(stored.collect::<Vec<_>>().await)
         };
         let Ok(Some(lines)) = tokio::time::timeout(READ_TIMEOUT, read).await else { return };
         let (directory, instance) = (self.0.clone(), instance.to_owned());

@@ -4,6 +4,7 @@ use crate::bug::Bug;
 use crate::disk::Disk;
 use crate::event::HostId;
 use crate::host::{Host, Membership};
+use crate::kernel_model;
 use crate::requests::{Owner, Request, RequestKind};
 use crate::world::World;
 use jaco_membership_core::messages::PeerRecord;
@@ -140,7 +141,7 @@ impl World {
     fn lose_disk(&mut self, host: HostId) -> Option<Disk> {
         self.kill(host);
         // The WireGuard key was on the disk.
-        self.host_mut(host).kernel.tunnel.delete_device();
+        kernel_model::delete_device(&mut self.host_mut(host).kernel.tunnel);
         self.host_mut(host).disk.take()
     }
 

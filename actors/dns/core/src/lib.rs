@@ -31,8 +31,8 @@ pub use crate::core::DnsCore;
 pub use effect::Effect;
 pub use explain::{Explanation, explain};
 pub use forward::{
-    Cache, CacheKey, Query, Reply, ReplyAction, ReplyError, UnusableUpstream, UpstreamHealth,
-    UpstreamOrder, check_upstream,
+    Cache, CacheKey, Query, Reply, ReplyError, UnusableUpstream, UpstreamHealth, UpstreamOrder,
+    check_upstream,
 };
 pub use input::Input;
 pub use lookup::{Answer, Question, answer, kind};

@@ -5,7 +5,7 @@
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::A;
 use hickory_proto::rr::{Name, RData, Record};
-use jaco_dns::{Config, Driver, DriverHandle};
+use jaco_dns::{Config, DriverHandle};
 use jaco_dns_core::{Attachment, ContainerEntry, Effect, Input, ServiceEntry, ZoneInput, Zones};
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
@@ -90,7 +90,7 @@ impl World {
 
     pub(crate) fn with(config: Config) -> World {
         let (sender, inputs) = mpsc::channel();
-        let handle = Driver::spawn(config, move |input| drop(sender.send(input))).unwrap();
+        let handle = DriverHandle::spawn(config, move |input| drop(sender.send(input))).unwrap();
         let world = World { handle, inputs };
         world.handle.run(Effect::Serve(zones(&[])));
         // The thread of a world that was just dropped may not have closed its sockets yet.

@@ -21,7 +21,7 @@ use crate::effect::{Effect, Report};
 use crate::input::{FirewallError, FirewallErrorKind, Input, TableSnapshot, Written};
 use crate::isolation::{Isolation, Reason};
 use crate::policy::Policy;
-use crate::policy_source::PolicySource;
+use crate::policy_source::{Latest, PolicySource};
 use crate::settings::{Options, Settings};
 use crate::types::Ruleset;
 use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds, Restart};
@@ -125,11 +125,11 @@ impl FirewallCore {
     fn handle_input(&mut self, now: Mono, input: Input) -> Vec<Effect> {
         match input {
             Input::StateChanged(state) => {
-                self.source.set_state(state);
+                self.source.latest = Some(Latest::State(state));
                 self.pending.record_change(now);
             }
             Input::PolicyChanged(policy) => {
-                self.source.set_policy(policy);
+                self.source.latest = Some(Latest::Policy(policy));
                 self.pending.record_change(now);
             }
             Input::LocalAddressesChanged(local_addresses) => {
@@ -141,7 +141,7 @@ impl FirewallCore {
                 self.pending.record_change(now);
             }
             Input::Blocked(addresses) => {
-                self.source.set_blocked(addresses);
+                self.source.blocked = addresses;
                 self.pending.record_change(now);
             }
             Input::Drifted { by } => self.schedule_drift_check(now, by),

@@ -14,15 +14,15 @@ use std::sync::Arc;
 pub(crate) struct PolicySource {
     me: NodeId,
     options: Options,
-    latest: Option<Latest>,
+    pub(crate) latest: Option<Latest>,
 
     pub(crate) local_addresses: LocalAddresses,
     pub(crate) suspects: BTreeSet<NodeId>,
-    blocked: BTreeSet<Ipv4Addr>,
+    pub(crate) blocked: BTreeSet<Ipv4Addr>,
 }
 
 #[derive(Debug)]
-enum Latest {
+pub(crate) enum Latest {
     State(Arc<State>),
     Policy(Arc<Policy>),
 }
@@ -37,18 +37,6 @@ impl PolicySource {
             suspects: BTreeSet::new(),
             blocked: BTreeSet::new(),
         }
-    }
-
-    pub(crate) fn set_state(&mut self, state: Arc<State>) {
-        self.latest = Some(Latest::State(state));
-    }
-
-    pub(crate) fn set_policy(&mut self, policy: Arc<Policy>) {
-        self.latest = Some(Latest::Policy(policy));
-    }
-
-    pub(crate) fn set_blocked(&mut self, addresses: BTreeSet<Ipv4Addr>) {
-        self.blocked = addresses;
     }
 
     /// Computes the policy; `None` until the cluster has a pool.

@@ -108,11 +108,8 @@ impl RuleBuilder {
     /// Matches interfaces other than our bridges and the mesh.
     pub(crate) fn not_ours(self, side: Side) -> RuleBuilder {
         let mesh = interface_key(MESH_INTERFACE).to_vec();
-        self.interface(side, Compare::NotEqual, BRIDGE_PREFIX.as_bytes().to_vec()).interface(
-            side,
-            Compare::NotEqual,
-            mesh,
-        )
+        let bridges = BRIDGE_PREFIX.as_bytes().to_vec();
+        self.interface(side, Compare::NotEqual, bridges).interface(side, Compare::NotEqual, mesh)
     }
 
     /// Matches interfaces other than loopback.
@@ -274,38 +271,31 @@ impl RuleBuilder {
         rule.compare(Compare::Equal, vec![TCP_SYN])
     }
 
-    fn meta(mut self, key: MetaKey) -> RuleBuilder {
-        self.0.push(Expr::Meta { key, to: FIRST });
-        self
+    fn meta(self, key: MetaKey) -> RuleBuilder {
+        self.with(Expr::Meta { key, to: FIRST })
     }
 
-    fn payload(mut self, (base, offset, len): (HeaderBase, u32, u32), to: Register) -> RuleBuilder {
-        self.0.push(Expr::Payload { base, offset, len, to });
-        self
+    fn payload(self, (base, offset, len): (HeaderBase, u32, u32), to: Register) -> RuleBuilder {
+        self.with(Expr::Payload { base, offset, len, to })
     }
 
-    fn compare(mut self, with: Compare, value: Vec<u8>) -> RuleBuilder {
-        self.0.push(Expr::Cmp { at: FIRST, with, value });
-        self
+    fn compare(self, with: Compare, value: Vec<u8>) -> RuleBuilder {
+        self.with(Expr::Cmp { at: FIRST, with, value })
     }
 
-    pub(crate) fn accept(mut self) -> Rule {
-        self.0.push(Expr::Verdict(Verdict::Accept));
-        Rule(self.0)
+    pub(crate) fn accept(self) -> Rule {
+        Rule(self.with(Expr::Verdict(Verdict::Accept)).0)
     }
 
     /// Drops the packet and increments the counter of `reason`.
-    pub(crate) fn drop(mut self, reason: &str) -> Rule {
-        self.0.push(Expr::Count(counter(reason)));
-        self.0.push(Expr::Verdict(Verdict::Drop));
-        Rule(self.0)
+    pub(crate) fn drop(self, reason: &str) -> Rule {
+        Rule(self.with(Expr::Count(counter(reason))).with(Expr::Verdict(Verdict::Drop)).0)
     }
 
     /// Applies SNAT to the address of the output interface. The port is kept if it is free, which
     /// peer-to-peer protocols rely on.
-    pub(crate) fn masquerade(mut self) -> Rule {
-        self.0.push(Expr::Masquerade { random: false });
-        Rule(self.0)
+    pub(crate) fn masquerade(self) -> Rule {
+        Rule(self.with(Expr::Masquerade { random: false }).0)
     }
 
     /// Clamps the TCP MSS to that of the route.

@@ -138,10 +138,6 @@ impl Ruleset {
             elements.filter_map(|port| Some(u16::from_be_bytes(*port.first_chunk()?))).collect()
         })
     }
-
-    pub fn element_count(&self) -> usize {
-        self.sets.values().map(|set| set.elements.len()).sum()
-    }
 }
 
 /// Returns an interface name in register layout, truncated to 15 bytes.

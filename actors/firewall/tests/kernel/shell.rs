@@ -1,7 +1,7 @@
 //! Runs the core together with the driver, as a shell does.
 
 use crate::namespace::TIMEOUT;
-use jaco_firewall::{Driver, DriverHandle};
+use jaco_firewall::DriverHandle;
 use jaco_firewall_core::{
     Effect, FirewallCore, Input, Options, Policy, Report, Ruleset, Settings, ruleset,
 };
@@ -26,7 +26,7 @@ impl TestShell {
     /// Starts a core in this thread's namespace and waits until `policy` is installed.
     pub(crate) fn start(policy: &Policy) -> TestShell {
         let (sender, inputs) = channel();
-        let driver = Driver::spawn(move |input| _ = sender.send(input)).unwrap();
+        let driver = DriverHandle::spawn(move |input| _ = sender.send(input)).unwrap();
         let settings = Settings { report_every: Duration::ZERO, ..Settings::default() };
         let core = FirewallCore::new(NodeId::new("n-1"), Options::default(), settings, 1);
         let clock = Clock::new();

@@ -1,7 +1,7 @@
 //! A blocking wrapper that runs the driver without a core.
 
 use crate::namespace::TIMEOUT;
-use jaco_firewall::{Driver, DriverHandle};
+use jaco_firewall::DriverHandle;
 use jaco_firewall_core::{
     Delta, Effect, FirewallError, FlowFilter, Input, Ruleset, TableSnapshot, Written,
 };
@@ -18,7 +18,7 @@ impl SyncDriver {
     /// A driver in the namespace of this thread.
     pub(crate) fn new() -> SyncDriver {
         let (sender, inputs) = channel();
-        let driver = Driver::spawn(move |input| _ = sender.send(input)).unwrap();
+        let driver = DriverHandle::spawn(move |input| _ = sender.send(input)).unwrap();
         SyncDriver { driver, inputs }
     }
 

@@ -2,6 +2,7 @@
 //! (HAProxy's `proxy-protocol.txt`, 2.1 and 2.2).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::str::FromStr;
 
 /// Maximum length of a version 1 header, including CRLF (2.1).
 const V1_MAX_LEN: usize = 107;
@@ -70,38 +71,29 @@ fn parse_v1(bytes: &[u8]) -> Result<Option<ProxyHeader>, InvalidProxyHeader> {
         // The specification requires ignoring the rest of the line.
         ["UNKNOWN", ..] => None,
         ["TCP4", from, to, from_port, to_port] => {
-            let address = |text: &str| text.parse::<Ipv4Addr>().ok().map(IpAddr::V4);
-            Some(
-                parse_addrs(address(from), address(to), from_port, to_port)
-                    .ok_or(InvalidProxyHeader)?,
-            )
+            Some(parse_addrs::<Ipv4Addr>(from, to, from_port, to_port)?)
         }
         ["TCP6", from, to, from_port, to_port] => {
-            let address = |text: &str| text.parse::<Ipv6Addr>().ok().map(IpAddr::V6);
-            Some(
-                parse_addrs(address(from), address(to), from_port, to_port)
-                    .ok_or(InvalidProxyHeader)?,
-            )
+            Some(parse_addrs::<Ipv6Addr>(from, to, from_port, to_port)?)
         }
         _ => return Err(InvalidProxyHeader),
     };
     Ok(Some(ProxyHeader { length: end + 1, addrs }))
 }
 
-fn parse_addrs(
-    from: Option<IpAddr>,
-    to: Option<IpAddr>,
+/// Parses the addresses of a version 1 header, which must both be of the family `Ip`.
+fn parse_addrs<Ip: FromStr + Into<IpAddr>>(
+    from: &str,
+    to: &str,
     from_port: &str,
     to_port: &str,
-) -> Option<ConnectionAddrs> {
-    let port = |text: &str| {
-        let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
-        text.parse::<u16>().ok().filter(|_| is_number)
+) -> Result<ConnectionAddrs, InvalidProxyHeader> {
+    let address = |ip: &str, port: &str| {
+        let is_number = port.bytes().all(|byte| byte.is_ascii_digit());
+        let port = port.parse::<u16>().ok().filter(|_| is_number);
+        ip.parse::<Ip>().ok().zip(port).map(SocketAddr::from).ok_or(InvalidProxyHeader)
     };
-    Some(ConnectionAddrs {
-        client: SocketAddr::new(from?, port(from_port)?),
-        local: SocketAddr::new(to?, port(to_port)?),
-    })
+    Ok(ConnectionAddrs { client: address(from, from_port)?, local: address(to, to_port)? })
 }
 
 /// Parses the binary format (version 2).

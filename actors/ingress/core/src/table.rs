@@ -9,8 +9,6 @@ use jaco_model::client_address::ClientOption;
 use jaco_model::spec::{PortOptions, RouteOptions, RouteSpec, RouteTarget, TlsMode};
 use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName, WallMs};
 use jaco_state::TicketSecret;
-use std::borrow::Borrow;
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -38,50 +36,7 @@ impl Table {
         deployment: &DeploymentName,
         name: &ServiceName,
     ) -> Option<&Arc<Service>> {
-        self.services.get(&(deployment, name) as &dyn ServiceKey)
-    }
-}
-
-/// An owned or borrowed key of [`Table::services`], so that lookups need not clone the names.
-trait ServiceKey {
-    fn parts(&self) -> (&DeploymentName, &ServiceName);
-}
-
-impl ServiceKey for (DeploymentName, ServiceName) {
-    fn parts(&self) -> (&DeploymentName, &ServiceName) {
-        (&self.0, &self.1)
-    }
-}
-
-impl ServiceKey for (&DeploymentName, &ServiceName) {
-    fn parts(&self) -> (&DeploymentName, &ServiceName) {
-        *self
-    }
-}
-
-impl<'a> Borrow<dyn ServiceKey + 'a> for (DeploymentName, ServiceName) {
-    fn borrow(&self) -> &(dyn ServiceKey + 'a) {
-        self
-    }
-}
-
-impl PartialEq for dyn ServiceKey + '_ {
-    fn eq(&self, other: &Self) -> bool {
-        self.parts() == other.parts()
-    }
-}
-
-impl Eq for dyn ServiceKey + '_ {}
-
-impl PartialOrd for dyn ServiceKey + '_ {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for dyn ServiceKey + '_ {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.parts().cmp(&other.parts())
+        self.services.get(&(deployment.clone(), name.clone()))
     }
 }
 

@@ -15,6 +15,7 @@ use super::upstream::connect::UpstreamTls;
 use super::upstream::registry::UpstreamRegistry;
 use super::worker::{self, Command};
 use crate::listen_error;
+use crate::tcp_socket;
 use arc_swap::ArcSwap;
 use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, Table, VirtualHost};
 use jaco_kit::Entropy;
@@ -27,10 +28,6 @@ use std::sync::atomic::AtomicU8;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-
-/// Entry point for starting the proxy.
-#[derive(Debug)]
-pub struct Driver;
 
 /// A cloneable handle to a running proxy. Dropping the last clone closes the sockets.
 #[derive(Clone)]
@@ -45,7 +42,7 @@ pub struct DriverHandle {
     phase: Arc<watch::Sender<Phase>>,
 }
 
-impl Driver {
+impl DriverHandle {
     /// Starts the threads. Inputs go to `deliver`, which must not block.
     ///
     /// # Errors
@@ -94,9 +91,7 @@ impl Driver {
             phase: Arc::new(sender),
         })
     }
-}
 
-impl DriverHandle {
     /// Performs an effect. A new table applies immediately, and the result of a `Listen` is
     /// delivered before this returns. Effects for published ports are ignored; they belong to
     /// [`crate::L4`].
@@ -137,7 +132,7 @@ impl DriverHandle {
         let adopted = self.adopted.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
         let listener = match adopted {
             Some(listener) => listener,
-            None => bind(key.address)?,
+            None => tcp_socket::listen(key.address)?,
         };
         // Duplicate before sending, so that a failure leaves no worker listening.
         let clones: Vec<_> =
@@ -240,19 +235,4 @@ impl fmt::Debug for DriverHandle {
 
 fn is_http(key: &ListenKey) -> bool {
     matches!(key.kind, ListenKind::Http | ListenKind::Https)
-}
-
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let domain = socket2::Domain::for_address(address);
-    let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
-    // Allows binding while old connections are in `TIME_WAIT`. Unlike `SO_REUSEPORT`, it does not
-    // share the port.
-    socket.set_reuse_address(true)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(1024)?;
-    Ok(socket.into())
 }

@@ -60,10 +60,7 @@ pub(crate) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String,
 /// Removes hop-by-hop headers (RFC 9110, 7.6.1).
 pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) {
     if headers.contains_key(CONNECTION) {
-        let named: Vec<HeaderName> = headers
-            .get_all(CONNECTION)
-            .iter()
-            .filter_map(|value| value.to_str().ok())
+        let named: Vec<HeaderName> = text_values(headers, CONNECTION)
             .flat_map(|value| value.split(','))
             .map(str::trim)
             // `Keep-Alive` is removed below; skipping it here avoids an allocation.
@@ -97,8 +94,7 @@ static HOP_BY_HOP: [HeaderName; 6] = [
 
 /// Returns the client address, honouring `X-Forwarded-For` from trusted proxies.
 pub(crate) fn client(headers: &HeaderMap, peer: IpAddr, trusted: &[IpNet]) -> IpAddr {
-    let values = headers.get_all(X_FORWARDED_FOR).iter();
-    header_values::client(values.filter_map(|value| value.to_str().ok()), peer, trusted)
+    header_values::client(text_values(headers, X_FORWARDED_FOR), peer, trusted)
 }
 
 /// The scheme and port that the client itself connected to.
@@ -270,7 +266,7 @@ fn chain(headers: &HeaderMap, origin: &Origin<'_>) -> Option<String> {
         return None;
     }
     let mut chain = String::new();
-    for value in headers.get_all(X_FORWARDED_FOR).iter().filter_map(|value| value.to_str().ok()) {
+    for value in text_values(headers, X_FORWARDED_FOR) {
         chain.push_str(value);
         chain.push_str(", ");
     }
@@ -327,6 +323,14 @@ pub(crate) fn in_networks(nets: &[IpNet], address: IpAddr) -> bool {
 /// Returns the value of a header, or an empty string if it is absent or not ASCII.
 pub(crate) fn header_str<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("")
+}
+
+/// Returns the values of a header that are visible ASCII.
+pub(crate) fn text_values(
+    headers: &HeaderMap,
+    name: HeaderName,
+) -> impl DoubleEndedIterator<Item = &str> {
+    headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok())
 }
 
 #[cfg(test)]

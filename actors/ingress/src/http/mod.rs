@@ -44,7 +44,7 @@ mod worker;
 
 pub use config::Config;
 pub use downstream::connection_limits::Limits;
-pub use driver::{Driver, DriverHandle};
+pub use driver::DriverHandle;
 pub use lifecycle::{Error, Health};
 pub use telemetry::counters::Counts;
 pub use telemetry::request_metrics::{Durations, RequestCounts};

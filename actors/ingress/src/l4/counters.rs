@@ -4,30 +4,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The counters of one listener since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PortCounts {
+pub struct PortCounts<N = u64> {
     /// Connections or sessions that reached a replica.
-    pub connections: u64,
+    pub connections: N,
     /// Connections or sessions that are open.
-    pub active: u64,
+    pub active: N,
     /// Bytes from clients.
-    pub received: u64,
+    pub received: N,
     /// Bytes to clients.
-    pub sent: u64,
+    pub sent: N,
     /// Connections or datagrams dropped because no replica was reachable.
-    pub no_upstream: u64,
+    pub no_upstream: N,
     /// Connections or sessions rejected by a limit.
-    pub refused: u64,
+    pub refused: N,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Counters {
-    pub(super) connections: AtomicU64,
-    pub(super) active: AtomicU64,
-    pub(super) received: AtomicU64,
-    pub(super) sent: AtomicU64,
-    pub(super) no_upstream: AtomicU64,
-    pub(super) refused: AtomicU64,
-}
+/// The live counters, which threads share.
+pub(super) type Counters = PortCounts<AtomicU64>;
 
 impl Counters {
     pub(super) fn counts(&self) -> PortCounts {

@@ -68,7 +68,7 @@ impl Listener {
     pub(super) fn target(&self) -> Option<(Arc<PortTarget>, Arc<Service>)> {
         let table = self.table.borrow();
         let target = table.ports.get(&self.key)?;
-        let service = table.services.get(&(target.deployment.clone(), target.service.clone()))?;
+        let service = table.service(&target.deployment, &target.service)?;
         // Saved here, because the service may be gone from the table when draining starts.
         self.drain.set(service.drain_timeout.std());
         Some((target.clone(), service.clone()))

@@ -22,7 +22,6 @@ use node::NodePorts;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
@@ -39,7 +38,7 @@ pub struct L4Error(#[from] io::Error);
 
 /// A cloneable handle to the port balancer's thread. Dropping the last clone closes all sockets and
 /// connections.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct L4 {
     commands: mpsc::UnboundedSender<Command>,
     counters: SharedCounters,
@@ -157,12 +156,6 @@ impl L4 {
     fn send(&self, command: Command) {
         // The thread lives as long as a handle does.
         let _ = self.commands.send(command);
-    }
-}
-
-impl fmt::Debug for L4 {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("L4").field("counts", &self.counts()).finish_non_exhaustive()
     }
 }
 

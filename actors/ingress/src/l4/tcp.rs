@@ -6,10 +6,11 @@ use super::listener::{ConnectionPermit, Listener};
 use super::proxy_protocol::encode_header;
 use super::sys::set_client_option;
 use crate::hold::hold_while;
+use crate::tcp_socket::{self, reset};
 use jaco_ingress_core::{ConnectionAddrs, PortTarget, Service, idle_timeout};
 use jaco_kit::task;
 use jaco_model::spec::Protocol;
-use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
+use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -18,7 +19,6 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-const BACKLOG: i32 = 1_024;
 /// TCP keepalive idle time and probe interval.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// Unanswered probes that end a connection, after five minutes in total.
@@ -34,17 +34,7 @@ const ERROR_DELAY: Duration = Duration::from_millis(100);
 /// # Errors
 /// Fails if the address is not local or is in use.
 pub(super) fn open(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    socket.set_nonblocking(true)?;
-    if address.is_ipv6() {
-        // IPv4 has a socket of its own.
-        socket.set_only_v6(true)?;
-    }
-    // Connections of a listener that closed a moment ago may linger.
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    TcpListener::from_std(socket.into())
+    TcpListener::from_std(tcp_socket::listen(address)?)
 }
 
 /// Accepts connections until aborted. Accepted connections keep running.
@@ -173,9 +163,4 @@ fn configure_socket(stream: &TcpStream) -> io::Result<()> {
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
     let keepalive = keepalive.with_retries(KEEPALIVE_TRIES);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
-}
-
-/// Makes the socket close with RST.
-fn reset(stream: &TcpStream) {
-    let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
 }

@@ -6,7 +6,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use jaco_ingress::{Config, Driver, DriverHandle};
+use jaco_ingress::{Config, DriverHandle};
 use jaco_ingress_core::{
     Effect, Endpoint, Input, ListenKey, ListenKind, Route, ServedCertificate, Service, Table,
     VirtualHost,
@@ -42,7 +42,7 @@ impl Proxy {
         let mut config = Config::new(Clock::new());
         config.workers = 1;
         adjust(&mut config);
-        let handle = Driver::spawn(config, |input| {
+        let handle = DriverHandle::spawn(config, |input| {
             assert!(matches!(input, Input::Listening { result: Ok(()), .. }), "{input:?}");
         })
         .unwrap();

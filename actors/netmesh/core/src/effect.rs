@@ -58,15 +58,3 @@ pub enum Notice {
     /// Most paths (`broken` out of `of`) are down, although their control paths work.
     DataplaneImpaired { broken: usize, of: usize },
 }
-
-impl Notice {
-    /// The name of the event.
-    pub fn kind(&self) -> &'static str {
-        match self {
-            Notice::PathDegraded { .. } => "mesh_path_degraded",
-            Notice::MtuLowered { .. } => "mtu_lowered",
-            Notice::PoolConflict(_) => "pool_conflict",
-            Notice::DataplaneImpaired { .. } => "dataplane_impaired",
-        }
-    }
-}

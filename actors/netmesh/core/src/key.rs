@@ -12,7 +12,8 @@ use std::str::FromStr;
 pub struct PublicKey(pub [u8; 32]);
 
 /// The text is not the canonical base64 encoding of 32 bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a key of 32 bytes in base64")]
 pub struct InvalidKey;
 
 impl FromStr for PublicKey {
@@ -36,14 +37,6 @@ impl fmt::Debug for PublicKey {
         write!(f, "{self}")
     }
 }
-
-impl fmt::Display for InvalidKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not a key of 32 bytes in base64")
-    }
-}
-
-impl std::error::Error for InvalidKey {}
 
 impl Serialize for PublicKey {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

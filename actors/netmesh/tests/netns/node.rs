@@ -8,7 +8,7 @@ use jaco_kit::Clock;
 use jaco_kit_core::Core;
 use jaco_model::NodeId;
 use jaco_model::entity::MeshKind;
-use jaco_netmesh::{Config, Driver, DriverHandle, HelperCommand};
+use jaco_netmesh::{Config, DriverHandle, HelperCommand};
 use jaco_netmesh_core::{
     Change, Effect, Input, Installed, Mesh, MeshView, NetmeshCore, PathCondition, Settings,
 };
@@ -80,7 +80,7 @@ impl Node {
             let deliver = move |input| {
                 let _ = send.send(input);
             };
-            let handle = Driver::spawn(config, deliver).await.unwrap();
+            let handle = DriverHandle::spawn(config, deliver).await.unwrap();
             tokio::task::spawn_local(shell(handle.clone(), inputs, updates, show, see));
             handle
         });

@@ -1,7 +1,7 @@
 //! Tests of daemon restarts, key rotation and port changes.
 
 use crate::world::{World, mesh, peer, wait};
-use jaco_netmesh::Driver;
+use jaco_netmesh::DriverHandle;
 use jaco_netmesh_core::{Change, PathCondition};
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn another_key_takes_the_place_of_the_old_one() {
     let [first, other] = world.connected();
     let old = first.handle.public_key();
     drop(first);
-    let key = Driver::rotate_key(world.home(0)).unwrap();
+    let key = DriverHandle::rotate_key(world.home(0)).unwrap();
     assert_ne!(key, old);
     let second = world.start(0);
     assert_eq!(second.handle.public_key(), key);

@@ -86,15 +86,9 @@ impl Shared {
         self.roster.replace(entries);
         let members = self.roster.members();
         let mut peers = lock(&self.peers);
-        let outdated: Vec<NodeId> = peers
-            .values()
-            .filter(|peer| !members.get(&peer.node).is_some_and(|entry| peer.matches(entry)))
-            .map(|peer| peer.node.clone())
-            .collect();
-        for node in outdated {
-            if let Some(peer) = peers.remove(&node) {
-                peer.retire();
-            }
+        let is_current = |peer: &Peer| members.get(&peer.node).is_some_and(|it| peer.matches(it));
+        for (_, outdated) in peers.extract_if(.., |_, peer| !is_current(peer)) {
+            outdated.retire();
         }
         for entry in members.values() {
             if entry.node != self.config.me && !peers.contains_key(&entry.node) {

@@ -168,13 +168,5 @@ fn bind(t: &mut Translation, mounts: &mut Mounts, mount: &Mount, plain: EngineMo
 }
 
 fn propagation_of(text: &str) -> Option<Propagation> {
-    match text {
-        "private" => Some(Propagation::PRIVATE),
-        "rprivate" => Some(Propagation::RPRIVATE),
-        "shared" => Some(Propagation::SHARED),
-        "rshared" => Some(Propagation::RSHARED),
-        "slave" => Some(Propagation::SLAVE),
-        "rslave" => Some(Propagation::RSLAVE),
-        _ => None,
-    }
+    text.parse().ok().filter(|propagation| *propagation != Propagation::EMPTY)
 }

@@ -153,12 +153,9 @@ impl Engine {
         lookup: &Lookup,
     ) -> Result<ResolvedImage, PullFault> {
         let (response, login) = with_logins(&lookup.logins, |credentials| async {
-            match tokio::time::timeout(
-                REGISTRY_TIMEOUT,
-                self.query_client().inspect_registry_image(reference, credentials),
-            )
-            .await
-            {
+            let docker = self.query_client();
+            let request = docker.inspect_registry_image(reference, credentials);
+            match tokio::time::timeout(REGISTRY_TIMEOUT, request).await {
                 Ok(response) => response.map_err(|error| pull_fault(&error)),
                 Err(_) => Err(PullFault::new(
                     PullReason::Network,

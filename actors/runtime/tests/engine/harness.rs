@@ -5,7 +5,7 @@ use jaco_kit_core::{OpId, OpIds};
 use jaco_lab::{Host, Lab, LabOptions, probe_binary};
 use jaco_model::spec::{ContainerSpec, ServiceSpec};
 use jaco_model::{ClusterId, InstanceId};
-use jaco_runtime::{Driver, DriverHandle, Engine, EngineConfig};
+use jaco_runtime::{DriverHandle, Engine, EngineConfig};
 use jaco_runtime_core::{
     ContainerFacts, ContainerPlan, Effect, EngineEvent, EngineFacts, EngineFault, Input,
 };
@@ -40,7 +40,7 @@ impl Harness {
         let files = host.run_dir().join("files");
         let config =
             EngineConfig { content: None, images: None, docker_host: host.docker_host(), files };
-        let driver = Driver::spawn(config, &ClusterId::new(CLUSTER), move |input| {
+        let driver = DriverHandle::spawn(config, &ClusterId::new(CLUSTER), move |input| {
             // The receiver is dropped first when a test ends.
             let _gone = sender.send(input);
         });

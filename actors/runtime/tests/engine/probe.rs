@@ -10,7 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use jaco_kit_core::OpId;
 use jaco_model::spec::{ContainerSpec, HttpProbe, ProbeCheck};
 use jaco_model::{ClusterId, Millis};
-use jaco_runtime::{Driver, DriverHandle, EngineConfig};
+use jaco_runtime::{DriverHandle, EngineConfig};
 use jaco_runtime_core::{Effect, Endpoint, Input, NetworkPlan};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -37,7 +37,7 @@ impl Prober {
             docker_host: "unix:///nonexistent".to_owned(),
             files: "/nonexistent".into(),
         };
-        let driver = Driver::spawn(config, &ClusterId::new(CLUSTER), move |input| {
+        let driver = DriverHandle::spawn(config, &ClusterId::new(CLUSTER), move |input| {
             let _gone = sender.send(input);
         });
         Prober { driver, inputs }

@@ -2,6 +2,7 @@
 
 use super::World;
 use crate::event::{Event, HostId, Incarnation};
+use crate::kernel_model;
 use crate::queue::MILLI;
 use jaco_model::entity::{MeshFacts, MeshKind};
 use jaco_netmesh_core::{Effect, Input, MeshError, Probe, PublicKey};
@@ -68,7 +69,8 @@ impl World {
             Effect::Apply { op, changes } => {
                 // A failure leaves the preceding changes applied.
                 let count = if refuses { changes.len() / 2 } else { changes.len() };
-                let mut applied = changes.iter().take(count).map(|change| tunnel.apply(change));
+                let mut applied =
+                    changes.iter().take(count).map(|change| kernel_model::apply(tunnel, change));
                 let result = match applied.find_map(Result::err) {
                     Some(refused) => Err(MeshError { op: "order", reason: refused.0.to_owned() }),
                     None if refuses => Err(fault()),
@@ -119,7 +121,7 @@ impl World {
     /// Simulates another process deleting the WireGuard interface.
     pub(crate) fn drop_tunnel(&mut self, host: HostId) {
         let incarnation = self.host(host).current_incarnation();
-        self.host_mut(host).kernel.tunnel.delete_device();
+        kernel_model::delete_device(&mut self.host_mut(host).kernel.tunnel);
         let delay = self.random.between(100, 100 * MILLI);
         let changed = Delivery::Netmesh(Input::KernelChanged);
         self.after(delay, Event::Deliver(incarnation, Box::new(changed)));

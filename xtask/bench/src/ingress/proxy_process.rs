@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 
 use anyhow::{Context, Result, bail, ensure};
 use argh::FromArgs;
-use jaco_ingress::{Config, Driver, DriverHandle, L4};
+use jaco_ingress::{Config, DriverHandle, L4};
 use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, ServedCertificate, Table};
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
@@ -76,7 +76,7 @@ impl Drivers {
         config.connections.handshakes = 1 << 16;
         config.requests_per_connection = u64::MAX;
         let (sender, receiver) = mpsc::channel();
-        let http = Driver::spawn(config, move |input| {
+        let http = DriverHandle::spawn(config, move |input| {
             if let Input::Listening { result, .. } = input {
                 // The receiver is dropped once all listeners are open.
                 let _ = sender.send(result);

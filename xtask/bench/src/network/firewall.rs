@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
-use jaco_firewall::{Driver, DriverHandle, remove_table};
+use jaco_firewall::{DriverHandle, remove_table};
 use jaco_firewall_core::{Change, Effect, Input, Policy, Ruleset, Written, diff, ruleset};
 use jaco_kit_core::OpId;
 
@@ -45,7 +45,7 @@ impl Firewall {
     /// Starts the driver in the current thread's network namespace.
     fn new() -> Result<Firewall> {
         let (sender, inputs) = channel();
-        let driver = Driver::spawn(move |input| drop(sender.send(input)))?;
+        let driver = DriverHandle::spawn(move |input| drop(sender.send(input)))?;
         Ok(Firewall { driver, inputs })
     }
 

@@ -16,20 +16,6 @@ pub enum UnusableUpstream {
     InvalidAddress,
 }
 
-impl UnusableUpstream {
-    /// Returns a human-readable reason.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            UnusableUpstream::Engine => {
-                "it is the engine's embedded resolver, which queries this node"
-            }
-            UnusableUpstream::Pool => "it is in the pool of container addresses",
-            UnusableUpstream::Own => "this node's DNS responder listens on it",
-            UnusableUpstream::InvalidAddress => "it is not a valid destination address",
-        }
-    }
-}
-
 /// Checks that queries can be forwarded to `upstream`. `own` lists this responder's addresses.
 ///
 /// # Errors

@@ -11,5 +11,5 @@ mod upstream_order;
 pub use cache::{Cache, CacheKey};
 pub use loop_guard::{UnusableUpstream, check_upstream};
 pub use query::Query;
-pub use reply::{Reply, ReplyAction, ReplyError};
+pub use reply::{Reply, ReplyError};
 pub use upstream_order::{UpstreamHealth, UpstreamOrder};

@@ -38,15 +38,6 @@ pub enum ReplyError {
     Malformed,
 }
 
-/// The action to take after a reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplyAction {
-    /// Return the reply to the client. This includes NXDOMAIN and NODATA.
-    Final,
-    /// Try the next upstream resolver.
-    Next,
-}
-
 impl Reply {
     /// Parses a reply to `query`. Letter case is checked only over UDP.
     ///
@@ -125,11 +116,10 @@ impl Reply {
         Some(Reply { bytes, counts, offsets, rcode: code, cache_ttl })
     }
 
-    pub fn action(&self) -> ReplyAction {
-        match self.rcode {
-            rcode::NOERROR | rcode::NXDOMAIN => ReplyAction::Final,
-            _ => ReplyAction::Next,
-        }
+    /// Returns true if the reply goes to the client, which includes NXDOMAIN and NODATA. Otherwise
+    /// the next upstream resolver is tried.
+    pub fn is_final(&self) -> bool {
+        matches!(self.rcode, rcode::NOERROR | rcode::NXDOMAIN)
     }
 
     /// Returns the seconds for which the reply may be cached, or `None` if it is not cacheable.

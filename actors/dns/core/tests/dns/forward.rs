@@ -5,8 +5,8 @@ use hickory_proto::op::{Edns, Message, MessageType, ResponseCode};
 use hickory_proto::rr::rdata::{A, SOA, TXT};
 use hickory_proto::rr::{Name, RData, Record};
 use jaco_dns_core::{
-    Cache, CacheKey, Query, RecordShuffler, Reply, ReplyAction, ReplyError, Request, Response,
-    Transport, ZoneInput, Zones, respond,
+    Cache, CacheKey, Query, RecordShuffler, Reply, ReplyError, Request, Response, Transport,
+    ZoneInput, Zones, respond,
 };
 use jaco_kit_core::Mono;
 use std::net::SocketAddr;
@@ -94,23 +94,23 @@ fn a_reply_must_echo_the_id_and_the_question() {
 #[test]
 fn only_noerror_and_nxdomain_are_final() {
     let query = query(&question("www.example.com A"));
-    for (code, action) in [
-        (ResponseCode::NoError, ReplyAction::Final),
-        (ResponseCode::NXDomain, ReplyAction::Final),
-        (ResponseCode::ServFail, ReplyAction::Next),
-        (ResponseCode::Refused, ReplyAction::Next),
-        (ResponseCode::NotImp, ReplyAction::Next),
-        (ResponseCode::FormErr, ReplyAction::Next),
-        (ResponseCode::BADVERS, ReplyAction::Next),
+    for (code, is_final) in [
+        (ResponseCode::NoError, true),
+        (ResponseCode::NXDomain, true),
+        (ResponseCode::ServFail, false),
+        (ResponseCode::Refused, false),
+        (ResponseCode::NotImp, false),
+        (ResponseCode::FormErr, false),
+        (ResponseCode::BADVERS, false),
     ] {
         let bytes = answer(&query, |m| m.metadata.response_code = code);
         let reply = Reply::read(&query, &bytes, Transport::Udp).unwrap();
-        assert_eq!(reply.action(), action, "{code}");
+        assert_eq!(reply.is_final(), is_final, "{code}");
     }
     let mut header = query.as_bytes()[..12].to_vec();
     header[2..].copy_from_slice(&[0x81, 0x85, 0, 0, 0, 0, 0, 0, 0, 0]);
     let refused = Reply::read(&query, &header, Transport::Udp).unwrap();
-    assert_eq!(refused.action(), ReplyAction::Next);
+    assert!(!refused.is_final());
 }
 
 #[test]

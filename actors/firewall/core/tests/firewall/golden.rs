@@ -24,7 +24,10 @@ fn rules_do_not_depend_on_the_number_of_scopes() {
     assert_eq!(few.chains, many.chains);
     assert_eq!(few.sets.len(), many.sets.len());
     // For each scope 2n - 1 pairs, one bridge and one gateway.
-    assert_eq!(many.element_count() - few.element_count(), 499 * (7 + 2));
+    let elements = |table: &jaco_firewall_core::Ruleset| {
+        table.sets.values().map(|set| set.elements.len()).sum::<usize>()
+    };
+    assert_eq!(elements(&many) - elements(&few), 499 * (7 + 2));
 }
 
 #[test]

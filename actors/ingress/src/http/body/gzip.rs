@@ -3,7 +3,7 @@
 
 use super::Body;
 use super::error::BodyError;
-use crate::http::headers::header_str;
+use crate::http::headers::{header_str, text_values};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -38,7 +38,7 @@ pub(crate) struct Gzip {
 /// Returns true if the response is to be compressed, and adjusts its headers.
 pub(crate) fn negotiate(response: &mut Response<Body>, accepts_gzip: bool) -> bool {
     let headers = response.headers();
-    let cache_control: Vec<&str> = values(headers, &CACHE_CONTROL).collect();
+    let cache_control: Vec<&str> = text_values(headers, CACHE_CONTROL).collect();
     let info = ResponseInfo {
         status: response.status().as_u16(),
         content_type: header_str(headers, CONTENT_TYPE.as_str()),
@@ -50,7 +50,7 @@ pub(crate) fn negotiate(response: &mut Response<Body>, accepts_gzip: bool) -> bo
     if response.body().is_end_stream() || !should_compress(&info) {
         return false;
     }
-    let varies = varies(values(headers, &VARY));
+    let varies = varies(text_values(headers, VARY));
     let tag = headers.get(ETAG).and_then(|tag| weak_etag(tag.to_str().ok()?));
     let headers = response.headers_mut();
     // Caches need `Vary` on the uncompressed variant too.
@@ -71,13 +71,6 @@ pub(crate) fn negotiate(response: &mut Response<Body>, accepts_gzip: bool) -> bo
         headers.insert(ETAG, tag);
     }
     true
-}
-
-fn values<'a>(
-    headers: &'a HeaderMap,
-    name: &hyper::header::HeaderName,
-) -> impl Iterator<Item = &'a str> {
-    headers.get_all(name).iter().filter_map(|value| value.to_str().ok())
 }
 
 impl Gzip {

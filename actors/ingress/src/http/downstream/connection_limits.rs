@@ -57,7 +57,7 @@ struct ClientState {
 }
 
 /// Counts a connection against the node limit until dropped.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct NodePermit {
     _permit: Option<OwnedSemaphorePermit>,
 }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 pub(crate) const PLACEHOLDER_HOST: &str = "stand-in.invalid";
 
 /// Request counts, flags and permits of one connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ConnectionState {
     /// Released with the last reference to the connection, which may be held by a tunnel.
     _permits: (NodePermit, Option<ClientPermit>),
@@ -43,14 +43,7 @@ impl ConnectionState {
         ConnectionState {
             _permits: (node_permit, client_permit),
             handshake_permit: Mutex::new(handshake_permit),
-            running: AtomicU32::default(),
-            started: AtomicU64::default(),
-            is_tunnel: AtomicBool::default(),
-            framing_error: AtomicU8::default(),
-            waiter: Mutex::default(),
-            last: AtomicU64::default(),
-            should_park: AtomicBool::default(),
-            ended: Notify::new(),
+            ..ConnectionState::default()
         }
     }
 

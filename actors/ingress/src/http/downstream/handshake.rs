@@ -14,6 +14,7 @@ use crate::http::headers::in_networks;
 use crate::http::lifecycle::{LINGER, Phase};
 use crate::http::shared::Worker;
 use crate::http::telemetry::counters::increment;
+use crate::tcp_socket::reset;
 use jaco_ingress_core::{ConnectionAddrs, ListenKind};
 use std::io;
 use std::net::SocketAddr;
@@ -155,11 +156,6 @@ async fn with_timeout<T>(
 
 async fn acquire_handshake(client_permit: Option<&ClientPermit>) -> Option<HandshakePermit> {
     Some(client_permit?.acquire_handshake().await)
-}
-
-/// Makes the socket close with RST, which leaves no `TIME_WAIT` state.
-fn reset(stream: &TcpStream) {
-    let _ = socket2::SockRef::from(stream).set_linger(Some(Duration::ZERO));
 }
 
 /// Returns the client and local addresses. Configured load balancers must send a PROXY header; it

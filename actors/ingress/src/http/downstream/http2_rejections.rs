@@ -46,29 +46,14 @@ fn write(worker: &Worker, info: &ConnectionInfo, status: StatusCode, reason: &'s
     }
     shared.access_log.write(&LogEntry {
         ts: WallMs(config.clock.wall().0).to_string(),
-        request_id: "",
         client: info.client.ip().to_canonical().to_string(),
-        trusted_chain: None,
-        host: "",
-        method: "",
-        path: "",
         protocol: "HTTP/2",
         tls_version: info.tls.map(|tls| tls.version),
         tls_suite: info.tls.and_then(|tls| tls.suite),
         sni: info.name.as_deref(),
         status: status.as_u16(),
         reason,
-        is_complete: false,
-        bytes_in: 0,
-        bytes_out: 0,
-        duration_us: 0,
-        upstream_us: None,
-        attempts: 0,
-        deployment: None,
-        service: None,
-        replica: None,
         node: config.names.first().map_or("", String::as_str),
-        user_agent: None,
-        referer: None,
+        ..LogEntry::default()
     });
 }

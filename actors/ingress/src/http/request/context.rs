@@ -6,7 +6,7 @@ use crate::http::downstream::connection_info::ConnectionInfo;
 use crate::http::headers::{self, Entrypoint, in_networks};
 use crate::http::local_reply::ReplyContext;
 use crate::http::shared::{Shared, Worker};
-use crate::http::telemetry::access_log::LogEntry;
+use crate::http::telemetry::access_log::{LogEntry, text};
 use crate::http::telemetry::counters::decrement;
 use crate::http::upstream::registry::{RouteState, UpstreamPermit, UpstreamSet};
 use hyper::body::{Body as _, Incoming};
@@ -192,7 +192,7 @@ impl RequestContext {
             ts: WallMs(shared.config.clock.wall().0).to_string(),
             request_id: self.reply_ctx.id(),
             client: self.client.to_string(),
-            trusted_chain: self.logged_headers.chain.as_ref(),
+            trusted_chain: text(self.logged_headers.chain.as_ref()),
             host: &self.host,
             method: self.method.as_str(),
             path: self.uri.path(),
@@ -212,8 +212,8 @@ impl RequestContext {
             service: target.map(|target| target.service.to_string()),
             replica: replica.map(|endpoint| endpoint.instance.to_string()),
             node: shared.config.names.first().map_or("", String::as_str),
-            user_agent: self.logged_headers.user_agent.as_ref(),
-            referer: self.logged_headers.referer.as_ref(),
+            user_agent: text(self.logged_headers.user_agent.as_ref()),
+            referer: text(self.logged_headers.referer.as_ref()),
         });
     }
 }

@@ -151,13 +151,10 @@ impl RequestContext {
         upstreams: &UpstreamSet,
         headers: &HeaderMap,
     ) -> ResponseOptions {
-        let encodings = || {
-            let values = headers.get_all(ACCEPT_ENCODING).iter();
-            values.filter_map(|value| value.to_str().ok())
-        };
         ResponseOptions {
             sticky_index: sticky_index(options, upstreams, headers),
-            accepts_gzip: options.compress && accepts_gzip(encodings()),
+            accepts_gzip: options.compress
+                && accepts_gzip(headers::text_values(headers, ACCEPT_ENCODING)),
             deadline: self.deadline(options),
         }
     }
@@ -333,7 +330,6 @@ fn sticky_index(
     headers: &HeaderMap,
 ) -> Option<usize> {
     let sticky = options.sticky.as_ref()?;
-    let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
-    let value = sticky::value_of(sticky, cookies)?;
+    let value = sticky::value_of(sticky, headers::text_values(headers, COOKIE))?;
     upstreams.cookie_values.iter().position(|mark| mark == value)
 }

@@ -187,16 +187,12 @@ impl RequestContext {
 }
 
 fn framing_error_reply(framing_error: FramingError) -> LocalReply {
-    let close = HeaderValue::from_static("close");
-    match framing_error {
-        FramingError::Malformed => LocalReply::bad_request("malformed"),
-        FramingError::LongTarget => LocalReply::new(StatusCode::URI_TOO_LONG, "long_target")
-            .with_header(header::CONNECTION, close),
-        FramingError::LongHeader => {
-            let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
-            LocalReply::new(status, "long_header").with_header(header::CONNECTION, close)
-        }
-        FramingError::Timeout => LocalReply::new(StatusCode::REQUEST_TIMEOUT, "client_timeout")
-            .with_header(header::CONNECTION, close),
-    }
+    let (status, reason) = match framing_error {
+        FramingError::Malformed => (StatusCode::BAD_REQUEST, "malformed"),
+        FramingError::LongTarget => (StatusCode::URI_TOO_LONG, "long_target"),
+        FramingError::LongHeader => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "long_header"),
+        FramingError::Timeout => (StatusCode::REQUEST_TIMEOUT, "client_timeout"),
+    };
+    LocalReply::new(status, reason)
+        .with_header(header::CONNECTION, HeaderValue::from_static("close"))
 }

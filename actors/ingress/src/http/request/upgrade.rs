@@ -2,6 +2,7 @@
 //! HTTP/1.1 `Upgrade`.
 
 use crate::http::body::Body;
+use crate::http::headers::text_values;
 use crate::http::local_reply::LocalReply;
 use hyper::body::Incoming;
 use hyper::ext::Protocol;
@@ -36,10 +37,7 @@ impl Upgrade {
             return Ok(Some(Upgrade { client, protocol, is_http2: true }));
         }
         let headers = request.headers();
-        let is_requested = headers
-            .get_all(header::CONNECTION)
-            .iter()
-            .filter_map(|value| value.to_str().ok())
+        let is_requested = text_values(headers, header::CONNECTION)
             .flat_map(|value| value.split(','))
             .any(|name| name.trim().eq_ignore_ascii_case("upgrade"));
         let Some(protocol) = headers.get(header::UPGRADE).filter(|_| is_requested).cloned() else {

@@ -5,6 +5,7 @@
 use hyper::header::HeaderValue;
 use jaco_kit::{Branch, task};
 use jaco_kit_core::Mono;
+use serde::Serialize;
 use serde_json::json;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -22,13 +23,13 @@ const FILE_BYTES: u64 = 64 * 1024 * 1024;
 const FILES: u32 = 8;
 
 /// The fields logged for one request.
-#[derive(Debug)]
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct LogEntry<'a> {
     pub(crate) ts: String,
     pub(crate) request_id: &'a str,
     pub(crate) client: String,
     /// `X-Forwarded-For` as received from a trusted proxy.
-    pub(crate) trusted_chain: Option<&'a HeaderValue>,
+    pub(crate) trusted_chain: Option<String>,
     pub(crate) host: &'a str,
     pub(crate) method: &'a str,
     /// Without the query, which may hold secrets.
@@ -40,6 +41,7 @@ pub(crate) struct LogEntry<'a> {
     pub(crate) status: u16,
     pub(crate) reason: &'static str,
     /// True if the response was sent completely.
+    #[serde(rename = "is_whole")]
     pub(crate) is_complete: bool,
     pub(crate) bytes_in: u64,
     pub(crate) bytes_out: u64,
@@ -51,23 +53,13 @@ pub(crate) struct LogEntry<'a> {
     pub(crate) replica: Option<String>,
     /// Hostname of this node.
     pub(crate) node: &'a str,
-    pub(crate) user_agent: Option<&'a HeaderValue>,
-    pub(crate) referer: Option<&'a HeaderValue>,
+    pub(crate) user_agent: Option<String>,
+    pub(crate) referer: Option<String>,
 }
 
 impl LogEntry<'_> {
     fn json(&self) -> Vec<u8> {
-        let mut line = json!({
-            "ts": self.ts, "request_id": self.request_id, "client": self.client,
-            "trusted_chain": text(self.trusted_chain), "host": self.host, "method": self.method,
-            "path": self.path, "protocol": self.protocol, "tls_version": self.tls_version,
-            "tls_suite": self.tls_suite, "sni": self.sni, "status": self.status,
-            "reason": self.reason, "is_whole": self.is_complete, "bytes_in": self.bytes_in,
-            "bytes_out": self.bytes_out, "duration_us": self.duration_us,
-            "upstream_us": self.upstream_us, "attempts": self.attempts,
-            "deployment": self.deployment, "service": self.service, "replica": self.replica,
-            "node": self.node, "user_agent": text(self.user_agent), "referer": text(self.referer),
-        });
+        let mut line = json!(self);
         if let Some(fields) = line.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
         }
@@ -81,7 +73,7 @@ impl LogEntry<'_> {
             target: "access",
             request_id = self.request_id,
             client = self.client,
-            trusted_chain = text(self.trusted_chain),
+            trusted_chain = self.trusted_chain,
             host = self.host,
             method = self.method,
             path = self.path,
@@ -101,14 +93,14 @@ impl LogEntry<'_> {
             service = self.service,
             replica = self.replica,
             node = self.node,
-            user_agent = text(self.user_agent),
-            referer = text(self.referer),
+            user_agent = self.user_agent,
+            referer = self.referer,
             "request"
         );
     }
 }
 
-fn text(value: Option<&HeaderValue>) -> Option<String> {
+pub(crate) fn text(value: Option<&HeaderValue>) -> Option<String> {
     value.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }
 

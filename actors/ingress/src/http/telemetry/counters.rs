@@ -6,46 +6,33 @@ use std::sync::{PoisonError, RwLock};
 
 /// A snapshot of the counters, cumulative since startup unless they are gauges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct Counts<N = u64> {
     /// Connections accepted.
-    pub connections: u64,
+    pub connections: N,
     /// Requests started.
-    pub requests: u64,
+    pub requests: N,
     /// Local replies with status 400 or above.
-    pub refused: u64,
+    pub refused: N,
     /// Attempts after the first.
-    pub retries: u64,
+    pub retries: N,
     /// TLS handshakes that failed.
-    pub handshakes_failed: u64,
+    pub handshakes_failed: N,
     /// Connections of a load balancer that did not begin with a PROXY header.
-    pub no_proxy_header: u64,
+    pub no_proxy_header: N,
     /// Connections rejected by a per-client limit.
-    pub over_client_limit: u64,
+    pub over_client_limit: N,
     /// HTTP/2 connections closed for frame floods.
-    pub floods: u64,
+    pub floods: N,
     /// Connections that are open.
-    pub open: u64,
+    pub open: N,
     /// Requests in flight.
-    pub active: u64,
+    pub active: N,
     /// Routing table updates.
-    pub swaps: u64,
+    pub swaps: N,
 }
 
-/// The counters that threads share.
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) connections: AtomicU64,
-    pub(crate) requests: AtomicU64,
-    pub(crate) refused: AtomicU64,
-    pub(crate) retries: AtomicU64,
-    pub(crate) handshakes_failed: AtomicU64,
-    pub(crate) no_proxy_header: AtomicU64,
-    pub(crate) over_client_limit: AtomicU64,
-    pub(crate) floods: AtomicU64,
-    pub(crate) open: AtomicU64,
-    pub(crate) active: AtomicU64,
-    pub(crate) swaps: AtomicU64,
-}
+/// The live counters, which threads share.
+pub(crate) type Counters = Counts<AtomicU64>;
 
 pub(crate) fn increment(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);

@@ -37,14 +37,7 @@ pub(crate) struct RequestMetrics {
 }
 
 /// Response counts of one method, by status.
-#[derive(Debug)]
-struct StatusCounters([AtomicU64; SLOTS]);
-
-impl Default for StatusCounters {
-    fn default() -> StatusCounters {
-        StatusCounters([const { AtomicU64::new(0) }; SLOTS])
-    }
-}
+type StatusCounters = [AtomicU64; SLOTS];
 
 impl RequestMetrics {
     /// Records a finished request. `upstream` is the time until the upstream's response head.
@@ -57,8 +50,9 @@ impl RequestMetrics {
     ) {
         let name = method.as_str();
         let at = METHODS.iter().position(|known| *known == name).unwrap_or(METHODS.len() - 1);
-        let answers = self.by_method[at].get_or_init(Box::default);
-        if let Some(counter) = answers.0.get(slot(status.as_u16())) {
+        let answers =
+            self.by_method[at].get_or_init(|| Box::new([const { AtomicU64::new(0) }; SLOTS]));
+        if let Some(counter) = answers.get(slot(status.as_u16())) {
             counter.fetch_add(1, Ordering::Relaxed);
         }
         self.took.count(took);
@@ -74,7 +68,7 @@ impl RequestMetrics {
             upstream: self.upstream.read(),
         };
         for (method, answers) in METHODS.into_iter().zip(&self.by_method) {
-            let answers = answers.get().into_iter().flat_map(|answers| answers.0.iter());
+            let answers = answers.get().into_iter().flat_map(|answers| answers.iter());
             for (at, counter) in answers.enumerate() {
                 let count = counter.load(Ordering::Relaxed);
                 if count > 0 {

@@ -6,14 +6,12 @@ use rustls::{ClientConfig, RootCertStore};
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 
 /// The pool key. Requests share a connection only if their keys are equal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,77 +30,17 @@ pub(crate) struct TlsParams {
 }
 
 /// A plain or encrypted stream to an upstream.
-pub(crate) enum MaybeTlsStream {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
-}
+pub(crate) type MaybeTlsStream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
-impl MaybeTlsStream {
-    /// Returns true if the socket has neither data nor EOF pending. It asks the kernel, because the
-    /// event loop's readiness may be stale.
-    pub(crate) fn has_no_input(&self) -> bool {
-        let stream = match self {
-            MaybeTlsStream::Plain(stream) => stream,
-            MaybeTlsStream::Tls(stream) => stream.get_ref().0,
-        };
-        let peeked = socket2::SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
-        peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-    }
-}
-
-impl AsyncRead for MaybeTlsStream {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
-            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
-        }
-    }
-}
-
-impl AsyncWrite for MaybeTlsStream {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
-            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-        }
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_flush(cx),
-            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_flush(cx),
-        }
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        parts: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            MaybeTlsStream::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
-            MaybeTlsStream::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
-        }
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
+/// Returns true if the socket has neither data nor EOF pending. It asks the kernel, because the
+/// event loop's readiness may be stale.
+pub(crate) fn has_no_input(stream: &MaybeTlsStream) -> bool {
+    let stream = match stream {
+        Either::Left(stream) => stream,
+        Either::Right(stream) => stream.get_ref().0,
+    };
+    let peeked = socket2::SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
+    peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
 /// TLS client configurations, each with ALPN for HTTP/1.1 and for HTTP/2.
@@ -179,7 +117,7 @@ impl Connector<'_> {
     async fn connect_inner(self, key: &UpstreamKey, is_http2: bool) -> io::Result<MaybeTlsStream> {
         let stream = TcpStream::connect(key.to).await?;
         stream.set_nodelay(true)?;
-        let Some(tls) = &key.tls else { return Ok(MaybeTlsStream::Plain(stream)) };
+        let Some(tls) = &key.tls else { return Ok(Either::Left(stream)) };
         let name = match ServerName::try_from(tls.name.clone()) {
             Ok(name) => name,
             Err(error) if tls.verify => return Err(io::Error::other(error)),
@@ -190,6 +128,6 @@ impl Connector<'_> {
         if is_http2 && stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             return Err(io::Error::other("the replica did not negotiate HTTP/2"));
         }
-        Ok(MaybeTlsStream::Tls(Box::new(stream)))
+        Ok(Either::Right(Box::new(stream)))
     }
 }

@@ -41,15 +41,11 @@ pub(crate) struct UpstreamRegistry {
 impl UpstreamRegistry {
     fn endpoint_states(&self, service: &Service, port: u16, now: Mono) -> Vec<Arc<EndpointState>> {
         let mut loads = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
-        let endpoints = service.endpoints.iter();
-        let mut load = |endpoint: &Endpoint| {
-            let key = (endpoint.instance.clone(), port);
-            loads
-                .entry(key)
-                .or_insert_with(|| Arc::new(EndpointState::new(endpoint.address, now)))
-                .clone()
+        let load = |endpoint: &Endpoint| {
+            let new = || Arc::new(EndpointState::new(endpoint.address, now));
+            loads.entry((endpoint.instance.clone(), port)).or_insert_with(new).clone()
         };
-        endpoints.map(&mut load).collect()
+        service.endpoints.iter().map(load).collect()
     }
 
     fn queue(&self, service: &Service, port: u16) -> Arc<WaitQueue> {

@@ -2,18 +2,19 @@
 //!
 //! This saves work in a task that waits for several sources and is mostly woken by the others.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
 /// A flag that is set when the wrapped source may be ready.
+#[derive(Debug)]
 pub(crate) struct WakeFlag {
     inner: Arc<Inner>,
     /// The waker given to the source. It sets the flag and wakes the task.
     waker: Waker,
 }
 
+#[derive(Debug)]
 struct Inner {
     is_set: AtomicBool,
     /// The task that polled last.
@@ -30,12 +31,6 @@ impl Wake for Inner {
         // no wake-up is lost.
         self.is_set.store(true, Ordering::SeqCst);
         self.task.lock().unwrap_or_else(PoisonError::into_inner).wake_by_ref();
-    }
-}
-
-impl fmt::Debug for WakeFlag {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bell").finish_non_exhaustive()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Mesh fixtures and a fake kernel.
 
+use crate::kernel_model;
 use ipnet::Ipv4Net;
 use jaco_model::NodeId;
 use jaco_netmesh_core::{Change, Device, Installed, Mesh, Peer, PublicKey, Route};
@@ -49,7 +50,7 @@ pub(crate) struct Kernel {
 impl Kernel {
     pub(crate) fn apply(&mut self, changes: &[Change]) {
         for change in changes {
-            let applied = self.installed.apply(change);
+            let applied = kernel_model::apply(&mut self.installed, change);
             assert_eq!(applied, Ok(()), "{change:?} of {changes:?}");
         }
     }

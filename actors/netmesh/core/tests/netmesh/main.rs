@@ -5,6 +5,7 @@
 mod blocks;
 mod fixture;
 mod golden;
+mod kernel_model;
 mod paths;
 mod random;
 mod state;

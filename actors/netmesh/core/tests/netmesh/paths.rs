@@ -1,6 +1,7 @@
 //! Tests of several cores on a simulated network with virtual time and cut links.
 
 use crate::fixture::{Kernel, endpoint, mesh, peer};
+use crate::kernel_model;
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::NodeId;
 use jaco_netmesh_core::{
@@ -199,13 +200,11 @@ fn describe_change(change: &Change) -> String {
 fn describe_notice(notice: &Notice) -> String {
     match notice {
         Notice::PathDegraded { node, condition } => {
-            format!("{}: {node} {condition}", notice.kind())
+            format!("mesh_path_degraded: {node} {condition}")
         }
-        Notice::PoolConflict(other) => format!("{}: {other}", notice.kind()),
-        Notice::MtuLowered { node, mtu } => format!("{}: {node} {mtu}", notice.kind()),
-        Notice::DataplaneImpaired { broken, of } => {
-            format!("{}: {broken} of {of}", notice.kind())
-        }
+        Notice::PoolConflict(other) => format!("pool_conflict: {other}"),
+        Notice::MtuLowered { node, mtu } => format!("mtu_lowered: {node} {mtu}"),
+        Notice::DataplaneImpaired { broken, of } => format!("dataplane_impaired: {broken} of {of}"),
     }
 }
 
@@ -269,7 +268,7 @@ fn drift_is_repaired_and_failed_observations_are_retried() {
 fn an_interface_deleted_without_an_event_is_recreated() {
     let mut net = Net::new(3);
     net.run(2_000);
-    net.kernel(1).installed.delete_device();
+    kernel_model::delete_device(&mut net.kernel(1).installed);
     net.nodes.get_mut(&1).unwrap().rejects = true;
     net.cut(1, 2);
     net.cut(2, 1);

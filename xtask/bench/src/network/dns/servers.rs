@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use argh::FromArgs;
-use jaco_dns::{Config, Driver};
+use jaco_dns::{Config, DriverHandle};
 use jaco_dns_core::{Effect, Input};
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
@@ -115,7 +115,7 @@ impl ResponderProcess {
     pub(crate) fn run(self) -> Result<ExitCode> {
         let (sender, receiver) = channel();
         let config = Config { resolv_conf: "/dev/null".into(), ..Config::new(Clock::new()) };
-        let responder = Driver::spawn(config, move |input| drop(sender.send(input)))?;
+        let responder = DriverHandle::spawn(config, move |input| drop(sender.send(input)))?;
         responder.run(Effect::Serve(shared_zones()?));
         responder.run(Effect::Listen { op: OpId(1), bridge: BRIDGE.to_owned(), gateway: GATEWAY });
         let input = receiver.recv_timeout(TIMEOUT)?;

@@ -1,7 +1,7 @@
 //! A buffered HTTP/1 connection to an upstream.
 
 use super::head::{self, ResponseHead};
-use crate::http::upstream::connect::MaybeTlsStream;
+use crate::http::upstream::connect::{MaybeTlsStream, has_no_input};
 use crate::http::upstream::error::{AttemptError, INVALID, RESET};
 use crate::http::util::lazy_timer::LazyTimer;
 use bytes::{Buf, Bytes, BytesMut};
@@ -56,7 +56,7 @@ impl UpstreamConnection {
 
     /// Like [`Self::is_idle`], but also asks the kernel, at the cost of a system call.
     pub(crate) fn is_idle_in_kernel(&self) -> bool {
-        self.is_idle() && self.stream.borrow().has_no_input()
+        self.is_idle() && has_no_input(&self.stream.borrow())
     }
 
     /// Returns the stream for the upload task.
