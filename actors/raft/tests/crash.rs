@@ -335,11 +335,11 @@ fn a_joiner_and_a_rejoin_are_one_member_or_the_other_at_every_crash_point() {
     assert!(seen.is_superset(&["nothing", "first", "second"].into()), "{seen:?}");
 }
 
-fn is_disk_full(error: &jaco_raft::Error) -> bool {
+fn is_disk_full(error: &Error) -> bool {
     let full = |error: &std::io::Error| error.kind() == std::io::ErrorKind::StorageFull;
     match error {
-        jaco_raft::Error::Io { source, .. } => full(source),
-        jaco_raft::Error::Database { source, .. } => {
+        Error::Io { source, .. } => full(source),
+        Error::Database { source, .. } => {
             matches!(&**source, redb::Error::Io(e) if full(e))
         }
         _ => false,

@@ -6,7 +6,7 @@ use crate::operations::{Operations, Subject};
 use crate::task::{Status, Task};
 use jaco_kit_core::{Backoff, Mono, Now, OpId};
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
-use jaco_model::entity::{Instance, InstanceState};
+use jaco_model::entity::InstanceState;
 use jaco_model::{InstanceId, NodeId, WallMs};
 use std::collections::BTreeMap;
 use std::time::Duration;
