@@ -213,7 +213,7 @@ fn drop_disabled(
     compose: &mut Node,
     enabled: &BTreeSet<String>,
 ) -> Vec<String> {
-    let Some(Node { value: Value::Map(services), at }) = paths::get_mut(compose, "services") else {
+    let Some(Node { value: Value::Map(services), at }) = compose.get_mut("services") else {
         return Vec::new();
     };
     let mut disabled = BTreeMap::new();

@@ -56,10 +56,7 @@ impl Node {
 
     /// Returns the entry for `key` if this is a map that contains it.
     pub fn entry(&self, key: &str) -> Option<&Entry> {
-        match &self.value {
-            Value::Map(entries) => entries.iter().find(|entry| entry.key == key),
-            Value::Null | Value::Scalar { .. } | Value::List(_) => None,
-        }
+        self.entries().iter().find(|entry| entry.key == key)
     }
 
     /// Returns the text if this is a scalar.
@@ -75,6 +72,14 @@ impl Node {
     /// Returns the entries of a map, or an empty slice for any other value.
     pub fn entries(&self) -> &[Entry] {
         if let Value::Map(entries) = &self.value { entries } else { &[] }
+    }
+
+    pub(crate) fn entries_mut(&mut self) -> &mut [Entry] {
+        if let Value::Map(entries) = &mut self.value { entries } else { &mut [] }
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
+        self.entries_mut().iter_mut().find(|entry| entry.key == key).map(|entry| &mut entry.value)
     }
 
     /// Sets the value at a key path, creating intermediate maps, and returns the previous value.

@@ -30,8 +30,8 @@ pub fn redact(document: &mut Node) -> bool {
 /// Redacts only inline secrets (`content`). Returns true if there were any.
 pub fn redact_secrets(document: &mut Node) -> bool {
     let mut hidden = false;
-    let secrets = entry_mut(document, "secrets").and_then(entries_mut);
-    for content in secrets.into_iter().flatten().filter_map(|one| entry_mut(one, "content")) {
+    let secrets = document.get_mut("secrets").into_iter().flat_map(Node::entries_mut);
+    for content in secrets.filter_map(|secret| secret.value.get_mut("content")) {
         content.value = redacted_value();
         hidden = true;
     }
@@ -47,8 +47,7 @@ pub fn looks_secret(name: &str) -> bool {
 /// Collects the inline content of secrets and configs. A config may be in any format, so no rule
 /// could find only its passwords.
 fn collect_contents(node: &Node, contents: &mut BTreeSet<String>) {
-    let Value::Map(entries) = &node.value else { return };
-    for Entry { key, value, .. } in entries {
+    for Entry { key, value, .. } in node.entries() {
         match (key.as_str(), &value.value) {
             ("secrets" | "configs", Value::Map(objects)) => {
                 let inline = objects.iter().filter_map(|it| it.value.get("content")?.text());
@@ -137,22 +136,6 @@ fn without_passwords(text: &str) -> String {
 
 fn redacted_value() -> Value {
     Value::Scalar { text: REDACTED.to_owned(), plain: false }
-}
-
-fn entry_mut<'a>(node: &'a mut Node, key: &str) -> Option<&'a mut Node> {
-    match &mut node.value {
-        Value::Map(entries) => {
-            entries.iter_mut().find(|entry| entry.key == key).map(|entry| &mut entry.value)
-        }
-        Value::Null | Value::Scalar { .. } | Value::List(_) => None,
-    }
-}
-
-fn entries_mut(node: &mut Node) -> Option<impl Iterator<Item = &mut Node>> {
-    match &mut node.value {
-        Value::Map(entries) => Some(entries.iter_mut().map(|entry| &mut entry.value)),
-        Value::Null | Value::Scalar { .. } | Value::List(_) => None,
-    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use jaco_model::spec::{
     ContainerSpec, Hook, Isolation, Mount, MountKind, NetworkMode, Security, ServiceSpec,
     VolumeSpec,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The label that allows gated fields. Its value must be exactly `true`.
 pub const ALLOW_LABEL: &str = "jaco.io/allow-privileged";
@@ -64,12 +64,10 @@ pub fn gated_fields(
     allowed_paths: &[String],
 ) -> Vec<String> {
     let container = &service.container;
-    let mut fields = Vec::new();
-    gated_security(&container.security, &mut fields);
     let resources = &container.resources;
     let hooks = |hooks: &[Hook]| hooks.iter().any(|hook| hook.privileged);
     let options = container.logging.options.values();
-    for (gated, field) in [
+    let others = [
         (container.network_mode == NetworkMode::Host, "network_mode"),
         (!resources.devices.is_empty(), "devices"),
         (!resources.device_cgroup_rules.is_empty(), "device_cgroup_rules"),
@@ -78,20 +76,15 @@ pub fn gated_fields(
         (options.clone().any(|value| is_host_path(value)), "logging.options"),
         (hooks(&container.post_start), "post_start.privileged"),
         (hooks(&container.pre_stop), "pre_stop.privileged"),
-    ] {
-        if gated {
-            fields.push(field.to_owned());
-        }
-    }
-    fields.extend(
-        container.mounts.iter().filter_map(|mount| gated_mount(mount, volumes, allowed_paths)),
-    );
-    fields.sort();
-    fields.dedup();
-    fields
+    ];
+    let gated = gated_security(&container.security).into_iter().chain(others);
+    let fields = gated.filter(|(is_gated, _)| *is_gated).map(|(_, field)| field.to_owned());
+    let mounts = container.mounts.iter().filter_map(|it| gated_mount(it, volumes, allowed_paths));
+    Vec::from_iter(fields.chain(mounts).collect::<BTreeSet<_>>())
 }
 
-fn gated_security(security: &Security, fields: &mut Vec<String>) {
+/// Returns each security field, and whether its value needs admission.
+fn gated_security(security: &Security) -> [(bool, &'static str); 10] {
     let capability = |name: &String| !UNPRIVILEGED_CAPABILITIES.contains(&name.as_str());
     let option = |option: &String| {
         !matches!(
@@ -99,7 +92,7 @@ fn gated_security(security: &Security, fields: &mut Vec<String>) {
             "no-new-privileges" | "no-new-privileges:true" | "no-new-privileges=true"
         )
     };
-    for (gated, field) in [
+    [
         (security.privileged, "privileged"),
         (security.cap_add.iter().any(capability), "cap_add"),
         (security.security_opt.iter().any(option), "security_opt"),
@@ -110,11 +103,7 @@ fn gated_security(security: &Security, fields: &mut Vec<String>) {
         (security.cgroup_host, "cgroup"),
         (security.cgroup_parent.is_some(), "cgroup_parent"),
         (security.sysctls.keys().any(|key| !is_namespaced(key)), "sysctls"),
-    ] {
-        if gated {
-            fields.push(field.to_owned());
-        }
-    }
+    ]
 }
 
 /// Returns true if the sysctl affects only the container's namespaces.

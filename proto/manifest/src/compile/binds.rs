@@ -2,7 +2,6 @@
 
 use super::context::{Context, Location};
 use super::mounts::MountDraft;
-use crate::Problem;
 use jaco_model::ErrorCode;
 use jaco_model::spec::{Mount, MountKind};
 
@@ -57,7 +56,7 @@ pub(super) fn project_path(source: &str) -> Option<String> {
 }
 
 pub(super) fn fail(cx: &mut Context, location: &Location, message: String) {
-    cx.push(Problem::new(ErrorCode::BindMountInvalid, location.at, &location.path, message));
+    cx.push(location.problem(ErrorCode::BindMountInvalid, message));
 }
 
 /// Normalises a relative path: removes `.` and keeps `..` only at the start.

@@ -4,7 +4,6 @@ use super::PathKind;
 use super::context::{Context, Location};
 use super::deploy::default_restart;
 use super::service::Draft;
-use crate::Problem;
 use jaco_model::entity::Node;
 use jaco_model::spec::{BoundPath, DeploymentSpec, MountKind, RestartCondition};
 use jaco_model::{ErrorCode, NodeName, level};
@@ -83,7 +82,7 @@ impl ClusterContext<'_> {
                 "{feature} needs feature level {needed}; when all members run {version}: jaco \
                  cluster feature raise"
             );
-            cx.push(Problem::new(ErrorCode::VersionSkew, location.at, &location.path, message));
+            cx.push(location.problem(ErrorCode::VersionSkew, message));
         }
         self.level >= needed
     }

@@ -6,8 +6,13 @@ use crate::Reason;
 use jaco_model::spec::{Constraint, ConstraintKey, Preference};
 
 const PREFERENCE: Schema = compose(&[honoured("spread")]);
-const KEYS: [&str; 5] =
-    ["node.hostname", "node.id", "node.role", "node.platform.os", "node.platform.arch"];
+const KEYS: [(&str, ConstraintKey); 5] = [
+    ("node.hostname", ConstraintKey::Hostname),
+    ("node.id", ConstraintKey::Id),
+    ("node.role", ConstraintKey::Role),
+    ("node.platform.os", ConstraintKey::Os),
+    ("node.platform.arch", ConstraintKey::Arch),
+];
 
 /// Decodes the key `constraints`.
 pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Vec<Constraint> {
@@ -23,8 +28,7 @@ fn constraint(cx: &mut Context, item: &Item<'_>) -> Option<Constraint> {
         (None, Some((key, value))) => (key, true, value),
         (None, None) => {
             let message = format!("expected <key>==<value> or <key>!=<value>, got \"{text}\"");
-            cx.fail(&item.location, Reason::Format, message);
-            return None;
+            return cx.reject(&item.location, Reason::Format, message);
         }
     };
     let (key, value) = (key.trim(), value.trim());
@@ -47,17 +51,12 @@ fn constraint_key(cx: &mut Context, item: &Item<'_>, key: &str) -> Option<Constr
     if let Some(label) = label(cx, item, key) {
         return Some(ConstraintKey::Label(label));
     }
-    Some(match key.to_ascii_lowercase().as_str() {
-        "node.hostname" => ConstraintKey::Hostname,
-        "node.id" => ConstraintKey::Id,
-        "node.role" => ConstraintKey::Role,
-        "node.platform.os" => ConstraintKey::Os,
-        "node.platform.arch" => ConstraintKey::Arch,
-        _ => {
-            cx.unknown_value(&item.location, key, &[&KEYS[..], &["node.labels.<label>"]].concat());
-            return None;
-        }
-    })
+    let found = KEYS.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(key));
+    if found.is_none() {
+        let names = KEYS.map(|(name, _)| name);
+        cx.unknown_value(&item.location, key, &[&names[..], &["node.labels.<label>"]].concat());
+    }
+    found.map(|(_, key)| key)
 }
 
 /// Extracts the label from `node.labels.<label>` or `engine.labels.<label>`.
@@ -83,8 +82,7 @@ fn check_role(cx: &mut Context, item: &Item<'_>, equal: bool, value: &str) {
 
 /// Decodes the key `preferences`.
 pub(super) fn decode_preferences(cx: &mut Context, fields: &Fields<'_>) -> Vec<Preference> {
-    let Some(item) = fields.get("preferences") else { return Vec::new() };
-    item.list(cx).iter().filter_map(|item| preference(cx, item)).collect()
+    fields.list(cx, "preferences").iter().filter_map(|item| preference(cx, item)).collect()
 }
 
 fn preference(cx: &mut Context, item: &Item<'_>) -> Option<Preference> {

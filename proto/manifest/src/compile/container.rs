@@ -3,7 +3,7 @@
 
 use super::context::{Context, Fields, Item};
 use super::schema::{Schema, compose, honoured, privileged};
-use crate::{Problem, Reason};
+use crate::Reason;
 use jaco_model::Millis;
 use jaco_model::spec::{ContainerSpec, Hook, Logging, PullPolicy};
 use std::collections::BTreeMap;
@@ -84,11 +84,8 @@ fn image(cx: &mut Context, fields: &Fields<'_>) -> String {
         && name != name.to_ascii_lowercase()
     {
         let message = format!("image name \"{name}\" must be lower case");
-        let suggestion = name.to_ascii_lowercase();
-        cx.push(
-            Problem::invalid(item.location.at, &item.location.path, Reason::Format, message)
-                .suggest(text.replacen(name, &suggestion, 1)),
-        );
+        let suggestion = text.replacen(name, &name.to_ascii_lowercase(), 1);
+        cx.push(item.location.invalid(Reason::Format, message).suggest(suggestion));
     }
     text
 }
@@ -201,16 +198,14 @@ fn extra_host(cx: &mut Context, item: &Item<'_>, host: &str, address: &str) -> O
     }
     if bare != "host-gateway" && bare.parse::<std::net::IpAddr>().is_err() {
         let message = format!("\"{bare}\" is neither an address nor host-gateway");
-        cx.fail(&item.location, Reason::Format, message);
-        return None;
+        return cx.reject(&item.location, Reason::Format, message);
     }
     Some(format!("{}:{bare}", host.trim()))
 }
 
 fn dns(cx: &mut Context, fields: &Fields<'_>) -> Vec<String> {
-    let Some(item) = fields.get("dns") else { return Vec::new() };
     let mut servers = Vec::new();
-    for server in item.one_or_many() {
+    for server in fields.one_or_many("dns") {
         let Some(text) = server.text(cx).filter(|text| !text.is_empty()) else { continue };
         servers.push(text.to_owned());
         if text.parse::<std::net::IpAddr>().is_err() {
@@ -228,8 +223,7 @@ pub(super) fn mac_address(cx: &mut Context, item: &Item<'_>) -> Option<String> {
     let hex = |part: &&str| part.len() == 2 && part.bytes().all(|b| b.is_ascii_hexdigit());
     if parts.len() != 6 || !parts.iter().all(hex) {
         let message = format!("expected a MAC address such as 02:42:ac:11:00:02, got \"{text}\"");
-        cx.fail(&item.location, Reason::Format, message);
-        return None;
+        return cx.reject(&item.location, Reason::Format, message);
     }
     Some(parts.join(":").to_ascii_lowercase())
 }
@@ -248,8 +242,7 @@ fn signal(cx: &mut Context, item: &Item<'_>) -> Option<String> {
     let realtime = name.starts_with("RTMIN") || name.starts_with("RTMAX");
     if !number && !realtime && !NAMES.contains(&name) {
         let message = format!("unknown signal \"{text}\"");
-        let mut problem =
-            Problem::invalid(item.location.at, &item.location.path, Reason::Unknown, message);
+        let mut problem = item.location.invalid(Reason::Unknown, message);
         problem.suggestion = cx.nearest(name, NAMES).map(|name| format!("SIG{name}"));
         cx.push(problem);
         return None;
@@ -258,8 +251,7 @@ fn signal(cx: &mut Context, item: &Item<'_>) -> Option<String> {
 }
 
 fn hooks(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Vec<Hook> {
-    let Some(item) = fields.get(key) else { return Vec::new() };
-    item.list(cx).iter().filter_map(|hook| decode_hook(cx, hook)).collect()
+    fields.list(cx, key).iter().filter_map(|hook| decode_hook(cx, hook)).collect()
 }
 
 fn decode_hook(cx: &mut Context, item: &Item<'_>) -> Option<Hook> {
@@ -274,14 +266,12 @@ fn decode_hook(cx: &mut Context, item: &Item<'_>) -> Option<Hook> {
 }
 
 fn logging(cx: &mut Context, fields: &Fields<'_>) -> Logging {
-    let Some(item) = fields.get("logging") else { return Logging::default() };
-    let fields = item.map(cx, &LOGGING);
+    let fields = fields.section(cx, "logging", &LOGGING);
     if fields.is_empty() {
         return Logging::default();
     }
-    let default = Logging::default();
     Logging {
-        driver: fields.string_unless_empty(cx, "driver").unwrap_or(default.driver),
+        driver: fields.string_unless_empty(cx, "driver").unwrap_or(Logging::default().driver),
         options: fields.pairs(cx, "options"),
     }
 }

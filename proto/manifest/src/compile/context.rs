@@ -2,7 +2,7 @@
 
 use super::schema::{Key, Schema, Treatment};
 use super::suggest::nearest;
-use crate::node::{Entry, Node, Position, Value};
+use crate::node::{Entry, FileId, Node, Position, Value};
 use crate::{Problem, Problems, Reason};
 use jaco_model::ErrorCode;
 use std::collections::BTreeMap;
@@ -79,7 +79,18 @@ pub(super) struct Fields<'n> {
 
 impl Context {
     pub(super) fn fail(&mut self, location: &Location, reason: Reason, message: impl Into<String>) {
-        self.errors.push(Problem::invalid(location.at, &location.path, reason, message));
+        self.errors.push(location.invalid(reason, message));
+    }
+
+    /// Reports an invalid value that yields no result.
+    pub(super) fn reject<T>(
+        &mut self,
+        location: &Location,
+        reason: Reason,
+        message: impl Into<String>,
+    ) -> Option<T> {
+        self.fail(location, reason, message);
+        None
     }
 
     pub(super) fn push(&mut self, problem: Problem) {
@@ -87,8 +98,7 @@ impl Context {
     }
 
     pub(super) fn warn(&mut self, location: &Location, message: impl Into<String>) {
-        let code = ErrorCode::ValidationFailed;
-        self.warnings.push(Problem::new(code, location.at, &location.path, message));
+        self.warnings.push(location.problem(ErrorCode::ValidationFailed, message));
     }
 
     pub(super) fn notice(&mut self, location: &Location, message: &str) {
@@ -127,18 +137,13 @@ impl Context {
     /// Records the use of a feature that is validated but not implemented.
     pub(super) fn not_implemented(&mut self, location: &Location, what: &str) {
         let message = format!("{what} is not supported");
-        self.unimplemented.push(Problem::invalid(
-            location.at,
-            &location.path,
-            Reason::Unsupported,
-            message,
-        ));
+        self.unimplemented.push(location.invalid(Reason::Unsupported, message));
     }
 
     /// Reports a value that is not one of `words`.
     pub(super) fn unknown_value(&mut self, location: &Location, word: &str, words: &[&str]) {
         let message = format!("unknown value \"{word}\", expected one of {}", words.join(", "));
-        let mut problem = Problem::invalid(location.at, &location.path, Reason::Unknown, message);
+        let mut problem = location.invalid(Reason::Unknown, message);
         problem.suggestion = self.nearest(word, words.iter().copied());
         self.push(problem);
     }
@@ -171,13 +176,11 @@ impl Context {
             let (path, treatment, note) = (location.path.clone(), Treatment::Silent, "extension");
             return self.fields.push(Field { path, treatment, note, at: location.at });
         }
-        let mut problem =
-            Problem::invalid(location.at, &location.path, Reason::Unknown, "unknown field");
+        let mut problem = location.invalid(Reason::Unknown, "unknown field");
         if self.will_be_reported() {
             problem.suggestion = schema.suggestion(key);
             // A long list of keys would bury the suggestion.
-            let is_listed = schema.is_short() || problem.suggestion.is_none();
-            if is_listed {
+            if schema.is_short() || problem.suggestion.is_none() {
                 problem = problem.with_known(schema.known(key));
             }
         }
@@ -191,9 +194,20 @@ impl Context {
         }
         let message = format!("legacy compose key; use {}", key.note);
         self.push(
-            Problem::new(ErrorCode::LegacyComposeField, location.at, &location.path, message)
+            location
+                .problem(ErrorCode::LegacyComposeField, message)
                 .with("modern_equivalent", key.note),
         );
+    }
+}
+
+impl Location {
+    pub(super) fn problem(&self, code: ErrorCode, message: impl Into<String>) -> Problem {
+        Problem::new(code, self.at, &self.path, message)
+    }
+
+    pub(super) fn invalid(&self, reason: Reason, message: impl Into<String>) -> Problem {
+        Problem::invalid(self.at, &self.path, reason, message)
     }
 }
 
@@ -227,8 +241,7 @@ impl<'n> Item<'n> {
 
     fn report_not_a_map(&self, cx: &mut Context, schema: &Schema) {
         let message = format!("expected a map, got {}", self.node.kind());
-        let location = &self.location;
-        let mut problem = Problem::invalid(location.at, &location.path, Reason::Type, message);
+        let mut problem = self.location.invalid(Reason::Type, message);
         if schema.is_short() {
             problem = problem.with_known(schema.known(""));
         }
@@ -237,14 +250,10 @@ impl<'n> Item<'n> {
 
     /// Returns key, key location and value of each entry in a map with user-defined keys.
     pub(super) fn entries(&self, cx: &mut Context) -> Vec<(&'n str, Location, Item<'n>)> {
-        match &self.node.value {
-            Value::Map(entries) => entries.iter().map(|entry| self.entry(entry)).collect(),
-            Value::Null => Vec::new(),
-            Value::Scalar { .. } | Value::List(_) => {
-                self.type_error(cx, "a map");
-                Vec::new()
-            }
+        if !self.is_map() && !self.node.is_null() {
+            self.type_error(cx, "a map");
         }
+        self.node.entries().iter().map(|entry| self.entry(entry)).collect()
     }
 
     fn entry(&self, entry: &'n Entry) -> (&'n str, Location, Item<'n>) {
@@ -256,14 +265,10 @@ impl<'n> Item<'n> {
 
     /// Returns the elements of a list. A scalar or map is reported.
     pub(super) fn list(&self, cx: &mut Context) -> Vec<Item<'n>> {
-        match &self.node.value {
-            Value::List(nodes) => self.elements(nodes),
-            Value::Null => Vec::new(),
-            Value::Scalar { .. } | Value::Map(_) => {
-                self.type_error(cx, "a list");
-                Vec::new()
-            }
+        if !self.is_list() && !self.node.is_null() {
+            self.type_error(cx, "a list");
         }
+        self.elements(self.node.items())
     }
 
     /// Returns the elements of a list, or a single value as a list of one.
@@ -320,14 +325,36 @@ impl<'n> Fields<'n> {
         self.get(key).is_some()
     }
 
+    /// Returns the checked map under `key`. An absent map is like an empty one.
+    pub(super) fn section(&self, cx: &mut Context, key: &str, schema: &Schema) -> Fields<'n> {
+        static ABSENT: Node =
+            Node { value: Value::Null, at: Position { file: FileId(0), line: 0, column: 0 } };
+        match self.get(key) {
+            Some(item) => item.map(cx, schema),
+            None => Fields { node: &ABSENT, location: self.location.clone() },
+        }
+    }
+
+    pub(super) fn entries(
+        &self,
+        cx: &mut Context,
+        key: &str,
+    ) -> Vec<(&'n str, Location, Item<'n>)> {
+        self.get(key).map(|item| item.entries(cx)).unwrap_or_default()
+    }
+
+    pub(super) fn list(&self, cx: &mut Context, key: &str) -> Vec<Item<'n>> {
+        self.get(key).map(|item| item.list(cx)).unwrap_or_default()
+    }
+
+    pub(super) fn one_or_many(&self, key: &str) -> Vec<Item<'n>> {
+        self.get(key).map(|item| item.one_or_many()).unwrap_or_default()
+    }
+
     /// Like `get`, but reports an error if the key is absent.
     pub(super) fn require(&self, cx: &mut Context, key: &str) -> Option<Item<'n>> {
-        let found = self.get(key);
-        if found.is_none() {
-            let message = format!("{key} is required");
-            cx.fail(&self.location, Reason::Required, message);
-        }
-        found
+        self.get(key)
+            .or_else(|| cx.reject(&self.location, Reason::Required, format!("{key} is required")))
     }
 
     pub(super) fn is_empty(&self) -> bool {

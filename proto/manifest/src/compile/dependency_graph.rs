@@ -39,13 +39,13 @@ fn check(
     spanned: &Spanned<Dependency>,
     services: &Services<'_>,
 ) -> bool {
-    let dependency = &spanned.value;
+    let Spanned { value: dependency, location } = spanned;
     let target = &dependency.service;
-    let Location { at, path } = &spanned.location;
     if *target == draft.name {
         let message = format!("{target} cannot depend on itself");
         cx.push(
-            Problem::new(ErrorCode::InvalidDependsOn, *at, path, message)
+            location
+                .problem(ErrorCode::InvalidDependsOn, message)
                 .with("service", &draft.name)
                 .with("cycle", format!("{target} -> {target}")),
         );
@@ -53,14 +53,10 @@ fn check(
     }
     let Some(other) = services.enabled(target) else {
         if !dependency.required {
-            cx.warn(
-                &spanned.location,
-                format!("ignored: optional dependency {target} is not deployed"),
-            );
+            cx.warn(location, format!("ignored: optional dependency {target} is not deployed"));
             return false;
         }
-        let problem = missing_dependency(cx, draft, spanned, services);
-        cx.push(problem);
+        cx.push(missing_dependency(cx, draft, spanned, services));
         return false;
     };
     if dependency.condition == Condition::ServiceCompletedSuccessfully && never_exits(other) {
@@ -69,7 +65,8 @@ fn check(
              on-failure, or a job"
         );
         cx.push(
-            Problem::new(ErrorCode::UnsupportedDependsOnCondition, *at, path, message)
+            location
+                .problem(ErrorCode::UnsupportedDependsOnCondition, message)
                 .with("service", &draft.name)
                 .with("depends_on", target)
                 .with("condition", condition_name(dependency.condition)),
@@ -110,8 +107,9 @@ fn missing_dependency(
     } else {
         format!("no service \"{target}\" in this deployment")
     };
-    let Location { at, path } = &spanned.location;
-    let mut problem = Problem::new(ErrorCode::UnknownDependsOnService, *at, path, message)
+    let mut problem = spanned
+        .location
+        .problem(ErrorCode::UnknownDependsOnService, message)
         .with("service", &draft.name)
         .with("depends_on", target);
     problem.suggestion = cx.nearest(target.as_str(), services.names());
@@ -120,15 +118,19 @@ fn missing_dependency(
 
 /// Checks the targets of shared namespaces and of `volumes_from`.
 pub(super) fn check_joins(cx: &mut Context, draft: &Draft, services: &Services<'_>) {
-    let joins = draft.joins.iter().map(|join| (&join.value.service, &join.location));
-    let sources = draft.volumes_from.iter().map(|from| (&from.value.service, &from.location));
-    for (service, location) in joins.chain(sources) {
+    for (service, location) in joined(draft) {
         if *service == draft.name {
             cx.fail(location, Reason::Conflict, format!("{service} cannot refer to itself"));
         } else if services.enabled(service).is_none() {
             unknown_service(cx, service.as_str(), location, services);
         }
     }
+}
+
+/// Returns the services whose namespaces or volumes a service uses.
+fn joined(draft: &Draft) -> impl Iterator<Item = (&ServiceName, &Location)> {
+    let joins = draft.joins.iter().map(|join| (&join.value.service, &join.location));
+    joins.chain(draft.volumes_from.iter().map(|from| (&from.value.service, &from.location)))
 }
 
 /// Reports `unknown_service` and suggests the closest name.
@@ -143,8 +145,7 @@ pub(super) fn unknown_service(
     } else {
         format!("no service \"{name}\" in the compose file")
     };
-    let mut problem = Problem::new(ErrorCode::UnknownService, location.at, &location.path, message)
-        .with("service", name);
+    let mut problem = location.problem(ErrorCode::UnknownService, message).with("service", name);
     problem.suggestion = cx.nearest(name, services.names());
     cx.push(problem);
 }
@@ -158,10 +159,7 @@ pub(super) fn check_cycles(cx: &mut Context, services: &Services<'_>) {
         let waits =
             draft.depends_on.iter().map(|spanned| (&spanned.value.service, &spanned.location));
         let links = draft.links.iter().map(|spanned| (&spanned.value.service, &spanned.location));
-        let joins = draft.joins.iter().map(|spanned| (&spanned.value.service, &spanned.location));
-        let sources =
-            draft.volumes_from.iter().map(|spanned| (&spanned.value.service, &spanned.location));
-        let all = waits.chain(links).chain(joins).chain(sources);
+        let all = waits.chain(links).chain(joined(draft));
         let known = all.filter(|(to, _)| **to != draft.name && services.enabled(to).is_some());
         edges.entry(&draft.name).or_default().extend(known);
     }
@@ -172,7 +170,8 @@ pub(super) fn check_cycles(cx: &mut Context, services: &Services<'_>) {
         let path = names.join(" -> ");
         let message = format!("services depend on each other: {path}");
         cx.push(
-            Problem::new(ErrorCode::InvalidDependsOn, location.at, &location.path, message)
+            location
+                .problem(ErrorCode::InvalidDependsOn, message)
                 .with("service", names[0])
                 .with("cycle", &path),
         );

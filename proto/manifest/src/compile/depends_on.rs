@@ -3,7 +3,6 @@
 use super::context::{Context, Fields, Item, Location, Spanned};
 use super::schema::{Schema, compose, honoured};
 use super::service::Link;
-use crate::Problem;
 use jaco_model::spec::{Condition, Dependency};
 use jaco_model::{ErrorCode, ServiceName};
 
@@ -69,9 +68,8 @@ fn condition(cx: &mut Context, service: &str, item: &Item<'_>) -> Option<Conditi
     let words: Vec<&str> = CONDITIONS.iter().map(|(word, _)| *word).collect();
     let message = format!("unknown condition \"{text}\", expected one of {}", words.join(", "));
     let code = ErrorCode::UnsupportedDependsOnCondition;
-    let mut problem = Problem::new(code, item.location.at, &item.location.path, message)
-        .with("depends_on", service)
-        .with("condition", text);
+    let mut problem =
+        item.location.problem(code, message).with("depends_on", service).with("condition", text);
     problem.suggestion = cx.nearest(text, words);
     cx.push(problem);
     None
@@ -79,8 +77,7 @@ fn condition(cx: &mut Context, service: &str, item: &Item<'_>) -> Option<Conditi
 
 /// Decodes `links`: `service[:alias]`.
 pub(super) fn decode_links(cx: &mut Context, fields: &Fields<'_>) -> Vec<Spanned<Link>> {
-    let Some(item) = fields.get("links") else { return Vec::new() };
-    item.list(cx).iter().filter_map(|entry| link(cx, entry)).collect()
+    fields.list(cx, "links").iter().filter_map(|entry| link(cx, entry)).collect()
 }
 
 fn link(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<Link>> {

@@ -120,27 +120,21 @@ impl Deploy {
 
 /// Decodes `deploy`.
 pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Deploy {
-    let Some(item) = service.get("deploy") else { return Deploy::default() };
-    let fields = item.map(cx, &DEPLOY);
-    let mut deploy = Deploy {
+    let fields = service.section(cx, "deploy", &DEPLOY);
+    let placement = fields.section(cx, "placement", &PLACEMENT);
+    check_endpoint_mode(cx, &fields);
+    Deploy {
         mode: fields.unless_empty(cx, "mode").and_then(|item| mode(cx, &item)),
         replicas: fields.get("replicas").and_then(|item| Some(item.spanned(item.count(cx, 0)?))),
         labels: fields.pairs(cx, "labels"),
-        limits: fields.get("resources").map(|item| limits(cx, &item)).unwrap_or_default(),
-        update: fields.get("update_config").map(|item| policy(cx, &item)).unwrap_or_default(),
-        rollback: fields.get("rollback_config").map(|item| policy(cx, &item)).unwrap_or_default(),
+        limits: limits(cx, &fields),
+        update: policy(cx, &fields, "update_config"),
+        rollback: policy(cx, &fields, "rollback_config"),
         restart: fields.get("restart_policy").map(|item| restart_policy(cx, &item)),
-        ..Deploy::default()
-    };
-    if let Some(item) = fields.get("placement") {
-        let placement = item.map(cx, &PLACEMENT);
-        deploy.constraints = constraints::decode(cx, &placement);
-        deploy.preferences = constraints::decode_preferences(cx, &placement);
-        let max = placement.count(cx, "max_replicas_per_node", 0);
-        deploy.max_per_node = max.filter(|max| *max > 0);
+        constraints: constraints::decode(cx, &placement),
+        preferences: constraints::decode_preferences(cx, &placement),
+        max_per_node: placement.count(cx, "max_replicas_per_node", 0).filter(|max| *max > 0),
     }
-    check_endpoint_mode(cx, &fields);
-    deploy
 }
 
 fn check_endpoint_mode(cx: &mut Context, fields: &Fields<'_>) {
@@ -166,28 +160,21 @@ fn mode(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<Mode>> {
     Some(item.spanned(mode))
 }
 
-fn limits(cx: &mut Context, item: &Item<'_>) -> Limits {
-    let fields = item.map(cx, &RESOURCES);
-    let mut limits = Limits::default();
-    if let Some(item) = fields.get("limits") {
-        let fields = item.map(cx, &LIMITS);
-        limits.nano_cpus = fields.get("cpus").and_then(|item| item.nano_cpus(cx));
-        limits.memory = fields.get("memory").and_then(|item| memory_limit(cx, &item));
-        limits.pids = fields.int(cx, "pids", -1..=i64::MAX);
+fn limits(cx: &mut Context, deploy: &Fields<'_>) -> Limits {
+    let resources = deploy.section(cx, "resources", &RESOURCES);
+    let limits = resources.section(cx, "limits", &LIMITS);
+    let reserved = resources.section(cx, "reservations", &RESERVATIONS);
+    let nano = reserved.get("cpus").and_then(|item| item.nano_cpus(cx)).unwrap_or_default();
+    let devices = reserved.list(cx, "devices");
+    Limits {
+        nano_cpus: limits.get("cpus").and_then(|item| item.nano_cpus(cx)),
+        memory: limits.get("memory").and_then(|item| memory_limit(cx, &item)),
+        pids: limits.int(cx, "pids", -1..=i64::MAX),
+        reserved_cpu_milli: u64::try_from(nano / 1_000_000).unwrap_or_default(),
+        reserved_memory: reserved.size(cx, "memory").and_then(|bytes| u64::try_from(bytes).ok()),
+        reserved_generic: generic_resources(cx, &reserved),
+        device_requests: devices.iter().map(|item| devices::request(cx, item)).collect(),
     }
-    if let Some(item) = fields.get("reservations") {
-        let fields = item.map(cx, &RESERVATIONS);
-        let nano = fields.get("cpus").and_then(|item| item.nano_cpus(cx)).unwrap_or_default();
-        limits.reserved_cpu_milli = u64::try_from(nano / 1_000_000).unwrap_or_default();
-        limits.reserved_memory =
-            fields.size(cx, "memory").and_then(|bytes| u64::try_from(bytes).ok());
-        limits.reserved_generic = generic_resources(cx, &fields);
-        if let Some(item) = fields.get("devices") {
-            limits.device_requests =
-                item.list(cx).iter().map(|item| devices::request(cx, item)).collect();
-        }
-    }
-    limits
 }
 
 /// Decodes a memory limit in bytes. 0 and -1 mean unlimited.
@@ -201,9 +188,8 @@ pub(super) fn memory_limit(cx: &mut Context, item: &Item<'_>) -> Option<i64> {
 }
 
 fn generic_resources(cx: &mut Context, fields: &Fields<'_>) -> BTreeMap<String, u64> {
-    let Some(item) = fields.get("generic_resources") else { return BTreeMap::new() };
     let mut resources = BTreeMap::new();
-    for item in item.list(cx) {
+    for item in fields.list(cx, "generic_resources") {
         let Some(spec) = item.map(cx, &GENERIC).require(cx, "discrete_resource_spec") else {
             continue;
         };
@@ -215,8 +201,8 @@ fn generic_resources(cx: &mut Context, fields: &Fields<'_>) -> BTreeMap<String, 
     resources
 }
 
-fn policy(cx: &mut Context, item: &Item<'_>) -> Policy {
-    let fields = item.map(cx, &UPDATE);
+fn policy(cx: &mut Context, deploy: &Fields<'_>, key: &str) -> Policy {
+    let fields = deploy.section(cx, key, &UPDATE);
     let orders = [("start-first", UpdateOrder::StartFirst), ("stop-first", UpdateOrder::StopFirst)];
     let actions = [
         ("rollback", FailureAction::Rollback),
@@ -259,10 +245,8 @@ fn restart_policy(cx: &mut Context, item: &Item<'_>) -> RestartPolicy {
 pub(super) fn decode_restart(cx: &mut Context, service: &Fields<'_>) -> Option<RestartPolicy> {
     let item = service.unless_empty(cx, "restart")?;
     let text = item.text(cx)?;
-    let (word, attempts) = match text.split_once(':') {
-        Some((word, attempts)) => (word, Some(attempts)),
-        None => (text, None),
-    };
+    let (word, attempts) = text.split_once(':').unzip();
+    let word = word.unwrap_or(text);
     let condition = match word {
         "always" | "unless-stopped" | "any" => RestartCondition::Any,
         "on-failure" => RestartCondition::OnFailure,

@@ -70,8 +70,7 @@ fn mapping(
     let known = !permissions.is_empty() && permissions.chars().all(|c| "rwm".contains(c));
     if !paths || !known {
         let message = "expected /dev/host[:/dev/container][:rwm]";
-        cx.fail(&item.location, Reason::Format, message);
-        return None;
+        return cx.reject(&item.location, Reason::Format, message);
     }
     Some(DeviceMapping { source, target, permissions })
 }

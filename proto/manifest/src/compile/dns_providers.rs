@@ -65,11 +65,14 @@ enum Kind {
     Exec,
 }
 
+/// A method, and the name of the secret that it needs.
+type Method = (DnsMethod, Option<Spanned<String>>);
+type DecodeMethod = fn(&mut Context, &Fields<'_>) -> Option<Method>;
+
 /// Decodes all providers. Invalid providers are reported and skipped.
 pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> BTreeMap<String, Provider> {
-    let Some(item) = fields.get("acme_dns") else { return BTreeMap::new() };
     let mut providers = BTreeMap::new();
-    for (name, location, value) in item.entries(cx) {
+    for (name, location, value) in fields.entries(cx, "acme_dns") {
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(is_legal) {
             let message = format!(
@@ -103,58 +106,44 @@ fn provider(cx: &mut Context, item: &Item<'_>) -> Option<Provider> {
     };
     let location = Location { at: node.at, path: format!("{}.type", item.location.path) };
     let kind = Item { node, location: location.clone() }.choice(cx, &types)?;
-    let (fields, method, secret) = match kind {
-        Kind::Cloudflare => {
-            let fields = item.map(cx, &CLOUDFLARE);
-            let (method, secret) = cloudflare(cx, &fields).unzip();
-            (fields, method, secret)
-        }
-        Kind::Route53 => {
-            let fields = item.map(cx, &ROUTE53);
-            let (method, secret) = route53(cx, &fields).unzip();
-            (fields, method, secret)
-        }
-        Kind::Rfc2136 => {
-            let fields = item.map(cx, &RFC2136);
-            let (method, secret) = rfc2136(cx, &fields).unzip();
-            (fields, method, secret)
-        }
-        Kind::Webhook => {
-            let fields = item.map(cx, &WEBHOOK);
-            let (method, secret) = webhook(cx, &fields).unzip();
-            (fields, method, secret.flatten())
-        }
+    let (schema, decode_method): (&Schema, DecodeMethod) = match kind {
+        Kind::Cloudflare => (&CLOUDFLARE, cloudflare),
+        Kind::Route53 => (&ROUTE53, route53),
+        Kind::Rfc2136 => (&RFC2136, rfc2136),
+        Kind::Webhook => (&WEBHOOK, webhook),
         Kind::Exec => {
             let message =
                 "not supported: exec providers are allowed only in jacod.yaml; use webhook here";
-            cx.fail(&location, Reason::Unsupported, message);
-            return None;
+            return cx.reject(&location, Reason::Unsupported, message);
         }
     };
+    let fields = item.map(cx, schema);
+    let method = decode_method(cx, &fields);
     let propagation = fields.get("propagation");
     let propagation = propagation
         .and_then(|item| item.duration_in(cx, Millis(0)..=PROPAGATION_MAX))
         .unwrap_or(DnsProvider::PROPAGATION);
     let resolvers = resolvers(cx, &fields);
     let follow_cname = fields.boolean(cx, "cname").unwrap_or(true);
+    let (method, secret) = method?;
     Some(Provider {
-        provider: DnsProvider { method: method?, propagation, resolvers, follow_cname },
+        provider: DnsProvider { method, propagation, resolvers, follow_cname },
         secret,
     })
 }
 
-fn cloudflare(cx: &mut Context, fields: &Fields<'_>) -> Option<(DnsMethod, Spanned<String>)> {
+fn cloudflare(cx: &mut Context, fields: &Fields<'_>) -> Option<Method> {
     let secret = required(cx, fields, "token_secret")?;
-    Some((DnsMethod::Cloudflare { token_secret: secret.value.clone() }, secret))
+    Some((DnsMethod::Cloudflare { token_secret: secret.value.clone() }, Some(secret)))
 }
 
-fn route53(cx: &mut Context, fields: &Fields<'_>) -> Option<(DnsMethod, Spanned<String>)> {
+fn route53(cx: &mut Context, fields: &Fields<'_>) -> Option<Method> {
     let zone_id = fields.non_blank(cx, "zone_id");
     let secret = required(cx, fields, "credentials_secret")?;
-    Some((DnsMethod::Route53 { credentials_secret: secret.value.clone(), zone_id }, secret))
+    Some((DnsMethod::Route53 { credentials_secret: secret.value.clone(), zone_id }, Some(secret)))
 }
 
-fn rfc2136(cx: &mut Context, fields: &Fields<'_>) -> Option<(DnsMethod, Spanned<String>)> {
+fn rfc2136(cx: &mut Context, fields: &Fields<'_>) -> Option<Method> {
     let server = required(cx, fields, "server");
     let key_name = required(cx, fields, "key_name");
     let secret = required(cx, fields, "key_secret");
@@ -169,17 +158,16 @@ fn rfc2136(cx: &mut Context, fields: &Fields<'_>) -> Option<(DnsMethod, Spanned<
         key_secret: secret.value.clone(),
         algorithm,
     };
-    Some((method, secret))
+    Some((method, Some(secret)))
 }
 
-fn webhook(cx: &mut Context, fields: &Fields<'_>) -> Option<(DnsMethod, Option<Spanned<String>>)> {
-    let secret =
-        fields.get("headers_secret").and_then(|item| Some(item.spanned(item.non_blank(cx)?)));
+fn webhook(cx: &mut Context, fields: &Fields<'_>) -> Option<Method> {
+    let secret = fields.spanned(cx, "headers_secret");
     let item = fields.require(cx, "url")?;
     let url = item.non_blank(cx)?;
     if !url.starts_with("https://") {
-        cx.fail(&item.location, Reason::Format, format!("expected an https URL, got \"{url}\""));
-        return None;
+        let message = format!("expected an https URL, got \"{url}\"");
+        return cx.reject(&item.location, Reason::Format, message);
     }
     let headers_secret = secret.as_ref().map(|secret| secret.value.clone());
     Some((DnsMethod::Webhook { url, headers_secret }, secret))
@@ -191,9 +179,8 @@ fn required(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Option<Spanned<
 }
 
 fn resolvers(cx: &mut Context, fields: &Fields<'_>) -> Vec<SocketAddr> {
-    let Some(item) = fields.get("resolvers") else { return Vec::new() };
     let mut found = Vec::new();
-    for item in item.list(cx) {
+    for item in fields.list(cx, "resolvers") {
         let Some(text) = item.text(cx) else { continue };
         let with_default_port = text.parse().map(|address| SocketAddr::new(address, PORT));
         match text.parse().or(with_default_port) {

@@ -19,8 +19,7 @@ pub(super) fn decode(cx: &mut Context, item: &Item<'_>) -> Option<String> {
         Ok(domain) => Some(domain),
         Err(error) => {
             let message = format!("\"{text}\" is not a valid domain: {error}");
-            cx.fail(&item.location, Reason::Format, message);
-            None
+            cx.reject(&item.location, Reason::Format, message)
         }
     }
 }

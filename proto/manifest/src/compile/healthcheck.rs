@@ -17,8 +17,7 @@ const HEALTHCHECK: Schema = compose(&[
 
 /// Decodes `healthcheck`.
 pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Healthcheck> {
-    let item = service.get("healthcheck")?;
-    let fields = item.map(cx, &HEALTHCHECK);
+    let fields = service.section(cx, "healthcheck", &HEALTHCHECK);
     if fields.is_empty() {
         return None;
     }
@@ -57,19 +56,15 @@ fn test(cx: &mut Context, item: &Item<'_>) -> Option<HealthcheckTest> {
             let shell = ["/bin/sh", "-c"].map(str::to_owned);
             Some(HealthcheckTest::Command([&shell, rest].concat()))
         }
-        ("CMD" | "CMD-SHELL", []) => {
-            cx.fail(
-                &item.location,
-                Reason::Format,
-                format!("{kind} must be followed by a command"),
-            );
-            None
-        }
+        ("CMD" | "CMD-SHELL", []) => cx.reject(
+            &item.location,
+            Reason::Format,
+            format!("{kind} must be followed by a command"),
+        ),
         _ => {
             let message =
                 format!("a test list must start with CMD, CMD-SHELL or NONE, got \"{kind}\"");
-            cx.fail(&item.location, Reason::Format, message);
-            None
+            cx.reject(&item.location, Reason::Format, message)
         }
     }
 }

@@ -95,8 +95,6 @@ pub struct Input<'a> {
     pub files: Vec<String>,
     /// `--name`.
     pub name: Option<&'a str>,
-    /// Name of the first compose file's directory; the fallback for the deployment name.
-    pub directory: Option<&'a str>,
     pub cluster: ClusterContext<'a>,
     /// Returns the kind of file at a path relative to the compose file. `None` if the client sent
     /// no file information.
@@ -126,7 +124,6 @@ impl<'a> Input<'a> {
             overlay: None,
             files,
             name: None,
-            directory: None,
             path_kind: None,
             real_path: None,
             cluster: ClusterContext::default(),
@@ -144,19 +141,16 @@ impl fmt::Debug for Input<'_> {
         f.debug_struct("Input")
             .field("files", &self.files)
             .field("name", &self.name)
-            .field("directory", &self.directory)
             .field("disabled", &self.disabled)
             .finish_non_exhaustive()
     }
 }
 
 /// The result of [`compile()`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// `None` if there is any error.
     pub spec: Option<DeploymentSpec>,
-    /// True if the name was derived from the directory rather than set by a file or flag.
-    pub name_derived: bool,
     /// Errors and warnings.
     pub problems: Problems,
     /// Informational messages for the user.

@@ -4,7 +4,7 @@ use super::binds;
 use super::context::{Context, Fields, Item, Location, Spanned};
 use super::schema::{Schema, closed, compose, honoured, no_effect};
 use super::service::VolumesFrom;
-use crate::{Problem, Reason};
+use crate::Reason;
 use jaco_model::ServiceName;
 use jaco_model::spec::{Mount, MountKind};
 use std::collections::BTreeMap;
@@ -84,11 +84,11 @@ impl From<Mount> for MountDraft {
 /// Decodes `volumes` and `tmpfs`.
 pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Vec<Spanned<MountDraft>> {
     let mut mounts = Vec::new();
-    for entry in fields.get("volumes").map(|item| item.list(cx)).unwrap_or_default() {
+    for entry in fields.list(cx, "volumes") {
         let draft = if entry.is_map() { decode_long(cx, &entry) } else { decode_short(cx, &entry) };
         mounts.extend(draft.map(|draft| entry.spanned(draft)));
     }
-    for entry in fields.get("tmpfs").map(|item| item.one_or_many()).unwrap_or_default() {
+    for entry in fields.one_or_many("tmpfs") {
         mounts.extend(tmpfs_line(cx, &entry).map(|mount| entry.spanned(mount.into())));
     }
     // If several mounts have the same target, the last one wins, as in docker compose.
@@ -122,8 +122,7 @@ fn decode_short(cx: &mut Context, item: &Item<'_>) -> Option<MountDraft> {
         [source, path, options] => (Some(*source), *path, *options),
         _ => {
             let message = format!("expected [source:]target[:options], got \"{text}\"");
-            cx.fail(&item.location, Reason::Format, message);
-            return None;
+            return cx.reject(&item.location, Reason::Format, message);
         }
     };
     let target = target(cx, &item.location, path)?;
@@ -133,13 +132,11 @@ fn decode_short(cx: &mut Context, item: &Item<'_>) -> Option<MountDraft> {
         return Some(Mount { kind, target, read_only: options.read_only }.into());
     };
     if source.is_empty() {
-        cx.fail(&item.location, Reason::Format, "the source is empty");
-        return None;
+        return cx.reject(&item.location, Reason::Format, "the source is empty");
     }
     if source.contains('/') && !source.starts_with(['/', '.', '~']) {
         let message = format!("\"{source}\" is neither a volume name nor a path");
-        let problem =
-            Problem::invalid(item.location.at, &item.location.path, Reason::Format, message);
+        let problem = item.location.invalid(Reason::Format, message);
         cx.push(problem.suggest(format!("./{text}")));
         return None;
     }
@@ -215,10 +212,7 @@ fn decode_long(cx: &mut Context, item: &Item<'_>) -> Option<MountDraft> {
     let path = target_item.text(cx)?;
     let target = target(cx, &target_item.location, path)?;
     let read_only = fields.boolean(cx, "read_only").unwrap_or_default();
-    let seed = fields
-        .get("x-jaco")
-        .is_some_and(|item| item.map(cx, &EXTENSION).boolean(cx, "seed").unwrap_or_default());
-    if seed {
+    if fields.section(cx, "x-jaco", &EXTENSION).boolean(cx, "seed") == Some(true) {
         cx.not_implemented(&item.location, "initial volume content (seed)");
     }
     let kind = match kind {
@@ -228,8 +222,7 @@ fn decode_long(cx: &mut Context, item: &Item<'_>) -> Option<MountDraft> {
         Type::Image => image(cx, &fields)?,
         Type::Unsupported => {
             let message = "not supported: cluster and npipe mounts; use a named volume";
-            cx.fail(&kind_item.location, Reason::Unsupported, message);
-            return None;
+            return cx.reject(&kind_item.location, Reason::Unsupported, message);
         }
     };
     Some(Mount { kind, target, read_only }.into())
@@ -241,20 +234,18 @@ fn named_or_anonymous(
     target: String,
     read_only: bool,
 ) -> Option<MountDraft> {
-    let options = fields.get("volume").map(|item| item.map(cx, &VOLUME));
+    let options = fields.section(cx, "volume", &VOLUME);
     let Some(source) = fields.get("source") else {
         return Some(Mount { kind: MountKind::Anonymous, target, read_only }.into());
     };
     let volume = source.non_blank(cx)?;
     if binds::is_path(&volume) {
         let message = format!("\"{volume}\" is a path; use type: bind");
-        cx.fail(&source.location, Reason::Conflict, message);
-        return None;
+        return cx.reject(&source.location, Reason::Conflict, message);
     }
-    let no_copy = options.as_ref().and_then(|fields| fields.boolean(cx, "nocopy"));
-    let subpath = options.as_ref().and_then(|fields| fields.non_blank(cx, "subpath"));
-    let labels = options.map(|fields| fields.pairs(cx, "labels")).unwrap_or_default();
-    let kind = MountKind::Volume { volume, no_copy: no_copy.unwrap_or_default(), subpath };
+    let no_copy = options.boolean(cx, "nocopy").unwrap_or_default();
+    let kind = MountKind::Volume { volume, no_copy, subpath: options.non_blank(cx, "subpath") };
+    let labels = options.pairs(cx, "labels");
     Some(MountDraft { labels, ..Mount { kind, target, read_only }.into() })
 }
 
@@ -265,33 +256,30 @@ fn bind(
     read_only: bool,
 ) -> Option<MountDraft> {
     let source = fields.require(cx, "source")?;
-    let options = fields.get("bind").map(|item| item.map(cx, &BIND));
-    let mut bind =
-        binds::Bind { source: source.non_blank(cx)?, target, read_only, ..binds::Bind::default() };
-    if let Some(options) = options {
-        let words = binds::PROPAGATION.map(|word| (word, word));
-        let recursive = ["enabled", "disabled", "writable", "readonly"].map(|word| (word, word));
-        bind.create_host_path = options.boolean(cx, "create_host_path");
-        bind.propagation = options.choice(cx, "propagation", &words).map(str::to_owned);
-        bind.recursive = options.choice(cx, "recursive", &recursive).map(str::to_owned);
-        bind.selinux = options.choice(cx, "selinux", &[("z", "z"), ("Z", "Z")]).map(str::to_owned);
-    }
+    let options = fields.section(cx, "bind", &BIND);
+    let words = binds::PROPAGATION.map(|word| (word, word));
+    let recursive = ["enabled", "disabled", "writable", "readonly"].map(|word| (word, word));
+    let bind = binds::Bind {
+        source: source.non_blank(cx)?,
+        target,
+        read_only,
+        create_host_path: options.boolean(cx, "create_host_path"),
+        propagation: options.choice(cx, "propagation", &words).map(str::to_owned),
+        recursive: options.choice(cx, "recursive", &recursive).map(str::to_owned),
+        selinux: options.choice(cx, "selinux", &[("z", "z"), ("Z", "Z")]).map(str::to_owned),
+    };
     binds::decode(cx, &source.location, bind)
 }
 
 fn tmpfs(cx: &mut Context, fields: &Fields<'_>) -> MountKind {
-    let Some(item) = fields.get("tmpfs") else {
-        return MountKind::Tmpfs { size: None, mode: None, options: Vec::new() };
-    };
-    let fields = item.map(cx, &TMPFS);
+    let fields = fields.section(cx, "tmpfs", &TMPFS);
     let mode = fields.get("mode").and_then(|item| item.file_mode(cx));
     MountKind::Tmpfs { size: fields.size(cx, "size"), mode, options: Vec::new() }
 }
 
 fn image(cx: &mut Context, fields: &Fields<'_>) -> Option<MountKind> {
     let image = fields.require(cx, "source")?.non_blank(cx)?;
-    let options = fields.get("image").map(|item| item.map(cx, &IMAGE));
-    let subpath = options.and_then(|fields| fields.non_blank(cx, "subpath"));
+    let subpath = fields.section(cx, "image", &IMAGE).non_blank(cx, "subpath");
     Some(MountKind::Image { image, subpath })
 }
 
@@ -332,12 +320,11 @@ fn target(cx: &mut Context, location: &Location, path: &str) -> Option<String> {
     let trimmed = path.trim_end_matches('/');
     if !path.starts_with('/') {
         let message = format!("the target must be an absolute path, got \"{path}\"");
-        cx.fail(location, Reason::Format, message);
-        return None;
+        return cx.reject(location, Reason::Format, message);
     }
     if trimmed.is_empty() {
-        cx.fail(location, Reason::Format, "the target must not be the root of the container");
-        return None;
+        let message = "the target must not be the root of the container";
+        return cx.reject(location, Reason::Format, message);
     }
     Some(trimmed.to_owned())
 }
@@ -347,8 +334,7 @@ pub(super) fn decode_volumes_from(
     cx: &mut Context,
     fields: &Fields<'_>,
 ) -> Vec<Spanned<VolumesFrom>> {
-    let Some(item) = fields.get("volumes_from") else { return Vec::new() };
-    item.list(cx).iter().filter_map(|item| volumes_from(cx, item)).collect()
+    fields.list(cx, "volumes_from").iter().filter_map(|item| volumes_from(cx, item)).collect()
 }
 
 fn volumes_from(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<VolumesFrom>> {
@@ -360,8 +346,7 @@ fn volumes_from(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<VolumesFrom
     else {
         let message =
             "not supported: no service of this file has that container_name; name a service";
-        cx.fail(&item.location, Reason::Unsupported, message);
-        return None;
+        return cx.reject(&item.location, Reason::Unsupported, message);
     };
     if !matches!(mode, "ro" | "rw") {
         cx.unknown_value(&item.location, mode, &["ro", "rw"]);

@@ -131,8 +131,7 @@ pub(super) fn decode_declared(
     root: &Fields<'_>,
 ) -> BTreeMap<String, Spanned<NetworkSpec>> {
     let mut networks = BTreeMap::new();
-    let Some(item) = root.get("networks") else { return networks };
-    for (key, location, value) in item.entries(cx) {
+    for (key, location, value) in root.entries(cx, "networks") {
         let network = declared(cx, key, &location, &value);
         networks.insert(canonical_key(key).to_owned(), Spanned::new(network, &location));
     }
@@ -260,8 +259,7 @@ fn check_driver(cx: &mut Context, fields: &Fields<'_>) {
 
 /// Decodes `block_prefix` and `shared` from a network's `x-jaco`.
 fn decode_extension(cx: &mut Context, fields: &Fields<'_>) -> (Option<u8>, Sharing) {
-    let Some(item) = fields.get("x-jaco") else { return (None, Sharing::Nobody) };
-    let fields = item.map(cx, &EXTENSION);
+    let fields = fields.section(cx, "x-jaco", &EXTENSION);
     let shared = fields.get("shared").map(|item| sharing(cx, &item)).unwrap_or_default();
     let prefix = fields.get("block_prefix").and_then(|item| item.int(cx, 22..=28));
     (prefix.and_then(|prefix| u8::try_from(prefix).ok()), shared)

@@ -1,11 +1,10 @@
 //! Entry point of compilation: runs decoding, resolving and the cross checks in order.
 
 use super::admission::{ALLOW_LABEL, gated_fields, has_label};
-use super::context::{Context, Fields, Item, Location, Spanned};
+use super::context::{Context, Fields, Item, Spanned};
 use super::dns_providers::Provider;
 use super::resolve_service::{self, Declarations};
 use super::route_secrets::RouteSecrets;
-use super::secrets_configs::ObjectSource;
 use super::service::{self, Draft};
 use super::service_index::Services;
 use super::service_options::Options;
@@ -14,7 +13,7 @@ use super::{
     Input, Outcome, dependency_graph, networks, port_checks, project_paths, resolve_mounts,
     route_checks, secrets_configs, templates, volumes,
 };
-use crate::{Problem, Problems, Reason};
+use crate::{Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,39 +23,22 @@ pub fn compile(input: &Input<'_>) -> Outcome {
     let mut cx = Context::default();
     let root = Item::root(input.compose);
     if top_level::check_v1(&mut cx, &root) {
-        return finish(cx, input, None);
+        return finish(cx, input, Outcome::default());
     }
-    let compiled = compile_documents(&mut cx, input, &root);
-    let privileged = check_admission(&mut cx, input, &compiled);
-    Outcome {
-        name_derived: compiled.name_derived,
-        needed_secrets: compiled.needed_secrets,
-        needed_configs: compiled.needed_configs,
-        privileged,
-        builds: compiled.builds,
-        ..finish(cx, input, Some(compiled.spec))
-    }
+    let outcome = compile_documents(&mut cx, input, &root);
+    finish(cx, input, outcome)
 }
 
-struct Compiled {
-    builds: BTreeMap<ServiceName, super::Build>,
-    spec: DeploymentSpec,
-    name_derived: bool,
-    locations: BTreeMap<ServiceName, Location>,
-    needed_secrets: BTreeMap<String, ObjectSource>,
-    needed_configs: BTreeMap<String, ObjectSource>,
-}
-
-fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Compiled {
+fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Outcome {
     let fields = root.map(cx, &top_level::COMPOSE);
     reject_unresolved(cx, input);
     let overlay = input.overlay.map(|node| top_level::decode_overlay(cx, &Item::root(node)));
     let mut overlay = overlay.unwrap_or_default();
     let mut extension = top_level::decode_extension(cx, &fields);
     let written = top_level::written_name(cx, &overlay, &extension, &fields);
-    let named = top_level::deployment_name(cx, input.name, written.as_ref(), input.directory);
+    let named = top_level::deployment_name(cx, input.name, written.as_ref());
     // Continue with a placeholder name, so that the remaining errors are reported too.
-    let (name, name_derived) = named.unwrap_or_else(|| (DeploymentName::new("unnamed"), false));
+    let name = named.unwrap_or_else(|| DeploymentName::new("unnamed"));
     let mut declared = networks::decode_declared(cx, &fields);
     let mut volumes = volumes::decode_declared(cx, &fields, &name);
     let objects = secrets_configs::decode_declared(cx, &fields);
@@ -77,7 +59,7 @@ fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Co
     let mut specs = BTreeMap::new();
     for draft in services.iter() {
         let mounts = resolve_mounts::mounts(cx, draft, &services, &volumes);
-        let mut spec = resolve_service::resolve(cx, draft, &draft.options, mounts, &declarations);
+        let mut spec = resolve_service::resolve(cx, draft, mounts, &declarations);
         spec.depends_on = dependency_graph::dependencies(cx, draft, &services);
         dependency_graph::check_joins(cx, draft, &services);
         spec.container.files.extend(resolve_mounts::inherited_files(cx, draft, &services));
@@ -96,8 +78,6 @@ fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Co
     let acme_dns = merge_dns_providers(cx, &mut overlay, &mut extension, &objects, &mut secrets);
     port_checks::check(cx, &services);
     check_names(cx, &name, &services);
-    let locations =
-        services.iter().map(|draft| (draft.name.clone(), draft.location.clone())).collect();
     let spec = DeploymentSpec {
         networks: used_networks(declared, &specs),
         services: specs,
@@ -114,7 +94,15 @@ fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Co
         .iter()
         .filter_map(|draft| Some((draft.name.clone(), draft.build.clone()?)))
         .collect();
-    Compiled { spec, name_derived, locations, needed_secrets, needed_configs, builds }
+    let privileged = check_admission(cx, input, &spec, &services);
+    Outcome {
+        spec: Some(spec),
+        needed_secrets,
+        needed_configs,
+        privileged,
+        builds,
+        ..Outcome::default()
+    }
 }
 
 /// Fills in the parts of a service that come from outside its own map: the name of a built image,
@@ -319,21 +307,22 @@ fn used_networks(
 fn check_admission(
     cx: &mut Context,
     input: &Input<'_>,
-    compiled: &Compiled,
+    spec: &DeploymentSpec,
+    services: &Services<'_>,
 ) -> BTreeMap<ServiceName, Vec<String>> {
     let mut privileged = BTreeMap::new();
-    let spec = &compiled.spec;
     for (name, service) in &spec.services {
         let fields = gated_fields(service, &spec.volumes, &input.bind_paths);
         if fields.is_empty() {
             continue;
         }
         if input.requires_label && !has_label(&service.container) {
-            let location = compiled.locations.get(name).cloned().unwrap_or_default();
+            let location = services.enabled(name).map(|it| it.location.clone()).unwrap_or_default();
             let list = fields.join(", ");
             let message = format!("needs the label {ALLOW_LABEL}: \"true\" for {list}");
             cx.push(
-                Problem::new(ErrorCode::PrivilegedRequired, location.at, &location.path, message)
+                location
+                    .problem(ErrorCode::PrivilegedRequired, message)
                     .with("service", name)
                     .with("fields", &list)
                     .with("needs", "label"),
@@ -344,7 +333,8 @@ fn check_admission(
     privileged
 }
 
-fn finish(cx: Context, input: &Input<'_>, spec: Option<DeploymentSpec>) -> Outcome {
+/// Adds the diagnostics to `outcome`, and drops its spec if there are errors.
+fn finish(cx: Context, input: &Input<'_>, outcome: Outcome) -> Outcome {
     let Context { errors, warnings, mut unimplemented, mut fields, uploads, .. } = cx;
     let mut problems = Problems { files: input.files.clone(), errors, warnings };
     problems.finish();
@@ -353,17 +343,13 @@ fn finish(cx: Context, input: &Input<'_>, spec: Option<DeploymentSpec>) -> Outco
     fields.sort_by(|a, b| (a.at, &a.path).cmp(&(b.at, &b.path)));
     fields.dedup();
     Outcome {
-        spec: spec.filter(|_| problems.errors.is_empty()),
-        name_derived: false,
+        spec: outcome.spec.filter(|_| problems.errors.is_empty()),
         problems,
         uploads,
-        builds: BTreeMap::new(),
         notices: cx.notices,
         unconfirmed_routes: cx.unconfirmed_routes,
         fields,
         unimplemented,
-        needed_secrets: BTreeMap::new(),
-        needed_configs: BTreeMap::new(),
-        privileged: BTreeMap::new(),
+        ..outcome
     }
 }

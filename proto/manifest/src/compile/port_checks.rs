@@ -124,27 +124,27 @@ fn protocol_name(protocol: Protocol) -> &'static str {
 }
 
 fn reserved(claim: &Claim<'_>) -> Problem {
-    let Location { at, path } = &claim.spanned.location;
-    let port = claim.port;
+    let (port, location) = (claim.port, &claim.spanned.location);
     let use_of = match port {
         7000 => "the join API; use another host port",
         7001 => "traffic between nodes; use another host port",
         _ => "WireGuard; use another host port",
     };
     let message = format!("host port {port} is reserved for {use_of}");
-    Problem::new(ErrorCode::ReservedPort, *at, path, message)
+    location
+        .problem(ErrorCode::ReservedPort, message)
         .with("service", &claim.draft.name)
         .with("port", port)
         .with("protocol", protocol_name(claim.spanned.value.protocol))
-        .with("entry", path)
+        .with("entry", &location.path)
 }
 
 fn conflict(claim: &Claim<'_>, owner: &Claim<'_>) -> Problem {
-    let Location { at, path } = &claim.spanned.location;
     let protocol = protocol_name(claim.spanned.value.protocol);
-    let owner = &owner.draft.name;
+    let (owner, location) = (&owner.draft.name, &claim.spanned.location);
     let message = format!("host port {}/{protocol} is already taken by {owner}", claim.port);
-    Problem::new(ErrorCode::PortConflict, *at, path, message)
+    location
+        .problem(ErrorCode::PortConflict, message)
         .with("port", claim.port)
         .with("protocol", protocol)
         .with("owner", owner)

@@ -33,9 +33,8 @@ type Range = RangeInclusive<u16>;
 
 /// Decodes `ports`.
 pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Vec<Spanned<PortSpec>> {
-    let Some(item) = fields.get("ports") else { return Vec::new() };
     let mut ports = Vec::new();
-    for entry in item.list(cx) {
+    for entry in fields.list(cx, "ports") {
         let expanded =
             if entry.is_map() { decode_long(cx, &entry) } else { decode_short(cx, &entry) };
         ports.extend(expanded.unwrap_or_default().into_iter().map(|port| entry.spanned(port)));
@@ -131,8 +130,7 @@ fn expand(
             published.len(),
             target.len()
         );
-        cx.fail(&item.location, Reason::Conflict, message);
-        return None;
+        return cx.reject(&item.location, Reason::Conflict, message);
     }
     let port =
         |(target, published)| PortSpec { target, published: Some(published), ..template.clone() };
@@ -145,22 +143,19 @@ fn range(cx: &mut Context, item: &Item<'_>, text: &str) -> Option<Range> {
     let Some((from, to)) = parsed else {
         let message =
             format!("expected [ip:][published:]target[/tcp|udp], \"{text}\" is not a port");
-        cx.fail(&item.location, Reason::Format, message);
-        return None;
+        return cx.reject(&item.location, Reason::Format, message);
     };
     let legal = 1..=65_535;
     let invalid = [from, to].into_iter().find(|port| !legal.contains(port));
     if let Some(port) = invalid {
         let message = format!("a port must be between 1 and 65535, got {port}");
-        cx.fail(&item.location, Reason::Range, message);
-        return None;
+        return cx.reject(&item.location, Reason::Range, message);
     }
     let range = u16::try_from(from).ok()?..=u16::try_from(to).ok()?;
     if range.is_empty() || range.len() > RANGE_MAX {
         let message =
             format!("a range must be ascending and have at most {RANGE_MAX} ports, got \"{text}\"");
-        cx.fail(&item.location, Reason::Range, message);
-        return None;
+        return cx.reject(&item.location, Reason::Range, message);
     }
     Some(range)
 }
@@ -182,13 +177,11 @@ fn address(cx: &mut Context, item: &Item<'_>, text: &str) -> Option<Ipv4Addr> {
         Ok(IpAddr::V4(address)) => Some(address),
         Ok(IpAddr::V6(_)) => {
             let message = "not supported: IPv6 host addresses; use an IPv4 address or none";
-            cx.fail(&item.location, Reason::Unsupported, message);
-            None
+            cx.reject(&item.location, Reason::Unsupported, message)
         }
         Err(_) => {
             let message = format!("\"{text}\" is not a host address");
-            cx.fail(&item.location, Reason::Format, message);
-            None
+            cx.reject(&item.location, Reason::Format, message)
         }
     }
 }
@@ -210,8 +203,7 @@ fn name(cx: &mut Context, item: &Item<'_>) -> Option<String> {
 
 /// Decodes `x-jaco` of a port.
 fn options(cx: &mut Context, fields: &Fields<'_>, protocol: Protocol) -> PortOptions {
-    let Some(item) = fields.get("x-jaco") else { return PortOptions::default() };
-    let fields = item.map(cx, &EXTENSION);
+    let fields = fields.section(cx, "x-jaco", &EXTENSION);
     let versions = [("off", None), ("v1", Some(ProxyVersion::V1)), ("v2", Some(ProxyVersion::V2))];
     let proxy_protocol = fields.choice(cx, "proxy_protocol", &versions).flatten();
     if proxy_protocol == Some(ProxyVersion::V1)

@@ -164,8 +164,7 @@ fn exec(cx: &mut Context, item: &Item<'_>) -> Option<ProbeCheck> {
     let command = item.map(cx, &EXEC).require(cx, "command")?;
     let words = command.command(cx)?;
     if words.is_empty() {
-        cx.fail(&command.location, Reason::Required, "the command is empty");
-        return None;
+        return cx.reject(&command.location, Reason::Required, "the command is empty");
     }
     Some(ProbeCheck::Exec { command: words })
 }
@@ -200,9 +199,5 @@ fn status(cx: &mut Context, item: &Item<'_>) -> Option<(u16, u16)> {
     let (from, to) = text.split_once('-').unwrap_or((text, text));
     let number = |text: &str| text.trim().parse::<u16>().ok().filter(|n| (100..=599).contains(n));
     let range = number(from).zip(number(to)).filter(|(from, to)| from <= to);
-    if range.is_none() {
-        let message = format!("expected a status or a range such as 200-399, got \"{text}\"");
-        cx.fail(&item.location, Reason::Format, message);
-    }
-    range
+    item.parsed(cx, text, range, "a status or a range such as 200-399")
 }

@@ -44,7 +44,7 @@ pub(super) fn volumes(
 fn volume_key_conflict(spanned: &Spanned<MountDraft>, path: &str, key: &str) -> Problem {
     let message =
         format!("./{path}: would become the volume {key}, but that name is already in use");
-    Problem::new(ErrorCode::BindMountInvalid, spanned.location.at, &spanned.location.path, message)
+    spanned.location.problem(ErrorCode::BindMountInvalid, message)
 }
 
 /// Returns the mounts of a service, including those inherited through `volumes_from`.

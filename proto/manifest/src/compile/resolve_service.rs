@@ -1,12 +1,12 @@
 //! Turns a service draft into a spec: applies precedence and defaults, and checks rules that span
 //! several fields.
 
-use super::context::{Context, Location, Spanned};
+use super::context::{Context, Spanned};
 use super::deploy::{Policy, default_restart};
 use super::networks;
 use super::service::Draft;
 use super::service_options::Options;
-use crate::{Problem, Reason};
+use crate::Reason;
 use jaco_model::spec::{
     FailureAction, Mount, MountKind, NetworkAttachment, NetworkMode, NetworkSpec, NodeLossAction,
     NodeLossPolicy, Placement, PlacementPolicy, PortMode, ProbeCheck, ProbeSpec, RestartCondition,
@@ -41,34 +41,35 @@ struct ServiceTraits {
 pub(super) fn resolve(
     cx: &mut Context,
     draft: &Draft,
-    options: &Options,
     mounts: Vec<Mount>,
     declarations: &Declarations<'_>,
 ) -> ServiceSpec {
-    let placement = placement(cx, draft, options);
-    let mode = mode(cx, draft, options, placement.policy);
-    let traits = ServiceTraits::of(draft, options, mode, &mounts, declarations);
+    let options = &draft.options;
+    let placement = placement(cx, draft);
+    let mode = mode(cx, draft, placement.policy);
+    let traits = ServiceTraits::of(draft, mode, &mounts, declarations);
     let mut container = draft.container.clone();
     container.mounts = mounts;
-    container.networks = attachments(cx, draft, options, declarations);
-    let probe = options.probe.as_ref().map(|probe| with_default_host(&probe.value, &draft.name));
-    let update = policy(&draft.deploy.update, options, &traits, FailureAction::Rollback);
-    let rollback = policy(&draft.deploy.rollback, options, &traits, FailureAction::Pause);
-    check_orders(cx, draft, options, &traits);
+    container.networks = attachments(cx, draft, declarations);
+    let probe = options.probe.as_ref().map(|probe| with_default_host(probe, &draft.name));
+    let update = policy(draft, &draft.deploy.update, &traits, FailureAction::Rollback);
+    let rollback = policy(draft, &draft.deploy.rollback, &traits, FailureAction::Pause);
+    check_orders(cx, draft, &traits);
     check_mac_address(cx, draft, mode);
     check_pinned(cx, draft, &placement, mode);
     ServiceSpec {
-        start_limit: value(&options.start_limit)
+        start_limit: options
+            .start_limit
             .unwrap_or_else(|| default_start_limit(container.healthcheck.as_ref(), probe.as_ref())),
-        drain_timeout: value(&options.drain_timeout).unwrap_or(DRAIN_TIMEOUT),
+        drain_timeout: options.drain_timeout.unwrap_or(DRAIN_TIMEOUT),
         restart: restart(draft),
         depends_on: Vec::new(),
         ports: draft.ports.iter().map(|port| port.value.clone()).collect(),
         labels: draft.deploy.labels.clone(),
-        on_node_loss: traits.node_loss(value(&options.on_node_loss)),
+        on_node_loss: traits.node_loss(options.on_node_loss.clone()),
         singleton: traits.singleton,
-        partition_grace: value(&options.partition_grace).flatten(),
-        rebalance: value(&options.rebalance).unwrap_or(!traits.local_volume),
+        partition_grace: options.partition_grace.flatten(),
+        rebalance: options.rebalance.unwrap_or(!traits.local_volume),
         name: draft.name.clone(),
         mode,
         placement,
@@ -92,7 +93,6 @@ pub(super) fn restart(draft: &Draft) -> RestartPolicy {
 impl ServiceTraits {
     fn of(
         draft: &Draft,
-        options: &Options,
         mode: ServiceMode,
         mounts: &[Mount],
         declarations: &Declarations<'_>,
@@ -105,8 +105,6 @@ impl ServiceTraits {
             | MountKind::Image { .. } => None,
         });
         let (local, shared): (Vec<_>, Vec<_>) = named.partition(|volume| volume.is_node_local());
-        let host_port =
-            |port: &Spanned<_>| is_published(&port.value) && port.value.mode == PortMode::Host;
         let is_single = matches!(mode, ServiceMode::Replicated { replicas: 1 });
         ServiceTraits {
             mode,
@@ -114,11 +112,11 @@ impl ServiceTraits {
             pinning_volume: local.iter().any(|volume| volume.recreate_after.is_none()),
             host_folder: mounts.iter().any(|mount| mount.host_folder().is_some())
                 || draft.mounts.iter().any(|it| it.value.writes_in_place()),
-            host_port: draft.ports.iter().any(host_port),
+            host_port: has_host_port(draft),
             host_network: draft.container.network_mode == NetworkMode::Host,
             devices: !draft.container.resources.devices.is_empty(),
             // A single replica on network storage must not overlap with its replacement.
-            singleton: value(&options.singleton).unwrap_or(is_single && !shared.is_empty()),
+            singleton: draft.options.singleton.unwrap_or(is_single && !shared.is_empty()),
         }
     }
 
@@ -154,18 +152,13 @@ impl ServiceTraits {
     }
 }
 
-fn is_published(port: &jaco_model::spec::PortSpec) -> bool {
-    port.published.is_some()
+fn has_host_port(draft: &Draft) -> bool {
+    draft.ports.iter().any(|it| it.value.published.is_some() && it.value.mode == PortMode::Host)
 }
 
-fn mode(
-    cx: &mut Context,
-    draft: &Draft,
-    options: &Options,
-    placement: PlacementPolicy,
-) -> ServiceMode {
+fn mode(cx: &mut Context, draft: &Draft, placement: PlacementPolicy) -> ServiceMode {
     if placement == PlacementPolicy::Global {
-        if let Some(replicas) = &options.replicas {
+        if let Some(replicas) = &draft.options.replicas {
             let message = "replicas cannot be combined with placement: global";
             cx.fail(&replicas.location, Reason::Conflict, message);
         }
@@ -180,14 +173,14 @@ fn mode(
         let message = format!("differs from deploy.replicas ({})", a.value);
         cx.fail(&b.location, Reason::Conflict, message);
     }
-    let written = options.replicas.as_ref().or(draft.deploy.replicas.as_ref());
+    let written = draft.options.replicas.as_ref().or(draft.deploy.replicas.as_ref());
     let replicas = written.or(draft.scale.as_ref()).map_or(1, |replicas| replicas.value);
     ServiceMode::Replicated { replicas }
 }
 
 fn placement(cx: &mut Context, draft: &Draft, options: &Options) -> Placement {
-    let native =
-        if draft.deploy.is_global() { PlacementPolicy::Global } else { PlacementPolicy::Spread };
+    let Draft { deploy, options, .. } = draft;
+    let native = if deploy.is_global() { PlacementPolicy::Global } else { PlacementPolicy::Spread };
     let policy = value(&options.placement).unwrap_or(native);
     let mut hosts = value(&options.hosts).unwrap_or_default();
     match (policy, &options.hosts) {
@@ -203,14 +196,13 @@ fn placement(cx: &mut Context, draft: &Draft, options: &Options) -> Placement {
             hosts.clear();
         }
     }
-    let deploy = &draft.deploy;
     Placement {
         policy,
         bound_paths: BTreeMap::new(),
         hosts,
-        constraints: value(&options.constraints).unwrap_or_else(|| deploy.constraints.clone()),
-        preferences: value(&options.preferences).unwrap_or_else(|| deploy.preferences.clone()),
-        max_per_node: value(&options.max_per_node).or(deploy.max_per_node).filter(|max| *max > 0),
+        constraints: options.constraints.clone().unwrap_or_else(|| deploy.constraints.clone()),
+        preferences: options.preferences.clone().unwrap_or_else(|| deploy.preferences.clone()),
+        max_per_node: options.max_per_node.or(deploy.max_per_node).filter(|max| *max > 0),
     }
 }
 
@@ -220,15 +212,14 @@ fn check_pinned(cx: &mut Context, draft: &Draft, placement: &Placement, mode: Se
     if placement.policy != PlacementPolicy::Hosts || hosts == 0 || replicas <= hosts {
         return;
     }
-    let host_port =
-        |port: &Spanned<_>| is_published(&port.value) && port.value.mode == PortMode::Host;
     let message = format!("cannot place {replicas} replicas on {hosts} pinned hosts");
-    let Location { at, path } = &draft.location;
-    if placement.max_per_node == Some(1) || draft.ports.iter().any(host_port) {
+    if placement.max_per_node == Some(1) || has_host_port(draft) {
         let names: Vec<&str> = placement.hosts.iter().map(|host| host.as_str()).collect();
         let code = ErrorCode::ReplicasExceedPinnedHosts;
         return cx.push(
-            Problem::new(code, *at, path, message)
+            draft
+                .location
+                .problem(code, message)
                 .with("service", &draft.name)
                 .with("replicas", replicas)
                 .with("hosts", names.join(", ")),
@@ -246,8 +237,8 @@ fn check_mac_address(cx: &mut Context, draft: &Draft, mode: ServiceMode) {
 }
 
 fn policy(
+    draft: &Draft,
     written: &Policy,
-    options: &Options,
     traits: &ServiceTraits,
     failure_action: FailureAction,
 ) -> UpdatePolicy {
@@ -279,12 +270,12 @@ fn policy(
         monitor: written.monitor.unwrap_or(Millis::secs(5)),
         failure_action: written.failure_action.unwrap_or(failure_action),
         max_failure_ppm: written.max_failure_ppm.unwrap_or_default(),
-        max_unavailable: value(&options.max_unavailable).unwrap_or(max_unavailable),
+        max_unavailable: draft.options.max_unavailable.unwrap_or(max_unavailable),
     }
 }
 
 /// Reports an explicit `start-first` that cannot be honoured.
-fn check_orders(cx: &mut Context, draft: &Draft, options: &Options, traits: &ServiceTraits) {
+fn check_orders(cx: &mut Context, draft: &Draft, traits: &ServiceTraits) {
     for policy in [&draft.deploy.update, &draft.deploy.rollback] {
         let Some(order) = policy.order.as_ref() else { continue };
         if order.value == UpdateOrder::StopFirst {
@@ -297,7 +288,7 @@ fn check_orders(cx: &mut Context, draft: &Draft, options: &Options, traits: &Ser
                 &order.location,
                 format!("start-first is impossible with {what}; stop-first is used"),
             );
-        } else if value(&options.singleton) == Some(true) {
+        } else if draft.options.singleton == Some(true) {
             let message = "start-first is impossible with singleton: true; use stop-first";
             cx.fail(&order.location, Reason::Conflict, message);
         }
@@ -320,13 +311,12 @@ fn with_default_host(probe: &ProbeSpec, service: &ServiceName) -> ProbeSpec {
 fn attachments(
     cx: &mut Context,
     draft: &Draft,
-    options: &Options,
     declarations: &Declarations<'_>,
 ) -> Vec<NetworkAttachment> {
     if draft.container.network_mode != NetworkMode::Networks {
         return Vec::new();
     }
-    let chosen = options.networks.as_ref().filter(|networks| !networks.value.is_empty());
+    let chosen = draft.options.networks.as_ref().filter(|networks| !networks.is_empty());
     let mut requested: Vec<Spanned<NetworkAttachment>> = match chosen {
         Some(networks) => {
             let written = |spanned: &Spanned<String>| {
@@ -335,7 +325,7 @@ fn attachments(
                 let attachment = own.map(|own| own.value.clone());
                 Spanned::new(attachment.unwrap_or_else(|| networks::named(key)), &spanned.location)
             };
-            networks.value.iter().map(written).collect()
+            networks.iter().map(written).collect()
         }
         None => draft.networks.clone(),
     };

@@ -137,9 +137,8 @@ fn ulimits(cx: &mut Context, fields: &Fields<'_>) -> Vec<Ulimit> {
         "sigpending",
         "stack",
     ];
-    let Some(item) = fields.get("ulimits") else { return Vec::new() };
     let mut ulimits = Vec::new();
-    for (name, key, value) in item.entries(cx) {
+    for (name, key, value) in fields.entries(cx, "ulimits") {
         if !NAMES.contains(&name) {
             cx.unknown_value(&key, name, NAMES);
         } else if let Some(limit) = ulimit(cx, name, &value) {
@@ -184,8 +183,7 @@ fn blkio(cx: &mut Context, item: &Item<'_>) -> BlkioLimits {
 }
 
 fn blkio_devices(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Vec<BlkioDevice> {
-    let Some(item) = fields.get(key) else { return Vec::new() };
-    item.list(cx).iter().filter_map(|item| blkio_device(cx, item, key)).collect()
+    fields.list(cx, key).iter().filter_map(|item| blkio_device(cx, item, key)).collect()
 }
 
 fn blkio_device(cx: &mut Context, item: &Item<'_>, key: &str) -> Option<BlkioDevice> {

@@ -1,6 +1,6 @@
 //! Decodes the access control of a route: basic auth, IP allow and deny lists, and rate limits.
 
-use super::context::{Context, Item, Location, Spanned};
+use super::context::{Context, Fields, Item, Location, Spanned};
 use super::route_headers::is_token;
 use super::route_keys::{AUTH, RATE_LIMIT, USER};
 
@@ -16,7 +16,7 @@ use std::net::IpAddr;
 pub(super) fn basic_auth(
     cx: &mut Context,
     item: &Item<'_>,
-) -> (Option<BasicAuth>, Option<Spanned<String>>) {
+) -> (BasicAuth, Option<Spanned<String>>) {
     let fields = item.map(cx, &AUTH);
     let realm = fields.non_blank(cx, "realm").unwrap_or_default();
     // The realm is sent as a quoted string in `WWW-Authenticate`.
@@ -25,13 +25,11 @@ pub(super) fn basic_auth(
         cx.fail(&item.location, Reason::Format, message);
     }
     let forward = fields.boolean(cx, "forward").unwrap_or_default();
-    let secret = fields.get("secret");
-    if fields.has("users") == secret.is_some() {
+    if fields.has("users") == fields.has("secret") {
         cx.fail(&item.location, Reason::Conflict, "needs exactly one of users and secret");
     }
     let users = fields.get("users").map(|item| users(cx, &item)).unwrap_or_default();
-    let secret = secret.and_then(|item| Some(item.spanned(item.non_blank(cx)?)));
-    (Some(BasicAuth { realm, users, forward }), secret)
+    (BasicAuth { realm, users, forward }, fields.spanned(cx, "secret"))
 }
 
 /// Decodes a list of `{name, hash}` or `name:hash`, or a map from name to hash.
@@ -69,8 +67,7 @@ fn user(cx: &mut Context, item: &Item<'_>) -> Option<(String, String)> {
         let text = item.non_blank(cx)?;
         let Some((name, hash)) = text.split_once(':') else {
             let message = "expected a map with name and hash, or name:hash";
-            cx.fail(&item.location, Reason::Format, message);
-            return None;
+            return cx.reject(&item.location, Reason::Format, message);
         };
         check_hash(cx, &item.location, hash);
         return Some((user_name(cx, &item.location, name)?, hash.to_owned()));
@@ -86,8 +83,8 @@ fn user(cx: &mut Context, item: &Item<'_>) -> Option<(String, String)> {
 
 fn user_name(cx: &mut Context, location: &Location, name: &str) -> Option<String> {
     if name.trim().is_empty() || name.contains(':') {
-        cx.fail(location, Reason::Format, "a user name must not be empty or contain a colon");
-        return None;
+        let message = "a user name must not be empty or contain a colon";
+        return cx.reject(location, Reason::Format, message);
     }
     Some(name.to_owned())
 }
@@ -136,20 +133,14 @@ pub(super) fn is_truncated(hash: &str) -> bool {
 }
 
 /// Decodes one or more addresses or CIDR blocks.
-pub(super) fn networks(cx: &mut Context, item: Option<&Item<'_>>) -> Vec<IpNet> {
+pub(super) fn networks(cx: &mut Context, fields: &Fields<'_>, key: &str) -> Vec<IpNet> {
     let mut networks = Vec::new();
-    for entry in item.map(Item::one_or_many).unwrap_or_default() {
+    for entry in fields.one_or_many(key) {
         let Some(text) = entry.non_blank(cx) else { continue };
         let parsed: Option<IpNet> =
             text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
-        match parsed {
-            Some(network) => networks.push(unmapped(network.trunc())),
-            None => {
-                let message =
-                    format!("expected an address or a block such as 10.0.0.0/8, got \"{text}\"");
-                cx.fail(&entry.location, Reason::Format, message);
-            }
-        }
+        let network = entry.parsed(cx, &text, parsed, "an address or a block such as 10.0.0.0/8");
+        networks.extend(network.map(|network| unmapped(network.trunc())));
     }
     networks
 }

@@ -8,7 +8,7 @@ use super::route_warnings;
 use super::routes::Route;
 use super::secrets_configs::{Declared, Kind};
 use super::service_index::Services;
-use crate::{Problem, Reason};
+use crate::Reason;
 use jaco_model::ErrorCode;
 use jaco_model::spec::{NetworkMode, RouteSpec, RouteTarget, UpstreamProtocol};
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,9 +82,7 @@ fn reject_boolean_tls(cx: &mut Context, objects: &Declared, tls: &Spanned<String
         return false;
     }
     let message = format!("expected auto, off or the name of a secret, got \"{}\"", tls.value);
-    let location = &tls.location;
-    let problem = Problem::invalid(location.at, &location.path, Reason::Unknown, message);
-    cx.push(problem.suggest(suggestion));
+    cx.push(tls.location.invalid(Reason::Unknown, message).suggest(suggestion));
     true
 }
 
@@ -109,7 +107,8 @@ fn check_unique(cx: &mut Context, routes: &[Route]) {
         let message = format!("{name} has two routes without a path");
         let location = &route.domain.location;
         cx.push(
-            Problem::new(ErrorCode::RouteMultipleCatchall, location.at, &location.path, message)
+            location
+                .problem(ErrorCode::RouteMultipleCatchall, message)
                 .with("domain", domain)
                 .with("services", services_of([first, route])),
         );
@@ -137,7 +136,8 @@ fn check_tls(cx: &mut Context, routes: &[Route], acme: bool) {
         let message = format!("{name} has two TLS modes: {one} and {other}");
         let location = route.tls.as_ref().map_or(&route.domain.location, |tls| &tls.location);
         cx.push(
-            Problem::new(ErrorCode::RouteTlsMixed, location.at, &location.path, message)
+            location
+                .problem(ErrorCode::RouteTlsMixed, message)
                 .with("domain", domain)
                 .with("services", services_of([known, route])),
         );

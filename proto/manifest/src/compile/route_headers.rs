@@ -1,6 +1,6 @@
 //! Decodes the header rules of a route.
 
-use super::context::{Context, Item, Location};
+use super::context::{Context, Fields, Item, Location};
 use super::route_keys::{HEADERS, RULES};
 use crate::Reason;
 use jaco_model::spec::HeaderRules;
@@ -22,21 +22,16 @@ const RESERVED_HEADERS: [&str; 10] = [
 ];
 
 /// Returns the request rules and the response rules.
-pub(super) fn decode(cx: &mut Context, item: &Item<'_>) -> (HeaderRules, HeaderRules) {
-    let fields = item.map(cx, &HEADERS);
-    let mut of = |key: &str| match fields.get(key) {
-        Some(item) => rules(cx, &item, key == "response"),
-        None => HeaderRules::default(),
-    };
-    (of("request"), of("response"))
+pub(super) fn decode(cx: &mut Context, route: &Fields<'_>) -> (HeaderRules, HeaderRules) {
+    let headers = route.section(cx, "headers", &HEADERS);
+    (rules(cx, &headers, "request"), rules(cx, &headers, "response"))
 }
 
-fn rules(cx: &mut Context, item: &Item<'_>, is_response: bool) -> HeaderRules {
-    let fields = item.map(cx, &RULES);
+fn rules(cx: &mut Context, headers: &Fields<'_>, side: &str) -> HeaderRules {
+    let (fields, is_response) = (headers.section(cx, side, &RULES), side == "response");
     let mut rules = HeaderRules::default();
     for (action, values) in [("set", &mut rules.set), ("add", &mut rules.add)] {
-        let Some(item) = fields.get(action) else { continue };
-        for (name, location, value) in item.entries(cx) {
+        for (name, location, value) in fields.entries(cx, action) {
             check_name(cx, &location, name, is_response);
             let Some(text) = value.text(cx) else { continue };
             check_text(cx, &value, text);
@@ -44,7 +39,7 @@ fn rules(cx: &mut Context, item: &Item<'_>, is_response: bool) -> HeaderRules {
             values.insert(name.to_ascii_lowercase(), text.to_owned());
         }
     }
-    for entry in fields.get("remove").map(|item| item.one_or_many()).unwrap_or_default() {
+    for entry in fields.one_or_many("remove") {
         if let Some(name) = entry.non_blank(cx) {
             check_name(cx, &entry.location, &name, is_response);
             rules.remove.push(name.to_ascii_lowercase());

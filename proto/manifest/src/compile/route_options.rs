@@ -45,31 +45,25 @@ pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Decoded {
     }
     if let Some(item) = fields.get("basic_auth") {
         let (auth, secret) = access::basic_auth(cx, &item);
-        decoded.options.basic_auth = auth;
+        decoded.options.basic_auth = Some(auth);
         decoded.password_file = secret;
     }
-    if let Some(item) = fields.get("error_pages") {
-        decoded.pages = error_pages(cx, &item);
-    }
+    decoded.pages = error_pages(cx, fields);
     decode_traffic_options(cx, fields, &mut decoded.options);
     decode_scalar_options(cx, fields, &mut decoded);
     decoded
 }
 
 fn decode_traffic_options(cx: &mut Context, fields: &Fields<'_>, options: &mut RouteOptions) {
-    if let Some(item) = fields.get("headers") {
-        (options.request_headers, options.response_headers) = headers::decode(cx, &item);
-    }
-    options.ip_allow = access::networks(cx, fields.get("ip_allow").as_ref());
-    options.ip_deny = access::networks(cx, fields.get("ip_deny").as_ref());
+    (options.request_headers, options.response_headers) = headers::decode(cx, fields);
+    options.ip_allow = access::networks(cx, fields, "ip_allow");
+    options.ip_deny = access::networks(cx, fields, "ip_deny");
     options.rate_limit = fields.get("rate_limit").and_then(|item| access::rate_limit(cx, &item));
     options.sticky = fields.get("sticky").and_then(|item| sticky(cx, &item));
     if let Some(item) = fields.get("lb") {
         options.lb = load_balancer(cx, &item);
     }
-    if let Some(item) = fields.get("timeouts") {
-        options.timeouts = timeouts(cx, &item);
-    }
+    options.timeouts = timeouts(cx, fields);
     options.methods = methods(cx, fields);
 }
 
@@ -191,7 +185,7 @@ fn maintenance(cx: &mut Context, item: &Item<'_>) -> Option<Maintenance> {
     parsed.status = status.unwrap_or(parsed.status);
     let retry_after = fields.get("retry_after").and_then(|item| whole_seconds(cx, &item));
     parsed.retry_after = retry_after.unwrap_or(parsed.retry_after);
-    parsed.allow = access::networks(cx, fields.get("allow").as_ref());
+    parsed.allow = access::networks(cx, &fields, "allow");
     if let Some(body) = fields.get("body") {
         if body.is_map() {
             body.map(cx, &BODY).require(cx, "file").and_then(|item| item.non_blank(cx));
@@ -241,7 +235,7 @@ fn load_balancer(cx: &mut Context, item: &Item<'_>) -> LoadBalancing {
     let retries = fields.int(cx, "retries", 0..=10).and_then(|n| u8::try_from(n).ok());
     parsed.retries = retries.unwrap_or(parsed.retries);
     parsed.retry_for = fields.duration(cx, "retry_for").unwrap_or(parsed.retry_for);
-    for entry in fields.get("retry_on").map(|item| item.one_or_many()).unwrap_or_default() {
+    for entry in fields.one_or_many("retry_on") {
         parsed.retry_on.extend(entry.choice(cx, &[("502", 502), ("503", 503), ("504", 504)]));
     }
     parsed
@@ -266,8 +260,8 @@ fn policy(cx: &mut Context, item: &Item<'_>) -> Option<LbPolicy> {
     }
 }
 
-fn timeouts(cx: &mut Context, item: &Item<'_>) -> RouteTimeouts {
-    let fields = item.map(cx, &TIMEOUTS);
+fn timeouts(cx: &mut Context, route: &Fields<'_>) -> RouteTimeouts {
+    let fields = route.section(cx, "timeouts", &TIMEOUTS);
     let mut parsed = RouteTimeouts::default();
     for (key, value) in [
         ("connect", &mut parsed.connect),
@@ -288,16 +282,16 @@ fn timeouts(cx: &mut Context, item: &Item<'_>) -> RouteTimeouts {
 fn methods(cx: &mut Context, fields: &Fields<'_>) -> BTreeSet<String> {
     const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
     let mut parsed = BTreeSet::new();
-    for entry in fields.get("methods").map(|item| item.one_or_many()).unwrap_or_default() {
+    for entry in fields.one_or_many("methods") {
         parsed.extend(entry.choice(cx, &METHODS.map(|m| (m, m))).map(str::to_owned));
     }
     parsed
 }
 
 /// Decodes a map from status to config name.
-fn error_pages(cx: &mut Context, item: &Item<'_>) -> Vec<(u16, Spanned<String>)> {
+fn error_pages(cx: &mut Context, fields: &Fields<'_>) -> Vec<(u16, Spanned<String>)> {
     let mut pages = Vec::new();
-    for (written, location, value) in item.entries(cx) {
+    for (written, location, value) in fields.entries(cx, "error_pages") {
         let status = written.parse().unwrap_or(0);
         if !(400..=599).contains(&status) {
             let message = format!("expected a status from 400 to 599, got \"{written}\"");

@@ -18,8 +18,7 @@ pub(super) fn decode(cx: &mut Context, item: &Item<'_>, by_characters: bool) -> 
         None
     };
     if let Some(rule) = rule {
-        cx.fail(&item.location, Reason::Format, format!("a path {rule}, got \"{text}\""));
-        return None;
+        return cx.reject(&item.location, Reason::Format, format!("a path {rule}, got \"{text}\""));
     }
     if text.contains('*') {
         let message = "a path is a prefix and * is not a wildcard: /api matches /api and \

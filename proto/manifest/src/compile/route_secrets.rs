@@ -8,7 +8,7 @@ use super::context::{Context, Spanned};
 use super::route_access;
 use super::route_options::PAGE_MAX;
 use super::secrets_configs::{Declared, Kind, ObjectSource};
-use crate::{Problem, Reason};
+use crate::Reason;
 use jaco_model::ErrorCode;
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::spec::SecretText;
@@ -82,12 +82,7 @@ impl<'a> RouteSecrets<'a> {
             Ok(bundle) => bundle,
             Err(reason) => {
                 let message = format!("secret \"{secret}\" cannot serve {domain}: {reason}");
-                let problem = Problem::new(
-                    ErrorCode::CertInvalid,
-                    name.location.at,
-                    &name.location.path,
-                    message,
-                );
+                let problem = name.location.problem(ErrorCode::CertInvalid, message);
                 let problem = problem.with("secret", secret).with("domain", domain);
                 return cx.push(problem.with("reason", reason));
             }
@@ -130,8 +125,7 @@ impl<'a> RouteSecrets<'a> {
                     "secret \"{}\", line {line}: expected name:hash with a bcrypt or argon2id hash",
                     name.value
                 );
-                cx.fail(&name.location, Reason::Format, message);
-                None
+                cx.reject(&name.location, Reason::Format, message)
             }
         }
     }

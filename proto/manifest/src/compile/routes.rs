@@ -76,20 +76,13 @@ impl Route {
     }
 }
 
-/// Decodes the `routes` of jaco.yaml or of the top-level `x-jaco`.
-pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Vec<Route> {
-    let Some(item) = fields.get("routes") else { return Vec::new() };
-    item.list(cx).iter().filter_map(|item| route(cx, item, None)).collect()
-}
-
-/// Decodes the `routes` in a service's `x-jaco`, which implicitly target that service.
-pub(super) fn decode_for_service(
+/// Decodes `routes`. Those in the `x-jaco` of a service implicitly target that `owner`.
+pub(super) fn decode(
     cx: &mut Context,
     fields: &Fields<'_>,
-    service: &ServiceName,
+    owner: Option<&ServiceName>,
 ) -> Vec<Route> {
-    let Some(item) = fields.get("routes") else { return Vec::new() };
-    item.list(cx).iter().filter_map(|item| route(cx, item, Some(service))).collect()
+    fields.list(cx, "routes").iter().filter_map(|item| route(cx, item, owner)).collect()
 }
 
 /// Decodes one route. If `owner` is given, the route must not set `service`.
@@ -167,7 +160,7 @@ fn check_target(
 /// Decodes the deployments that may add routes to this domain.
 fn shared_with(cx: &mut Context, fields: &Fields<'_>) -> BTreeSet<DeploymentName> {
     let mut deployments = BTreeSet::new();
-    for entry in fields.get("shared_with").map(|item| item.one_or_many()).unwrap_or_default() {
+    for entry in fields.one_or_many("shared_with") {
         let Some(text) = entry.non_blank(cx) else { continue };
         if name::is_deployment_name(&text) {
             deployments.insert(DeploymentName::new(text));
@@ -186,7 +179,7 @@ fn tls(
     domain: &str,
     domain_item: &Item<'_>,
 ) -> Option<Spanned<String>> {
-    let explicit = fields.get("tls").and_then(|item| Some(item.spanned(item.non_blank(cx)?)));
+    let explicit = fields.spanned(cx, "tls");
     if domain != name::ANY_HOST {
         return explicit;
     }

@@ -3,10 +3,9 @@
 //! Interpolated text has no YAML type, so a quoted number is accepted where a number is expected.
 //! Accessors report an invalid value to the context and return `None` or skip it.
 
-use super::context::{Context, Fields, Item};
+use super::context::{Context, Fields, Item, Spanned};
 use super::units;
-use crate::node::Value;
-use crate::{Problem, Reason};
+use crate::Reason;
 use jaco_model::Millis;
 use jaco_model::spec::REPLICAS_MAX;
 use std::collections::BTreeMap;
@@ -15,13 +14,10 @@ use std::ops::RangeInclusive;
 impl<'n> Item<'n> {
     /// Returns the text of any scalar.
     pub(super) fn text(&self, cx: &mut Context) -> Option<&'n str> {
-        match &self.node.value {
-            Value::Scalar { text, .. } => Some(text),
-            Value::Null | Value::List(_) | Value::Map(_) => {
-                self.type_error(cx, "text");
-                None
-            }
+        if !self.is_scalar() {
+            self.type_error(cx, "text");
         }
+        self.node.text()
     }
 
     pub(super) fn string(&self, cx: &mut Context) -> Option<String> {
@@ -32,8 +28,7 @@ impl<'n> Item<'n> {
     pub(super) fn non_blank(&self, cx: &mut Context) -> Option<String> {
         let text = self.text(cx)?;
         if text.trim().is_empty() {
-            cx.fail(&self.location, Reason::Format, "must not be empty");
-            return None;
+            return cx.reject(&self.location, Reason::Format, "must not be empty");
         }
         Some(text.to_owned())
     }
@@ -46,8 +41,7 @@ impl<'n> Item<'n> {
             "false" | "no" | "n" | "off" => Some(false),
             _ => {
                 let message = format!("expected true or false, got \"{text}\"");
-                cx.fail(&self.location, Reason::Type, message);
-                None
+                cx.reject(&self.location, Reason::Type, message)
             }
         }
     }
@@ -56,13 +50,11 @@ impl<'n> Item<'n> {
         let text = self.text(cx)?;
         let Ok(number) = text.parse::<i64>() else {
             let message = format!("expected a whole number, got \"{text}\"");
-            cx.fail(&self.location, Reason::Type, message);
-            return None;
+            return cx.reject(&self.location, Reason::Type, message);
         };
         if !range.contains(&number) {
             let message = range_message(&range, number);
-            cx.fail(&self.location, Reason::Range, message);
-            return None;
+            return cx.reject(&self.location, Reason::Range, message);
         }
         Some(number)
     }
@@ -81,8 +73,7 @@ impl<'n> Item<'n> {
         let parsed = units::duration(text);
         if parsed.is_none() {
             let message = format!("expected a duration such as 30s or 1m30s, got \"{text}\"");
-            let mut problem =
-                Problem::invalid(self.location.at, &self.location.path, Reason::Format, message);
+            let mut problem = self.location.invalid(Reason::Format, message);
             if text.parse::<u32>().is_ok() {
                 problem.suggestion = Some(format!("{text}s"));
             }
@@ -100,8 +91,7 @@ impl<'n> Item<'n> {
         if !range.contains(&duration) {
             let (min, max) = (range.start(), range.end());
             let message = format!("must be between {min} and {max}, got {duration}");
-            cx.fail(&self.location, Reason::Range, message);
-            return None;
+            return cx.reject(&self.location, Reason::Range, message);
         }
         Some(duration)
     }
@@ -144,11 +134,9 @@ impl<'n> Item<'n> {
         value: Option<T>,
         wanted: &str,
     ) -> Option<T> {
-        if value.is_none() {
-            let message = format!("expected {wanted}, got \"{text}\"");
-            cx.fail(&self.location, Reason::Format, message);
-        }
-        value
+        value.or_else(|| {
+            cx.reject(&self.location, Reason::Format, format!("expected {wanted}, got \"{text}\""))
+        })
     }
 
     /// Looks the text up in `words` and returns the associated value.
@@ -187,10 +175,7 @@ impl<'n> Item<'n> {
                 }
                 Some(split.words)
             }
-            Err(error) => {
-                cx.fail(&self.location, Reason::Format, error.to_string());
-                None
-            }
+            Err(message) => cx.reject(&self.location, Reason::Format, message),
         }
     }
 
@@ -219,8 +204,7 @@ impl<'n> Item<'n> {
         let (key, value) = text.split_once('=').unwrap_or((text, ""));
         if key.trim().is_empty() {
             let message = format!("expected key=value, got \"{text}\"");
-            cx.fail(&self.location, Reason::Format, message);
-            return None;
+            return cx.reject(&self.location, Reason::Format, message);
         }
         Some((key.to_owned(), value.to_owned()))
     }
@@ -246,6 +230,12 @@ impl<'n> Fields<'n> {
     /// Like `get`, but treats an empty string, as from `user: ${RUN_AS:-}`, as absent.
     pub(super) fn unless_empty(&self, cx: &mut Context, key: &str) -> Option<Item<'n>> {
         self.get(key).filter(|item| !item.is_scalar() || item.text(cx) != Some(""))
+    }
+
+    /// Like [`Fields::non_blank`], with the location of the value.
+    pub(super) fn spanned(&self, cx: &mut Context, key: &str) -> Option<Spanned<String>> {
+        let item = self.get(key)?;
+        Some(item.spanned(item.non_blank(cx)?))
     }
 
     pub(super) fn string_unless_empty(&self, cx: &mut Context, key: &str) -> Option<String> {

@@ -1,6 +1,6 @@
 //! Validates `job` and cron `schedule`. Running them is not implemented.
 
-use super::context::{Context, Fields, Item, Spanned};
+use super::context::{Context, Fields, Item};
 use super::schema::{Schema, closed, honoured};
 use crate::Reason;
 
@@ -15,8 +15,8 @@ const MONTHS: &[&str] =
     &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// Decodes `schedule` and the keys that require it.
-pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Option<Spanned<()>> {
+/// Checks `schedule` and the keys that require it. Returns true if it is set.
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> bool {
     let schedule = fields.get("schedule");
     for key in ["schedule_timezone", "concurrency", "starting_deadline"] {
         if let Some(item) = fields.get(key).filter(|_| schedule.is_none()) {
@@ -28,25 +28,26 @@ pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Option<Spanned<()
     if let Some(item) = fields.get("schedule_timezone") {
         check_timezone(cx, &item);
     }
-    let item = schedule?;
+    let Some(item) = schedule else { return false };
     if let Some(text) = item.text(cx)
         && let Err(message) = check_cron(text)
     {
         cx.fail(&item.location, Reason::Format, message);
     }
     cx.not_implemented(&item.location, "a schedule");
-    Some(item.spanned(()))
+    true
 }
 
-/// Decodes `job`.
-pub(super) fn decode_job(cx: &mut Context, item: &Item<'_>) -> Option<()> {
+/// Checks `job`. Returns true if it is set.
+pub(super) fn decode_job(cx: &mut Context, service: &Fields<'_>) -> bool {
+    let Some(item) = service.get("job") else { return false };
     let fields = item.map(cx, &JOB);
     fields.count(cx, "max_concurrent", 1);
     fields.count(cx, "max_attempts", 1);
     fields.count(cx, "history", 0);
     fields.duration(cx, "active_deadline");
     cx.not_implemented(&item.location, "a job");
-    Some(())
+    true
 }
 
 fn check_timezone(cx: &mut Context, item: &Item<'_>) {

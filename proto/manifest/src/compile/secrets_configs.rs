@@ -4,7 +4,7 @@ use super::context::{CANDIDATES_MAX, Context, Fields, Item, Location, Spanned};
 use super::networks::external;
 use super::schema::{Key, Schema, compose, honoured, refused};
 use super::{Upload, UploadSource};
-use crate::{Problem, Reason};
+use crate::Reason;
 pub(super) use jaco_model::spec::ObjectKind as Kind;
 use jaco_model::spec::{FileMount, FileSource, ObjectRef};
 use jaco_model::{ContentId, ErrorCode};
@@ -76,8 +76,7 @@ pub(super) fn decode_declared(cx: &mut Context, root: &Fields<'_>) -> Declared {
 
 fn objects(cx: &mut Context, root: &Fields<'_>, key: &str, kind: Kind) -> BTreeMap<String, Object> {
     let mut by_key = BTreeMap::new();
-    let Some(item) = root.get(key) else { return by_key };
-    for (name, location, value) in item.entries(cx) {
+    for (name, location, value) in root.entries(cx, key) {
         by_key.insert(name.to_owned(), declared(cx, kind, name, &location, &value));
     }
     by_key
@@ -133,8 +132,7 @@ fn declared(
 pub(super) fn decode_references(cx: &mut Context, fields: &Fields<'_>) -> Vec<Spanned<Reference>> {
     let mut references = Vec::new();
     for (key, kind) in [("secrets", Kind::Secret), ("configs", Kind::Config)] {
-        let Some(item) = fields.get(key) else { continue };
-        for entry in item.list(cx) {
+        for entry in fields.list(cx, key) {
             references
                 .extend(reference(cx, kind, &entry).map(|reference| entry.spanned(reference)));
         }
@@ -249,7 +247,7 @@ impl Context {
     ) {
         let names: Vec<&str> = declared.map(String::as_str).take(CANDIDATES_MAX).collect();
         let message = format!("{kind} \"{name}\" is not declared");
-        let mut problem = Problem::new(code, location.at, &location.path, message).with(kind, name);
+        let mut problem = location.problem(code, message).with(kind, name);
         if !names.is_empty() {
             let list = join_truncated(&names);
             problem.message.push_str(&format!(", declared: {list}"));

@@ -41,20 +41,12 @@ fn capability(cx: &mut Context, item: &Item<'_>) -> Option<String> {
     let upper = item.non_blank(cx)?.to_ascii_uppercase();
     let name = upper.strip_prefix("CAP_").unwrap_or(&upper);
     if name != "ALL" && !CAPABILITIES.contains(&name) {
-        cx.unknown_capability(item, name);
+        let mut problem =
+            item.location.invalid(Reason::Unknown, format!("unknown capability \"{name}\""));
+        problem.suggestion = cx.nearest(name, CAPABILITIES.iter().copied());
+        cx.push(problem);
     }
     Some(name.to_owned())
-}
-
-impl Context {
-    fn unknown_capability(&mut self, item: &Item<'_>, name: &str) {
-        let message = format!("unknown capability \"{name}\"");
-        let Spanned { location, .. } = item.spanned(());
-        let mut problem =
-            crate::Problem::invalid(location.at, location.path, Reason::Unknown, message);
-        problem.suggestion = self.nearest(name, CAPABILITIES.iter().copied());
-        self.push(problem);
-    }
 }
 
 fn isolation(
@@ -113,14 +105,12 @@ pub(super) fn joined_service(
                 "not supported: no service here has container_name \"{name}\"; \
                  add that service to this deployment and use service:<name>"
             );
-            cx.fail(&item.location, Reason::Unsupported, message);
-            return None;
+            return cx.reject(&item.location, Reason::Unsupported, message);
         }
         None => text.strip_prefix("service:")?.to_owned(),
     };
     if name.is_empty() {
-        cx.fail(&item.location, Reason::Format, "expected service:<name>");
-        return None;
+        return cx.reject(&item.location, Reason::Format, "expected service:<name>");
     }
     let service = ServiceName::new(name);
     joins.push(item.spanned(Join { field, service: service.clone() }));

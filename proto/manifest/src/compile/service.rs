@@ -83,7 +83,7 @@ pub(super) fn decode(
     container.security = security::decode(cx, &fields, &mut joins);
     container.network_mode = networks::decode_mode(cx, &fields, &mut joins);
     container.healthcheck = healthcheck::decode(cx, &fields);
-    let (extension_options, service_routes) = decode_extension(cx, &name, &fields);
+    let extension = fields.section(cx, "x-jaco", &service_options::EXTENSION);
     Draft {
         networks: networks::decode_attachments(cx, &fields),
         joins,
@@ -101,26 +101,13 @@ pub(super) fn decode(
         deploy,
         scale: fields.get("scale").and_then(|item| Some(item.spanned(item.count(cx, 0)?))),
         restart: deploy::decode_restart(cx, &fields),
-        options: extension_options,
-        routes: service_routes,
+        options: service_options::decode(cx, &extension),
+        routes: routes::decode(cx, &extension, Some(&name)),
         container_name: fields.string_unless_empty(cx, "container_name"),
         container,
         name,
         location: key_location.clone(),
     }
-}
-
-fn decode_extension(
-    cx: &mut Context,
-    name: &ServiceName,
-    fields: &Fields<'_>,
-) -> (Options, Vec<Route>) {
-    let Some(extension) = fields.get("x-jaco") else {
-        return (Options::default(), Vec::new());
-    };
-    let extension = extension.map(cx, &service_options::EXTENSION);
-    let decoded = service_options::decode(cx, &extension);
-    (decoded, routes::decode_for_service(cx, &extension, name))
 }
 
 /// `[a-zA-Z0-9._-]+`, at most 63 characters.

@@ -54,20 +54,20 @@ pub(super) struct Options {
     pub(super) replicas: Option<Spanned<u32>>,
     pub(super) placement: Option<Spanned<PlacementPolicy>>,
     pub(super) hosts: Option<Spanned<Vec<NodeName>>>,
-    pub(super) networks: Option<Spanned<Vec<Spanned<String>>>>,
-    pub(super) constraints: Option<Spanned<Vec<Constraint>>>,
-    pub(super) preferences: Option<Spanned<Vec<Preference>>>,
-    pub(super) max_per_node: Option<Spanned<u32>>,
-    pub(super) probe: Option<Spanned<ProbeSpec>>,
-    pub(super) start_limit: Option<Spanned<Millis>>,
-    pub(super) max_unavailable: Option<Spanned<u32>>,
-    pub(super) drain_timeout: Option<Spanned<Millis>>,
-    pub(super) on_node_loss: Option<Spanned<NodeLossPolicy>>,
-    pub(super) singleton: Option<Spanned<bool>>,
-    pub(super) partition_grace: Option<Spanned<Option<Millis>>>,
-    pub(super) rebalance: Option<Spanned<bool>>,
-    pub(super) schedule: Option<Spanned<()>>,
-    pub(super) job: Option<Spanned<()>>,
+    pub(super) networks: Option<Vec<Spanned<String>>>,
+    pub(super) constraints: Option<Vec<Constraint>>,
+    pub(super) preferences: Option<Vec<Preference>>,
+    pub(super) max_per_node: Option<u32>,
+    pub(super) probe: Option<ProbeSpec>,
+    pub(super) start_limit: Option<Millis>,
+    pub(super) max_unavailable: Option<u32>,
+    pub(super) drain_timeout: Option<Millis>,
+    pub(super) on_node_loss: Option<NodeLossPolicy>,
+    pub(super) singleton: Option<bool>,
+    pub(super) partition_grace: Option<Option<Millis>>,
+    pub(super) rebalance: Option<bool>,
+    pub(super) has_schedule: bool,
+    pub(super) has_job: bool,
 }
 
 impl Options {
@@ -89,13 +89,13 @@ impl Options {
             singleton: self.singleton.or(lower.singleton),
             partition_grace: self.partition_grace.or(lower.partition_grace),
             rebalance: self.rebalance.or(lower.rebalance),
-            schedule: self.schedule.or(lower.schedule),
-            job: self.job.or(lower.job),
+            has_schedule: self.has_schedule || lower.has_schedule,
+            has_job: self.has_job || lower.has_job,
         }
     }
 
     pub(super) fn is_job(&self) -> bool {
-        self.schedule.is_some() || self.job.is_some()
+        self.has_schedule || self.has_job
     }
 }
 
@@ -107,49 +107,31 @@ pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Options {
         ("hosts", PlacementPolicy::Hosts),
         ("global", PlacementPolicy::Global),
     ];
+    let placement = fields.get("placement");
     let limit = Millis::secs(1)..=Millis::secs(3_600);
     let drain = Millis(0)..=Millis::secs(3_600);
     Options {
-        partition_grace: read(cx, fields, "partition", |cx, item| Some(partition_grace(cx, item))),
-        replicas: read(cx, fields, "replicas", |cx, item| item.count(cx, 0)),
-        placement: read(cx, fields, "placement", |cx, item| item.choice(cx, &placements)),
-        hosts: read(cx, fields, "hosts", hosts),
-        networks: read(cx, fields, "networks", networks),
-        constraints: read(cx, fields, "constraints", |cx, _| Some(constraints::decode(cx, fields))),
-        preferences: read(cx, fields, "preferences", |cx, _| {
-            Some(constraints::decode_preferences(cx, fields))
-        }),
-        max_per_node: read(cx, fields, "max_per_node", |cx, item| item.count(cx, 0)),
-        probe: read(cx, fields, "probe", probe::decode),
-        start_limit: read(cx, fields, "start_limit", |cx, item| {
-            item.duration_in(cx, limit.clone())
-        }),
-        max_unavailable: read(cx, fields, "update", |cx, item| {
-            item.map(cx, &UPDATE).count(cx, "max_unavailable", 0)
-        }),
-        drain_timeout: read(cx, fields, "drain_timeout", |cx, item| {
-            item.duration_in(cx, drain.clone())
-        }),
-        on_node_loss: read(cx, fields, "on_node_loss", node_loss),
-        singleton: read(cx, fields, "singleton", |cx, item| item.boolean(cx)),
-        rebalance: read(cx, fields, "rebalance", |cx, item| item.boolean(cx)),
-        schedule: schedule::decode(cx, fields),
-        job: read(cx, fields, "job", schedule::decode_job),
+        partition_grace: fields.get("partition").map(|item| partition_grace(cx, &item)),
+        replicas: fields.get("replicas").and_then(|it| Some(it.spanned(it.count(cx, 0)?))),
+        placement: placement.and_then(|it| Some(it.spanned(it.choice(cx, &placements)?))),
+        hosts: fields.get("hosts").map(|item| item.spanned(hosts(cx, &item))),
+        networks: fields.get("networks").map(|item| networks(cx, &item)),
+        constraints: fields.has("constraints").then(|| constraints::decode(cx, fields)),
+        preferences: fields.has("preferences").then(|| constraints::decode_preferences(cx, fields)),
+        max_per_node: fields.count(cx, "max_per_node", 0),
+        probe: fields.get("probe").and_then(|item| probe::decode(cx, &item)),
+        start_limit: fields.get("start_limit").and_then(|item| item.duration_in(cx, limit)),
+        max_unavailable: fields.section(cx, "update", &UPDATE).count(cx, "max_unavailable", 0),
+        drain_timeout: fields.get("drain_timeout").and_then(|item| item.duration_in(cx, drain)),
+        on_node_loss: fields.get("on_node_loss").and_then(|item| node_loss(cx, &item)),
+        singleton: fields.boolean(cx, "singleton"),
+        rebalance: fields.boolean(cx, "rebalance"),
+        has_schedule: schedule::decode(cx, fields),
+        has_job: schedule::decode_job(cx, fields),
     }
 }
 
-fn read<'n, T>(
-    cx: &mut Context,
-    fields: &Fields<'n>,
-    key: &str,
-    decode: impl FnOnce(&mut Context, &Item<'n>) -> Option<T>,
-) -> Option<Spanned<T>> {
-    let item = fields.get(key)?;
-    let value = decode(cx, &item)?;
-    Some(item.spanned(value))
-}
-
-fn hosts(cx: &mut Context, item: &Item<'_>) -> Option<Vec<NodeName>> {
+fn hosts(cx: &mut Context, item: &Item<'_>) -> Vec<NodeName> {
     let mut hosts: Vec<NodeName> = Vec::new();
     let mut seen = BTreeSet::new();
     for entry in item.list(cx) {
@@ -160,12 +142,11 @@ fn hosts(cx: &mut Context, item: &Item<'_>) -> Option<Vec<NodeName>> {
             hosts.push(NodeName::new(name));
         }
     }
-    Some(hosts)
+    hosts
 }
 
-fn networks(cx: &mut Context, item: &Item<'_>) -> Option<Vec<Spanned<String>>> {
-    let list = item.list(cx);
-    Some(list.iter().filter_map(|entry| Some(entry.spanned(entry.non_blank(cx)?))).collect())
+fn networks(cx: &mut Context, item: &Item<'_>) -> Vec<Spanned<String>> {
+    item.list(cx).iter().filter_map(|entry| Some(entry.spanned(entry.non_blank(cx)?))).collect()
 }
 
 fn node_loss(cx: &mut Context, item: &Item<'_>) -> Option<NodeLossPolicy> {

@@ -1,12 +1,13 @@
 //! Decodes the top-level keys of the compose file, its `x-jaco`, and jaco.yaml.
 
-use super::context::{Context, Fields, Item, Spanned};
+use super::context::{Context, Fields, Item, Location, Spanned};
 use super::dns_providers::{self, Provider};
 use super::routes::{self, Route};
 use super::schema::{Schema, client_only, closed, compose, honoured, no_effect, refused};
 use super::service_options::{self, Options};
+use crate::node::Node;
 use crate::{Problem, Reason};
-use jaco_model::{DeploymentName, name};
+use jaco_model::{DeploymentName, ErrorCode, name};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Top-level keys of a compose file.
@@ -68,8 +69,7 @@ pub(super) fn decode_overlay(cx: &mut Context, item: &Item<'_>) -> TopLevel {
 
 /// Decodes the compose file's top-level `x-jaco`.
 pub(super) fn decode_extension(cx: &mut Context, compose: &Fields<'_>) -> TopLevel {
-    let Some(item) = compose.get("x-jaco") else { return TopLevel::default() };
-    let fields = item.map(cx, &EXTENSION);
+    let fields = compose.section(cx, "x-jaco", &EXTENSION);
     decode(cx, &fields)
 }
 
@@ -79,27 +79,23 @@ fn decode(cx: &mut Context, fields: &Fields<'_>) -> TopLevel {
         fields.one_or_more_strings(cx, key);
     }
     let history = fields.int(cx, "history", 1..=100).and_then(|n| u32::try_from(n).ok());
-    let mut top_level = TopLevel {
-        deployment: fields
-            .get("deployment")
-            .and_then(|item| Some(item.spanned(item.non_blank(cx)?))),
+    let acme = fields.boolean(cx, "acme");
+    TopLevel {
+        deployment: fields.spanned(cx, "deployment"),
         history,
-        routes: routes::decode(cx, fields),
+        routes: routes::decode(cx, fields, None),
         routes_from_labels: fields.choice(cx, "routes_from", &[("labels", ())]).is_some(),
         services: services(cx, fields),
-        acme: fields.boolean(cx, "acme"),
-        ..TopLevel::default()
-    };
-    top_level.acme_email = email(cx, fields, top_level.acme.unwrap_or(true));
-    top_level.providers = dns_providers::decode(cx, fields);
-    top_level
+        acme,
+        acme_email: email(cx, fields, acme.unwrap_or(true)),
+        providers: dns_providers::decode(cx, fields),
+    }
 }
 
 fn services(cx: &mut Context, fields: &Fields<'_>) -> Vec<(Spanned<String>, Options)> {
-    let Some(item) = fields.get("services") else { return Vec::new() };
     let mut services: Vec<(Spanned<String>, Options)> = Vec::new();
     let mut seen = BTreeSet::new();
-    for entry in item.list(cx) {
+    for entry in fields.list(cx, "services") {
         let fields = entry.map(cx, &service_options::OVERLAY);
         let decoded = service_options::decode(cx, &fields);
         let Some(item) = fields.require(cx, "name") else { continue };
@@ -125,29 +121,24 @@ fn email(cx: &mut Context, fields: &Fields<'_>, acme: bool) -> Option<String> {
     Some(text.to_owned())
 }
 
-/// Returns the deployment name, and true if it was derived from the directory.
+/// Returns the deployment name. The flag overrides the documents.
 pub(super) fn deployment_name(
     cx: &mut Context,
     flag: Option<&str>,
     written: Option<&Spanned<String>>,
-    directory: Option<&str>,
-) -> Option<(DeploymentName, bool)> {
-    let root = Spanned::new(String::new(), &super::context::Location::default());
+) -> Option<DeploymentName> {
+    let root = Location::default();
     let (text, location) = match (flag, written) {
-        (Some(flag), _) => (flag, &root.location),
+        (Some(flag), _) => (flag, &root),
         (None, Some(written)) => (written.value.as_str(), &written.location),
         (None, None) => {
-            let derived = directory.and_then(name::normalise_deployment_name);
-            if derived.is_none() {
-                let message = "the deployment has no name; write deployment: in jaco.yaml, name: \
-                               in the compose file, or pass --name";
-                cx.fail(&root.location, Reason::Required, message);
-            }
-            return derived.map(|name| (name, true));
+            let message = "the deployment has no name; write deployment: in jaco.yaml, name: in \
+                           the compose file, or pass --name";
+            return cx.reject(&root, Reason::Required, message);
         }
     };
     if name::is_deployment_name(text) {
-        return Some((DeploymentName::new(text), false));
+        return Some(DeploymentName::new(text));
     }
     let message = if name::RESERVED_DEPLOYMENTS.contains(&text) {
         format!("\"{text}\" is a reserved name")
@@ -157,7 +148,7 @@ pub(super) fn deployment_name(
              starting and ending with a letter or digit"
         )
     };
-    let mut problem = Problem::invalid(location.at, &location.path, Reason::Format, message);
+    let mut problem = location.invalid(Reason::Format, message);
     problem.suggestion = name::normalise_deployment_name(text).map(|name| name.as_str().to_owned());
     cx.push(problem);
     None
@@ -170,25 +161,20 @@ pub(super) fn written_name(
     extension: &TopLevel,
     compose: &Fields<'_>,
 ) -> Option<Spanned<String>> {
-    let native = compose.get("name").and_then(|item| Some(item.spanned(item.non_blank(cx)?)));
+    let native = compose.spanned(cx, "name");
     overlay.deployment.clone().or_else(|| extension.deployment.clone()).or(native)
 }
 
 /// Reports a v1 compose file, which has its services at the top level. Returns true if it is one.
 pub(super) fn check_v1(cx: &mut Context, root: &Item<'_>) -> bool {
-    let crate::node::Value::Map(entries) = &root.node.value else { return false };
-    let looks_like_service =
-        |node: &crate::node::Node| node.get("image").is_some() || node.get("build").is_some();
-    let v1 = root.node.get("services").is_none()
-        && !entries.is_empty()
-        && entries.iter().any(|entry| looks_like_service(&entry.value));
-    for entry in entries.iter().filter(|entry| v1 && looks_like_service(&entry.value)) {
-        let modern = "services:";
+    let is_service = |node: &Node| node.get("image").is_some() || node.get("build").is_some();
+    let entries = root.node.entries().iter().filter(|entry| is_service(&entry.value));
+    let misplaced: Vec<_> = entries.filter(|_| root.node.get("services").is_none()).collect();
+    for entry in &misplaced {
         let message = "a service at the top level (v1 file); put it under services:";
-        let code = jaco_model::ErrorCode::LegacyComposeField;
-        cx.push(
-            Problem::new(code, entry.key_at, &entry.key, message).with("modern_equivalent", modern),
-        );
+        let problem =
+            Problem::new(ErrorCode::LegacyComposeField, entry.key_at, &entry.key, message);
+        cx.push(problem.with("modern_equivalent", "services:"));
     }
-    v1
+    !misplaced.is_empty()
 }

@@ -130,25 +130,9 @@ const KEEPS_OPERATOR: &str = "an unquoted ; & | < or > is kept in its argument, 
 const KEEPS_BACKSLASH: &str = "a backslash in double quotes is kept, whereas docker compose drops \
                                it; double it, or write a list";
 
-/// A syntax error in a command line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SplitError {
-    OpenQuote(char),
-    TrailingBackslash,
-}
-
-impl std::fmt::Display for SplitError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            SplitError::OpenQuote(quote) => write!(f, "quote {quote} is never closed"),
-            SplitError::TrailingBackslash => f.write_str("the command ends with a backslash"),
-        }
-    }
-}
-
 /// Splits a command line like a POSIX shell, honouring quotes and backslashes but expanding
 /// nothing. A standalone operator ends the command, as in docker compose.
-pub(crate) fn split_command(line: &str) -> Result<Split, SplitError> {
+pub(crate) fn split_command(line: &str) -> Result<Split, &'static str> {
     const OPERATORS: [&str; 10] = ["&&", "||", "&", "|", ";", "<", ">", ">>", "2>", "2>&1"];
     let (mut words, mut warning) = (Vec::new(), None);
     let mut word: Option<String> = None;
@@ -169,7 +153,7 @@ pub(crate) fn split_command(line: &str) -> Result<Split, SplitError> {
             '\\' => match chars.next() {
                 Some('\n') => {}
                 Some(c) => word.get_or_insert_default().push(c),
-                None => return Err(SplitError::TrailingBackslash),
+                None => return Err("the command ends with a backslash"),
             },
             c => word.get_or_insert_default().push(c),
         }
@@ -181,21 +165,21 @@ pub(crate) fn split_command(line: &str) -> Result<Split, SplitError> {
 fn single_quoted(
     chars: &mut impl Iterator<Item = char>,
     word: &mut String,
-) -> Result<(), SplitError> {
+) -> Result<(), &'static str> {
     for c in chars {
         if c == '\'' {
             return Ok(());
         }
         word.push(c);
     }
-    Err(SplitError::OpenQuote('\''))
+    Err("quote ' is never closed")
 }
 
 fn double_quoted(
     chars: &mut impl Iterator<Item = char>,
     word: &mut String,
     warning: &mut Option<&'static str>,
-) -> Result<(), SplitError> {
+) -> Result<(), &'static str> {
     while let Some(c) = chars.next() {
         match c {
             '"' => return Ok(()),
@@ -213,7 +197,7 @@ fn double_quoted(
             c => word.push(c),
         }
     }
-    Err(SplitError::OpenQuote('"'))
+    Err("quote \" is never closed")
 }
 
 #[cfg(test)]
@@ -277,8 +261,8 @@ mod tests {
         assert_eq!(words("a 'b c' \"d \\\" e\" f\\ g").unwrap(), ["a", "b c", "d \" e", "f g"]);
         assert_eq!(words("sh -c '' \n x").unwrap(), ["sh", "-c", "", "x"]);
         assert_eq!(words("  ").unwrap(), Vec::<String>::new());
-        assert_eq!(words("echo 'oops"), Err(SplitError::OpenQuote('\'')));
-        assert_eq!(words("echo \"oops\\"), Err(SplitError::OpenQuote('"')));
-        assert_eq!(words("echo \\"), Err(SplitError::TrailingBackslash));
+        assert_eq!(words("echo 'oops"), Err("quote ' is never closed"));
+        assert_eq!(words("echo \"oops\\"), Err("quote \" is never closed"));
+        assert_eq!(words("echo \\"), Err("the command ends with a backslash"));
     }
 }

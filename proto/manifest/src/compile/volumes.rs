@@ -32,8 +32,7 @@ pub(super) fn decode_declared(
     deployment: &DeploymentName,
 ) -> BTreeMap<String, Spanned<VolumeSpec>> {
     let mut volumes = BTreeMap::new();
-    let Some(item) = root.get("volumes") else { return volumes };
-    for (key, location, value) in item.entries(cx) {
+    for (key, location, value) in root.entries(cx, "volumes") {
         let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
         if key.is_empty() || !key.chars().all(legal) {
             let message =
@@ -90,8 +89,7 @@ fn reject_creation_options(cx: &mut Context, fields: &Fields<'_>) {
 }
 
 fn decode_extension(cx: &mut Context, fields: &Fields<'_>, volume: &mut VolumeSpec) {
-    let Some(item) = fields.get("x-jaco") else { return };
-    let fields = item.map(cx, &EXTENSION);
+    let fields = fields.section(cx, "x-jaco", &EXTENSION);
     volume.per_replica = fields.boolean(cx, "per_replica").unwrap_or_default();
     volume.shared = fields.boolean(cx, "shared").unwrap_or_default();
     if let Some(item) = fields.get("shared").filter(|_| volume.shared && volume.per_replica) {

@@ -2,11 +2,10 @@
 //! variables that have no value.
 
 use super::dotenv::{EnvEntry, EnvFormat};
-use super::extends::text_of;
 use super::files::{FileKind, resolve};
 use super::interpolate::Variables;
 use super::merge::{BareKey, pairs};
-use super::paths::{for_each_entry, get_mut, take};
+use super::paths::{for_each_entry, take};
 use super::session::Session;
 use crate::node::{Entry, Node, Position, Value};
 use crate::problem::{Problem, Reason};
@@ -50,7 +49,7 @@ impl Inliner<'_, '_> {
     fn service(&mut self, service: &mut Entry) {
         let path = format!("services.{}", service.key);
         let node = &mut service.value;
-        if let Some(Node { value: Value::List(options), .. }) = get_mut(node, "security_opt") {
+        if let Some(Node { value: Value::List(options), .. }) = node.get_mut("security_opt") {
             options
                 .iter_mut()
                 .for_each(|option| self.inline_profile(option, &format!("{path}.security_opt")));
@@ -64,7 +63,7 @@ impl Inliner<'_, '_> {
                 self.merge_into(node, &files, (to, bare), referenced);
             }
         }
-        if let Some(environment) = get_mut(node, "environment") {
+        if let Some(environment) = node.get_mut("environment") {
             self.fill_bare_variables(environment);
         }
     }
@@ -124,10 +123,7 @@ impl Inliner<'_, '_> {
         };
         let (mut path, mut required, mut format) = (None, true, format);
         for entry in entries {
-            let text = match &entry.value.value {
-                Value::Scalar { text, .. } => text.as_str(),
-                Value::Null | Value::List(_) | Value::Map(_) => "",
-            };
+            let text = entry.value.text().unwrap_or_default();
             let error = match (entry.key.as_str(), text.to_ascii_lowercase().as_str()) {
                 ("path", _) if !text.is_empty() => {
                     path = Some((text, entry.value.at));
@@ -260,15 +256,9 @@ impl Inliner<'_, '_> {
 
 /// Returns the entries of a service's `environment` that have a value.
 fn explicit_variables(environment: Option<&Node>) -> Variables {
-    let Some(Value::Map(entries)) =
-        environment.map(|node| pairs(node.clone(), BareKey::Variable).value)
-    else {
-        return Variables::new();
-    };
-    entries
-        .into_iter()
-        .filter_map(|entry| Some((entry.key, text_of(Some(&entry.value))?.0)))
-        .collect()
+    let environment = environment.map(|node| pairs(node.clone(), BareKey::Variable));
+    let entries = environment.iter().flat_map(Node::entries);
+    entries.filter_map(|entry| Some((entry.key.clone(), entry.value.text()?.to_owned()))).collect()
 }
 
 fn put(node: &mut Node, entry: Entry) {

@@ -23,12 +23,9 @@ pub(crate) fn extend(
     base_dir: &Path,
     variables: &Variables,
 ) {
-    let mut wanted = Vec::new();
-    for_each_entry(root, "services", |entry| {
-        if entry.value.entry("extends").is_some() {
-            wanted.push(entry.key.clone());
-        }
-    });
+    let services = root.get("services").into_iter().flat_map(Node::entries);
+    let extending = services.filter(|entry| entry.value.entry("extends").is_some());
+    let wanted: Vec<String> = extending.map(|entry| entry.key.clone()).collect();
     if wanted.is_empty() || !session.charge(root) {
         return;
     }
@@ -72,12 +69,8 @@ struct Extender<'e, 'a> {
 
 impl Extender<'_, '_> {
     fn add_services(&mut self, path: &Path, root: &Node) {
-        let services = match root.get("services").map(|node| &node.value) {
-            Some(Value::Map(entries)) => {
-                entries.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect()
-            }
-            Some(Value::Null | Value::Scalar { .. } | Value::List(_)) | None => BTreeMap::new(),
-        };
+        let entries = root.get("services").into_iter().flat_map(Node::entries);
+        let services = entries.map(|entry| (entry.key.clone(), entry.value.clone())).collect();
         self.services.insert(path.to_owned(), Some(services));
     }
 
@@ -169,12 +162,7 @@ impl Extender<'_, '_> {
         let Some((file, file_at)) = text_of(extends.value.get("file")) else {
             return Some((path.to_owned(), service, at));
         };
-        if self.session.is_stdin(file_at.file) && !Path::new(&file).is_absolute() {
-            let message =
-                format!("the relative path {file} cannot be used when reading from standard input");
-            self.session.reject(file_at, format!("{field}.file"), message);
-            return None;
-        }
+        self.session.check_resolvable(&file, file_at, &format!("{field}.file"))?;
         let directory = self.session.directory_of(file_at.file);
         Some((resolve(&directory, Path::new(&file)), service, at))
     }
@@ -203,8 +191,5 @@ impl Extender<'_, '_> {
 /// A scalar's text and position.
 pub(crate) fn text_of(node: Option<&Node>) -> Option<(String, Position)> {
     let node = node?;
-    match &node.value {
-        Value::Scalar { text, .. } => Some((text.clone(), node.at)),
-        Value::Null | Value::List(_) | Value::Map(_) => None,
-    }
+    Some((node.text()?.to_owned(), node.at))
 }

@@ -54,22 +54,17 @@ fn load_included(
     if !session.check_keys(item, field, &["path", "project_directory", "env_file"]) {
         return None;
     }
-    let paths = paths(
-        session,
-        if item.get("path").is_some() { item.get("path") } else { Some(item) },
-        field,
-    )?;
+    let paths = files(session, item.get("path").unwrap_or(item), field)?;
+    let (first, _) = paths.first()?;
     let directory = match item.get("project_directory") {
         Some(node) => {
             files(session, node, &format!("{field}.project_directory"))?.into_iter().next()
         }
         None => None,
     };
-    let first = paths.first().map(|(path, _)| path.as_path());
-    let directory = match (directory, first.and_then(Path::parent)) {
-        (Some((directory, _)), _) => directory,
-        (None, Some(parent)) => parent.to_owned(),
-        (None, None) => return None,
+    let directory = match directory {
+        Some((directory, _)) => directory,
+        None => first.parent()?.to_owned(),
     };
     let env_field = format!("{field}.env_file");
     let env_files = match item.get("env_file") {
@@ -98,14 +93,6 @@ fn load_included(
     result
 }
 
-fn paths(
-    session: &mut Session<'_>,
-    node: Option<&Node>,
-    field: &str,
-) -> Option<Vec<(PathBuf, Position)>> {
-    node.and_then(|node| files(session, node, field)).filter(|paths| !paths.is_empty())
-}
-
 /// Decodes one or more paths and resolves them relative to the file that contains them.
 pub(crate) fn files(
     session: &mut Session<'_>,
@@ -123,12 +110,7 @@ pub(crate) fn files(
             session.error(Problem::invalid(item.at, field, Reason::Type, message));
             return None;
         };
-        if session.is_stdin(item.at.file) && !Path::new(text).is_absolute() {
-            let message =
-                format!("the relative path {text} cannot be used when reading from standard input");
-            session.reject(item.at, field, message);
-            return None;
-        }
+        session.check_resolvable(text, item.at, field)?;
         let directory = session.directory_of(item.at.file);
         paths.push((resolve(&directory, Path::new(text)), item.at));
     }

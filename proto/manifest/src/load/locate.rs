@@ -58,11 +58,8 @@ pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option
         }
     };
     let overlay = overlay_path.map(|path| read_overlay(session, path));
-    let (overlay, is_broken) = match overlay {
-        Some(None) => (None, true),
-        Some(overlay) => (overlay, false),
-        None => (None, false),
-    };
+    let is_broken = matches!(overlay, Some(None));
+    let overlay = overlay.flatten();
     let (paths, listed_in) = match argument {
         PathArgument::Compose(path) => ([vec![path], flag_compose].concat(), None),
         PathArgument::Directory(_) | PathArgument::Overlay(_) if !flag_compose.is_empty() => {

@@ -8,7 +8,7 @@ use crate::compile::units::split_port;
 use crate::emit::emit;
 use crate::node::{Entry, Node, Position, Value};
 use crate::yaml::{MergeTag, MergeTags};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Merges `over` into `base`. `path` is the key path of both nodes; it is empty for documents.
 pub(crate) fn merge(
@@ -37,7 +37,7 @@ pub(crate) fn merge(
             Node { value: Value::Map(merge_maps(base, over, path, merge_tags)), at }
         }
         (Value::List(base), Value::List(over)) => {
-            let key = if let Rule::Items(key) = rule { key } else { identity_key };
+            let key = if let Rule::Items(key) = rule { key } else { emit };
             Node { value: Value::List(merge_lists(base, over, key)), at }
         }
         (value @ (Value::Map(_) | Value::List(_)), Value::Null) => Node { value, at },
@@ -119,7 +119,7 @@ fn rule(path: &[String]) -> Rule {
             "services",
             _,
             "env_file" | "label_file" | "dns" | "dns_search" | "dns_opt" | "tmpfs" | "expose",
-        ] => Rule::Items(identity_key),
+        ] => Rule::Items(emit),
         _ => Rule::Standard,
     }
 }
@@ -231,19 +231,16 @@ fn names(node: Node, path: &[String]) -> Node {
         return node;
     };
     let is_dependency = path.last().is_some_and(|key| key == "depends_on");
-    let mut entries: BTreeMap<&str, (usize, Entry)> = BTreeMap::new();
-    for (order, item) in items.iter().enumerate() {
+    let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
+    for item in items {
         let Value::Scalar { text, .. } = &item.value else {
             return node;
         };
         let value = if is_dependency { started(item.at) } else { Value::Null };
         let value = Node { value, at: item.at };
         let entry = Entry { key: text.clone(), key_at: item.at, value };
-        entries.entry(text).or_insert((order, entry));
+        entries.extend(seen.insert(text).then_some(entry));
     }
-    let mut entries: Vec<(usize, Entry)> = entries.into_values().collect();
-    entries.sort_by_key(|(order, _)| *order);
-    let entries = entries.into_iter().map(|(_, entry)| entry).collect();
     Node { value: Value::Map(entries), at: node.at }
 }
 
@@ -287,10 +284,6 @@ fn into_list(node: Node) -> Node {
     }
 }
 
-fn identity_key(node: &Node) -> String {
-    emit(node)
-}
-
 /// Returns a field of a long form, or the empty string if it is absent.
 fn field<'n>(node: &'n Node, key: &str) -> &'n str {
     node.get(key).and_then(Node::text).unwrap_or_default()
@@ -309,34 +302,21 @@ pub(super) fn port_parts(node: &Node) -> [&str; 4] {
 }
 
 fn volume_key(node: &Node) -> String {
-    match &node.value {
-        Value::Scalar { text, .. } => {
-            let mut parts = text.split(':');
-            let first = parts.next().unwrap_or_default();
-            parts.next().unwrap_or(first).trim_end_matches('/').to_owned()
-        }
-        Value::Null | Value::List(_) | Value::Map(_) => {
-            field(node, "target").trim_end_matches('/').to_owned()
-        }
-    }
+    let target = match node.text() {
+        Some(short) => short.split(':').nth(1).unwrap_or(short),
+        None => field(node, "target"),
+    };
+    target.trim_end_matches('/').to_owned()
 }
 
 fn device_key(node: &Node) -> String {
-    match &node.value {
-        Value::Scalar { .. } => volume_key(node),
-        Value::Null | Value::List(_) | Value::Map(_) => object_key(node),
-    }
+    if node.text().is_some() { volume_key(node) } else { object_key(node) }
 }
 
 /// Identifies a secret or config by its target, or else by its name.
 fn object_key(node: &Node) -> String {
-    match &node.value {
-        Value::Scalar { text, .. } => text.clone(),
-        Value::Null | Value::List(_) | Value::Map(_) => {
-            let target = field(node, "target");
-            if target.is_empty() { field(node, "source").to_owned() } else { target.to_owned() }
-        }
-    }
+    let target = Some(field(node, "target")).filter(|target| !target.is_empty());
+    node.text().or(target).unwrap_or(field(node, "source")).to_owned()
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub(crate) fn rewrite(session: &mut Session<'_>, root: &mut Node, from: &Path, t
     for section in ["secrets", "configs"] {
         for_each_entry(root, section, |object| {
             let path = format!("{section}.{}.file", object.key);
-            if let Some(file) = get_mut(&mut object.value, "file") {
+            if let Some(file) = object.value.get_mut("file") {
                 rewriter.file(file, &path);
             }
         });
@@ -34,7 +34,7 @@ impl Rewriter<'_, '_> {
         let path = format!("services.{}", service.key);
         for field in ["env_file", "label_file"] {
             let path = format!("{path}.{field}");
-            match get_mut(&mut service.value, field) {
+            match service.value.get_mut(field) {
                 Some(Node { value: Value::List(items), .. }) => {
                     for (index, item) in items.iter_mut().enumerate() {
                         self.file_item(item, &format!("{path}[{index}]"));
@@ -44,11 +44,10 @@ impl Rewriter<'_, '_> {
                 None => {}
             }
         }
-        if let Some(build) = get_mut(&mut service.value, "build").filter(|_| self.from != self.to) {
+        if let Some(build) = service.value.get_mut("build").filter(|_| self.from != self.to) {
             self.build(build, &format!("{path}.build"));
         }
-        if let Some(Node { value: Value::List(items), .. }) = get_mut(&mut service.value, "volumes")
-        {
+        if let Some(Node { value: Value::List(items), .. }) = service.value.get_mut("volumes") {
             for (index, item) in items.iter_mut().enumerate() {
                 self.mount(item, &format!("{path}.volumes[{index}]"));
             }
@@ -61,7 +60,7 @@ impl Rewriter<'_, '_> {
         if !node.entries().is_empty() && node.get("context").is_none() {
             node.set(&["context"], Value::Scalar { text: ".".to_owned(), plain: true });
         }
-        if let Some(context) = get_mut(node, "context") {
+        if let Some(context) = node.get_mut("context") {
             self.build(context, path);
         } else if node.text().is_some_and(|it| !it.contains(':')) {
             // A context with a colon is a repository URL.
@@ -71,7 +70,7 @@ impl Rewriter<'_, '_> {
 
     /// Rebases a path, given directly or as `path`.
     fn file_item(&mut self, node: &mut Node, path: &str) {
-        match get_mut(node, "path") {
+        match node.get_mut("path") {
             Some(inner) => self.file(inner, &format!("{path}.path")),
             None => self.file(node, path),
         }
@@ -90,11 +89,8 @@ impl Rewriter<'_, '_> {
             }
             return;
         }
-        let is_bind = matches!(
-            node.get("type").map(|node| &node.value),
-            Some(Value::Scalar { text, .. }) if text == "bind"
-        );
-        if let Some(source) = get_mut(node, "source").filter(|_| is_bind) {
+        let is_bind = node.get("type").and_then(Node::text) == Some("bind");
+        if let Some(source) = node.get_mut("source").filter(|_| is_bind) {
             self.file(source, &format!("{path}.source"));
         }
     }
@@ -117,40 +113,19 @@ impl Rewriter<'_, '_> {
         if written.is_absolute() || text.is_empty() || text.starts_with('~') {
             return None;
         }
-        if self.session.is_stdin(at.file) {
-            let message =
-                format!("the relative path {text} cannot be used when reading from standard input");
-            self.session.reject(at, path, message);
-            return None;
-        }
+        self.session.check_resolvable(text, at, path)?;
         (self.from != self.to).then(|| relative(&resolve(self.from, written), self.to))
     }
 }
 
 /// Calls `act` for every entry of the map at `key`.
-pub(crate) fn for_each_entry(root: &mut Node, key: &str, mut act: impl FnMut(&mut Entry)) {
-    if let Some(Node { value: Value::Map(entries), .. }) = get_mut(root, key) {
-        entries.iter_mut().for_each(&mut act);
-    }
-}
-
-/// Returns the value of `key` if `node` is a map that contains it.
-pub(crate) fn get_mut<'n>(node: &'n mut Node, key: &str) -> Option<&'n mut Node> {
-    match &mut node.value {
-        Value::Map(entries) => {
-            entries.iter_mut().find(|entry| entry.key == key).map(|entry| &mut entry.value)
-        }
-        Value::Null | Value::Scalar { .. } | Value::List(_) => None,
-    }
+pub(crate) fn for_each_entry(root: &mut Node, key: &str, act: impl FnMut(&mut Entry)) {
+    root.get_mut(key).into_iter().flat_map(Node::entries_mut).for_each(act);
 }
 
 /// Removes `key` from a map and returns its entry.
 pub(crate) fn take(node: &mut Node, key: &str) -> Option<Entry> {
-    match &mut node.value {
-        Value::Map(entries) => {
-            let index = entries.iter().position(|entry| entry.key == key)?;
-            Some(entries.remove(index))
-        }
-        Value::Null | Value::Scalar { .. } | Value::List(_) => None,
-    }
+    let Value::Map(entries) = &mut node.value else { return None };
+    let index = entries.iter().position(|entry| entry.key == key)?;
+    Some(entries.remove(index))
 }

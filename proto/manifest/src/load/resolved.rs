@@ -1,6 +1,6 @@
 //! Checks that a document sent to the server has no keys left that refer to local files.
 
-use crate::node::{Entry, Node, Position, Value};
+use crate::node::{Entry, Node, Position};
 use crate::problem::{Problem, Problems};
 use jaco_model::ErrorCode;
 
@@ -14,9 +14,7 @@ pub fn check_resolved(compose: &Node, problems: &mut Problems) {
     if let Some(entry) = compose.entry("include") {
         problems.errors.push(leftover(entry.key_at, "include".to_owned(), "include"));
     }
-    let Some(Node { value: Value::Map(services), .. }) = compose.get("services") else {
-        return;
-    };
+    let services = compose.get("services").into_iter().flat_map(Node::entries);
     for Entry { key: service, value, .. } in services {
         for field in ["env_file", "extends", "label_file"] {
             if let Some(entry) = value.entry(field) {

@@ -101,11 +101,8 @@ impl<'a> Session<'a> {
 
     /// Reports the keys of a map that are not in `known`. Returns true if all keys are known.
     pub(crate) fn check_keys(&mut self, node: &Node, path: &str, known: &[&str]) -> bool {
-        let Value::Map(entries) = &node.value else {
-            return true;
-        };
         let mut unknown =
-            entries.iter().filter(|entry| !known.contains(&entry.key.as_str())).peekable();
+            node.entries().iter().filter(|entry| !known.contains(&entry.key.as_str())).peekable();
         let is_clean = unknown.peek().is_none();
         for entry in unknown {
             let path = format!("{path}.{}", entry.key);
@@ -133,6 +130,17 @@ impl<'a> Session<'a> {
     /// Returns true if `file` is standard input, where relative paths are not allowed.
     pub(crate) fn is_stdin(&self, file: FileId) -> bool {
         self.sources.get(usize::from(file.0)).is_some_and(|source| source.path == Path::new(STDIN))
+    }
+
+    /// Rejects a relative path in a document from standard input, which has no directory.
+    pub(crate) fn check_resolvable(&mut self, text: &str, at: Position, field: &str) -> Option<()> {
+        if self.is_stdin(at.file) && !Path::new(text).is_absolute() {
+            let message =
+                format!("the relative path {text} cannot be used when reading from standard input");
+            self.reject(at, field, message);
+            return None;
+        }
+        Some(())
     }
 
     pub(crate) fn current_dir(&self) -> &'a Path {
@@ -205,23 +213,12 @@ impl<'a> Session<'a> {
             self.error(Problem::invalid(at, field, Reason::Range, message));
             return None;
         }
-        let file = match self.by_path.get(path) {
-            Some(file) => *file,
-            None => self.add_source(path),
-        };
-        match yaml::decode(bytes, file) {
-            Ok(text) => {
-                let text: Rc<str> = text.into();
-                if let Some(source) = self.sources.get_mut(usize::from(file.0)) {
-                    source.text = Some(Rc::clone(&text));
-                }
-                Some((file, text))
-            }
-            Err(problem) => {
-                self.error(problem);
-                None
-            }
+        let file = self.file_position(path).file;
+        let text: Rc<str> = yaml::decode(bytes, file).map_err(|it| self.error(it)).ok()?.into();
+        if let Some(source) = self.sources.get_mut(usize::from(file.0)) {
+            source.text = Some(Rc::clone(&text));
         }
+        Some((file, text))
     }
 
     /// Parses the YAML file referenced at `at`. Repeated calls return a copy of the cached tree.
@@ -232,17 +229,10 @@ impl<'a> Session<'a> {
             return self.charge(&node).then_some(node);
         }
         let (file, text) = self.text(path, at, field)?;
-        match yaml::parse(text.as_bytes(), file) {
-            Ok(parsed) => {
-                self.merge_tags.extend(parsed.merge_tags);
-                self.parsed.insert(file, parsed.root.clone());
-                Some(parsed.root)
-            }
-            Err(problem) => {
-                self.error(problem);
-                None
-            }
-        }
+        let parsed = yaml::parse(text.as_bytes(), file).map_err(|it| self.error(it)).ok()?;
+        self.merge_tags.extend(parsed.merge_tags);
+        self.parsed.insert(file, parsed.root.clone());
+        Some(parsed.root)
     }
 
     /// Counts a copy of `node` against [`MAX_COPIED`]. Reports an error and returns false if the

@@ -35,10 +35,8 @@ pub(super) struct LabelledService<'d> {
 
 impl<'d> LabelledService<'d> {
     pub(super) fn all(services: &Services<'d>, compose: &'d Node) -> Vec<LabelledService<'d>> {
-        let Some(Value::Map(entries)) = compose.get("services").map(|it| &it.value) else {
-            return Vec::new();
-        };
-        let nodes: BTreeMap<_, _> = entries.iter().map(|it| (it.key.as_str(), &it.value)).collect();
+        let entries = compose.get("services").into_iter().flat_map(Node::entries);
+        let nodes: BTreeMap<_, _> = entries.map(|it| (it.key.as_str(), &it.value)).collect();
         let labelled = |draft: &'d Draft| {
             Some(LabelledService { draft, node: nodes.get(draft.name.as_str())? })
         };
