@@ -1,6 +1,6 @@
 //! Explains the path from a replica to an address that does not belong to a container.
 
-use crate::chain::{BrokenLink, Chain, Link};
+use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::endpoint::Endpoint;
 use crate::subject::Port;
@@ -37,7 +37,7 @@ pub(crate) fn explain(
         if at == METADATA && table.is_some_and(|table| table.blocks_metadata) {
             let detail = format!("{host} blocks the cloud metadata address");
             let fix = format!("turn off `isolation.block_metadata` of {host} to open it");
-            chain.add("way_out", &host, Err(BrokenLink::new("metadata", detail, fix)));
+            chain.add("way_out", &host, broken("metadata", detail, fix));
         } else if chain.is_intact() {
             let detail = format!(
                 "{host} forwards it with its own source address; JACO cannot check further"
@@ -109,7 +109,7 @@ fn target(cx: Context<'_>, source: &Endpoint<'_>, at: Ipv4Addr, port: Option<&Po
     }
     if state.mesh_range().contains(&at) {
         let detail = format!("{at} is a mesh address, which only nodes may reach");
-        return Err(BrokenLink::new("cross_scope", detail, "use the name of a service instead"));
+        return broken("cross_scope", detail, "use the name of a service instead");
     }
     let found = state.blocks.values().map(AsRef::as_ref);
     let Some(block) = found.into_iter().find(|block: &&Block| block.net.contains(&at)) else {
@@ -139,13 +139,13 @@ fn gateway(cx: Context<'_>, source: &Endpoint<'_>, block: &Block, port: Option<u
     match port {
         _ if !is_own => {
             let fix = "only containers in that network on that node can reach it";
-            Err(BrokenLink::new("host", what, fix))
+            broken("host", what, fix)
         }
         None | Some(DNS_PORT) => Ok(format!("{what}, which serves DNS on port 53")),
         Some(port) => {
             let detail = format!("{what}, which allows DNS on port 53 but not port {port}");
             let fix = "add the port to `isolation.host_ports` of the node to open it to containers";
-            Err(BrokenLink::new("host", detail, fix))
+            broken("host", detail, fix)
         }
     }
 }
@@ -165,16 +165,12 @@ fn node_target_link(
             "add the port to `isolation.host_ports` of {} to open it to containers",
             cx.host(&node.id)
         );
-        return Err(BrokenLink::new("host", detail, fix));
+        return broken("host", detail, fix);
     }
     let mesh_port = cx.mesh_port(source.node());
     if let Some(port) = port.filter(|port| CONTROL_PORTS.contains(port) || *port == mesh_port) {
         let detail = format!("{what}, and {port} is a control port of the cluster");
-        return Err(BrokenLink::new(
-            "control",
-            detail,
-            "control ports are always closed to containers",
-        ));
+        return broken("control", detail, "control ports are always closed to containers");
     }
     Ok(format!("{what}, which is reachable like any external host"))
 }
@@ -201,7 +197,7 @@ fn egress_link(cx: Context<'_>, source: &Endpoint<'_>) -> Link {
         None => {
             let detail = format!("all networks of {} are internal", source.instance.id.replica);
             let fix = "give the service a network without `internal: true`, and apply";
-            Err(BrokenLink::new("internal", detail, fix))
+            broken("internal", detail, fix)
         }
     }
 }

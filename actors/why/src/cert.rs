@@ -3,7 +3,7 @@
 //! dns → listener of each node → ACME enabled → certificate → last error → order → rate limits →
 //! loaded by each node.
 
-use crate::chain::{BrokenLink, Chain, Link};
+use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
 use crate::ingress::{dns_link, listener_links};
 use jaco_model::entity::CaClockSkew;
@@ -23,7 +23,7 @@ pub(crate) fn explain(cx: Context<'_>, host: &str) -> WhyView {
         dns_link(cx, &mut chain, host);
         let detail = format!("no route has the domain {host}, so no certificate is requested");
         let fix = "add a route to jaco.yaml and apply; `jaco get certs` lists all certificates";
-        chain.add("route", "state", Err(BrokenLink::new("no_route", detail, fix)));
+        chain.add("route", "state", broken("no_route", detail, fix));
         return chain.end("");
     };
     dns_link(cx, &mut chain, host);
@@ -70,7 +70,7 @@ fn loaded_links(cx: Context<'_>, chain: &mut Chain, host: &str) {
         let node = cx.host(id);
         let detail = format!("{node} has not loaded the certificate of {host} yet");
         let fix = format!("wait for replication; if this persists, run `jaco why node {node}`");
-        chain.add("loaded", &node, Err(BrokenLink::new("cert_not_loaded", detail, fix)));
+        chain.add("loaded", &node, broken("cert_not_loaded", detail, fix));
     }
 }
 
@@ -93,10 +93,7 @@ fn wildcard_links(
     chain.add("wildcard", "state", Ok(detail));
     match (found.tls, found.validity) {
         (TlsMode::Own(secret), Some((_, end))) => {
-            let detail = format!("from the secret {secret}, valid until {end}");
-            let fix = replace_secret_fix(secret);
-            let alarm = custom_certificate_alarm(end, now);
-            chain.add("certificate", "state", expiry_link(alarm, detail, fix));
+            chain.add("certificate", "state", custom_expiry_link(secret, end, now));
         }
         _ => acme_links(cx, chain, parent),
     }
@@ -112,32 +109,31 @@ fn replace_secret_fix(secret: &str) -> String {
 }
 
 fn own_certificate_link(cx: Context<'_>, chain: &mut Chain, secret: &str) {
-    let now = cx.observed.now;
-    let fix = replace_secret_fix(secret);
     let link: Link = match &cx.observed.own_certificate {
         None => Ok(format!("from the secret {secret}")),
         Some(Err(why)) => {
             let detail = format!("the certificate in the secret {secret} cannot be read: {why}");
-            Err(BrokenLink::new(ErrorCode::CertInvalid, detail, fix))
+            broken(ErrorCode::CertInvalid, detail, replace_secret_fix(secret))
         }
-        Some(Ok(end)) => {
-            let detail = format!("from the secret {secret}, valid until {end}");
-            expiry_link(custom_certificate_alarm(*end, now), detail, fix)
-        }
+        Some(Ok(end)) => custom_expiry_link(secret, *end, cx.observed.now),
     };
     chain.add("certificate", "state", link);
 }
 
+fn custom_expiry_link(secret: &str, end: WallMs, now: WallMs) -> Link {
+    let detail = format!("from the secret {secret}, valid until {end}");
+    expiry_link(custom_certificate_alarm(end, now), detail, replace_secret_fix(secret))
+}
+
 /// Returns the link of an existing certificate, which is broken if it has an expiry alarm.
-fn expiry_link(alarm: Option<CertificateAlarm>, detail: String, fix: String) -> Link {
+fn expiry_link(alarm: Option<CertificateAlarm>, detail: String, fix: impl Into<String>) -> Link {
+    let Some(alarm) = alarm else { return Ok(detail) };
     let code = match alarm {
-        None => return Ok(detail),
-        Some(CertificateAlarm::Expired) => "expired",
-        Some(CertificateAlarm::Ends { .. }) => "expires_soon",
-        Some(CertificateAlarm::Overdue) => "renewal_overdue",
+        CertificateAlarm::Expired => "expired",
+        CertificateAlarm::Ends { .. } => "expires_soon",
+        CertificateAlarm::Overdue => "renewal_overdue",
     };
-    let suffix = alarm.map(|alarm| format!("; {alarm}")).unwrap_or_default();
-    Err(BrokenLink::new(code, format!("{detail}{suffix}"), fix))
+    broken(code, format!("{detail}; {alarm}"), fix)
 }
 
 fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
@@ -145,7 +141,7 @@ fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
     if !acme_domains(state).contains_key(domain) {
         let detail = format!("{domain} cannot have an automatic certificate");
         let fix = "a wildcard needs the dns-01 challenge or your own certificate";
-        chain.add("certificate", "state", Err(BrokenLink::new("cert_unavailable", detail, fix)));
+        chain.add("certificate", "state", broken("cert_unavailable", detail, fix));
         return;
     }
     let row = certificate(state, domain);
@@ -159,7 +155,7 @@ fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
         if row.order.is_none() && chain.is_intact() {
             let detail = "no order has started yet; the leader starts one within a minute";
             let fix = "try again shortly; plain HTTP is served in the meantime";
-            chain.add("order", "state", Err(BrokenLink::new("pending", detail, fix)));
+            chain.add("order", "state", broken("pending", detail, fix));
         }
         return;
     }
@@ -167,10 +163,10 @@ fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
     let by = row.environment.unwrap_or("unknown");
     let detail = format!("issued by the {by} CA, valid until {end}");
     let fix = match has_failed {
-        true => "see the failure below; the current certificate is still served".to_owned(),
-        false => "the leader renews it; if this persists, run \
-                  `jaco audit --type certificate_failed`"
-            .to_owned(),
+        true => "see the failure below; the current certificate is still served",
+        false => {
+            "the leader renews it; if this persists, run `jaco audit --type certificate_failed`"
+        }
     };
     let alarm = row.alarm(now);
     if alarm.is_some() {
@@ -205,7 +201,7 @@ fn acme_disabled_link(cx: Context<'_>, chain: &mut Chain) {
     };
     let fix = "set `acme_enabled: true` in jacod.yaml of all nodes and restart them; or serve the \
                route with a certificate of your own, or with `tls: off`";
-    chain.add("orders", "state", Err(BrokenLink::new("acme_disabled", detail, fix)));
+    chain.add("orders", "state", broken("acme_disabled", detail, fix));
 }
 
 /// Adds the order in progress.
@@ -218,7 +214,7 @@ fn order_link(chain: &mut Chain, row: &CertificateRow) {
         Some(_) => Ok(detail),
         None => {
             let fix = "wait: validation starts once every node can answer the CA's challenge";
-            Err(BrokenLink::new("pending", detail, fix))
+            broken("pending", detail, fix)
         }
     };
     chain.add("order", "state", link);
@@ -242,8 +238,8 @@ fn last_error_link(chain: &mut Chain, row: &CertificateRow, now: WallMs) {
         });
         let next = next.unwrap_or_default();
         let detail = format!("failed {times} ({class}): {error}{next}");
-        let broken = BrokenLink::new(code_of(class), detail, fix_for(class, &row.domain));
-        chain.add("last_error", "state", Err(broken));
+        let fix = fix_for(class, &row.domain);
+        chain.add("last_error", "state", broken(code_of(class), detail, fix));
     }
 }
 
@@ -264,7 +260,7 @@ fn rate_limit_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
     if let Some(until) = state.domain_held_until(domain).filter(|until| *until > now) {
         let detail = format!("its registered domain is rate limited until {until}");
         let fix = fix_for("rate_limited", domain);
-        chain.add("hold", "state", Err(BrokenLink::new("rate_limited", detail, fix)));
+        chain.add("hold", "state", broken("rate_limited", detail, fix));
     }
     for key in accounts(cx, domain) {
         let ca = &key.0;
@@ -272,14 +268,14 @@ fn rate_limit_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
         if let Some(until) = held.filter(|until| *until > now) {
             let detail = format!("{ca} has rate limited this account until {until}");
             let fix = "wait: orders resume automatically; existing certificates are still served";
-            chain.add("hold", "state", Err(BrokenLink::new("rate_limited", detail, fix)));
+            chain.add("hold", "state", broken("rate_limited", detail, fix));
         }
         let clock = state.acme_directories.get(&key).and_then(|standing| standing.clock);
         if let Some(CaClockSkew { authority: theirs, cluster }) = clock {
             let detail = format!("the time at {ca} was {theirs} when cluster time was {cluster}");
             let fix = "synchronise the nodes' clocks (`timedatectl`, chrony); orders are paused \
                        until then";
-            chain.add("clock", "state", Err(BrokenLink::new(ErrorCode::ClockSkew, detail, fix)));
+            chain.add("clock", "state", broken(ErrorCode::ClockSkew, detail, fix));
         }
         chain.add("budget", "state", budget(&acme_budget(state, &key, domain, now), ca));
     }
@@ -295,14 +291,14 @@ fn budget(left: &AcmeBudget, ca: &str) -> Link {
         return Ok(detail);
     }
     let fix = "wait: orders resume automatically when the oldest one leaves the time window";
-    Err(BrokenLink::new("budget", detail, fix))
+    broken("budget", detail, fix)
 }
 
-fn code_of(class: &str) -> String {
+fn code_of(class: &str) -> &'static str {
     match class {
-        "rate_limited" => "rate_limited".to_owned(),
-        "preflight" => "preflight_failed".to_owned(),
-        _ => "cert_failed".to_owned(),
+        "rate_limited" => "rate_limited",
+        "preflight" => "preflight_failed",
+        _ => "cert_failed",
     }
 }
 

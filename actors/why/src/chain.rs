@@ -42,6 +42,15 @@ impl BrokenLink {
 /// The result of one check, with its description.
 pub(crate) type Link = Result<String, BrokenLink>;
 
+/// Returns the result of a failed check.
+pub(crate) fn broken<T>(
+    code: impl ToString,
+    detail: impl Into<String>,
+    fix: impl Into<String>,
+) -> Result<T, BrokenLink> {
+    Err(BrokenLink::new(code, detail, fix))
+}
+
 impl Chain {
     pub(crate) fn new(kind: &str, subject: String) -> Chain {
         let (kind, ok) = (kind.to_owned(), true);

@@ -1,11 +1,12 @@
 //! Checks that several explanations share: node status, firewall, mesh and bridges.
 
-use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::endpoint::{hostname, is_down};
 use crate::facts::{Facts, FirewallFacts, Flow, Observations, TableFacts};
 use jaco_model::entity::{Block, Scope};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_state::State;
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 /// A service by its deployment and its name.
@@ -34,6 +35,11 @@ impl<'a> Context<'a> {
         self.observed.facts.get(node)?.as_ref().ok()
     }
 
+    /// Returns the nodes that `node` suspects, or else those that this node does.
+    pub(crate) fn suspects_of(&self, node: &NodeId) -> &'a BTreeSet<NodeId> {
+        self.facts(node).map_or(&self.observed.suspects, |facts| &facts.suspects)
+    }
+
     pub(crate) fn block(&self, scope: &Scope, node: &NodeId) -> Option<&'a Block> {
         self.state.block(scope, node).map(AsRef::as_ref)
     }
@@ -50,16 +56,12 @@ impl<'a> Context<'a> {
         let host = self.host(node);
         let Some(member) = self.state.nodes.get(node) else {
             let detail = format!("{host} is no longer in the cluster");
-            return Err(BrokenLink::new(
-                ErrorCode::NodeLost,
-                detail,
-                "wait: its replicas are rescheduled",
-            ));
+            return broken(ErrorCode::NodeLost, detail, "wait: its replicas are rescheduled");
         };
         if is_down(member) {
             let detail = format!("{host} is down: neither the leader nor other nodes can reach it");
             let fix = format!("bring {host} back; `jaco node list` shows when it was last seen");
-            return Err(BrokenLink::new("node_down", detail, fix));
+            return broken("node_down", detail, fix);
         }
         match self.observed.facts.get(node) {
             Some(Err(why)) => {
@@ -68,7 +70,7 @@ impl<'a> Context<'a> {
                     "check that the daemon is running on {host} and that 7001/tcp is open between \
                      the nodes; its containers may still be running"
                 );
-                Err(BrokenLink::new(ErrorCode::NodeUnreachable, detail, fix))
+                broken(ErrorCode::NodeUnreachable, detail, fix)
             }
             Some(Ok(_)) => Ok(format!("{host} is reachable")),
             None => Ok(format!("{host} is {}", member.status.as_str())),
@@ -95,18 +97,14 @@ impl<'a> Context<'a> {
         let table = firewall_table(&host, filter)?;
         if let Some(blocked) = [flow.from, flow.to].into_iter().find(|a| table.fenced.contains(a)) {
             let detail = format!("{blocked} is blocked by the firewall of {host}");
-            return Err(BrokenLink::new(
-                "fence",
-                detail,
-                "it is unblocked when the replica regains its lease",
-            ));
+            return broken("fence", detail, "it is unblocked when the replica regains its lease");
         }
         if table.allowed.first() == Some(&false) {
             let detail = format!("the firewall of {host} lacks the entry for {from} to {to}");
             let fix = format!(
                 "the node repairs this within a second; if it persists, check the log of {host}"
             );
-            return Err(BrokenLink::new("cross_scope", detail, fix));
+            return broken("cross_scope", detail, fix);
         }
         match &filter.fault {
             Some(fault) => Err(isolation_unavailable(&host, fault.clone())),
@@ -169,11 +167,11 @@ impl<'a> Context<'a> {
         self.tunnel(node, facts)?;
         let Some(peer) = mesh.peer.as_ref() else {
             let detail = format!("the tunnel of {host} does not have {there} as a peer");
-            return Err(BrokenLink::new("mesh_no_peer", detail, log));
+            return broken("mesh_no_peer", detail, log);
         };
         if peer.carries.first() == Some(&false) {
             let detail = format!("the tunnel of {host} does not route this network to {there}");
-            return Err(BrokenLink::new("mesh_no_peer", detail, log));
+            return broken("mesh_no_peer", detail, log);
         }
         let at = peer.endpoint.map_or_else(|| "no address".to_owned(), |at| at.to_string());
         let handshake = match peer.handshake_seconds {
@@ -190,11 +188,11 @@ impl<'a> Context<'a> {
         match mesh.paths.get(other).map(String::as_str) {
             Some("dead") => {
                 let detail = format!("{tunnel}: {host} receives no probes from {there}");
-                Err(BrokenLink::new("mesh_dead", detail, fix))
+                broken("mesh_dead", detail, fix)
             }
             Some("one_way") => {
                 let detail = format!("{tunnel}: probes pass from {there} to {host}, but not back");
-                Err(BrokenLink::new("mesh_one_way", detail, fix))
+                broken("mesh_one_way", detail, fix)
             }
             Some(_) => Ok(format!("{tunnel}; probes pass both ways")),
             None => Ok(format!("{tunnel}; not probed yet")),
@@ -206,19 +204,18 @@ impl<'a> Context<'a> {
         let (host, mesh) = (self.host(node), &facts.mesh);
         let log = daemon_log_fix(&host);
         let because = mesh.fault.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-        let broken = |code: &str, detail: String| Err(BrokenLink::new(code, detail, log.clone()));
         if mesh.kind.is_empty() {
-            return broken("mesh_down", format!("{host} has no mesh{because}"));
+            return broken("mesh_down", format!("{host} has no mesh{because}"), log);
         }
         if let Some(why) = &mesh.unread {
-            return broken("mesh_down", format!("the tunnel of {host} cannot be read: {why}"));
+            return broken("mesh_down", format!("the tunnel of {host} cannot be read: {why}"), log);
         }
         if !mesh.is_up {
-            return broken("mesh_down", format!("wg-jaco is not up on {host}{because}"));
+            return broken("mesh_down", format!("wg-jaco is not up on {host}{because}"), log);
         }
         if !mesh.has_route {
             let detail = format!("{host} does not route the pool into wg-jaco{because}");
-            return broken("mesh_no_route", detail);
+            return broken("mesh_no_route", detail, log);
         }
         Ok(())
     }
@@ -234,14 +231,10 @@ impl<'a> Context<'a> {
             record.engine_name
         );
         let link = match facts.bridges.get(bridge) {
-            None => {
-                Err(BrokenLink::new("bridge_down", format!("{host} has no bridge {bridge}"), fix))
+            None => broken("bridge_down", format!("{host} has no bridge {bridge}"), fix),
+            Some(found) if !found.is_up => {
+                broken("bridge_down", format!("the bridge {bridge} of {host} is down"), fix)
             }
-            Some(found) if !found.is_up => Err(BrokenLink::new(
-                "bridge_down",
-                format!("the bridge {bridge} of {host} is down"),
-                fix,
-            )),
             Some(found) => Ok(format!("{bridge} of {scope} is up, MTU {}", found.mtu)),
         };
         chain.add(step, &host, link);
@@ -290,11 +283,6 @@ impl<'a> Context<'a> {
         let found = blocks.map(AsRef::as_ref).find(|block: &&Block| block.net.contains(&address));
         found.map_or_else(|| address.to_string(), |block| block.net.to_string())
     }
-
-    /// Returns true if `node` is suspected in `facts`, or by the local node if there are no facts.
-    pub(crate) fn is_suspected(&self, facts: Option<&Facts>, node: &NodeId) -> bool {
-        facts.map_or(&self.observed.suspects, |facts| &facts.suspects).contains(node)
-    }
 }
 
 fn firewall_table<'f>(host: &str, filter: &'f FirewallFacts) -> Result<&'f TableFacts, BrokenLink> {
@@ -334,5 +322,5 @@ pub(crate) fn check_responder(
         return Ok(());
     };
     let fix = format!("another process may be using port 53; {}", daemon_log_fix(host));
-    Err(BrokenLink::new("dns_down", detail, fix))
+    broken("dns_down", detail, fix)
 }

@@ -1,6 +1,6 @@
 //! `jaco why <deployment>`: one link for each service, about its worst replica.
 
-use crate::chain::{BrokenLink, Chain, Link};
+use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
 use crate::replica::{broken_by, in_progress};
 use jaco_model::view::WhyView;
@@ -16,11 +16,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     let summary = deployment_status(cx.state, deployment);
     if summary.status == DeploymentStatus::Deleting {
         let fix = format!("`jaco ps {name}` shows the replicas that are left");
-        chain.add(
-            "manifest",
-            "state",
-            Err(BrokenLink::new("deleting", "it is being deleted", fix)),
-        );
+        chain.add("manifest", "state", broken("deleting", "it is being deleted", fix));
         return chain.end("");
     }
     let applied = format!("revision {} by {}", record.number, record.identity);

@@ -1,6 +1,6 @@
 //! Checks shared by route and certificate explanations: public DNS and the ingress listeners.
 
-use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::chain::{Chain, Link, broken, list};
 use crate::checks::Context;
 use crate::endpoint::is_down;
 use crate::facts::{FactsRequest, IngressFacts, Resolved};
@@ -36,7 +36,7 @@ fn dns(cx: Context<'_>, host: &str, resolved: &Resolved) -> Link {
                 "give {host} an A record that points to the nodes; they advertise {}",
                 list(nodes)
             );
-            return Err(BrokenLink::new("dns", detail, fix));
+            return broken("dns", detail, fix);
         }
     };
     let addresses = all.iter().map(|address| {
@@ -107,7 +107,7 @@ pub(crate) fn listener_link(host: &str, ingress: &IngressFacts, tls: Option<&Tls
             "`ss -ltnp 'sport = :{port}'` on {host} shows the process; stop it or set \
              `ingress.http_addr` and `ingress.https_addr`; the node retries every 5 s"
         );
-        return Err(BrokenLink::new("port_in_use", detail, fix));
+        return broken("port_in_use", detail, fix);
     }
     if ingress.http.is_empty() && ingress.https.is_empty() {
         return Ok(format!("{host} runs no ingress (`ingress.enabled`); other nodes serve"));
@@ -116,7 +116,7 @@ pub(crate) fn listener_link(host: &str, ingress: &IngressFacts, tls: Option<&Tls
     if needs_https && ingress.https.is_empty() {
         let detail = format!("{host} listens only for HTTP");
         let fix = format!("set `ingress.https_addr` on {host}");
-        return Err(BrokenLink::new("no_https", detail, fix));
+        return broken("no_https", detail, fix);
     }
     let open = ingress.http.iter().chain(&ingress.https);
     Ok(format!("{host} listens on {}", list(open)))

@@ -3,11 +3,11 @@
 //! client → its networks → target of the name → common network → replicas → the client's node → its
 //! responder → the answer.
 
-use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::{Endpoint, hostname, is_down};
 use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, UpstreamResolver};
-use crate::name_target::{NameKind, NameTarget, ServiceMatch, find_target};
+use crate::name_target::{NameKind, NameTarget, ServiceMatch, find_target, scopes};
 use crate::path::container_link;
 use crate::replica::fix_for;
 use crate::subject::Slot;
@@ -43,13 +43,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &str, from: &Slot) -> WhyView {
     chain.add("name", "state", target_link(name, &endpoint, &target));
     match &target {
         NameTarget::Service(named) => {
-            let shared = named.scopes(&lower);
-            let scopes = crate::name_target::scopes(named.spec, named.service);
-            if chain.add(
-                "networks",
-                "state",
-                shared_network_link(cx, &endpoint, named, &shared, &scopes),
-            ) {
+            if chain.add("networks", "state", shared_network_link(cx, &endpoint, named, &lower)) {
                 chain.add("replicas", "state", replicas(cx, &endpoint, named));
             }
         }
@@ -75,7 +69,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &str, from: &Slot) -> WhyView {
             None if endpoint.any_address().is_none() => {
                 let detail = format!("{} has no address to query from yet", endpoint.name());
                 let fix = format!("run `jaco why {}` to see what it is waiting for", from.replica);
-                chain.add("answer", "state", Err(BrokenLink::new("no_address", detail, fix)));
+                chain.add("answer", "state", broken("no_address", detail, fix));
             }
             _ => {}
         }
@@ -103,19 +97,15 @@ fn known_networks(cx: Context<'_>, endpoint: &Endpoint<'_>) -> Link {
         }
     };
     let fix = "give the service networks instead of network_mode";
-    Err(BrokenLink::new("no_network", format!("{replica} {why}"), fix))
+    broken("no_network", format!("{replica} {why}"), fix)
 }
 
 fn target_link(name: &str, endpoint: &Endpoint<'_>, target: &NameTarget<'_>) -> Link {
     let own = &endpoint.instance.deployment;
     match target {
         NameTarget::Service(ServiceMatch { spec, service, by }) => {
-            let description = match spec.name == *own {
-                true => format!("the service {} of {}", service.name, spec.name),
-                false => {
-                    format!("the service {} of another deployment, {}", service.name, spec.name)
-                }
-            };
+            let other = if spec.name == *own { "" } else { "another deployment, " };
+            let description = format!("the service {} of {other}{}", service.name, spec.name);
             Ok(match by {
                 NameKind::Name => description,
                 NameKind::Alias => format!("an alias of {description}"),
@@ -140,7 +130,7 @@ fn target_link(name: &str, endpoint: &Endpoint<'_>, target: &NameTarget<'_>) -> 
                 let others = list(elsewhere);
                 detail = format!("{detail}; it exists in {others}, but no network is shared");
             }
-            Err(BrokenLink::new("unknown_name", detail, fix))
+            broken("unknown_name", detail, fix)
         }
     }
 }
@@ -150,25 +140,25 @@ fn shared_network_link(
     cx: Context<'_>,
     endpoint: &Endpoint<'_>,
     named: &ServiceMatch<'_>,
-    valid_in: &[Scope],
-    all: &[Scope],
+    name: &str,
 ) -> Link {
+    let (valid_in, all) = (named.scopes(name), scopes(named.spec, named.service));
     let (service, owner) = (&named.service.name, &named.spec.name);
     let shared: Vec<&Scope> =
         valid_in.iter().filter(|s| endpoint.networks.contains_key(*s)).collect();
     if !shared.is_empty() {
         return Ok(format!("both are in {}", list(shared)));
     }
-    let there = match all {
+    let there = match all.as_slice() {
         [] => format!("{service} has no networks"),
-        _ if named.by == NameKind::Alias => format!("the alias is defined in {}", list(valid_in)),
-        _ => format!("{service} is in {}", list(all)),
+        _ if named.by == NameKind::Alias => format!("the alias is defined in {}", list(&valid_in)),
+        _ => format!("{service} is in {}", list(&all)),
     };
     let detail =
         format!("no network in common: {there}, the client in {}", list(endpoint.networks.keys()));
     let here = (&endpoint.instance.deployment, &endpoint.instance.service);
-    let fix = cx.shared_network_fix(&here, &(owner, service), all);
-    Err(BrokenLink::new("cross_scope", detail, fix))
+    let fix = cx.shared_network_fix(&here, &(owner, service), &all);
+    broken("cross_scope", detail, fix)
 }
 
 fn replica_network_link(cx: Context<'_>, endpoint: &Endpoint<'_>, replica: &Replica) -> Link {
@@ -186,7 +176,7 @@ fn replica_network_link(cx: Context<'_>, endpoint: &Endpoint<'_>, replica: &Repl
     let here = (&endpoint.instance.deployment, &endpoint.instance.service);
     let there = (&replica.deployment, &replica.service);
     let fix = cx.shared_network_fix(&here, &there, other.networks.keys());
-    Err(BrokenLink::new("cross_scope", detail, fix))
+    broken("cross_scope", detail, fix)
 }
 
 /// Lists the replicas of a service and checks that the name resolves to at least one.
@@ -218,7 +208,7 @@ fn replicas(cx: Context<'_>, endpoint: &Endpoint<'_>, named: &ServiceMatch<'_>) 
     let Some((slot, shown)) = first_bad else {
         let fix = format!("`jaco scale {}/{}=1`", named.spec.name, named.service.name);
         let detail = format!("{} has no replicas", named.service.name);
-        return Err(BrokenLink::new("no_replica", detail, fix));
+        return broken("no_replica", detail, fix);
     };
     let detail = format!("none of {} is {word}: {listed}", slots.len());
     Err(unavailable_replica(cx, detail, slot, shown))
@@ -234,7 +224,7 @@ fn rank(
 ) -> Option<Preference> {
     let state = instance.status.state;
     let is_good = if any_running { state.has_process() } else { state.is_ready() };
-    let suspects = cx.facts(endpoint.node()).map_or(&cx.observed.suspects, |it| &it.suspects);
+    let suspects = cx.suspects_of(endpoint.node());
     cx.state.preference(&instance.node, endpoint.node(), suspects).filter(|_| is_good)
 }
 
@@ -242,7 +232,7 @@ fn rank(
 fn is_on_down_node(cx: Context<'_>, endpoint: &Endpoint<'_>, instance: &Instance) -> bool {
     let node = &instance.node;
     let is_lost = cx.state.nodes.get(node).is_none_or(|node| is_down(node));
-    *node != *endpoint.node() && (is_lost || cx.is_suspected(cx.facts(endpoint.node()), node))
+    *node != *endpoint.node() && (is_lost || cx.suspects_of(endpoint.node()).contains(node))
 }
 
 fn describe_replica(
@@ -361,22 +351,22 @@ fn answer_link(
         DnsAnswer::Forward(_) => {
             let detail = "forwarded upstream, because its last label is a top-level domain";
             let fix = "add .jaco.internal to the name";
-            Err(BrokenLink::new("dns_forwarded", detail, fix))
+            broken("dns_forwarded", detail, fix)
         }
         DnsAnswer::Stranger => {
             let detail = format!("no answer: {host} does not recognise the client's address");
-            Err(BrokenLink::new("dns_stranger", detail, stale_fix()))
+            broken("dns_stranger", detail, stale_fix())
         }
         DnsAnswer::Empty => {
             let detail = "no address (NOERROR without an answer)";
-            Err(BrokenLink::new("dns_no_data", detail, stale_fix()))
+            broken("dns_no_data", detail, stale_fix())
         }
         DnsAnswer::Missing => {
-            Err(BrokenLink::new("dns_no_name", "there is no such name (NXDOMAIN)", stale_fix()))
+            broken("dns_no_name", "there is no such name (NXDOMAIN)", stale_fix())
         }
         DnsAnswer::NoName | DnsAnswer::Refused => {
             let detail = "refused: not a valid DNS name";
-            Err(BrokenLink::new("unknown_name", detail, "use a name of dot-separated labels"))
+            broken("unknown_name", detail, "use a name of dot-separated labels")
         }
     }
 }
@@ -390,12 +380,12 @@ fn forwarded(host: &str, upstreams: &[UpstreamResolver]) -> Link {
     if upstreams.is_empty() {
         let detail = format!("{host} has no upstream resolver for external names");
         let fix = "set `dns.forwarders` of the node, or a usable name server in its resolv.conf";
-        return Err(BrokenLink::new("dns_no_upstream", detail, fix));
+        return broken("dns_no_upstream", detail, fix);
     }
     if upstreams.iter().all(|one| one.is_failing) {
         let detail = format!("{host} forwards to {resolvers}, but gets no answer");
         let fix = format!("check from {host} that they answer on port 53, or set `dns.forwarders`");
-        return Err(BrokenLink::new("dns_upstream_down", detail, fix));
+        return broken("dns_upstream_down", detail, fix);
     }
     Ok(format!("{host} forwards to {resolvers}"))
 }

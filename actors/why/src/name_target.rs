@@ -161,13 +161,8 @@ fn in_deployment<'s>(
             by: NameKind::Alias,
         })
     };
-    if let Some(found) = named(word, NameKind::Name) {
-        return Some(NameTarget::Service(found));
-    }
-    if let Some(found) = aliased(word) {
-        return Some(NameTarget::Service(found));
-    }
-    if let Some(found) = word.strip_prefix("tasks.").and_then(|word| named(word, NameKind::Tasks)) {
+    let tasks = || named(word.strip_prefix("tasks.")?, NameKind::Tasks);
+    if let Some(found) = named(word, NameKind::Name).or_else(|| aliased(word)).or_else(tasks) {
         return Some(NameTarget::Service(found));
     }
     if let Some((port, protocol, word)) = srv(word) {

@@ -1,7 +1,7 @@
 //! `jaco why node`: checks a node's reachability, engine, ingress, firewall, mesh and DNS
 //! responder.
 
-use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::chain::{Chain, Link, broken, list};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::is_down;
 use crate::facts::{Facts, FactsRequest};
@@ -24,7 +24,7 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     if cx.observed.suspects.contains(id) {
         let detail = format!("{host} is suspected: this node or most other nodes cannot reach it");
         let fix = "allow 7001/tcp between the nodes; until then, traffic is routed around it";
-        chain.add("suspicion", "state", Err(BrokenLink::new("suspect", detail, fix)));
+        chain.add("suspicion", "state", broken("suspect", detail, fix));
     }
     if is_down(node) {
         return chain.end("");
@@ -47,18 +47,18 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
 fn schedulable_link(node: &Node) -> Link {
     if node.leaving.is_some() {
         let detail = "it is being removed, and its replicas are moving to other nodes";
-        return Err(BrokenLink::new(
+        return broken(
             "leaving",
             detail,
             "no action is needed; `jaco node list` shows the progress",
-        ));
+        );
     }
     if !node.schedulable {
-        return Err(BrokenLink::new(
+        return broken(
             "cordoned",
             "it is cordoned and accepts no new replicas",
             "run `jaco node list` for details",
-        ));
+        );
     }
     Ok(format!("{}, accepts new replicas", node.status.as_str()))
 }
@@ -71,12 +71,12 @@ fn engine(node: &Node) -> Link {
     if let Some(first) = conditions.first() {
         let detail = format!("the node reports {}", list(&conditions));
         let fix = format!("run `jaco doctor` on {} for details", node.name);
-        return Err(BrokenLink::new(first, detail, fix));
+        return broken(first, detail, fix);
     }
     if facts.engine_version.is_empty() {
         let fix = format!("`systemctl status docker` on {}", node.name);
         let detail = "the Docker Engine does not respond";
-        return Err(BrokenLink::new(ErrorCode::DockerError, detail, fix));
+        return broken(ErrorCode::DockerError, detail, fix);
     }
     Ok(format!("Docker Engine {} is running", facts.engine_version))
 }
@@ -85,18 +85,18 @@ fn mesh(cx: Context<'_>, id: &NodeId, facts: &Facts) -> Link {
     cx.tunnel(id, facts)?;
     let (mesh, host) = (&facts.mesh, cx.host(id));
     let paths = || mesh.paths.iter().filter(|(_, condition)| *condition != "ok");
-    let broken: Vec<String> =
+    let failing: Vec<String> =
         paths().map(|(node, condition)| format!("{} ({condition})", cx.host(node))).collect();
-    if !broken.is_empty() {
-        let detail = format!("container traffic does not pass to and from {}", list(&broken));
+    if !failing.is_empty() {
+        let detail = format!("container traffic does not pass to and from {}", list(&failing));
         let ends = paths().map(|(node, _)| node).chain([id]);
         let ports: BTreeSet<u16> = ends.map(|node| cx.mesh_port(node)).collect();
         let fix = format!("allow UDP {} between the nodes in both directions", list(ports));
-        return Err(BrokenLink::new("mesh_dead", detail, fix));
+        return broken("mesh_dead", detail, fix);
     }
     if let Some(fault) = &mesh.fault {
         let fix = daemon_log_fix(&host);
-        return Err(BrokenLink::new("mesh_down", fault.clone(), fix));
+        return broken("mesh_down", fault.clone(), fix);
     }
     let (kind, mtu) = (&mesh.kind, mesh.mtu);
     Ok(format!("{kind} tunnel with MTU {mtu}, probes pass both ways to every other node"))

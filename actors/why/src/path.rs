@@ -5,7 +5,7 @@
 //! chain ends with the check that the firewalls drop the traffic.
 
 use crate::address;
-use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::checks::Context;
 use crate::endpoint::{Endpoint, endpoint_at};
 use crate::facts::{FactsRequest, Flow};
@@ -192,7 +192,7 @@ pub(crate) fn container_link(cx: Context<'_>, chain: &mut Chain, step: &str, slo
     let link = match (&status.fault, status.state.has_process()) {
         (_, true) => Ok(detail),
         (Some(fault), false) => Err(BrokenLink::of(fault, detail, fix_for(fault.code, replica))),
-        (None, false) => Err(BrokenLink::new(status.state.as_str(), detail, fix)),
+        (None, false) => broken(status.state.as_str(), detail, fix),
     };
     chain.add_since(step, "state", Some(status.since), link);
 }
@@ -254,22 +254,22 @@ pub(crate) fn engine_link(cx: Context<'_>, chain: &mut Chain, step: &str, endpoi
         (Some(why), _) => {
             let detail = format!("the engine of {host} cannot inspect {name}: {why}");
             let fix = format!("check Docker on {host}: `systemctl status docker`");
-            Err(BrokenLink::new(ErrorCode::DockerError, detail, fix))
+            broken(ErrorCode::DockerError, detail, fix)
         }
         (None, Some("running")) => Ok(format!("the engine reports that {name} is running")),
         (None, Some("paused")) => {
             let detail = format!("the engine reports that {name} is paused");
-            Err(BrokenLink::new("paused", detail, format!("run `docker unpause {name}` on {host}")))
+            broken("paused", detail, format!("run `docker unpause {name}` on {host}"))
         }
         (None, Some(state)) => {
             let detail = format!("the engine reports that {name} is {state}");
             let fix = fix_for(ErrorCode::ContainerExited, &endpoint.instance.id.replica);
-            Err(BrokenLink::new(ErrorCode::ContainerExited, detail, fix))
+            broken(ErrorCode::ContainerExited, detail, fix)
         }
         (None, None) => {
             let detail = format!("the engine has no container {name}");
             let fix = "the node recreates it automatically; try again in a few seconds";
-            Err(BrokenLink::new(ErrorCode::ContainerExited, detail, fix))
+            broken(ErrorCode::ContainerExited, detail, fix)
         }
     };
     chain.add(step, &host, link);
@@ -306,7 +306,7 @@ fn network(cx: Context<'_>, path: &ContainerPath<'_>) -> Link {
     let here = (&source.deployment, &source.service);
     let there = (&target.deployment, &target.service);
     let fix = cx.shared_network_fix(&here, &there, path.target.networks.keys());
-    Err(BrokenLink::new("cross_scope", format!("{what}: {both}"), fix))
+    broken("cross_scope", format!("{what}: {both}"), fix)
 }
 
 fn addresses(cx: Context<'_>, path: &ContainerPath<'_>, scope: &Scope) -> Link {
@@ -355,5 +355,5 @@ fn port_link(path: &ContainerPath<'_>, port: Option<&Port>) -> Link {
         .fault
         .as_ref()
         .map_or_else(|| status.state.as_str().to_owned(), |fault| fault.code.to_string());
-    Err(BrokenLink::new(code, detail, format!("run `jaco why {replica}` for details")))
+    broken(code, detail, format!("run `jaco why {replica}` for details"))
 }

@@ -4,7 +4,7 @@
 //! addresses → firewall → bridge → DNS → update. The replica's [`Verdict`] decides whether its
 //! current stage is in progress or broken.
 
-use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::checks::Context;
 use crate::endpoint::Endpoint;
 use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
@@ -98,11 +98,7 @@ fn manifest(cx: Context<'_>, chain: &mut Chain, replica: &Replica, instance: Opt
         }
         _ => {
             let detail = format!("{deployment} no longer has the service {service}");
-            Err(BrokenLink::new(
-                ErrorCode::UnknownService,
-                detail,
-                "wait: the replica is being removed",
-            ))
+            broken(ErrorCode::UnknownService, detail, "wait: the replica is being removed")
         }
     };
     chain.add_since("manifest", "state", since, link);
@@ -304,7 +300,7 @@ fn addresses(cx: Context<'_>, endpoint: &Endpoint<'_>) -> Link {
         let block = cx.block(scope, endpoint.node());
         let Some(address) = address else {
             let detail = format!("it has no address in {scope} yet");
-            return Err(BrokenLink::new("no_address", detail, "try again in a few seconds"));
+            return broken("no_address", detail, "try again in a few seconds");
         };
         listed.push(match block {
             Some(block) => format!("{address} of {} in {scope}", block.net),
@@ -326,7 +322,7 @@ fn dns_link(endpoint: &Endpoint<'_>, facts: &Facts) -> Option<Link> {
         _ if !endpoint.instance.status.state.is_ready() => return None,
         _ => {
             let detail = format!("{service} does not resolve to this replica although it is ready");
-            Err(BrokenLink::new("dns_no_data", detail, "try again in a second"))
+            broken("dns_no_data", detail, "try again in a second")
         }
     };
     Some(link)

@@ -3,12 +3,13 @@
 //! dns → listener of each node → route → replicas → upstreams of each node → certificate.
 
 use crate::cert;
-use crate::chain::{BrokenLink, Chain, Link, list};
+use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::checks::Context;
 use crate::ingress::{dns_link, listener_links};
 use crate::replica::fix_for;
 use crate::subject::domains;
 use jaco_model::entity::Replica;
+use jaco_model::spec::{DeploymentSpec, RouteSpec};
 use jaco_model::suggest::closest;
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, ServiceName};
@@ -82,7 +83,7 @@ fn route<'a>(
         let paths = list(routes.iter().map(|(_, route)| route.path.as_str()));
         let detail = format!("no route of {host}{via} matches {path}; its routes cover {paths}");
         let fix = format!("add a route without a path, or with this one, to {}", owner.name);
-        chain.add("route", "state", Err(BrokenLink::new("no_route", detail, fix)));
+        chain.add("route", "state", broken("no_route", detail, fix));
         return None;
     };
     let shares = |name: &DeploymentName| {
@@ -95,17 +96,13 @@ fn route<'a>(
             let (owner, name) = (&owner.name, &spec.name);
             let detail = format!("{host} belongs to {owner}, so the route of {name} is not served");
             let fix = format!("list {name} under `shared_with` of a route of {owner}, and apply");
-            Err(BrokenLink::new(ErrorCode::HostClaimed, detail, fix))
+            broken(ErrorCode::HostClaimed, detail, fix)
         }
     };
     chain.add("route", "state", link).then_some((spec, route))
 }
 
-fn describe_route(
-    spec: &jaco_model::spec::DeploymentSpec,
-    route: &jaco_model::spec::RouteSpec,
-    via: &str,
-) -> String {
+fn describe_route(spec: &DeploymentSpec, route: &RouteSpec, via: &str) -> String {
     let path = if route.path.is_empty() { "every path" } else { &route.path };
     match &route.target {
         Some(target) => {
@@ -142,7 +139,7 @@ fn replicas(
         (None, 0) => {
             let detail = format!("{deployment}/{service} has no replica");
             let fix = format!("`jaco scale {deployment}/{service}=1`");
-            Err(BrokenLink::new("no_upstream", detail, fix))
+            broken("no_upstream", detail, fix)
         }
         (None, _) => Ok(format!("{ready} of {total} ready")),
         (Some(slot), 0) => Err(no_ready_replica(cx, slot, total)),
@@ -197,7 +194,7 @@ fn upstream_links(
                      down, or its state is stale"
                 );
                 let fix = format!("`jaco why node {host}`");
-                chain.add("upstreams", &host, Err(BrokenLink::new("no_upstream", detail, fix)));
+                chain.add("upstreams", &host, broken("no_upstream", detail, fix));
             }
             some if some < ready => {
                 let detail = format!("{host} uses {some} of the {ready} ready replicas");
