@@ -1,27 +1,15 @@
 //! Lenient base64 decoding (RFC 4648) of user-supplied keys, in the standard or URL-safe alphabet.
 
+use base64::Engine;
+use base64::alphabet::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+
 /// Decodes text with or without padding. Returns `None` if it is not base64.
 pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
-    let body = text.trim_end_matches('=');
-    let (mut bytes, mut held, mut bits) = (Vec::new(), 0_u32, 0);
-    for digit in body.bytes() {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            b'+' | b'-' => 62,
-            b'/' | b'_' => 63,
-            _ => return None,
-        };
-        held = (held << 6 | u32::from(value)) & 0xffff;
-        bits += 6;
-        if bits >= 8 {
-            bits -= 8;
-            bytes.push((held >> bits & 0xff) as u8);
-        }
-    }
-    // A single trailing digit cannot encode a byte.
-    (body.len() % 4 != 1).then_some(bytes)
+    // Padding and the unused bits of the last digit are ignored.
+    let digits = text.trim_end_matches('=').replace('-', "+").replace('_', "/");
+    let config = NO_PAD.with_decode_allow_trailing_bits(true);
+    GeneralPurpose::new(&STANDARD, config).decode(digits).ok()
 }
 
 #[cfg(test)]

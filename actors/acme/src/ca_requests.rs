@@ -70,14 +70,10 @@ pub(super) async fn run(
             new_order(&session, &account, domain, replaces).await
         }
         Call::Challenge { account, order, dns } => {
-            let (mut order, kind) =
-                (fetch_order(&session, &account, &order).await?, challenge_type(dns));
-            challenge(&mut order, kind, false).await
+            challenge(&mut fetch_order(&session, &account, &order).await?, dns, false).await
         }
         Call::StartValidation { account, order, dns } => {
-            let (mut order, kind) =
-                (fetch_order(&session, &account, &order).await?, challenge_type(dns));
-            challenge(&mut order, kind, true).await
+            challenge(&mut fetch_order(&session, &account, &order).await?, dns, true).await
         }
         Call::Poll { account, order } => {
             let mut order = fetch_order(&session, &account, &order).await?;
@@ -121,10 +117,6 @@ pub(super) async fn run(
 
 fn waiting(retry_after: Option<Duration>) -> CallResponse {
     CallResponse::Waiting { retry_after, detail: String::new() }
-}
-
-fn challenge_type(dns: bool) -> ChallengeType {
-    if dns { ChallengeType::Dns01 } else { ChallengeType::Http01 }
 }
 
 async fn new_account(
@@ -194,7 +186,7 @@ async fn new_order(
 /// Fetches the challenge for the order's only domain. With `set_ready`, also starts validation.
 async fn challenge(
     order: &mut Order,
-    kind: ChallengeType,
+    is_dns: bool,
     set_ready: bool,
 ) -> Result<CallResponse, Error> {
     if order.state().status == OrderStatus::Invalid {
@@ -215,7 +207,7 @@ async fn challenge(
     if authorization.status == AuthorizationStatus::Valid {
         return Ok(CallResponse::Verified);
     }
-    let is_dns = kind == ChallengeType::Dns01;
+    let kind = if is_dns { ChallengeType::Dns01 } else { ChallengeType::Http01 };
     let name = if is_dns { "DNS-01" } else { "HTTP-01" };
     let challenge = authorization.challenge(kind);
     let mut challenge =

@@ -90,18 +90,12 @@ impl Resolvers {
     /// Returns the addresses to connect to: IPv4, or IPv6 if there are none.
     pub(super) async fn addresses(&self, host: &Name) -> Result<Vec<IpAddr>, LookupError> {
         let ipv4 = self.query(host, RecordType::A).await.map(|answer| addresses_in(&answer));
-        match ipv4 {
-            Ok(found) if !found.is_empty() => Ok(found),
-            _ => {
-                let ipv6 = self.query(host, RecordType::AAAA).await;
-                let ipv6 = ipv6.map(|answer| addresses_in(&answer));
-                if ipv6.as_ref().is_ok_and(|found| !found.is_empty()) {
-                    ipv6
-                } else {
-                    ipv4.and(ipv6)
-                }
-            }
+        let is_found = |it: &Result<Vec<_>, _>| it.as_ref().is_ok_and(|found| !found.is_empty());
+        if is_found(&ipv4) {
+            return ipv4;
         }
+        let ipv6 = self.query(host, RecordType::AAAA).await.map(|answer| addresses_in(&answer));
+        if is_found(&ipv6) { ipv6 } else { ipv4.and(ipv6) }
     }
 }
 
@@ -138,11 +132,9 @@ pub enum LookupError {
 
 /// Parses a fully qualified name and converts it to lower case.
 pub(super) fn name(text: &str) -> Result<Name, LookupError> {
-    let name = Name::from_ascii(text).map_err(|_| LookupError::InvalidName(text.to_owned()));
-    name.map(|mut name| {
-        name.set_fqdn(true);
-        name.to_lowercase()
-    })
+    let mut name = Name::from_ascii(text).map_err(|_| LookupError::InvalidName(text.to_owned()))?;
+    name.set_fqdn(true);
+    Ok(name.to_lowercase())
 }
 
 /// Formats a name without the trailing dot.

@@ -4,7 +4,7 @@ use super::account_binding::AccountBinding;
 use super::ca_requests;
 use super::dns::{DnsError, Propagation, Publisher, PublisherContext};
 use super::dns_client::Resolvers;
-use super::http::{Connections, RecordedResponse, Session, connections, error_chain};
+use super::http::{RecordedResponse, Session, client, error_chain};
 use super::preflight::{addresses, caa_identities, check_caa};
 use super::reachability::{self, points_to_cluster};
 use instant_acme::{Error, ExternalAccountKey};
@@ -173,8 +173,7 @@ impl Client {
             }
             Call::Propagated(record) => self.propagated(&record).await,
             call => {
-                let connections: Connections =
-                    connections(self.config.roots.as_deref()).map_err(transport_error)?;
+                let connections = client(self.config.roots.as_deref()).map_err(transport_error)?;
                 let session = Session::new(connections, at);
                 let binding = match &call {
                     Call::NewAccount { .. } => self.binding()?,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Body;
 use hyper::header::{DATE, HeaderMap, HeaderName, LINK, LOCATION, RETRY_AFTER, USER_AGENT};
 use hyper::{Request, Response};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -25,14 +26,13 @@ pub(super) const CLIENT_NAME: &str = concat!("jaco/", env!("CARGO_PKG_VERSION"))
 /// Maximum size of a response body in bytes.
 const BODY_MAX: usize = 1024 * 1024;
 
-pub(super) type Connections = Client<HttpsConnector<HttpConnector>, BodyWrapper<Bytes>>;
+pub(super) type HttpsClient<B> = Client<HttpsConnector<HttpConnector>, B>;
+type Connections = HttpsClient<BodyWrapper<Bytes>>;
 
-pub(super) fn connections(roots: Option<&Path>) -> Result<Connections, String> {
-    Ok(Client::builder(TokioExecutor::new()).build(connector(roots)?))
-}
-
-/// Builds an HTTPS-only connector that trusts only `roots`, or the host's trust store if `None`.
-pub(super) fn connector(roots: Option<&Path>) -> Result<HttpsConnector<HttpConnector>, String> {
+/// Builds an HTTPS-only client that trusts only `roots`, or the host's trust store if `None`.
+pub(super) fn client<B: Body<Data = Bytes> + Send>(
+    roots: Option<&Path>,
+) -> Result<HttpsClient<B>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = match roots {
         None => HttpsConnectorBuilder::new()
@@ -47,7 +47,8 @@ pub(super) fn connector(roots: Option<&Path>) -> Result<HttpsConnector<HttpConne
             HttpsConnectorBuilder::new().with_tls_config(config)
         }
     };
-    Ok(builder.https_only().enable_http1().enable_http2().build())
+    let connector = builder.https_only().enable_http1().enable_http2().build();
+    Ok(Client::builder(TokioExecutor::new()).build(connector))
 }
 
 fn read_roots(path: &Path) -> Result<RootCertStore, String> {

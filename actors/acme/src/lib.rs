@@ -18,5 +18,5 @@ mod recover_order;
 pub use account_binding::AccountBinding;
 pub use dns_client::{LookupError, Resolvers};
 pub use driver::{AcmeDriver, Config};
-pub use preflight::{caa_identities, preflight};
+pub use preflight::{addresses, caa_identities, check_caa};
 pub use reachability::points_to_cluster;

@@ -2,14 +2,12 @@
 //! immediately.
 
 use super::dns_client::{self, LookupError, Resolvers};
-use super::http::{CLIENT_NAME, connector, error_chain};
+use super::http::{CLIENT_NAME, client, error_chain};
 use bytes::Bytes;
 use hickory_proto::rr::{Name, RData, RecordType};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::Request;
 use hyper::header::USER_AGENT;
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use jaco_acme_core::{
     CaaRecord, CaaRequest, PreflightCause, PreflightFailure, caa_names, caa_permits,
 };
@@ -23,27 +21,11 @@ const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of the directory document in bytes.
 const DIRECTORY_MAX: usize = 64 * 1024;
 
-/// Checks that a domain resolves and that its CAA records (RFC 8659) permit the request. Wildcards
-/// and other DNS-01 domains need no address.
-///
-/// # Errors
-/// Returns the problem that would make an order fail.
-pub async fn preflight(
-    resolvers: &Resolvers,
-    domain: &str,
-    request: &CaaRequest<'_>,
-) -> Result<(), PreflightFailure> {
-    if !request.is_wildcard && request.method != "dns-01" {
-        addresses(resolvers, domain).await?;
-    }
-    check_caa(resolvers, domain, request).await
-}
-
 /// Resolves a domain to at least one address.
 ///
 /// # Errors
 /// `NoAddress` or `AddressUnknown`.
-pub(super) async fn addresses(
+pub async fn addresses(
     resolvers: &Resolvers,
     domain: &str,
 ) -> Result<BTreeSet<IpAddr>, PreflightFailure> {
@@ -59,8 +41,11 @@ pub(super) async fn addresses(
     Ok(found)
 }
 
-/// Checks the request against the closest CAA record set.
-pub(super) async fn check_caa(
+/// Checks the request against the closest CAA record set (RFC 8659).
+///
+/// # Errors
+/// `CaaForbids` or `CaaUnknown`.
+pub async fn check_caa(
     resolvers: &Resolvers,
     domain: &str,
     request: &CaaRequest<'_>,
@@ -103,8 +88,7 @@ async fn caa(resolvers: &Resolvers, name: &Name) -> Result<Vec<CaaRecord>, Looku
 /// # Errors
 /// Returns a message if the directory cannot be fetched or parsed.
 pub async fn caa_identities(directory: &str, roots: Option<&Path>) -> Result<Vec<String>, String> {
-    let connector = connector(roots)?;
-    let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
+    let client = client::<Empty<Bytes>>(roots)?;
     let request = Request::get(directory).header(USER_AGENT, CLIENT_NAME).body(Empty::new());
     let request = request.map_err(|error| format!("{directory:?}: {error}"))?;
     let fetch = async {

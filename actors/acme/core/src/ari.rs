@@ -109,12 +109,10 @@ impl AcmeCore {
             let chosen_at = pick_renewal_time(issued, (start, end), wall, random)?;
             Some(RenewalWindow { start, end, chosen_at, explanation })
         };
-        let wait = match (&id, retry_after) {
-            (None, _) => POLL_UNSUPPORTED,
-            (Some(_), retry_after) => schedule::honour_retry_after(
-                POLL_INTERVAL_MIN,
-                Some(retry_after.unwrap_or(POLL_INTERVAL)),
-            ),
+        let retry_after = retry_after.or(Some(POLL_INTERVAL));
+        let wait = match id {
+            None => POLL_UNSUPPORTED,
+            Some(_) => schedule::honour_retry_after(POLL_INTERVAL_MIN, retry_after),
         };
         let advice = RenewalAdvice {
             of: issued.issued_at,

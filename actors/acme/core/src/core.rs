@@ -110,30 +110,19 @@ impl AcmeCore {
         else {
             return;
         };
+        let Some(Waiting::Step { change, op, accepted, .. }) = &mut entry.waiting else { return };
         match result {
+            // A sweep may leave the state unchanged, so do not wait for a change.
+            Ok(()) if **change == AcmeChange::Sweep => entry.waiting = None,
             Ok(()) => {
-                match &mut entry.waiting {
-                    // A sweep may leave the state unchanged, so do not wait for a change.
-                    Some(Waiting::Step { change, .. }) if **change == AcmeChange::Sweep => {
-                        entry.waiting = None;
-                        entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
-                    }
-                    Some(Waiting::Step { op, accepted, .. }) => (*op, *accepted) = (None, true),
-                    Some(Waiting::Call(_)) | None => {}
-                }
+                (*op, *accepted) = (None, true);
+                return;
             }
-            Err(fault) if is_rejection(&fault) => {
-                entry.waiting = None;
-                entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
-            }
-            Err(_) => {
-                // The result is unknown. Keep the change, so that it is proposed again.
-                if let Some(Waiting::Step { op, .. }) = &mut entry.waiting {
-                    *op = None;
-                }
-                entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
-            }
+            Err(fault) if is_rejection(&fault) => entry.waiting = None,
+            // The result is unknown. Keep the change, so that it is proposed again.
+            Err(_) => *op = None,
         }
+        entry.backoff_until = Some(now.mono.plus(PROPOSE_RETRY_DELAY));
     }
 
     /// Delays the subject's next step. `wait` maps the number of retries to the delay.
@@ -181,11 +170,11 @@ impl Core for AcmeCore {
     type Effect = Effect;
 
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
-        let mut effects = match input {
+        let mut effects = Vec::new();
+        match input {
             Input::StateChanged(state) => {
                 self.state = state;
                 self.clear_applied(now);
-                Vec::new()
             }
             Input::Leadership(term) => {
                 if self.term != term {
@@ -194,18 +183,11 @@ impl Core for AcmeCore {
                     self.names = None;
                 }
                 self.term = term;
-                Vec::new()
             }
-            Input::Progress(progress) => {
-                self.progress = progress;
-                Vec::new()
-            }
-            Input::Proposed { op, result } => {
-                self.on_proposed(now, op, result);
-                Vec::new()
-            }
-            Input::CallFinished { op, result } => self.on_call_finished(now, op, result),
-        };
+            Input::Progress(progress) => self.progress = progress,
+            Input::Proposed { op, result } => self.on_proposed(now, op, result),
+            Input::CallFinished { op, result } => effects = self.on_call_finished(now, op, result),
+        }
         effects.extend(self.reconcile(now));
         effects
     }

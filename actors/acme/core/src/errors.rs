@@ -19,14 +19,6 @@ const DEFAULT_HOLD: Duration = Duration::from_secs(3600);
 /// Minimum delay after an error that the operator must fix.
 const OPERATOR_DELAY: Duration = Duration::from_secs(3600);
 
-/// The fields of [`CallFailure::Problem`].
-struct Problem {
-    kind: String,
-    detail: String,
-    status: u16,
-    retry_after: Option<Duration>,
-}
-
 impl AcmeCore {
     pub(super) fn on_call_failed(
         &mut self,
@@ -118,8 +110,7 @@ impl AcmeCore {
     ) -> Vec<Effect> {
         match failure {
             CallFailure::Problem { kind, detail, status, retry_after } => {
-                let problem = Problem { kind, detail, status, retry_after };
-                self.on_problem(now, subject, live, problem)
+                self.on_problem(now, live, &kind, detail, status, retry_after)
             }
             CallFailure::Transport { detail, retry_after } => {
                 self.retry_later(now, live, retry_after, &detail, schedule::transient_backoff)
@@ -141,12 +132,14 @@ impl AcmeCore {
     fn on_problem(
         &mut self,
         now: Now,
-        subject: &Subject,
         live: &AcmeOrder,
-        problem: Problem,
+        kind: &str,
+        detail: String,
+        status: u16,
+        retry_after: Option<Duration>,
     ) -> Vec<Effect> {
-        let Problem { kind, detail, status, retry_after } = problem;
-        match kind.as_str() {
+        let subject = &Subject::Domain(live.domain.clone());
+        match kind {
             // With status 503, `rateLimited` means that the CA is busy; the order stays valid.
             "rateLimited" if status < 500 => self.on_rate_limit(now, live, detail, retry_after),
             _ if status == 429 => self.on_rate_limit(now, live, detail, retry_after),

@@ -1,16 +1,12 @@
 //! HTTPS client for the APIs of DNS providers. It redacts credentials from errors.
 
 use super::{DnsError, PublisherContext};
-use crate::http::{CLIENT_NAME, connector, error_chain};
+use crate::http::{CLIENT_NAME, HttpsClient, client, error_chain};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::USER_AGENT;
 use hyper::http::request::Builder;
 use hyper::{Method, Request, StatusCode};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use jaco_model::spec::SecretText;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::time::Duration;
@@ -26,7 +22,7 @@ const REASON_MAX: usize = 500;
 pub(super) struct ApiClient {
     origin: String,
     secrets: Vec<SecretText>,
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: HttpsClient<Full<Bytes>>,
 }
 
 impl ApiClient {
@@ -35,8 +31,7 @@ impl ApiClient {
         secrets: Vec<SecretText>,
         context: &PublisherContext,
     ) -> Result<ApiClient, DnsError> {
-        let connector = connector(context.roots.as_deref()).map_err(DnsError::Settings)?;
-        let client = Client::builder(TokioExecutor::new()).build(connector);
+        let client = client(context.roots.as_deref()).map_err(DnsError::Settings)?;
         let origin = context.api_origin.as_deref().unwrap_or(origin).to_owned();
         Ok(ApiClient { origin, secrets, client })
     }

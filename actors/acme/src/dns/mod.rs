@@ -67,11 +67,6 @@ pub enum Propagation {
     },
 }
 
-/// Returns the name of the TXT record for a domain, which may be a wildcard.
-pub fn challenge_name(domain: &str) -> String {
-    format!("_acme-challenge.{}", domain.strip_prefix("*.").unwrap_or(domain))
-}
-
 /// The client for one configured DNS provider.
 #[derive(Debug)]
 pub struct Publisher {

@@ -1,16 +1,12 @@
 //! DNS provider that sends one POST per change to a user's webhook. Any 2xx status is a success.
 
 use super::{Action, DnsError, TTL};
-use crate::http::{CLIENT_NAME, connector, error_chain};
+use crate::http::{CLIENT_NAME, HttpsClient, client, error_chain};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Body;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method, Request, Uri};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use jaco_model::spec::SecretText;
 use std::path::Path;
 use std::time::Duration;
@@ -23,7 +19,7 @@ const ERROR_BODY_MAX: usize = 1_024;
 pub(super) struct Webhook {
     url: Uri,
     headers: HeaderMap,
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: HttpsClient<Full<Bytes>>,
 }
 
 impl std::fmt::Debug for Webhook {
@@ -44,8 +40,7 @@ impl Webhook {
             return Err(invalid());
         }
         let headers = headers.map_or(Ok(HeaderMap::new()), |text| read_headers(text.reveal()))?;
-        let connector = connector(roots).map_err(DnsError::Settings)?;
-        let client = Client::builder(TokioExecutor::new()).build(connector);
+        let client = client(roots).map_err(DnsError::Settings)?;
         Ok(Webhook { url, headers, client })
     }
 

@@ -2,7 +2,7 @@
 
 use crate::pebble::Pebble;
 use crate::rfc2136::block_on;
-use jaco_acme::{Resolvers, caa_identities, preflight};
+use jaco_acme::{Resolvers, addresses, caa_identities, check_caa};
 use jaco_acme_core::{CaaRequest, PreflightCause, PreflightFailure};
 use jaco_lab::{MockDns, PebbleOptions, loopback};
 use serde_json::json;
@@ -43,7 +43,11 @@ impl World {
         let account = Some("https://ca.example/acct/1");
         let is_wildcard = domain.starts_with("*.");
         let request = CaaRequest { is_wildcard, identities: &self.identities, account, method };
-        block_on(preflight(&Resolvers::Listed(servers), domain, &request))
+        let resolvers = Resolvers::Listed(servers);
+        if method == "http-01" {
+            block_on(addresses(&resolvers, domain))?;
+        }
+        block_on(check_caa(&resolvers, domain, &request))
     }
 
     fn rejection(&self, domain: &str, method: &str, cause: PreflightCause) -> String {

@@ -2,9 +2,10 @@
 
 use crate::knot::{KEY, KEY_NAME, Knot, OTHER_KEY, ZONE};
 use jaco_acme::Resolvers;
-use jaco_acme::dns::{DnsError, Propagation, Publisher, PublisherContext, challenge_name};
+use jaco_acme::dns::{DnsError, Propagation, Publisher, PublisherContext};
 use jaco_kit::Clock;
 use jaco_lab::loopback;
+use jaco_model::name::challenge_name;
 use jaco_model::spec::{DnsMethod, DnsProvider, SecretText, TsigAlgorithm};
 use std::net::SocketAddr;
 
