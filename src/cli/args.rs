@@ -48,7 +48,7 @@ pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
 fn rewrite(args: &[String], globals: &mut Globals) -> Result<Vec<String>, Failure> {
     let info = Jaco::get_args_info();
     let (words, arguments) = (Vec::new(), Vec::new());
-    Rewriter { globals, commands: vec![&info], words, arguments }.rewrite(args)
+    Rewriter { globals, args: args.iter(), commands: vec![&info], words, arguments }.rewrite()
 }
 
 /// Appends the global flags, which argh does not know, to a help text.
@@ -69,6 +69,8 @@ Global flags:
 
 struct Rewriter<'a> {
     globals: &'a mut Globals,
+    /// The arguments that have not been read yet.
+    args: std::slice::Iter<'a, String>,
     /// The path of subcommands parsed so far, innermost last.
     commands: Vec<&'a CommandInfoWithArgs>,
     /// Verbs and their flags.
@@ -78,17 +80,16 @@ struct Rewriter<'a> {
 }
 
 impl<'a> Rewriter<'a> {
-    fn rewrite(mut self, args: &[String]) -> Result<Vec<String>, Failure> {
-        let mut args = args.iter();
-        while let Some(arg) = args.next() {
+    fn rewrite(mut self) -> Result<Vec<String>, Failure> {
+        while let Some(arg) = self.args.next() {
             if arg == "--" {
-                args.by_ref().try_for_each(|arg| self.word(arg))?;
+                self.args.clone().try_for_each(|arg| self.word(arg))?;
                 break;
             }
             if let Some(long) = arg.strip_prefix("--") {
-                self.long(long, &mut args)?;
+                self.long(long)?;
             } else if arg.len() > 1 && arg.starts_with('-') {
-                self.short(&arg[1..], &mut args)?;
+                self.short(&arg[1..])?;
             } else {
                 self.word(arg)?;
             }
@@ -130,7 +131,7 @@ impl<'a> Rewriter<'a> {
     }
 
     /// Handles `--name`, `--name value` and `--name=value`.
-    fn long(&mut self, text: &str, args: &mut std::slice::Iter<'_, String>) -> Result<(), Failure> {
+    fn long(&mut self, text: &str) -> Result<(), Failure> {
         let (name, given) = match text.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (text, None),
@@ -142,24 +143,20 @@ impl<'a> Rewriter<'a> {
         }
         match self.takes_value(|known| known.long == flag) {
             Some(true) => {
-                let value = value_of(&flag, given, args)?;
+                let value = self.value_of(&flag, given)?;
                 self.words.extend([flag, value]);
             }
             Some(false) => {
                 reject_value(&flag, given)?;
                 self.words.push(flag);
             }
-            None => self.global(&flag, given, args)?,
+            None => self.global(&flag, given)?,
         }
         Ok(())
     }
 
     /// Handles `-a`, `-a value`, `-avalue` and `-abc`.
-    fn short(
-        &mut self,
-        letters: &str,
-        args: &mut std::slice::Iter<'_, String>,
-    ) -> Result<(), Failure> {
+    fn short(&mut self, letters: &str) -> Result<(), Failure> {
         let mut rest = letters.chars();
         while let Some(letter) = rest.next() {
             let flag = format!("-{letter}");
@@ -171,13 +168,13 @@ impl<'a> Rewriter<'a> {
             }
             match self.takes_value(|known| known.short == Some(letter)) {
                 Some(true) => {
-                    let value = value_of(&flag, inline, args)?;
+                    let value = self.value_of(&flag, inline)?;
                     self.words.extend([flag, value]);
                     return Ok(());
                 }
                 Some(false) => self.words.push(flag),
                 None if self.global_switch(&flag) => {}
-                None => return self.global(&flag, inline, args),
+                None => return self.global(&flag, inline),
             }
         }
         Ok(())
@@ -187,6 +184,12 @@ impl<'a> Rewriter<'a> {
     fn takes_value(&self, is: impl Fn(&FlagInfo<'_>) -> bool) -> Option<bool> {
         let flag = self.command()?.flags.iter().find(|flag| is(flag))?;
         Some(matches!(flag.kind, FlagInfoKind::Option { .. }))
+    }
+
+    /// Returns a flag's inline value, or else consumes the next argument.
+    fn value_of(&mut self, flag: &str, given: Option<String>) -> Result<String, Failure> {
+        let value = given.or_else(|| self.args.next().cloned());
+        value.ok_or_else(|| usage(format!("{flag} needs a value"), flag).into())
     }
 
     /// Sets a global switch. Returns false if `flag` is not one.
@@ -199,14 +202,9 @@ impl<'a> Rewriter<'a> {
     }
 
     /// Sets a global flag, or fails with a suggestion if the flag is unknown.
-    fn global(
-        &mut self,
-        flag: &str,
-        given: Option<String>,
-        args: &mut std::slice::Iter<'_, String>,
-    ) -> Result<(), Failure> {
+    fn global(&mut self, flag: &str, given: Option<String>) -> Result<(), Failure> {
         if let Some((long, _)) = OPTIONS.iter().find(|(l, s)| is_flag(flag, l, *s)) {
-            let value = value_of(flag, given, args)?;
+            let value = self.value_of(flag, given)?;
             return self.globals.set(long, &value);
         }
         if self.global_switch(flag) {
@@ -220,18 +218,8 @@ impl<'a> Rewriter<'a> {
     }
 }
 
-fn is_flag(flag: &str, long: &str, short: Option<char>) -> bool {
+pub(super) fn is_flag(flag: &str, long: &str, short: Option<char>) -> bool {
     flag == long || short.is_some_and(|short| flag == format!("-{short}"))
-}
-
-/// Returns a flag's inline value, or else consumes the next argument.
-fn value_of(
-    flag: &str,
-    given: Option<String>,
-    args: &mut std::slice::Iter<'_, String>,
-) -> Result<String, Failure> {
-    let value = given.or_else(|| args.next().cloned());
-    value.ok_or_else(|| usage(format!("{flag} needs a value"), flag).into())
 }
 
 fn reject_value(flag: &str, given: Option<String>) -> Result<(), Failure> {

@@ -245,10 +245,7 @@ impl<T: DeserializeOwned> Lines<T> {
             }
             match self.body.frame().await {
                 None if self.buffer.is_empty() => return Ok(None),
-                None => {
-                    let line = std::mem::take(&mut self.buffer);
-                    return parse_line(&line).map(Some);
-                }
+                None => return parse_line(&std::mem::take(&mut self.buffer)).map(Some),
                 Some(Ok(frame)) => {
                     if let Some(data) = frame.data_ref() {
                         self.buffer.extend_from_slice(data);
@@ -269,13 +266,10 @@ fn undecodable(error: serde_json::Error) -> Failure {
 
 /// Parses one line, which holds either a value or the error that ends the stream.
 fn parse_line<T: DeserializeOwned>(line: &[u8]) -> Result<T, Failure> {
-    match serde_json::from_slice(line) {
-        Ok(value) => Ok(value),
-        Err(error) => Err(match serde_json::from_slice::<ErrorBody>(line) {
-            Ok(body) => body.into(),
-            Err(_) => undecodable(error),
-        }),
-    }
+    serde_json::from_slice(line).map_err(|error| match serde_json::from_slice::<ErrorBody>(line) {
+        Ok(body) => body.into(),
+        Err(_) => undecodable(error),
+    })
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use jaco_model::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
 use std::process::ExitCode;
 
-/// The result of a verb; `Ok` holds the exit code.
-pub(crate) type Outcome = Result<u8, Failure>;
+/// The result of a verb.
+pub(crate) type Outcome = Result<(), Failure>;
 
 /// The error type of all commands.
 #[derive(Debug)]
@@ -41,6 +41,10 @@ impl Failure {
             Failure::Fault(body) => Some(&body.error),
             Failure::Silent(_) => None,
         }
+    }
+
+    pub(crate) fn is(&self, code: ErrorCode) -> bool {
+        self.fault().is_some_and(|fault| fault.code == code)
     }
 
     /// Prints the failure to standard error and returns the exit code.

@@ -19,7 +19,7 @@ pub(crate) enum Format {
 }
 
 /// Values of the global flags. Flags override environment variables.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Globals {
     /// Path of the local API socket.
     pub(crate) socket: PathBuf,
@@ -55,12 +55,9 @@ impl Globals {
         let socket = variable("JACO_SOCKET").unwrap_or_else(|| "/var/run/jaco/jaco.sock".into());
         let mut globals = Globals {
             socket: PathBuf::from(socket),
-            output: Format::Table,
             color: variable("NO_COLOR").map(|_| false),
-            quiet: false,
-            verbose: false,
             request_timeout: Duration::from_secs(15),
-            yes: false,
+            ..Globals::default()
         };
         if let Some(format) = variable("JACO_OUTPUT") {
             globals.set("--output", &format)?;
@@ -148,12 +145,9 @@ impl Globals {
     pub(crate) fn plain() -> Globals {
         Globals {
             socket: PathBuf::from("/nonexistent/jaco.sock"),
-            output: Format::Table,
             color: Some(false),
-            quiet: false,
-            verbose: false,
             request_timeout: Duration::from_secs(1),
-            yes: false,
+            ..Globals::default()
         }
     }
 }

@@ -29,20 +29,17 @@ use std::process::ExitCode;
 /// Runs one command. `args` excludes the program name.
 pub(crate) fn main(args: &[String]) -> ExitCode {
     match run(args) {
-        Ok(code) => ExitCode::from(code),
+        Ok(()) => ExitCode::SUCCESS,
         Err((failure, format)) => failure.report(format),
     }
 }
 
-fn run(args: &[String]) -> Result<u8, (Failure, Format)> {
-    let parsed = args::parse(args)?;
-    let (globals, verb) = match parsed {
-        args::Parsed::Run(globals, verb) => (globals, verb),
-        args::Parsed::Print(text) => {
-            print(&text);
-            return Ok(0);
+fn run(args: &[String]) -> Result<(), (Failure, Format)> {
+    match args::parse(args)? {
+        args::Parsed::Run(globals, verb) => {
+            verbs::run(&globals, *verb).map_err(|failure| (failure, globals.output))?
         }
-    };
-    let format = globals.output;
-    verbs::run(&globals, *verb).map_err(|failure| (failure, format))
+        args::Parsed::Print(text) => print(&text),
+    }
+    Ok(())
 }

@@ -15,11 +15,8 @@ pub(crate) fn confirm_removal(
         Ok(())
     } else if !has_terminal() {
         Err(Failure::usage(format!("{command} needs --yes without a terminal")))
-    } else if ask_yes_no(&format!("Remove {thing}?")) {
-        Ok(())
     } else {
-        eprint_line("Nothing was removed.");
-        Err(Failure::Silent(1))
+        ask_to_remove(&format!("Remove {thing}?"))
     }
 }
 
@@ -28,11 +25,19 @@ pub(crate) fn has_terminal() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks a question on the terminal. The default is no.
-pub(crate) fn ask_yes_no(question: &str) -> bool {
+/// Asks a question on the terminal, and fails silently unless the answer is yes.
+pub(crate) fn require_yes(question: &str) -> Result<(), Failure> {
     eprint_line(&format!("{question} [y/N]"));
     let mut line = String::new();
-    io::stdin().read_line(&mut line).is_ok() && matches!(line.trim(), "y" | "Y" | "yes")
+    match io::stdin().read_line(&mut line) {
+        Ok(_) if matches!(line.trim(), "y" | "Y" | "yes") => Ok(()),
+        Ok(_) | Err(_) => Err(Failure::Silent(1)),
+    }
+}
+
+/// Like [`require_yes`], and says so if the user declines a removal.
+pub(crate) fn ask_to_remove(question: &str) -> Result<(), Failure> {
+    require_yes(question).inspect_err(|_| eprint_line("Nothing was removed."))
 }
 
 /// Reads one line from the terminal without echoing it.

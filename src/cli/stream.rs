@@ -17,7 +17,7 @@ pub(crate) fn for_each_item<E: Endpoint<Reply: Streamed>>(
         while let Some(item) = lines.next().await? {
             take(item);
         }
-        Ok(0)
+        Ok(())
     };
     client.block_on(async {
         tokio::select! {

@@ -128,7 +128,8 @@ impl<'a> FileInstaller<'a> {
             // Repair the mode and owner even if the content is unchanged.
             set_ownership(to)
         } else {
-            make_parent(to)?;
+            let parent = to.parent().unwrap_or(to);
+            fs::create_dir_all(parent).map_err(|error| Error::file(parent, error))?;
             jaco_kit::write_atomic_with(to, bytes, set_ownership)
         };
         done.map_err(|error| Error::file(to, error))?;
@@ -159,11 +160,6 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Error::file(path, error)),
     }
-}
-
-fn make_parent(path: &Path) -> Result<(), Error> {
-    let Some(parent) = path.parent() else { return Ok(()) };
-    fs::create_dir_all(parent).map_err(|error| Error::file(parent, error))
 }
 
 /// Removes a file or symlink. Returns false if it did not exist.

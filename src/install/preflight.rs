@@ -6,7 +6,7 @@ use std::path::Path;
 /// Checks the host. Fails if JACO cannot run, and otherwise returns warnings.
 pub(super) fn run(target: &Target) -> Result<Vec<String>, Error> {
     let mut warnings = Vec::new();
-    if target.systemd && !is_dir("/run/systemd/system") {
+    if target.systemd && !Path::new("/run/systemd/system").is_dir() {
         return Err(Error::UnsupportedHost(
             "systemd does not run here; use --no-systemd".to_owned(),
         ));
@@ -61,8 +61,4 @@ pub(super) fn is_hidden_from_sudo(target: &Target) -> bool {
 
 fn exists(path: &str) -> bool {
     Path::new(path).try_exists().unwrap_or(false)
-}
-
-fn is_dir(path: &str) -> bool {
-    std::fs::metadata(path).is_ok_and(|meta| meta.is_dir())
 }

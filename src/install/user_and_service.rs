@@ -109,17 +109,13 @@ pub(super) fn systemctl(args: &[&str]) -> Result<(), Error> {
 }
 
 /// Enables the service at boot. Prints a notice without systemd, and a warning on failure.
-pub(crate) fn enable(globals: &Globals) -> bool {
+pub(crate) fn enable(globals: &Globals) {
     match run_tool("systemctl", &["enable", "jaco.service"], None) {
-        Ok(ToolStatus::Done) => true,
+        Ok(ToolStatus::Done) => {}
         Ok(ToolStatus::Missing) => {
             crate::cli::notice(globals, "notice: no systemctl here; nothing starts jacod at boot");
-            false
         }
-        Err(error) => {
-            eprint_line(&format!("warning: jacod does not start at boot: {error}"));
-            false
-        }
+        Err(error) => eprint_line(&format!("warning: jacod does not start at boot: {error}")),
     }
 }
 

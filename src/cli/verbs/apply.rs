@@ -4,9 +4,9 @@ use crate::cli::client::Client;
 use crate::cli::docker::{Docker, missing_image};
 use crate::cli::input_flags::with_input_flags;
 use crate::cli::manifest::{Checked, load_valid, warn_from_server};
-use crate::cli::output::{eprint_line, json, notice, print, yaml};
+use crate::cli::output::{eprint_line, notice, print, show};
 use crate::cli::progress::{follow, parse_timeout, wait_for};
-use crate::cli::prompt::{ask_yes_no, has_terminal};
+use crate::cli::prompt::{has_terminal, require_yes};
 use crate::cli::{Failure, Format, Globals, Outcome, build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetDeployment, ListRoutes};
@@ -104,14 +104,11 @@ pub(crate) fn send(
             request.share_data = true;
             continue;
         }
-        if missing_image(&failure).is_none() {
+        let Some(name) = missing_image(&failure) else {
             upload::missing_path(client, checked, &mut request.documents, failure)?;
             continue;
-        }
-        let Some((name, project)) = missing_image(&failure).zip(request.documents.project.as_mut())
-        else {
-            return Err(failure);
         };
+        let Some(project) = &mut request.documents.project else { return Err(failure) };
         // Each image is uploaded at most once, which bounds the loop.
         let Some(image) =
             project.images.get(name).filter(|it| !project.content.contains_key(&it.id))
@@ -142,8 +139,7 @@ fn confirm_sharing(globals: &Globals, failure: &Failure) -> Result<bool, Failure
     if globals.yes || !has_terminal() {
         return Ok(globals.yes);
     }
-    let is_confirmed = ask_yes_no(&format!("The {}. Let both write?", fault.message));
-    is_confirmed.then_some(true).ok_or(Failure::Silent(1))
+    require_yes(&format!("The {}. Let both write?", fault.message)).map(|()| true)
 }
 
 /// Asks for confirmation of each new route derived from labels, because the previous proxy may have
@@ -171,9 +167,7 @@ pub(crate) fn confirm_routes(
         if !has_terminal() {
             return Err(Failure::usage(format!("{risk}; check that, then pass --yes")));
         }
-        if !ask_yes_no(&format!("{risk}. Continue?")) {
-            return Err(Failure::Silent(1));
-        }
+        require_yes(&format!("{risk}. Continue?"))?;
     }
     Ok(())
 }
@@ -227,10 +221,9 @@ pub(crate) fn finish(
     match globals.output {
         Format::Table if limit.is_some() => notice(globals, &format!("Status: {}", applied.status)),
         Format::Table => {}
-        Format::Json => print(&format!("{}\n", json(&applied))),
-        Format::Yaml => print(&yaml(&applied)),
+        Format::Json | Format::Yaml => show(globals, &applied, String::new),
     }
-    if code == 0 { Ok(0) } else { Err(Failure::Silent(code)) }
+    if code == 0 { Ok(()) } else { Err(Failure::Silent(code)) }
 }
 
 /// Asks for confirmation if a name derived from the directory would replace another project's
@@ -261,9 +254,5 @@ fn confirm(
             .with("hint", "--name gives this project another name; --yes replaces the other one")
             .into());
     }
-    if ask_yes_no(&format!("Deployment {fact}. Replace it?")) {
-        Ok(())
-    } else {
-        Err(Failure::Silent(1))
-    }
+    require_yes(&format!("Deployment {fact}. Replace it?"))
 }

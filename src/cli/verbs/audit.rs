@@ -57,7 +57,7 @@ impl From<AuditEvent> for Row {
     }
 }
 
-pub(crate) fn run(globals: &Globals, verb: Audit) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Audit) -> Outcome {
     check_types(verb.kinds.as_deref().unwrap_or_default())?;
     let now = now();
     let query = AuditQuery {
@@ -67,12 +67,11 @@ pub(crate) fn run(globals: &Globals, verb: Audit) -> Outcome {
         identity: verb.identity,
         follow: verb.follow,
     };
-    let client = Client::new(globals)?;
     if verb.follow {
         if globals.output == Format::Table {
             print(&line("TYPE", "TS", "IDENTITY", "PAYLOAD"));
         }
-        return for_each_item(&client, ListAudit { query }, |event: AuditEvent| {
+        return for_each_item(client, ListAudit { query }, |event: AuditEvent| {
             let row = Row::from(event);
             show_item(globals, &row, || line(&row.kind, &row.ts, &row.identity, &payload(&row)));
         });
@@ -80,7 +79,7 @@ pub(crate) fn run(globals: &Globals, verb: Audit) -> Outcome {
     let events = client.call(ListAudit { query })?;
     let rows: Vec<Row> = events.into_iter().map(Row::from).collect();
     show(globals, &rows, || text(globals, &rows));
-    Ok(0)
+    Ok(())
 }
 
 fn text(globals: &Globals, rows: &[Row]) -> String {

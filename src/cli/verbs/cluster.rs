@@ -4,7 +4,7 @@ mod reset_keys;
 mod settings;
 
 use crate::cli::client::Client;
-use crate::cli::output::{print, show, upper};
+use crate::cli::output::{show, upper};
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetCluster, InitCluster, RaiseLevel};
@@ -66,19 +66,18 @@ struct Init {
 #[argh(subcommand, name = "status")]
 struct Status {}
 
-pub(crate) fn run(globals: &Globals, verb: Cluster) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Cluster) -> Outcome {
     match verb.verb {
-        Verb::Init(init) => initialize(globals, init),
-        Verb::Status(Status {}) => status(globals),
-        Verb::Get(get) => settings::get(globals, get),
-        Verb::Set(set) => settings::set(globals, set),
-        Verb::Feature(Feature { verb: FeatureVerb::Raise(Raise {}) }) => raise(globals),
-        Verb::ResetKeys(verb) => reset_keys::run(globals, &verb),
+        Verb::Init(init) => initialize(globals, client, init),
+        Verb::Status(Status {}) => status(globals, client),
+        Verb::Get(get) => settings::get(globals, client, get),
+        Verb::Set(set) => settings::set(globals, client, set),
+        Verb::Feature(Feature { verb: FeatureVerb::Raise(Raise {}) }) => raise(globals, client),
+        Verb::ResetKeys(verb) => reset_keys::run(globals, client, &verb),
     }
 }
 
-fn initialize(globals: &Globals, init: Init) -> Outcome {
-    let client = Client::new(globals)?;
+fn initialize(globals: &Globals, client: &Client, init: Init) -> Outcome {
     let view = client.call(InitCluster { body: InitRequest { name: init.name } })?;
     show(globals, &view, || {
         let InitView { cluster_id, name, node, pool, pool_reason } = &view;
@@ -91,28 +90,19 @@ fn initialize(globals: &Globals, init: Init) -> Outcome {
     if !init.no_systemd_enable {
         crate::install::enable(globals);
     }
-    Ok(0)
+    Ok(())
 }
 
-fn status(globals: &Globals) -> Outcome {
-    let client = Client::new(globals)?;
+fn status(globals: &Globals, client: &Client) -> Outcome {
     let view = client.call(GetCluster {})?;
-    if !view.initialized && globals.output == crate::cli::Format::Table {
-        print(
-            "Status:    uninitialized\nStart a cluster here with: jaco cluster init\n\
-             Or join one with:          jaco node join --peer HOST:7000\n",
-        );
-        return Ok(0);
-    }
     show(globals, &view, || text(&view));
-    Ok(0)
+    Ok(())
 }
 
-fn raise(globals: &Globals) -> Outcome {
-    let client = Client::new(globals)?;
+fn raise(globals: &Globals, client: &Client) -> Outcome {
     let raised = client.call(RaiseLevel {})?;
     show(globals, &raised, || format!("Feature level: {}\n", raised.level));
-    Ok(0)
+    Ok(())
 }
 
 /// Describes an upgrade in progress. Returns `None` at the daemon's newest feature level.
@@ -127,6 +117,11 @@ fn upgrade(view: &ClusterView) -> Option<String> {
 }
 
 fn text(view: &ClusterView) -> String {
+    if !view.initialized {
+        return "Status:    uninitialized\nStart a cluster here with: jaco cluster init\n\
+                Or join one with:          jaco node join --peer HOST:7000\n"
+            .to_owned();
+    }
     let pool = match (&view.pool, view.block_prefix) {
         (Some(pool), Some(prefix)) => {
             let given = view.pool_use.map(|percent| format!(", {percent} % allocated"));

@@ -4,6 +4,7 @@
 //! words typed so far, so they always match the installed binary.
 
 use super::Jaco;
+use crate::cli::args::is_flag;
 use crate::cli::client::Client;
 use crate::cli::output::print;
 use crate::cli::{Failure, Globals, OPTIONS, Outcome, SWITCHES};
@@ -67,7 +68,7 @@ pub(crate) fn run(globals: &Globals, verb: &Completion) -> Outcome {
         }
         other => return Err(Failure::usage(format!("{other} is not bash, zsh or fish"))),
     }
-    Ok(0)
+    Ok(())
 }
 
 /// Returns the candidates for the last of `words`. With none, the shell completes file names.
@@ -123,12 +124,8 @@ fn takes_value(command: &CommandInfoWithArgs, word: &str) -> bool {
     if word.contains('=') {
         return false;
     }
-    let own = command.flags.iter().find(|flag| {
-        flag.long == word || flag.short.is_some_and(|short| word == format!("-{short}"))
-    });
-    let of_all = OPTIONS.iter().any(|(long, short)| {
-        *long == word || short.is_some_and(|short| word == format!("-{short}"))
-    });
+    let own = command.flags.iter().find(|flag| is_flag(word, flag.long, flag.short));
+    let of_all = OPTIONS.iter().any(|(long, short)| is_flag(word, long, *short));
     own.map_or(of_all, |flag| matches!(flag.kind, FlagInfoKind::Option { .. }))
 }
 

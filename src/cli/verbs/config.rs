@@ -80,7 +80,7 @@ fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
             .chain(spec.volumes.keys().filter(|_| verb.volumes).map(String::as_str))
             .collect();
         show(globals, &names, || names.iter().map(|name| format!("{name}\n")).collect());
-        return Ok(0);
+        return Ok(());
     }
     let mut document = jaco_manifest::canonical(&loaded);
     if let Some(overlay) = loaded.overlay {
@@ -93,5 +93,5 @@ fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
         Format::Json => print(&format!("{}\n", json(&jaco_manifest::to_json(&document)))),
         Format::Table | Format::Yaml => print(&jaco_manifest::emit(&document)),
     }
-    Ok(0)
+    Ok(())
 }

@@ -15,7 +15,7 @@ pub(crate) struct Daemon {
 
 pub(crate) fn run(verb: &Daemon) -> Outcome {
     match crate::daemon::start(verb.config.as_deref()) {
-        0 => Ok(0),
+        0 => Ok(()),
         code => Err(Failure::Silent(code)),
     }
 }

@@ -3,7 +3,7 @@
 use crate::cli::client::Client;
 use crate::cli::output::{eprint_line, show};
 use crate::cli::progress::{parse_timeout, reach, wait_for};
-use crate::cli::prompt::{ask_yes_no, has_terminal};
+use crate::cli::prompt::{has_terminal, require_yes};
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery};
@@ -27,18 +27,17 @@ pub(crate) struct Delete {
     timeout: String,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &Delete) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &Delete) -> Outcome {
     if verb.deployments.is_empty() {
         return Err(Failure::usage("delete needs at least one deployment"));
     }
     let limit = parse_timeout(&verb.timeout)?;
     confirm(globals, verb)?;
-    let client = Client::new(globals)?;
     for name in &verb.deployments {
         let query = DeleteQuery { volumes: verb.volumes };
         let mut response = client.call(DeleteDeployment { name: name.clone(), query })?;
         if !verb.detach {
-            reach(globals, &client, &wait_for(name, WaitFor::Deleted, None, limit))?;
+            reach(globals, client, &wait_for(name, WaitFor::Deleted, None, limit))?;
         }
         response.deleted = !verb.detach;
         let done = if verb.detach { "Deleting" } else { "Deleted" };
@@ -51,7 +50,7 @@ pub(crate) fn run(globals: &Globals, verb: &Delete) -> Outcome {
             format!("{done} deployment: {name}\n") + &kept.collect::<String>()
         });
     }
-    Ok(0)
+    Ok(())
 }
 
 fn confirm(globals: &Globals, verb: &Delete) -> Result<(), Failure> {
@@ -67,9 +66,6 @@ fn confirm(globals: &Globals, verb: &Delete) -> Result<(), Failure> {
         };
     }
     let what = if verb.volumes { " and the data in its volumes" } else { "" };
-    if ask_yes_no(&format!("Delete {names}{what}?")) {
-        return Ok(());
-    }
-    eprint_line("Nothing was deleted.");
-    Err(Failure::Silent(1))
+    require_yes(&format!("Delete {names}{what}?"))
+        .inspect_err(|_| eprint_line("Nothing was deleted."))
 }

@@ -10,6 +10,7 @@ use crate::cli::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{DeploymentQuery, GetDeployment};
 use jaco_manifest::{ObjectSource, UploadSource};
+use jaco_model::ErrorCode;
 use jaco_model::view::{DiffFile, DiffView, MountedFileView};
 
 with_input_flags! {
@@ -30,6 +31,7 @@ with_input_flags! {
 }
 
 /// One side of a comparison.
+#[derive(Default)]
 struct Side {
     deployment: String,
     label: String,
@@ -38,28 +40,27 @@ struct Side {
     files: Vec<MountedFileView>,
 }
 
-pub(crate) fn run(globals: &Globals, verb: Diff) -> Outcome {
-    let client = Client::new(globals)?;
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Diff) -> Outcome {
     let (from, to) = match verb.what.as_slice() {
         [left, right] => {
-            let left = revision(&client, left, verb.reveal)?;
+            let left = revision(client, left, verb.reveal)?;
             // A bare number on the right is a revision of the same deployment.
             let same = right.parse::<u64>().map(|number| format!("{}@{number}", left.deployment));
-            (left, revision(&client, same.as_deref().unwrap_or(right), verb.reveal)?)
+            (left, revision(client, same.as_deref().unwrap_or(right), verb.reveal)?)
         }
         [one] if one.contains('@') => {
-            let left = revision(&client, one, verb.reveal)?;
-            let right = revision(&client, &left.deployment.clone(), verb.reveal)?;
+            let left = revision(client, one, verb.reveal)?;
+            let right = revision(client, &left.deployment.clone(), verb.reveal)?;
             (left, right)
         }
-        [] | [_] => files(globals, &client, &verb)?,
+        [] | [_] => files(globals, client, &verb)?,
         _ => {
             return Err(Failure::usage("diff takes a PATH, or one or two <deployment>@<revision>"));
         }
     };
     let view = compare(&from, &to);
     show(globals, &view, || view.files.iter().map(|file| file.diff.as_str()).collect());
-    if view.differs && verb.exit_code { Err(Failure::Silent(EXIT_CHECK_FAILED)) } else { Ok(0) }
+    if view.differs && verb.exit_code { Err(Failure::Silent(EXIT_CHECK_FAILED)) } else { Ok(()) }
 }
 
 /// Fetches `<deployment>@<revision>`, or the current revision of `<deployment>`.
@@ -90,13 +91,9 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
     let name = checked.documents.name.clone();
     let from = match revision(client, &name, verb.reveal) {
         Ok(side) => side,
-        Err(failure) if is_unknown(&failure) => Side {
-            deployment: name.clone(),
-            label: "0".to_owned(),
-            compose: String::new(),
-            jaco: String::new(),
-            files: Vec::new(),
-        },
+        Err(failure) if failure.is(ErrorCode::DeploymentNotFound) => {
+            Side { label: "0".to_owned(), ..Side::default() }
+        }
         Err(failure) => return Err(failure),
     };
     // The server masks its side, so unmasked local secrets would show up as differences.
@@ -146,11 +143,6 @@ fn local_versions(
         files.push(MountedFileView { content, ..file.clone() });
     }
     Ok(files)
-}
-
-fn is_unknown(failure: &Failure) -> bool {
-    let code = failure.fault().map(|fault| fault.code);
-    code == Some(jaco_model::ErrorCode::DeploymentNotFound)
 }
 
 fn compare(from: &Side, to: &Side) -> DiffView {

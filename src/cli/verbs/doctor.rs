@@ -90,7 +90,7 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     checks.extend(host::checks());
     let report = Report { ok: checks.iter().all(|check| check.result != "fail"), checks };
     show(globals, &report, || table(&report));
-    if report.ok { Ok(0) } else { Err(Failure::Silent(1)) }
+    if report.ok { Ok(()) } else { Err(Failure::Silent(1)) }
 }
 
 /// Warns if this host's firewall blocks ports that JACO needs.
@@ -292,14 +292,14 @@ fn configuration(globals: &Globals, path: Option<&str>) -> Outcome {
     }
     if globals.output != Format::Table {
         show(globals, &Settings { ok: true, settings: loaded.effective }, String::new);
-        return Ok(0);
+        return Ok(());
     }
     let table = Table::of(&loaded.effective)
         .column("KEY", |it| it.key)
         .column("VALUE", |it| &it.value)
         .column("ORIGIN", |it| &it.origin);
     print(&table.text());
-    Ok(0)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -70,19 +70,18 @@ struct Volumes {}
 #[argh(subcommand, name = "networks")]
 struct Networks {}
 
-pub(crate) fn run(globals: &Globals, verb: Get) -> Outcome {
-    let client = Client::new(globals)?;
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Get) -> Outcome {
     match verb.kind {
-        Kind::Deployments(Deployments {}) => deployments(globals, &client),
-        Kind::Deployment(verb) => deployment::run(globals, &client, &verb),
-        Kind::Replicas(verb) => replicas(globals, &client, verb),
-        Kind::Replica(verb) => replica::run(globals, &client, &verb),
-        Kind::Volumes(Volumes {}) => volumes(globals, &client),
-        Kind::Networks(Networks {}) => networks(globals, &client),
-        Kind::Routes(verb) => route::list(globals, &client, verb),
-        Kind::Route(verb) => route::show_one(globals, &client, &verb),
-        Kind::Certs(cert::Certs {}) => cert::list(globals, &client),
-        Kind::Cert(verb) => cert::show_one(globals, &client, &verb),
+        Kind::Deployments(Deployments {}) => deployments(globals, client),
+        Kind::Deployment(verb) => deployment::run(globals, client, &verb),
+        Kind::Replicas(verb) => replicas(globals, client, verb),
+        Kind::Replica(verb) => replica::run(globals, client, &verb),
+        Kind::Volumes(Volumes {}) => volumes(globals, client),
+        Kind::Networks(Networks {}) => networks(globals, client),
+        Kind::Routes(verb) => route::list(globals, client, verb),
+        Kind::Route(verb) => route::show_one(globals, client, &verb),
+        Kind::Certs(cert::Certs {}) => cert::list(globals, client),
+        Kind::Cert(verb) => cert::show_one(globals, client, &verb),
     }
 }
 
@@ -95,7 +94,7 @@ fn deployments(globals: &Globals, client: &Client) -> Outcome {
         .column("STATUS", |it| state(globals, &it.status))
         .column("SERVICES", |it| it.services.join(", "));
     show(globals, &rows, || table.fit(globals.width()));
-    Ok(0)
+    Ok(())
 }
 
 fn replicas(globals: &Globals, client: &Client, verb: Replicas) -> Outcome {
@@ -111,7 +110,7 @@ fn replicas(globals: &Globals, client: &Client, verb: Replicas) -> Outcome {
         .column("RESTARTS", |it| it.restart_count)
         .column("IMAGE", |it| &it.image);
     show(globals, &rows, || table.fit(globals.width()));
-    Ok(0)
+    Ok(())
 }
 
 pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
@@ -126,7 +125,7 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             it.lost.then_some("node removed").or(it.adopted.then_some("adopted"))
         });
     show(globals, &rows, || table.fit(globals.width()));
-    Ok(0)
+    Ok(())
 }
 
 fn networks(globals: &Globals, client: &Client) -> Outcome {
@@ -138,7 +137,7 @@ fn networks(globals: &Globals, client: &Client) -> Outcome {
         .optional("SUBNET", |it| it.subnet.as_ref())
         .column("USED", |it| it.used);
     show(globals, &rows, || table.fit(globals.width()));
-    Ok(0)
+    Ok(())
 }
 
 /// Formats aligned `key: value` lines. Empty values are shown as a dash.

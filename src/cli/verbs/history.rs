@@ -16,11 +16,10 @@ pub(crate) struct History {
     deployment: String,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &History) -> Outcome {
-    let client = Client::new(globals)?;
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &History) -> Outcome {
     let mut revisions = client.call(GetHistory { name: verb.deployment.clone() })?;
     for revision in &mut revisions {
-        client.block_on(failed_revision::add_log_tail(&client, &mut revision.failure));
+        client.block_on(failed_revision::add_log_tail(client, &mut revision.failure));
     }
     let table = Table::of(&revisions)
         .column("REVISION", |it| it.revision)
@@ -31,7 +30,7 @@ pub(crate) fn run(globals: &Globals, verb: &History) -> Outcome {
         .column("CHANGE", change);
     let failures = revisions.iter().map(|revision| failed_revision::text(&revision.failure));
     show(globals, &revisions, || table.text() + &failures.collect::<String>());
-    Ok(0)
+    Ok(())
 }
 
 /// Summarises a revision. That of a rollback names the secrets and configs that went back.

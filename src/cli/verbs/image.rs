@@ -79,11 +79,10 @@ struct Prune {
     dry_run: bool,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &Image) -> Outcome {
-    let client = Client::new(globals)?;
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &Image) -> Outcome {
     match &verb.verb {
-        Verb::Push(verb) => list(globals, &push(globals, &client, verb)?),
-        Verb::Load(Load { input }) => list(globals, &load(&client, input)?),
+        Verb::Push(verb) => list(globals, &push(globals, client, verb)?),
+        Verb::Load(Load { input }) => list(globals, &load(client, input)?),
         Verb::Ls(Ls {}) => list(globals, &client.call(ListImages {})?),
         Verb::Rm(Rm { image }) => {
             let removed = client.call(RemoveImage { name: image.clone() })?;
@@ -94,9 +93,9 @@ pub(crate) fn run(globals: &Globals, verb: &Image) -> Outcome {
             };
             show(globals, &removed, || format!("Removed {image}{rest}\n"));
         }
-        Verb::Prune(verb) => prune(globals, &client, verb)?,
+        Verb::Prune(verb) => prune(globals, client, verb)?,
     }
-    Ok(0)
+    Ok(())
 }
 
 fn push(globals: &Globals, client: &Client, verb: &Push) -> Result<Vec<ImageView>, Failure> {

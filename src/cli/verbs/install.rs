@@ -5,7 +5,7 @@ mod leave_cluster;
 mod purge_plan;
 
 use crate::cli::output::{eprint_line, notice, show};
-use crate::cli::prompt::{ask_yes_no, has_terminal};
+use crate::cli::prompt::{ask_to_remove, has_terminal};
 use crate::cli::{Failure, Globals, Outcome};
 use crate::daemon::config;
 use crate::install::{self, Error, Purge, Target};
@@ -77,7 +77,7 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
         }
         text
     });
-    Ok(0)
+    Ok(())
 }
 
 /// Runs `jaco uninstall`.
@@ -120,7 +120,7 @@ pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
     show(globals, &removed, || {
         removed.removed.iter().map(|path| format!("removed {path}\n")).collect()
     });
-    Ok(0)
+    Ok(())
 }
 
 /// Builds the target with absolute paths, which do not depend on the working directory.
@@ -145,13 +145,10 @@ fn confirm(globals: &Globals, losses: &[String], data_dir: &Path) -> Result<bool
     }
     losses.iter().for_each(|line| eprint_line(line));
     let dir = data_dir.display();
-    if ask_yes_no(&format!(
+    ask_to_remove(&format!(
         "Delete JACO's containers, networks and configuration, {dir} and user jaco on this host?"
-    )) {
-        return Ok(true);
-    }
-    eprint_line("Nothing was removed.");
-    Err(Failure::Silent(1))
+    ))?;
+    Ok(true)
 }
 
 /// Converts an installation error, adding an error code and a hint.

@@ -43,16 +43,15 @@ pub(crate) struct Logs {
     no_prefix: bool,
 }
 
-pub(crate) fn run(globals: &Globals, verb: Logs) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Logs) -> Outcome {
     let grep = verb.grep.as_deref().map(Regex::new).transpose();
     let grep = grep.map_err(|error| Failure::usage(format!("--grep: {error}")))?;
     if verb.follow && verb.previous {
         return Err(Failure::usage("--previous cannot be combined with --follow"));
     }
     let query = query(&verb, now())?;
-    let client = Client::new(globals)?;
     let mut failed = false;
-    for_each_item(&client, GetLogs { query }, |item| match item {
+    for_each_item(client, GetLogs { query }, |item| match item {
         LogItem::Log(line) if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) => {
             show_item(globals, &line, || text(&verb, &line));
         }
@@ -62,7 +61,7 @@ pub(crate) fn run(globals: &Globals, verb: Logs) -> Outcome {
             eprint_line(&format!("Error: {}", body.error));
         }
     })?;
-    if failed { Err(Failure::Silent(1)) } else { Ok(0) }
+    if failed { Err(Failure::Silent(1)) } else { Ok(()) }
 }
 
 fn query(verb: &Logs, now: u64) -> Result<LogsQuery, Failure> {

@@ -35,6 +35,7 @@ mod wait;
 mod why;
 
 use super::{Globals, Outcome};
+use crate::cli::client::Client;
 use argh::{ArgsInfo, FromArgs};
 
 /// Just Another Container Orchestrator: compose files on a handful of Docker hosts.
@@ -83,29 +84,30 @@ enum Verb {
 
 /// Dispatches to the selected verb.
 pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
+    let client = || Client::new(globals);
     match jaco.verb {
         Verb::Apply(verb) => apply::run(globals, verb),
         Verb::Plan(verb) => plan::run(globals, verb),
-        Verb::Diff(verb) => diff::run(globals, verb),
+        Verb::Diff(verb) => diff::run(globals, &client()?, verb),
         Verb::Validate(verb) => validate::run(globals, verb),
-        Verb::History(verb) => history::run(globals, &verb),
-        Verb::Rollback(verb) => rollback::run(globals, &verb),
-        Verb::Delete(verb) => delete::run(globals, &verb),
-        Verb::Scale(verb) => scale::run(globals, &verb),
-        Verb::Restart(verb) => restart::run(globals, &verb),
-        Verb::Wait(verb) => wait::run(globals, &verb),
-        Verb::Status(verb) => status::run(globals, verb),
-        Verb::Why(verb) => why::run(globals, &verb),
-        Verb::Ps(verb) => ps::run(globals, verb),
-        Verb::Get(verb) => get::run(globals, verb),
-        Verb::Logs(verb) => logs::run(globals, verb),
-        Verb::Audit(verb) => audit::run(globals, verb),
-        Verb::Cluster(verb) => cluster::run(globals, verb),
-        Verb::Node(verb) => node::run(globals, verb),
-        Verb::Volume(verb) => volume::run(globals, &verb),
-        Verb::Network(verb) => network::run(globals, &verb),
-        Verb::Image(verb) => image::run(globals, &verb),
-        Verb::Registry(verb) => registry::run(globals, verb),
+        Verb::History(verb) => history::run(globals, &client()?, &verb),
+        Verb::Rollback(verb) => rollback::run(globals, &client()?, &verb),
+        Verb::Delete(verb) => delete::run(globals, &client()?, &verb),
+        Verb::Scale(verb) => scale::run(globals, &client()?, &verb),
+        Verb::Restart(verb) => restart::run(globals, &client()?, &verb),
+        Verb::Wait(verb) => wait::run(globals, &client()?, &verb),
+        Verb::Status(verb) => status::run(globals, &client()?, verb),
+        Verb::Why(verb) => why::run(globals, &client()?, &verb),
+        Verb::Ps(verb) => ps::run(globals, &client()?, verb),
+        Verb::Get(verb) => get::run(globals, &client()?, verb),
+        Verb::Logs(verb) => logs::run(globals, &client()?, verb),
+        Verb::Audit(verb) => audit::run(globals, &client()?, verb),
+        Verb::Cluster(verb) => cluster::run(globals, &client()?, verb),
+        Verb::Node(verb) => node::run(globals, &client()?, verb),
+        Verb::Volume(verb) => volume::run(globals, &client()?, &verb),
+        Verb::Network(verb) => network::run(globals, &client()?, &verb),
+        Verb::Image(verb) => image::run(globals, &client()?, &verb),
+        Verb::Registry(verb) => registry::run(globals, &client()?, verb),
         Verb::Secret(verb) => secret::run(globals, &verb),
         Verb::Config(verb) => config::run(globals, &verb),
         Verb::Doctor(verb) => doctor::run(globals, &verb),

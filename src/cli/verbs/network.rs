@@ -54,8 +54,7 @@ struct Rm {
     name: String,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &Network) -> Outcome {
-    let client = Client::new(globals)?;
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &Network) -> Outcome {
     match &verb.verb {
         Verb::Create(Create { name, internal, label }) => {
             let body =
@@ -77,5 +76,5 @@ pub(crate) fn run(globals: &Globals, verb: &Network) -> Outcome {
             show(globals, &removed, || format!("Removed network {name}\n"));
         }
     }
-    Ok(0)
+    Ok(())
 }

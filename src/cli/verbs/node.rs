@@ -8,6 +8,7 @@ mod remove;
 #[cfg(test)]
 pub(super) use join::Joined;
 
+use crate::cli::client::Client;
 use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 
@@ -45,17 +46,17 @@ struct List {}
 #[argh(subcommand, name = "ls")]
 struct Ls {}
 
-pub(crate) fn run(globals: &Globals, verb: Node) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Node) -> Outcome {
     match verb.verb {
-        Verb::Cordon(verb) => maintenance::cordon(globals, &verb),
-        Verb::Drain(verb) => maintenance::drain(globals, &verb),
-        Verb::Inspect(verb) => maintenance::inspect(globals, &verb),
-        Verb::Label(verb) => maintenance::label(globals, &verb),
-        Verb::Uncordon(verb) => maintenance::uncordon(globals, &verb),
+        Verb::Cordon(verb) => maintenance::cordon(globals, client, &verb),
+        Verb::Drain(verb) => maintenance::drain(globals, client, &verb),
+        Verb::Inspect(verb) => maintenance::inspect(globals, client, &verb),
+        Verb::Label(verb) => maintenance::label(globals, client, &verb),
+        Verb::Uncordon(verb) => maintenance::uncordon(globals, client, &verb),
         Verb::IssueJoinToken(verb) => join::issue(globals, &verb),
         Verb::Join(verb) => join::join(globals, verb),
-        Verb::List(List {}) | Verb::Ls(Ls {}) => list::list(globals),
+        Verb::List(List {}) | Verb::Ls(Ls {}) => list::list(globals, client),
         Verb::Rejoin(verb) => join::rejoin(globals, &verb),
-        Verb::Remove(verb) => remove::remove(globals, &verb),
+        Verb::Remove(verb) => remove::remove(globals, client, &verb),
     }
 }

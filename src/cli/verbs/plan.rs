@@ -58,7 +58,7 @@ pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
         || (is_new && !plan.unplaced.is_empty());
     let downtime = plan.expected_downtime_seconds.is_none_or(|seconds| seconds > 0.0);
     let check_failed = (verb.exit_code && changes) || (verb.fail_if_downtime && downtime);
-    if check_failed { Err(Failure::Silent(EXIT_CHECK_FAILED)) } else { Ok(0) }
+    if check_failed { Err(Failure::Silent(EXIT_CHECK_FAILED)) } else { Ok(()) }
 }
 
 /// Runs `apply --dry-run`.
@@ -70,7 +70,7 @@ pub(crate) fn preview(
 ) -> Outcome {
     let plan = request_plan(globals, flags, resolve, volumes, Vec::new())?;
     show(globals, &plan, || text(&plan));
-    Ok(0)
+    Ok(())
 }
 
 fn request_plan(

@@ -24,8 +24,7 @@ pub(crate) struct Ps {
     all: bool,
 }
 
-pub(crate) fn run(globals: &Globals, verb: Ps) -> Outcome {
-    let client = Client::new(globals)?;
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Ps) -> Outcome {
     let Ps { target, node, all } = verb;
     let query = ReplicasQuery { target, node, all, ..Default::default() };
     let rows = client.call(ListReplicas { query })?;
@@ -33,7 +32,7 @@ pub(crate) fn run(globals: &Globals, verb: Ps) -> Outcome {
     // The response is a list, so it has no place for warnings. The rows are useful without them.
     let cluster = client.call_once(GetCluster {}).unwrap_or_default();
     stale_text(&cluster.warnings).lines().for_each(eprint_line);
-    Ok(0)
+    Ok(())
 }
 
 fn text(globals: &Globals, rows: &[ReplicaRow], now: u64) -> String {

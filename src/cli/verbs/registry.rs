@@ -68,8 +68,7 @@ struct Ls {}
 #[argh(subcommand, name = "list")]
 struct List {}
 
-pub(crate) fn run(globals: &Globals, verb: Registry) -> Outcome {
-    let client = Client::new(globals)?;
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Registry) -> Outcome {
     match verb.verb {
         Verb::Login(Login { registry, username, password_stdin, no_verify }) => {
             let body = view::Login { registry, username, secret: password(password_stdin)? };
@@ -94,7 +93,7 @@ pub(crate) fn run(globals: &Globals, verb: Registry) -> Outcome {
             show(globals, &rows, || table.fit(globals.width()));
         }
     }
-    Ok(0)
+    Ok(())
 }
 
 fn password(from_stdin: bool) -> Result<SecretText, Failure> {

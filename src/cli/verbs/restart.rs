@@ -25,17 +25,16 @@ pub(crate) struct Restart {
     timeout: String,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &Restart) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &Restart) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
-    let client = Client::new(globals)?;
     let body = RestartRequest { target: verb.target.clone(), in_place: verb.in_place };
     let restarted = client.call(jaco_endpoints::Restart { body })?;
     if !verb.detach {
-        reach(globals, &client, &wait_for(&restarted.deployment, WaitFor::Active, None, limit))?;
+        reach(globals, client, &wait_for(&restarted.deployment, WaitFor::Active, None, limit))?;
     }
     let done = if verb.detach { "Restarting" } else { "Restarted" };
     show(globals, &restarted, || {
         restarted.restarted.iter().map(|instance| format!("{done} {instance}\n")).collect()
     });
-    Ok(0)
+    Ok(())
 }

@@ -7,6 +7,7 @@ use crate::cli::verbs::apply::finish;
 use crate::cli::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetHistory;
+use jaco_model::ErrorCode;
 use jaco_model::view::{RevisionView, RollbackRequest};
 
 /// restore the previous or a given revision as a new revision
@@ -33,11 +34,10 @@ pub(crate) struct Rollback {
     discard_writes: bool,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &Rollback) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
-    let client = Client::new(globals)?;
     if verb.dry_run {
-        return preview(globals, &client, verb);
+        return preview(globals, client, verb);
     }
     let body =
         RollbackRequest { to: verb.to, expect_revision: None, discard_writes: verb.discard_writes };
@@ -49,22 +49,20 @@ pub(crate) fn run(globals: &Globals, verb: &Rollback) -> Outcome {
         let hint = warning.detail("hint").map(|hint| format!(" ({hint})")).unwrap_or_default();
         notice(globals, &format!("warning: {}{hint}", warning.message));
     }
-    finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
+    finish(globals, client, applied, &headline, (!verb.detach).then_some(limit))
 }
 
 /// Prints the revision that would be restored, using the same checks as the server.
 fn preview(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
     let revisions = client.call(GetHistory { name: verb.deployment.clone() })?;
-    let wanted = match verb.to {
-        Some(number) => revisions.iter().find(|revision| revision.revision == number),
+    let (wanted, code) = match verb.to {
+        Some(number) => {
+            (revisions.iter().find(|it| it.revision == number), ErrorCode::RevisionNotFound)
+        }
         // The history is sorted newest first.
-        None => revisions.get(1),
+        None => (revisions.get(1), ErrorCode::NoPreviousRevision),
     };
     let Some(wanted) = wanted else {
-        let code = match verb.to {
-            Some(_) => jaco_model::ErrorCode::RevisionNotFound,
-            None => jaco_model::ErrorCode::NoPreviousRevision,
-        };
         let message = format!("deployment \"{}\" has no such revision", verb.deployment);
         return Err(Failure::from(jaco_model::Fault::new(code, message)));
     };
@@ -74,5 +72,5 @@ fn preview(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
         format!("Would roll back to revision: {revision} ({summary}, applied {applied_at})\n")
             + &earlier.collect::<String>()
     });
-    Ok(0)
+    Ok(())
 }

@@ -23,7 +23,7 @@ pub(crate) struct Scale {
     timeout: String,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &Scale) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &Scale) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
     let mut wanted: BTreeMap<String, BTreeMap<String, u32>> = BTreeMap::new();
     for target in &verb.targets {
@@ -33,7 +33,6 @@ pub(crate) fn run(globals: &Globals, verb: &Scale) -> Outcome {
     if wanted.is_empty() {
         return Err(Failure::usage("scale needs <deployment>/<service>=<replicas>"));
     }
-    let client = Client::new(globals)?;
     for (deployment, services) in wanted {
         let scaled = client.call(jaco_endpoints::Scale {
             name: deployment.clone(),
@@ -44,11 +43,11 @@ pub(crate) fn run(globals: &Globals, verb: &Scale) -> Outcome {
         });
         let lines: String = lines.collect();
         if !verb.detach {
-            reach(globals, &client, &wait_for(&deployment, WaitFor::Active, None, limit))?;
+            reach(globals, client, &wait_for(&deployment, WaitFor::Active, None, limit))?;
         }
         show(globals, &scaled, || lines);
     }
-    Ok(0)
+    Ok(())
 }
 
 /// Parses `<deployment>/<service>=<replicas>`.

@@ -138,7 +138,7 @@ impl<'a> Objects<'a> {
             ObjectKind::Config => self.client.call(CreateConfig { name, query, body })?,
         };
         show(self.globals, &created, || format!("Created {} {}\n", self.kind, created.name));
-        Ok(0)
+        Ok(())
     }
 
     pub(super) fn list(&self, verb: &Ls) -> Outcome {
@@ -155,7 +155,7 @@ impl<'a> Objects<'a> {
             .column("USED_BY", |it| it.used_by.join(","))
             .column("IN_USE", |it| versions(&it.versions_in_use));
         show(self.globals, &rows, || table.fit(self.globals.width()));
-        Ok(0)
+        Ok(())
     }
 
     pub(super) fn inspect(&self, verb: &Inspect) -> Outcome {
@@ -165,7 +165,7 @@ impl<'a> Objects<'a> {
             ObjectKind::Config => self.client.call(GetConfig { name, query })?,
         };
         show(self.globals, &view, || yaml(&view));
-        Ok(0)
+        Ok(())
     }
 
     pub(super) fn cat(&self, verb: &Cat) -> Outcome {
@@ -174,7 +174,6 @@ impl<'a> Objects<'a> {
         io::stdout()
             .write_all(&value)
             .and_then(|()| io::stdout().flush())
-            .map(|()| 0)
             .map_err(|error| Failure::internal(error.to_string()))
     }
 
@@ -199,7 +198,7 @@ impl<'a> Objects<'a> {
                 wait_for(&deployment, WaitFor::Active, Some(revision), parse_timeout("10m")?);
             failure = failure.or(follow(self.globals, &self.client, &wanted)?.error);
         }
-        failure.map_or(Ok(0), |fault| Err(fault.into()))
+        failure.map_or(Ok(()), |fault| Err(fault.into()))
     }
 
     pub(super) fn remove(&self, verb: &Rm) -> Outcome {
@@ -211,7 +210,7 @@ impl<'a> Objects<'a> {
             ObjectKind::Config => self.client.call(RemoveConfig { name, query })?,
         };
         show(self.globals, &removed, || format!("Removed {kind} {}\n", verb.name));
-        Ok(0)
+        Ok(())
     }
 
     fn upload(&self, file: Option<&str>, variable: Option<&str>) -> Result<ContentId, Failure> {

@@ -27,24 +27,23 @@ pub(crate) struct Status {
     consistent: bool,
 }
 
-pub(crate) fn run(globals: &Globals, verb: Status) -> Outcome {
-    let client = Client::new(globals)?;
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Status) -> Outcome {
     let Status { target, all, watch, consistent } = verb;
     let call = GetStatus { query: StatusQuery { target, all, watch, consistent } };
     if !watch {
         let mut view = client.call(call)?;
         // Fetching logs may wait for other nodes, so it is skipped for several deployments.
         if let [only] = view.deployments.as_mut_slice() {
-            client.block_on(failed_revision::add_log_tail(&client, &mut only.failure));
+            client.block_on(failed_revision::add_log_tail(client, &mut only.failure));
         }
         show(globals, &view, || text(globals, &view));
         for alarm in alarms(&view.certs) {
             notice(globals, &format!("warning: {alarm}"));
         }
-        return Ok(0);
+        return Ok(());
     }
     let mut first = true;
-    for_each_item(&client, call, |view: StatusView| {
+    for_each_item(client, call, |view: StatusView| {
         snapshot(globals, &view, first);
         first = false;
     })

@@ -70,7 +70,7 @@ pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
 fn has_member(client: &Client) -> Result<bool, Failure> {
     match client.call_once(GetCluster {}) {
         Ok(cluster) => Ok(cluster.initialized),
-        Err(Failure::Fault(body)) if body.error.code == ErrorCode::Unreachable => Ok(false),
+        Err(failure) if failure.is(ErrorCode::Unreachable) => Ok(false),
         Err(failure) => Err(failure),
     }
 }
@@ -161,14 +161,14 @@ impl Session {
         let wanted = wait_for(name, WaitFor::Active, Some(revision), parse_timeout("10m")?);
         match reach(globals, client, &wanted) {
             // Ctrl-C during the rollout is a normal exit.
-            Err(Failure::Silent(_)) => return Ok(0),
+            Err(Failure::Silent(_)) => return Ok(()),
             other => other?,
         }
         notice(globals, "Following the logs; Ctrl-C stops and removes the containers.");
         client.block_on(async {
             tokio::select! {
                 end = follow_logs(client, name) => end,
-                () = client.interrupted() => Ok(0),
+                () = client.interrupted() => Ok(()),
             }
         })
     }
@@ -185,10 +185,8 @@ impl Session {
 fn last_applied_at(client: &Client, name: &str) -> Result<Option<String>, Failure> {
     match client.call(GetHistory { name: name.to_owned() }) {
         Ok(revisions) => Ok(revisions.into_iter().next().map(|newest| newest.applied_at)),
-        Err(failure) => match failure.fault().map(|fault| fault.code) {
-            Some(ErrorCode::DeploymentNotFound) => Ok(None),
-            _ => Err(failure),
-        },
+        Err(failure) if failure.is(ErrorCode::DeploymentNotFound) => Ok(None),
+        Err(failure) => Err(failure),
     }
 }
 
@@ -223,7 +221,7 @@ async fn follow_logs(client: &Client, name: &str) -> Outcome {
             LogItem::Failed(body) => return Err(body.into()),
         }
     }
-    Ok(0)
+    Ok(())
 }
 
 /// Waits up to 10 s for the node to be ready. The API is up before the engine is connected.
@@ -246,9 +244,7 @@ fn remove(globals: &Globals, client: &Client, name: &str) -> Result<(), Failure>
     match client.call(DeleteDeployment { name: name.to_owned(), query: Default::default() }) {
         Ok(_) => {}
         // Nothing was applied, so nothing is left.
-        Err(Failure::Fault(body)) if body.error.code == ErrorCode::DeploymentNotFound => {
-            return Ok(());
-        }
+        Err(failure) if failure.is(ErrorCode::DeploymentNotFound) => return Ok(()),
         Err(failure) => return Err(failure),
     }
     reach(globals, client, &wait_for(name, WaitFor::Deleted, None, STOP_TIMEOUT))

@@ -51,7 +51,7 @@ pub(crate) fn run(globals: &Globals, verb: Validate) -> Outcome {
     } else {
         show(globals, &report, String::new);
     }
-    if report.valid { Ok(0) } else { Err(Failure::Silent(1)) }
+    if report.valid { Ok(()) } else { Err(Failure::Silent(1)) }
 }
 
 fn report(globals: &Globals, flags: &InputFlags) -> Report {

@@ -33,5 +33,5 @@ pub(crate) fn run(globals: &Globals, verb: &Version) -> Outcome {
             view.server_version.as_deref().unwrap_or("-"),
         ),
     });
-    Ok(0)
+    Ok(())
 }

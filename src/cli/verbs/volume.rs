@@ -57,28 +57,27 @@ struct Rm {
     node: Option<String>,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &Volume) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &Volume) -> Outcome {
     match &verb.verb {
-        Verb::Ls(Ls {}) => get::volumes(globals, &Client::new(globals)?),
-        Verb::Adopt(verb) => adopt(globals, verb),
-        Verb::Rm(verb) => remove(globals, verb),
+        Verb::Ls(Ls {}) => get::volumes(globals, client),
+        Verb::Adopt(verb) => adopt(globals, client, verb),
+        Verb::Rm(verb) => remove(globals, client, verb),
     }
 }
 
-fn adopt(globals: &Globals, verb: &Adopt) -> Outcome {
+fn adopt(globals: &Globals, client: &Client, verb: &Adopt) -> Outcome {
     let body = AdoptVolumeRequest { node: verb.node.clone(), from: verb.from.clone() };
-    let view = Client::new(globals)?.call(AdoptVolume { name: verb.name.clone(), body })?;
+    let view = client.call(AdoptVolume { name: verb.name.clone(), body })?;
     show(globals, &view, || format!("Adopted volume {} on {}\n", view.name, view.host));
-    Ok(0)
+    Ok(())
 }
 
-fn remove(globals: &Globals, verb: &Rm) -> Outcome {
+fn remove(globals: &Globals, client: &Client, verb: &Rm) -> Outcome {
     confirm_removal(globals, "volume rm", &format!("the data in {}", verb.name))?;
-    let client = Client::new(globals)?;
     let query = VolumeQuery { node: verb.node.clone() };
     let removed = client.call(RemoveVolume { name: verb.name.clone(), query })?;
     let RemovedVolumeView { name, host, data_kept } = &removed;
     let note = if *data_kept { " from the cluster; its data stays on that host" } else { "" };
     show(globals, &removed, || format!("Removed volume {name} of {host}{note}\n"));
-    Ok(0)
+    Ok(())
 }

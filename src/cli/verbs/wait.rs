@@ -39,7 +39,7 @@ pub(super) struct WaitReport {
     message: Option<String>,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
     let (goal, revision) = condition(&verb.condition)?;
     let (deployment, service) = match verb.target.split_once('/') {
         Some((deployment, service)) => (deployment, Some(service.to_owned())),
@@ -48,9 +48,8 @@ pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
     let mut wanted = wait_for(deployment, goal, revision, limit);
     wanted.query.service = service;
-    let client = Client::new(globals)?;
     let clock = jaco_kit::Clock::new();
-    let mut ended = follow(globals, &client, &wanted)?;
+    let mut ended = follow(globals, client, &wanted)?;
     // A rollout ends without the replicas that wait for a down node, but the deployment is not
     // active without them.
     let is_short = ended.services.iter().any(|service| service.running < service.wanted);
@@ -58,7 +57,7 @@ pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
         let left = limit.0.saturating_sub(clock.mono().0).max(1);
         wanted.query.timeout_ms = if limit.0 == 0 { 0 } else { left };
         wanted.query.goal = WaitFor::Healthy;
-        ended = follow(globals, &client, &wanted)?;
+        ended = follow(globals, client, &wanted)?;
     }
     let response = WaitReport {
         target: verb.target.clone(),
@@ -75,27 +74,22 @@ pub(crate) fn run(globals: &Globals, verb: &Wait) -> Outcome {
         (Format::Table, None) => print(&format!("{}: {}\n", verb.target, ended.status)),
         (Format::Json | Format::Yaml, _) => show(globals, &response, String::new),
     }
-    if code == 0 { Ok(0) } else { Err(Failure::Silent(code)) }
+    if code == 0 { Ok(()) } else { Err(Failure::Silent(code)) }
 }
 
 /// Parses `--for`.
 fn condition(text: &str) -> Result<(WaitFor, Option<u64>), Failure> {
-    let goal = match text {
-        "active" => WaitFor::Active,
-        "running" => WaitFor::Running,
-        "healthy" => WaitFor::Healthy,
-        "completed" => WaitFor::Completed,
-        "deleted" => WaitFor::Deleted,
-        _ => {
-            let revision = text.strip_prefix("revision=").and_then(|number| number.parse().ok());
-            let Some(revision) = revision else {
-                return Err(Failure::usage(format!(
-                    "--for: {text} is not active, running, healthy, completed, deleted or \
-                     revision=N"
-                )));
-            };
-            return Ok((WaitFor::Active, Some(revision)));
-        }
-    };
-    Ok((goal, None))
+    if let Some(Ok(revision)) = text.strip_prefix("revision=").map(str::parse) {
+        return Ok((WaitFor::Active, Some(revision)));
+    }
+    match text {
+        "active" => Ok((WaitFor::Active, None)),
+        "running" => Ok((WaitFor::Running, None)),
+        "healthy" => Ok((WaitFor::Healthy, None)),
+        "completed" => Ok((WaitFor::Completed, None)),
+        "deleted" => Ok((WaitFor::Deleted, None)),
+        _ => Err(Failure::usage(format!(
+            "--for: {text} is not active, running, healthy, completed, deleted or revision=N"
+        ))),
+    }
 }

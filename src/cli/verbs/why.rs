@@ -33,13 +33,12 @@ pub(crate) struct Why {
     from: Option<String>,
 }
 
-pub(crate) fn run(globals: &Globals, verb: &Why) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, verb: &Why) -> Outcome {
     let question = question(&verb.words, verb.from.as_deref())?;
-    let client = Client::new(globals)?;
     let mut view = client.call(jaco_endpoints::Why { query: question })?;
-    client.block_on(failed_revision::add_log_tail(&client, &mut view.failure));
+    client.block_on(failed_revision::add_log_tail(client, &mut view.failure));
     show(globals, &view, || text(globals, &view) + &failed_revision::text(&view.failure));
-    Ok(0)
+    Ok(())
 }
 
 /// Parses the arguments. `<deployment>/<service>` is accepted wherever a replica is.

@@ -16,14 +16,13 @@ pub(super) struct ResetKeys {
     dry_run: bool,
 }
 
-pub(super) fn run(globals: &Globals, verb: &ResetKeys) -> Outcome {
-    let client = Client::new(globals)?;
+pub(super) fn run(globals: &Globals, client: &Client, verb: &ResetKeys) -> Outcome {
     let send =
         |dry_run| client.call(jaco_endpoints::ResetKeys { body: ResetKeysRequest { dry_run } });
     if verb.dry_run {
         let view = send(true)?;
         show(globals, &view, || list("Would give up", &view));
-        return Ok(0);
+        return Ok(());
     }
     if !globals.yes {
         eprint_line(list("Would give up", &send(true)?).trim_end());
@@ -32,7 +31,7 @@ pub(super) fn run(globals: &Globals, verb: &ResetKeys) -> Outcome {
     let view = send(false)?;
     let next = "Create the secrets, configs and logins again, then apply each deployment.\n";
     show(globals, &view, || list("Made new keys and gave up", &view) + next);
-    Ok(0)
+    Ok(())
 }
 
 fn list(headline: &str, view: &ResetKeysView) -> String {

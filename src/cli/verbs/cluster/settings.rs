@@ -25,8 +25,7 @@ pub(super) struct Set {
     changes: Vec<String>,
 }
 
-pub(super) fn get(globals: &Globals, verb: Get) -> Outcome {
-    let client = Client::new(globals)?;
+pub(super) fn get(globals: &Globals, client: &Client, verb: Get) -> Outcome {
     let mut view = client.call(GetSettings {})?;
     if let Some(key) = verb.key {
         view.settings.retain(|known, _| *known == key);
@@ -36,12 +35,11 @@ pub(super) fn get(globals: &Globals, verb: Get) -> Outcome {
         }
     }
     print(globals, &view);
-    Ok(0)
+    Ok(())
 }
 
-pub(super) fn set(globals: &Globals, verb: Set) -> Outcome {
+pub(super) fn set(globals: &Globals, client: &Client, verb: Set) -> Outcome {
     let body = changes(&verb.changes)?;
-    let client = Client::new(globals)?;
     let view = client.call(ChangeSettings { body })?;
     print(globals, &view);
     let need_restart = view.settings.iter().filter(|(_, setting)| setting.at_restart);
@@ -55,7 +53,7 @@ pub(super) fn set(globals: &Globals, verb: Set) -> Outcome {
             ),
         );
     }
-    Ok(0)
+    Ok(())
 }
 
 fn changes(words: &[String]) -> Result<ChangeSettingsRequest, Failure> {

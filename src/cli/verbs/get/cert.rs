@@ -26,7 +26,7 @@ pub(super) struct Cert {
 pub(super) fn list(globals: &Globals, client: &Client) -> Outcome {
     let rows = client.call(ListCertificates {})?;
     show(globals, &rows, || table(globals, &rows, time::now()));
-    Ok(0)
+    Ok(())
 }
 
 /// Runs `get cert`.
@@ -34,7 +34,7 @@ pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Cert) -> Outco
     let Some(domain) = &verb.domain else { return list(globals, client) };
     let view = client.call(GetCertificate { domain: domain.clone() })?;
     show(globals, &view, || details(globals, &view, time::now()));
-    Ok(0)
+    Ok(())
 }
 
 fn table(globals: &Globals, rows: &[CertificateView], now: u64) -> String {

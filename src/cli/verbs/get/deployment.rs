@@ -27,7 +27,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Deployment) -> Outc
     let query = DeploymentQuery { revision: verb.revision, reveal: verb.reveal };
     let view = client.call(GetDeployment { name: verb.deployment.clone(), query })?;
     show(globals, &view, || text(globals, &view));
-    Ok(0)
+    Ok(())
 }
 
 fn text(globals: &Globals, view: &DeploymentView) -> String {

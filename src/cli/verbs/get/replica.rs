@@ -22,7 +22,7 @@ pub(super) struct Replica {
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Replica) -> Outcome {
     let view = client.call(GetReplica { id: verb.id.clone() })?;
     show(globals, &view, || text(globals, &view));
-    Ok(0)
+    Ok(())
 }
 
 fn text(globals: &Globals, view: &ReplicaDetail) -> String {

@@ -35,7 +35,7 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: Routes) -> Outcome 
         .column("TLS", |it| &it.tls)
         .column("STRIP_PATH", |it| yes_no(it.strip_path));
     show(globals, &rows, || table.fit(globals.width()));
-    Ok(0)
+    Ok(())
 }
 
 pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Route) -> Outcome {
@@ -49,7 +49,7 @@ pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Route) -> Outc
         .column("FALLBACK", |it| yes_no(it.catch_all))
         .column("READY", |it| format!("{}/{}", it.row.ready_replicas, it.row.total_replicas));
     show(globals, &view, || format!("Routes for {}:\n{}", view.domain, table.fit(globals.width())));
-    Ok(0)
+    Ok(())
 }
 
 fn yes_no(value: bool) -> String {

@@ -79,18 +79,17 @@ impl PurgePlan {
         is_confirmed: bool,
         force: bool,
     ) -> Result<(), Failure> {
-        let is = |failure: &Failure, code| failure.fault().is_some_and(|fault| fault.code == code);
         let mut is_forced = false;
         match self.request_removal(client, false) {
             // This node has the only copy of volumes that are in use.
-            Err(failure) if (is_confirmed || force) && is(&failure, ErrorCode::InUse) => {
+            Err(failure) if (is_confirmed || force) && failure.is(ErrorCode::InUse) => {
                 self.request_removal(client, true)?;
                 is_forced = true;
             }
             // The node has already been removed.
             Err(failure)
-                if is(&failure, ErrorCode::NodeFenced)
-                    || is(&failure, ErrorCode::ClusterUninitialized) => {}
+                if failure.is(ErrorCode::NodeFenced)
+                    || failure.is(ErrorCode::ClusterUninitialized) => {}
             outcome => outcome?,
         }
         let clock = Clock::new();
@@ -123,9 +122,7 @@ fn has_left(client: &Client, data_dir: &Path) -> bool {
     !install::is_member(data_dir)
         && match client.call_once(GetCluster {}) {
             Ok(view) => !view.initialized,
-            Err(failure) => {
-                failure.fault().is_some_and(|fault| fault.code == ErrorCode::Unreachable)
-            }
+            Err(failure) => failure.is(ErrorCode::Unreachable),
         }
 }
 

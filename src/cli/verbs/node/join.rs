@@ -13,8 +13,7 @@ use jaco_model::view::{JoinRequest, JoinTokenRequest, JoinView, NodeView};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_peers::pki::JoinToken;
 use serde::Serialize;
-use std::io::{BufRead, IsTerminal, Read};
-use std::path::Path;
+use std::io::{BufRead, IsTerminal};
 use std::time::Duration;
 
 /// create a single-use token for joining a new node
@@ -79,7 +78,7 @@ pub(super) fn issue(globals: &Globals, verb: &IssueJoinToken) -> Outcome {
         text
     });
     warn_about_firewall(globals);
-    Ok(0)
+    Ok(())
 }
 
 /// Runs `join`.
@@ -93,8 +92,7 @@ pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
     if !verb.no_systemd_enable {
         crate::install::enable(globals);
     }
-    finish(globals, view, limit)?;
-    Ok(0)
+    finish(globals, view, limit)
 }
 
 /// A join may have to wait for an election, and a rejoin tries each member to find the leader.
@@ -105,8 +103,7 @@ pub(super) fn rejoin(globals: &Globals, verb: &Rejoin) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
     let client = Client::new(&globals.with_min_timeout(JOIN_TIMEOUT))?;
     let view = client.call(RejoinCluster {})?;
-    finish(globals, view, limit)?;
-    Ok(0)
+    finish(globals, view, limit)
 }
 
 /// Waits until the node is ready and prints the result.
@@ -189,17 +186,12 @@ fn read_wrapped(input: impl BufRead) -> std::io::Result<String> {
 }
 
 fn from_file(path: &str) -> Result<String, Failure> {
-    let unreadable = |error: std::io::Error| {
-        Failure::from(
-            Fault::new(ErrorCode::PermissionDenied, format!("{path}: {error}")).with("path", path),
-        )
+    let text = match path {
+        "-" => std::io::read_to_string(std::io::stdin()),
+        path => std::fs::read_to_string(path),
     };
-    if path == "-" {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text).map_err(unreadable)?;
-        return Ok(text);
-    }
-    std::fs::read_to_string(Path::new(path)).map_err(unreadable)
+    let fault = |error| Fault::new(ErrorCode::PermissionDenied, format!("{path}: {error}"));
+    text.map_err(|error| fault(error).with("path", path).into())
 }
 
 #[cfg(test)]

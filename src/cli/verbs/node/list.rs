@@ -11,8 +11,7 @@ pub(super) fn members(client: &Client) -> Result<Vec<NodeView>, Failure> {
     Ok(client.call_once(ListNodes {})?.nodes)
 }
 
-pub(super) fn list(globals: &Globals) -> Outcome {
-    let client = Client::new(globals)?;
+pub(super) fn list(globals: &Globals, client: &Client) -> Outcome {
     let nodes = client.call(ListNodes {})?;
     let table = Table::of(&nodes.nodes)
         .column("HOSTNAME", |it| &it.hostname)
@@ -23,7 +22,7 @@ pub(super) fn list(globals: &Globals) -> Outcome {
         .column("VERSION", |it| &it.version)
         .column("LABELS", |it| pairs(&it.labels, ","));
     show(globals, &nodes, || table.text());
-    Ok(0)
+    Ok(())
 }
 
 /// Formats the STATUS column: the status, the conditions and any mesh path problem.

@@ -76,22 +76,21 @@ pub(crate) struct Inspect {
     host: String,
 }
 
-pub(super) fn cordon(globals: &Globals, verb: &Cordon) -> Outcome {
-    let node = Client::new(globals)?.call(CordonNode { name: verb.host.clone() })?;
+pub(super) fn cordon(globals: &Globals, client: &Client, verb: &Cordon) -> Outcome {
+    let node = client.call(CordonNode { name: verb.host.clone() })?;
     show(globals, &node, || format!("Cordoned node {}\n", verb.host));
-    Ok(0)
+    Ok(())
 }
 
-pub(super) fn uncordon(globals: &Globals, verb: &Uncordon) -> Outcome {
-    let node = Client::new(globals)?.call(UncordonNode { name: verb.host.clone() })?;
+pub(super) fn uncordon(globals: &Globals, client: &Client, verb: &Uncordon) -> Outcome {
+    let node = client.call(UncordonNode { name: verb.host.clone() })?;
     show(globals, &node, || format!("Uncordoned node {}\n", verb.host));
-    Ok(0)
+    Ok(())
 }
 
-pub(super) fn drain(globals: &Globals, verb: &Drain) -> Outcome {
+pub(super) fn drain(globals: &Globals, client: &Client, verb: &Drain) -> Outcome {
     let limit = parse_duration_flag("--deadline", &verb.deadline)?;
     let host = &verb.host;
-    let client = Client::new(globals)?;
     let body = DrainNodeRequest { force: verb.force };
     let mut node = client.call(DrainNode { name: host.clone(), body })?;
     let clock = Clock::new();
@@ -102,10 +101,10 @@ pub(super) fn drain(globals: &Globals, verb: &Drain) -> Outcome {
             last_printed = node.replicas;
         }
         if limit.0 > 0 && clock.mono().0 >= limit.0 {
-            return Err(drain_timeout_error(&client, host)?.into());
+            return Err(drain_timeout_error(client, host)?.into());
         }
         client.pause(POLL_INTERVAL);
-        node = member(&client, host)?;
+        node = member(client, host)?;
         if !node.conditions.iter().any(|word| word.starts_with("drain")) {
             let fault =
                 Fault::new(ErrorCode::Conflict, format!("the drain of {host} was cancelled"));
@@ -114,7 +113,7 @@ pub(super) fn drain(globals: &Globals, verb: &Drain) -> Outcome {
     }
     let done = if node.replicas == 0 { "Drained" } else { "Draining" };
     show(globals, &node, || format!("{done} node {host}\n"));
-    Ok(0)
+    Ok(())
 }
 
 fn count(replicas: u32) -> String {
@@ -141,7 +140,7 @@ fn member(client: &Client, host: &str) -> Result<NodeView, Failure> {
     })
 }
 
-pub(super) fn label(globals: &Globals, verb: &Label) -> Outcome {
+pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome {
     let mut request = LabelNodeRequest::default();
     for label in &verb.labels {
         match (label.split_once('='), label.strip_suffix('-')) {
@@ -157,7 +156,6 @@ pub(super) fn label(globals: &Globals, verb: &Label) -> Outcome {
     if verb.labels.is_empty() && !verb.apply_now {
         return Err(Failure::usage("label needs at least one KEY=VALUE or KEY-"));
     }
-    let client = Client::new(globals)?;
     let node = client.call(LabelNode { name: verb.host.clone(), body: request })?;
     show(globals, &node, || format!("Labels of {}: {}\n", verb.host, pairs(&node.labels, ", ")));
     for replica in &node.constraint_violated {
@@ -172,12 +170,11 @@ pub(super) fn label(globals: &Globals, verb: &Label) -> Outcome {
             );
         }
     }
-    Ok(0)
+    Ok(())
 }
 
-pub(super) fn inspect(globals: &Globals, verb: &Inspect) -> Outcome {
-    let client = Client::new(globals)?;
-    let node = member(&client, &verb.host)?;
+pub(super) fn inspect(globals: &Globals, client: &Client, verb: &Inspect) -> Outcome {
+    let node = member(client, &verb.host)?;
     show(globals, &node, || yaml(&node));
-    Ok(0)
+    Ok(())
 }

@@ -2,10 +2,10 @@
 
 use super::list::members;
 use crate::cli::client::Client;
-use crate::cli::output::{eprint_line, show};
-use crate::cli::prompt::ask_yes_no;
+use crate::cli::output::show;
+use crate::cli::prompt::ask_to_remove;
 use crate::cli::time::parse_duration_flag;
-use crate::cli::{Failure, Globals, Outcome};
+use crate::cli::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::RemoveNode;
 use jaco_kit::Clock;
@@ -34,28 +34,23 @@ pub(crate) struct Remove {
 
 const POLL_INTERVAL_MS: u64 = 200;
 
-pub(super) fn remove(globals: &Globals, verb: &Remove) -> Outcome {
+pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outcome {
     let limit = parse_duration_flag("--deadline", &verb.deadline)?;
     let host = &verb.host;
     if verb.force && !globals.yes && std::io::stdin().is_terminal() {
-        let question = format!("Remove {host} without moving its replicas first?");
-        if !ask_yes_no(&question) {
-            eprint_line("Nothing was removed.");
-            return Err(Failure::Silent(1));
-        }
+        ask_to_remove(&format!("Remove {host} without moving its replicas first?"))?;
     }
-    let client = Client::new(globals)?;
     let body = RemoveNodeRequest { force: verb.force };
     let mut response = client.call(RemoveNode { name: host.clone(), body })?;
     if !verb.detach {
         let clock = Clock::new();
         loop {
             // If the local node is being removed, its error code signals completion.
-            response.removed = match members(&client) {
+            response.removed = match members(client) {
                 Ok(nodes) => nodes.iter().all(|node| node.hostname != *host),
-                Err(failure) => failure.fault().is_some_and(|fault| {
-                    matches!(fault.code, ErrorCode::NodeFenced | ErrorCode::ClusterUninitialized)
-                }),
+                Err(failure) => {
+                    failure.is(ErrorCode::NodeFenced) || failure.is(ErrorCode::ClusterUninitialized)
+                }
             };
             if response.removed || (limit.0 > 0 && clock.mono().0 >= limit.0) {
                 break;
@@ -70,5 +65,5 @@ pub(super) fn remove(globals: &Globals, verb: &Remove) -> Outcome {
     }
     let done = if response.removed { "Removed" } else { "Removing" };
     show(globals, &response, || format!("{done} node {host}\n"));
-    Ok(0)
+    Ok(())
 }
