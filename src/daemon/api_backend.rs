@@ -6,12 +6,9 @@ use crate::daemon::content::Content;
 use crate::daemon::hub::{StatusChannels, overloaded};
 use crate::daemon::network_setup::forwarders;
 use jaco_acme::Resolvers;
-use jaco_api::{
-    Admission, Backend, BoxFuture, Cluster, Inventory, InventoryRequest, LogQuery, LogStream,
-    NodeConfig, PeerReachability,
-};
+use jaco_api::{Admission, Backend, BoxFuture, Cluster, LogStream, NodeConfig, PeerReachability};
 use jaco_images::{Images, Lookup, ResolvedImage};
-use jaco_inspect::TakeInventory;
+use jaco_inspect::{Inventory, InventoryRequest, LogQuery, TakeInventory};
 use jaco_kit::{Clock, Supervisor};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::Instance;

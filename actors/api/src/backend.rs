@@ -2,16 +2,15 @@
 
 use futures_util::Stream;
 use jaco_images::{Lookup, ResolvedImage};
+use jaco_inspect::{Inventory, InventoryRequest, LogQuery};
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{Instance, Ipam};
+use jaco_model::entity::Instance;
 use jaco_model::view::{
     ChildView, InitView, JoinRequest, JoinTokenView, JoinView, LogLine, ProjectFiles, SettingsView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
+use jaco_model::{DeploymentName, Fault, NodeId, RequestId};
 use jaco_state::State;
-use jaco_state::ownership::Writer;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
@@ -41,17 +40,6 @@ pub enum Membership {
     },
 }
 
-/// Selects log lines.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogQuery {
-    /// Keep streaming new lines.
-    pub follow: bool,
-    pub since: Option<WallMs>,
-    pub until: Option<WallMs>,
-    /// Number of lines from the end, or `None` for all.
-    pub tail: Option<u64>,
-}
-
 /// Reachability of the peers as seen from this node. It is not replicated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerReachability {
@@ -61,59 +49,6 @@ pub struct PeerReachability {
     pub ages: BTreeMap<NodeId, Duration>,
     /// State of the mesh path to each peer: `ok`, `one_way` or `dead`.
     pub paths: BTreeMap<NodeId, &'static str>,
-}
-
-/// Volumes, paths and networks to look for on a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct InventoryRequest {
-    /// Names of volumes.
-    pub volumes: BTreeSet<String>,
-    /// Absolute paths.
-    pub paths: BTreeSet<String>,
-    /// Volume names and absolute paths whose real paths are wanted.
-    pub sources: BTreeSet<String>,
-    /// Requests the node's writers. Containers without this cluster id are foreign.
-    pub writers_beside: Option<String>,
-    /// The current and the proposed address pool.
-    pub pool_growth: Option<(Ipam, Ipam)>,
-    /// Keys of volumes in a compose file, to be found under any project's name.
-    pub compose_keys: BTreeSet<String>,
-}
-
-/// A node's response to an [`InventoryRequest`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Inventory {
-    /// The volumes that exist, and whether a running container uses each.
-    pub volumes: BTreeMap<String, bool>,
-    /// True for each path that exists. A path is omitted if that is unknown.
-    pub paths: BTreeMap<String, bool>,
-    /// The paths that are empty directories.
-    pub empty_paths: BTreeSet<String>,
-    /// The real path of each source that can hold data; `None` from an older daemon.
-    pub real_paths: Option<BTreeMap<String, String>>,
-    pub writers: Vec<Writer>,
-    /// A network that the proposed pool would hide, such as `10.70.0.0/16 on eth1`.
-    pub pool_conflict: Option<String>,
-    /// The volumes with one of the requested compose keys.
-    pub compose_volumes: Vec<ComposeVolume>,
-}
-
-/// A volume of a docker compose project.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ComposeVolume {
-    /// Name in the engine.
-    pub name: String,
-    pub project: String,
-    pub key: String,
-}
-
-impl Inventory {
-    /// Returns true if the path exists and is not an empty directory.
-    pub fn has_content(&self, path: &str) -> bool {
-        self.paths.get(path) == Some(&true) && !self.empty_paths.contains(path)
-    }
 }
 
 /// The operations that need the daemon's main thread, its engine, its peers or its files.

@@ -2,19 +2,16 @@
 
 use crate::certificate_cache::CertificateCache;
 use crate::context::{Api, Handle};
-use crate::custom_certificate::custom_leaf;
 use crate::request::RequestContext;
-use crate::response::{ApiResult, rfc3339};
+use crate::response::{ApiResult, not_found, rfc3339};
 use jaco_endpoints::{GetCertificate, ListCertificates};
 use jaco_model::entity::CaKind;
-use jaco_model::pem_bundle::Leaf;
 use jaco_model::spec::{DeploymentSpec, TlsMode};
 use jaco_model::view::CertificateView;
-use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
+use jaco_model::{DeploymentName, WallMs};
 use jaco_state::{
     CertificateRow, CertificateStatus, DeploymentRoute, State, Wildcards,
     certificates as certificates_of, custom_certificate_alarm, domain_owner, routed_specs,
-    routes_of_host,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,9 +31,8 @@ impl Handle for GetCertificate {
             return Ok(row.clone());
         }
         let message = format!("no route is served with a certificate for \"{domain}\"");
-        let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "certificate");
         let domains = rows.iter().map(|row| row.domain.as_str());
-        Err(fault.with("name", &domain).suggesting(&domain, domains).into())
+        Err(not_found("certificate", &domain, message).suggesting(&domain, domains).into())
     }
 }
 
@@ -61,16 +57,11 @@ pub(crate) fn rows(
         let is_of = of.is_none_or(|of| routes.iter().any(|(spec, _)| spec.name == *of));
         let (owner, route) = domain_owner(&routes)?;
         let view = match &route.tls {
-            TlsMode::Own(secret) => {
-                let text = owner.secrets.get(secret);
-                custom(text.map(|text| cache.custom(domain, text)), domain, secret, now)
-            }
+            TlsMode::Own(secret) => custom(owner, secret, domain, cache, now),
             _ => {
                 let row = automatic.get(domain)?;
-                match wildcard(state, &wildcards, &automatic, (domain, owner), cache, now) {
-                    Some(view) => view,
-                    None => auto(state, row, cache, now),
-                }
+                wildcard(state, &wildcards, &automatic, (domain, owner), cache, now)
+                    .unwrap_or_else(|| auto(state, row, cache, now))
             }
         };
         is_of.then(|| CertificateView { deployments: names(&routes, owner), ..view })
@@ -101,10 +92,7 @@ fn wildcard(
 ) -> Option<CertificateView> {
     let wildcard = wildcards.serving_or_pending(state, domain, &owner.name, now)?;
     let view = match wildcard.tls {
-        TlsMode::Own(secret) => {
-            let text = wildcard.owner.secrets.get(secret);
-            custom(text.map(|text| cache.custom(wildcard.domain, text)), domain, secret, now)
-        }
+        TlsMode::Own(secret) => custom(wildcard.owner, secret, wildcard.domain, cache, now),
         _ => auto(state, automatic.get(wildcard.domain)?, cache, now),
     };
     let served_by = Some(wildcard.domain.to_owned());
@@ -147,13 +135,14 @@ fn auto(
 
 /// The row of a custom certificate.
 fn custom(
-    read: Option<Result<Arc<Leaf>, String>>,
-    domain: &str,
+    owner: &DeploymentSpec,
     secret: &str,
+    domain: &str,
+    cache: &CertificateCache,
     now: WallMs,
 ) -> CertificateView {
     let absent = || Err("its secret was not sent with the deployment".to_owned());
-    let read = read.unwrap_or_else(absent);
+    let read = owner.secrets.get(secret).map_or_else(absent, |text| cache.custom(domain, text));
     let view = CertificateView {
         domain: domain.to_owned(),
         environment: environment(None).to_owned(),
@@ -181,14 +170,6 @@ fn custom(
         names: leaf.names.clone(),
         ..view
     }
-}
-
-/// Returns the expiry time of the custom certificate for `host`, or its parse error. Returns `None`
-/// if the host has no custom certificate.
-pub fn custom_certificate_expiry(state: &State, host: &str) -> Option<Result<WallMs, String>> {
-    let (owner, route) = domain_owner(&routes_of_host(state, host))?;
-    let TlsMode::Own(secret) = &route.tls else { return None };
-    Some(custom_leaf(owner.secrets.get(secret)?.reveal()).map(|leaf| leaf.not_after))
 }
 
 /// The API's name for a kind of ACME CA.

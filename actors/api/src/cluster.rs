@@ -1,7 +1,6 @@
 //! Handlers for `/v1/cluster`: status, init, join and the feature level.
 
-use crate::admission::Admission;
-use crate::backend::{Membership, PeerReachability};
+use crate::backend::Membership;
 use crate::cluster_handle::catching_up;
 use crate::context::{Api, Handle};
 use crate::nodes;
@@ -24,16 +23,7 @@ impl Handle for GetCluster {
             Membership::Failed(fault) => return Err(fault.into()),
             Membership::Member { leader, .. } => leader,
         };
-        let state = api.states.borrow().clone();
-        let Admission { bind_paths: free_bind_paths, requires_label, .. } =
-            api.config.admission.clone();
-        let contacts = api.backend.peer_reachability();
-        let features = features(&state, api.config.auto_feature_level);
-        let key_error = api.content.key_error().await.map(Into::into);
-        let view = cluster_view(&state, leader.as_ref(), &contacts);
-        let (features, warnings) = (Some(features), api.missing_leader().into_iter().collect());
-        let view = ClusterView { children: api.backend.children(), ..view };
-        Ok(ClusterView { free_bind_paths, requires_label, features, warnings, key_error, ..view })
+        Ok(cluster_view(&api, leader.as_ref()).await)
     }
 }
 
@@ -68,11 +58,10 @@ impl Handle for RaiseLevel {
     }
 }
 
-fn cluster_view(
-    state: &State,
-    leader: Option<&NodeId>,
-    contacts: &PeerReachability,
-) -> ClusterView {
+async fn cluster_view(api: &Api, leader: Option<&NodeId>) -> ClusterView {
+    let state = api.states.borrow().clone();
+    let contacts = &api.backend.peer_reachability();
+    let key_error = api.content.key_error().await.map(Into::into);
     let voting = || state.nodes.values().filter(|node| node.voter);
     let is_healthy = |node: &&Arc<Node>| {
         node.status != NodeStatus::Down && !contacts.suspects.contains(&node.id)
@@ -81,10 +70,10 @@ fn cluster_view(
     let (voters, healthy) = (count(voting().count()), count(voting().filter(is_healthy).count()));
     ClusterView {
         initialized: true,
-        leader: leader.map(|node| jaco_state::host_of(state, node)),
+        leader: leader.map(|node| jaco_state::host_of(&state, node)),
         raft_index: state.applied_index,
-        key_error: None,
-        nodes: nodes::rows(state, contacts),
+        key_error,
+        nodes: nodes::rows(&state, contacts),
         cluster_id: state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string()),
         name: state.cluster.as_ref().map(|cluster| cluster.name.clone()),
         epoch: state.cluster.as_ref().map(|cluster| cluster.epoch),
@@ -96,11 +85,11 @@ fn cluster_view(
             healthy,
             can_lose: healthy.saturating_sub(voters / 2 + 1),
         }),
-        free_bind_paths: Vec::new(),
-        requires_label: false,
-        children: Vec::new(),
-        features: None,
-        warnings: Vec::new(),
+        free_bind_paths: api.config.admission.bind_paths.clone(),
+        requires_label: api.config.admission.requires_label,
+        children: api.backend.children(),
+        features: Some(features(&state, api.config.auto_feature_level)),
+        warnings: api.missing_leader().into_iter().collect(),
     }
 }
 

@@ -5,7 +5,7 @@
 use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
-use crate::response::{ApiResult, rfc3339, unexpected_reply};
+use crate::response::{ApiResult, invalid_field, rfc3339, unexpected_reply};
 use crate::target::find_deployment;
 use crate::volumes;
 use jaco_endpoints::{
@@ -146,9 +146,8 @@ impl Handle for Scale {
             {
                 let message =
                     format!("replicas must be between 0 and {REPLICAS_MAX}, got {replicas}");
-                let fault =
-                    Fault::new(ErrorCode::ValidationFailed, message).with("service", service);
-                return Err(fault.with("field", "replicas").with("reason", "range").into());
+                let fault = invalid_field("replicas", "range", message);
+                return Err(fault.with("service", service).into());
             }
             let services = self.body.services.iter().map(|(name, n)| (ServiceName::new(name), *n));
             Ok((Command::Scale { deployment, services: services.collect() }, ()))

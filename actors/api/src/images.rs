@@ -2,14 +2,14 @@
 
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
-use crate::response::ApiResult;
+use crate::response::{ApiResult, not_found};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};
+use jaco_model::WallMs;
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::StoredImage;
 use jaco_model::image::familiar;
 use jaco_model::view::{ImageView, PrunedView, PushRequest};
-use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -61,9 +61,8 @@ impl Handle for RemoveImage {
         let (state, name) = (api.state()?, self.name);
         let prepare = async {
             let Some(image) = state.image_by_reference(&name) else {
-                let fault =
-                    Fault::new(ErrorCode::NotFound, format!("the cluster stores no image {name}"));
-                return Err(fault.with("kind", "image").with("name", &name).into());
+                let message = format!("the cluster stores no image {name}");
+                return Err(not_found("image", &name, message).into());
             };
             let command = ResourceChange::RemoveImageName(name.clone()).into();
             let is_gone = !api.preview(&command)?.images.contains_key(&image.digest);

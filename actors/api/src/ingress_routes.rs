@@ -2,12 +2,12 @@
 
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
-use crate::response::ApiResult;
+use crate::response::{ApiResult, not_found};
 use jaco_endpoints::{GetRoute, ListRoutes};
+use jaco_model::DeploymentName;
 use jaco_model::entity::{Desired, Instance};
 use jaco_model::spec::{DeploymentSpec, RouteSpec, TlsMode};
 use jaco_model::view::{RouteEntry, RouteRow, RouteView, UpstreamRow};
-use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::{DeploymentRoute, State, domain_owner};
 use std::sync::Arc;
 
@@ -29,10 +29,9 @@ impl Handle for GetRoute {
         all.retain(|(_, route)| route.domain == domain);
         if all.is_empty() {
             let message = format!("no route has the domain \"{domain}\"");
-            let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "route");
             let known = routed(&state, None);
             let domains = known.iter().map(|(_, route)| route.domain.as_str());
-            return Err(fault.with("name", &domain).suggesting(&domain, domains).into());
+            return Err(not_found("route", &domain, message).suggesting(&domain, domains).into());
         }
         let owner = domain_owner(&all).map(|(spec, _)| spec.name.to_string()).unwrap_or_default();
         // The longest path is tried first.

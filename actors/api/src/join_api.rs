@@ -6,7 +6,7 @@
 use crate::backend::BoxFuture;
 use crate::health::HEALTHY;
 use crate::request::read_body;
-use crate::response::{ApiError, ApiResult, unknown_endpoint};
+use crate::response::{ApiResult, unknown_endpoint};
 use crate::server::Error;
 use actix_web::dev::Server;
 use actix_web::web::{self, Data, Payload};
@@ -66,12 +66,12 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn admit(service: Data<dyn JoinService>, payload: Payload) -> ApiResult<HttpResponse> {
     let request = read(payload).await?;
-    json_response(service.admit(request).await)
+    Ok(json_response(service.admit(request).await?))
 }
 
 async fn standing(service: Data<dyn JoinService>, payload: Payload) -> ApiResult<HttpResponse> {
     let request = read(payload).await?;
-    json_response(service.membership_status(request).await)
+    Ok(json_response(service.membership_status(request).await?))
 }
 
 /// Reads the body with limits on size and time, because the caller is not authenticated yet.
@@ -80,7 +80,6 @@ async fn read(payload: Payload) -> Result<Vec<u8>, Fault> {
     body.map_err(|_| bad_request("body", &"timed out while reading it"))?
 }
 
-fn json_response(response: Result<Vec<u8>, Fault>) -> ApiResult<HttpResponse> {
-    let response = response.map_err(ApiError::from)?;
-    Ok(HttpResponse::Ok().content_type("application/json").body(response))
+fn json_response(body: Vec<u8>) -> HttpResponse {
+    HttpResponse::Ok().content_type("application/json").body(body)
 }

@@ -59,12 +59,8 @@ mod wait;
 mod why;
 
 pub use admission::{Admission, resolved as real_path};
-pub use backend::{
-    Backend, BoxFuture, ComposeVolume, Inventory, InventoryRequest, LogQuery, LogStream,
-    Membership, PeerReachability,
-};
+pub use backend::{Backend, BoxFuture, LogStream, Membership, PeerReachability};
 pub use caller::Caller;
-pub use certificates::custom_certificate_expiry;
 pub use cluster_handle::{Cluster, NodeConfig};
 pub use join_api::{JoinService, serve_join_api};
 pub use server::{Error, serve, serve_metrics};

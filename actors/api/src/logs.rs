@@ -1,13 +1,14 @@
 //! `GET /v1/logs`: the lines of many replicas, merged as they arrive.
 
-use crate::backend::{LogQuery, LogStream};
+use crate::backend::LogStream;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
-use crate::response::ApiResult;
+use crate::response::{ApiResult, invalid_field, not_found};
 use crate::stream::LineStream;
 use crate::target::Target;
 use futures_util::stream::{self, SelectAll, StreamExt};
 use jaco_endpoints::{GetLogs, LogsQuery};
+use jaco_inspect::LogQuery;
 use jaco_model::entity::Instance;
 use jaco_model::view::{ErrorBody, LogItem, LogLine};
 use jaco_model::{ErrorCode, Fault, InstanceId, WallMs};
@@ -20,9 +21,8 @@ impl Handle for GetLogs {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<LogItem>> {
         let query = self.query;
         if query.previous && query.follow {
-            let fault =
-                Fault::new(ErrorCode::ValidationFailed, "previous cannot be combined with follow");
-            return Err(fault.with("field", "previous").with("reason", "conflict").into());
+            let message = "previous cannot be combined with follow";
+            return Err(invalid_field("previous", "conflict", message).into());
         }
         let state = api.state()?;
         let target = Target::parse(&state, &query.target)?;
@@ -50,9 +50,7 @@ impl Handle for GetLogs {
 /// The error for a target that has no container to read from.
 fn no_container(query: &LogsQuery) -> Fault {
     let what = if query.previous { "no ended container" } else { "no container yet" };
-    Fault::new(ErrorCode::NotFound, format!("{} has {what}", query.target))
-        .with("kind", "container")
-        .with("name", &query.target)
+    not_found("container", &query.target, format!("{} has {what}", query.target))
 }
 
 /// The merged logs of all instances of a target. While following, new instances are added
@@ -73,12 +71,8 @@ impl MergedLogs {
     /// Opens the log of every matching instance that is not being read yet.
     fn add_instances(&mut self, state: &State, previous: bool) {
         if previous {
-            let past: Vec<Instance> = state
-                .replicas
-                .values()
-                .filter_map(|replica| replica.past.last().cloned())
-                .collect();
-            past.iter().for_each(|instance| self.add(state, instance));
+            let past = state.replicas.values().filter_map(|replica| replica.past.last());
+            past.for_each(|instance| self.add(state, instance));
             return;
         }
         for instance in state.instances.values() {

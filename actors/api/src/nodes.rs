@@ -3,19 +3,18 @@
 use crate::backend::PeerReachability;
 use crate::context::{Api, Handle};
 use crate::request::{RequestContext, random_id};
-use crate::response::{ApiResult, rfc3339};
+use crate::response::{ApiResult, invalid_field, not_found, rfc3339};
 use jaco_endpoints::{
     CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, RemoveNode, UncordonNode,
 };
 use jaco_model::command::{Command, NodeAction};
-use jaco_model::entity::{Drain, Leaving, Node};
+use jaco_model::entity::{Capacity, Drain, Leaving, Node};
+use jaco_model::level;
 use jaco_model::view::{
     CapacityView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
     RemovedNodeView,
 };
-use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,8 +36,7 @@ impl Handle for IssueJoinToken {
         let ttl = self.body.ttl_ms.map_or(TOKEN_TTL, Duration::from_millis);
         if ttl.is_zero() || ttl > TOKEN_TTL_MAX {
             let message = "the lifetime of a join token must be above 0 and at most 30 days";
-            let fault = Fault::new(ErrorCode::ValidationFailed, message);
-            return Err(fault.with("field", "ttl").with("reason", "range").into());
+            return Err(invalid_field("ttl", "range", message).into());
         }
         // Without a receipt, a retry cannot find the first token, and gets a new one.
         let request = match api.state()?.feature_level() >= level::RECEIPTS {
@@ -122,9 +120,7 @@ pub(crate) fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node>
     if let Some(node) = state.nodes.values().find(|node| node.name.as_str() == name) {
         return Ok(node);
     }
-    let fault = Fault::new(ErrorCode::NotFound, format!("there is no node named \"{name}\""))
-        .with("kind", "node")
-        .with("name", name);
+    let fault = not_found("node", name, format!("there is no node named \"{name}\""));
     let names = state.nodes.values().map(|node| node.name.as_str());
     Err(fault.suggesting(name, names).into())
 }
@@ -186,13 +182,10 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
 /// Sums the reservations of the instances placed on a node.
 fn reserved(state: &State, node: &Node) -> CapacityView {
     let specs = state.instances_on(&node.id).filter_map(|instance| state.spec_of(instance));
-    let (cpu_milli, memory) = specs.fold((0, 0), |(cpu, memory), spec| {
-        let resources = &spec.container.resources;
-        (cpu + resources.reserved_cpu_milli, memory + resources.reserved_memory)
-    });
-    CapacityView::from(&jaco_model::entity::Capacity {
-        cpu_milli,
-        memory,
-        generic: BTreeMap::new(),
-    })
+    let mut total = Capacity::default();
+    for resources in specs.map(|spec| &spec.container.resources) {
+        total.cpu_milli += resources.reserved_cpu_milli;
+        total.memory += resources.reserved_memory;
+    }
+    CapacityView::from(&total)
 }

@@ -2,16 +2,16 @@
 
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
-use crate::response::{ApiError, ApiResult, rfc3339, unexpected_reply};
+use crate::response::{ApiError, ApiResult, not_found, rfc3339, unexpected_reply};
 use crate::target::{Target, find_deployment};
 use jaco_endpoints::{GetReplica, ListReplicas, ReplicasQuery, Restart};
+use jaco_model::Fault;
 use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{Instance, InstanceState, Replica, Slot, Transition};
-use jaco_model::spec::{Condition, PortSpec, Protocol, ServiceSpec};
+use jaco_model::spec::{Condition, PortSpec, Protocol};
 use jaco_model::view::{
     DependencyView, PlacementView, ReplicaDetail, ReplicaRow, RestartedView, TransitionView,
 };
-use jaco_model::{ErrorCode, Fault};
 use jaco_state::{State, assess, assess_instance};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,10 +57,8 @@ impl Handle for Restart {
             let target = Target::parse(&state, &self.body.target)?;
             let deployment =
                 target.deployment(&state).map(|name| name.to_string()).unwrap_or_default();
-            Ok((
-                Command::Restart { target: target.restart(), in_place: self.body.in_place },
-                deployment,
-            ))
+            let (target, in_place) = (target.restart(), self.body.in_place);
+            Ok((Command::Restart { target, in_place }, deployment))
         };
         let (reply, deployment) = api.write(&request.with_body(&self.body), prepare).await?;
         let Reply::Restarted { instances } = reply else {
@@ -143,9 +141,7 @@ fn dependencies(state: &State, replica: &Replica) -> Vec<DependencyView> {
 
 fn no_such_replica(state: &State, id: &str) -> ApiError {
     let ids = state.replicas.keys().map(|replica| replica.as_str());
-    let fault = Fault::new(ErrorCode::NotFound, format!("there is no replica named \"{id}\""))
-        .with("kind", "replica")
-        .with("name", id);
+    let fault = not_found("replica", id, format!("there is no replica named \"{id}\""));
     fault.suggesting(id, ids).into()
 }
 
@@ -157,6 +153,7 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
     // An instance without an error of its own shows the reason why it is not replaced.
     let fault = verdict.reason().or(status.fault.as_ref()).or_else(|| slot.as_ref()?.obstacle());
     let (code, message, details) = reason(fault);
+    let ports = state.spec_of(instance).into_iter().flat_map(|spec| &spec.ports);
     // The time of a restart is reported only with the next change, so use that of the transition.
     let restarted =
         (shown == InstanceState::Starting && status.restarts > 0).then_some(status.since);
@@ -182,7 +179,7 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
         generation: instance.id.generation.0,
         ip: status.addresses.values().next().cloned(),
         ips: status.addresses.clone(),
-        ports: state.spec_of(instance).map(published).unwrap_or_default(),
+        ports: ports.filter_map(port).collect(),
     }
 }
 
@@ -221,11 +218,7 @@ fn reason(fault: Option<&Fault>) -> (Option<String>, Option<String>, BTreeMap<St
     (code, message, fault.map(|fault| fault.details.clone()).unwrap_or_default())
 }
 
-/// Published ports as Docker writes them.
-fn published(service: &ServiceSpec) -> Vec<String> {
-    service.ports.iter().filter_map(port).collect()
-}
-
+/// Formats a published port as Docker does.
 fn port(port: &PortSpec) -> Option<String> {
     let protocol = match port.protocol {
         Protocol::Tcp => "tcp",

@@ -115,6 +115,16 @@ pub(crate) fn unexpected_reply() -> ApiError {
     Fault::new(ErrorCode::Internal, "unexpected reply from the state machine").into()
 }
 
+/// Returns the error for an unknown object.
+pub(crate) fn not_found(kind: &str, name: &str, message: String) -> Fault {
+    Fault::new(ErrorCode::NotFound, message).with("kind", kind).with("name", name)
+}
+
+/// Returns the error for a field of a request.
+pub(crate) fn invalid_field(field: &str, reason: &str, message: impl Into<String>) -> Fault {
+    Fault::new(ErrorCode::ValidationFailed, message).with("field", field).with("reason", reason)
+}
+
 /// Fallback for an unknown path or method.
 pub(crate) async fn unknown_endpoint(request: HttpRequest) -> ApiResult<HttpResponse> {
     let message = format!("there is no endpoint {} {}", request.method(), request.path());

@@ -2,7 +2,7 @@
 
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
-use crate::response::ApiResult;
+use crate::response::{ApiResult, invalid_field};
 use actix_web::web::Bytes;
 use jaco_endpoints::{
     CreateConfig, CreateSecret, GetConfig, GetConfigValue, GetSecret, ListConfigs, ListSecrets,
@@ -126,8 +126,7 @@ async fn rotate(
     if revoke && no_roll {
         let message =
             "a revoked version cannot stay in use: `revoke` and `no_roll` exclude each other";
-        let fault = Fault::new(ErrorCode::ValidationFailed, message);
-        return Err(fault.with("field", "revoke").with("reason", "conflict").into());
+        return Err(invalid_field("revoke", "conflict", message).into());
     }
     let roll = !no_roll;
     let change =
@@ -169,12 +168,8 @@ async fn accept(api: &Api, content: &ContentId) -> ApiResult<()> {
     // Read one byte past the limit to detect an oversized value.
     let size = store.read(content.clone(), OBJECT_MAX + 1).await?.len();
     if !(1..=OBJECT_MAX).contains(&size) {
-        return Err(Fault::new(
-            ErrorCode::LimitExceeded,
-            "the value must be between 1 byte and 512 KiB",
-        )
-        .with("limit", OBJECT_MAX)
-        .into());
+        let message = "the value must be between 1 byte and 512 KiB";
+        return Err(Fault::new(ErrorCode::LimitExceeded, message).with("limit", OBJECT_MAX).into());
     }
     api.require_majority().await?;
     Ok(store.replicate(content).await?)

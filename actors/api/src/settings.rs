@@ -1,11 +1,11 @@
 //! Handlers for `/v1/cluster/settings`.
 
-use crate::backend::InventoryRequest;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
-use crate::response::ApiResult;
+use crate::response::{ApiResult, invalid_field};
 use futures_util::future::join_all;
 use jaco_endpoints::{ChangeSettings, GetSettings};
+use jaco_inspect::InventoryRequest;
 use jaco_model::command::Command;
 use jaco_model::entity::{Ipam, NodeStatus};
 use jaco_model::view::{ChangeSettingsRequest, SettingView, SettingsView};
@@ -46,8 +46,8 @@ async fn prepare(api: &Api, params: ChangeSettingsRequest) -> ApiResult<(Command
 /// undone, so each of them must respond.
 async fn check_pool(api: &Api, value: Option<&str>) -> ApiResult<()> {
     let Some(value) = value else {
-        let fault = Fault::new(ErrorCode::ValidationFailed, "the pool can only grow, not be reset");
-        return Err(fault.with("field", Ipam::POOL_SETTING).with("reason", "range").into());
+        let message = "the pool can only grow, not be reset";
+        return Err(invalid_field(Ipam::POOL_SETTING, "range", message).into());
     };
     let state = api.read(true).await?;
     let (old, new) = (state.ipam(), state.grown_ipam(value)?);

@@ -49,10 +49,8 @@ fn status_view(state: Arc<State>, target: Option<&Target>, all: bool, api: &Api)
     let (state, stale) = api.shown(state);
     let state = &*state;
     let of = target.and_then(|target| target.deployment(state));
-    let wanted = |deployment: &Deployment| {
-        target.is_none_or(|t| t.deployment(state).as_ref() == Some(&deployment.name))
-    };
-    let deployments = state.deployments.values().filter(|deployment| wanted(deployment));
+    let deployments =
+        state.deployments.values().filter(|it| target.is_none() || of.as_ref() == Some(&it.name));
     StatusView {
         deployments: deployments.map(|deployment| deployment_row(state, deployment)).collect(),
         replicas: replicas::rows(state, target, all),

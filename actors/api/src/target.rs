@@ -78,13 +78,10 @@ pub(crate) fn find_deployment(state: &State, name: &str) -> Result<DeploymentNam
     if state.deployments.contains_key(name) {
         return Ok(DeploymentName::from(name));
     }
-    let fault = Fault::new(
-        ErrorCode::DeploymentNotFound,
-        format!("there is no deployment named \"{name}\""),
-    );
-    Err(fault
-        .suggesting(name, state.deployments.keys().map(DeploymentName::as_str))
-        .with("deployment", name))
+    let message = format!("there is no deployment named \"{name}\"");
+    let fault = Fault::new(ErrorCode::DeploymentNotFound, message);
+    let names = state.deployments.keys().map(DeploymentName::as_str);
+    Err(fault.suggesting(name, names).with("deployment", name))
 }
 
 /// A service of the deployment's current revision, or one that still has replicas.

@@ -1,14 +1,12 @@
 //! [`TestDaemon`]: a [`Backend`] over the real state machine and a real content store, without
 //! raft, peers or an engine.
 
-use crate::backend::{
-    Backend, BoxFuture, Inventory, InventoryRequest, LogQuery, LogStream, Membership,
-    PeerReachability,
-};
+use crate::backend::{Backend, BoxFuture, LogStream, Membership, PeerReachability};
 use crate::cluster_handle::{Cluster, NodeConfig};
 use jaco_content::Store;
 use jaco_fixtures as fixtures;
 use jaco_images::{Images, Lookup, ResolvedImage};
+use jaco_inspect::{Inventory, InventoryRequest, LogQuery};
 use jaco_kit::Clock;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{ImagePin, Instance, Node};

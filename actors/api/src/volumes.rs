@@ -2,12 +2,12 @@
 //!
 //! A host path of a removed node counts as a volume while a replica waits for it.
 
-use crate::backend::InventoryRequest;
 use crate::context::{Api, Handle};
 use crate::nodes::find_node;
 use crate::request::RequestContext;
-use crate::response::ApiResult;
+use crate::response::{ApiResult, invalid_field, not_found};
 use jaco_endpoints::{AdoptVolume, ListVolumes, RemoveVolume};
+use jaco_inspect::InventoryRequest;
 use jaco_model::command::Command;
 use jaco_model::entity::{Instance, Node, Volume};
 use jaco_model::view::{RemovedVolumeView, VolumeView};
@@ -63,9 +63,9 @@ async fn check_present(api: &Api, node: &Node, view: &VolumeView) -> Result<(), 
     if found.volumes.contains_key(name) || is_path && found.paths.get(name) != Some(&false) {
         return Ok(());
     }
-    let fault = Fault::new(ErrorCode::NotFound, format!("{} does not have {name}", node.name));
+    let fault = not_found("volume", name, format!("{} does not have {name}", node.name));
     let hint = "copy the data there first, under the same name; `jaco volume rm` starts empty";
-    Err(fault.with("kind", "volume").with("name", name).with("hint", hint))
+    Err(fault.with("hint", hint))
 }
 
 /// The driver that is shown for a host path.
@@ -142,17 +142,14 @@ fn select(
     if named.len() > 1 {
         let hosts = Vec::from_iter(named.iter().map(|(_, it)| it.host.as_str())).join(", ");
         let message = format!("volume \"{name}\" is on {hosts}; say which one is meant");
-        let fault = Fault::new(ErrorCode::ValidationFailed, message).with("field", field);
-        return Err(fault
-            .with("reason", "required")
-            .with("hosts", hosts)
-            .with("hint", format!("--{field} HOST")));
+        let fault = invalid_field(field, "required", message).with("hosts", hosts);
+        return Err(fault.with("hint", format!("--{field} HOST")));
     }
     named.pop().ok_or_else(|| {
         let message = match host {
             Some(host) => format!("{host} has no volume \"{name}\""),
             None => format!("there is no volume \"{name}\""),
         };
-        Fault::new(ErrorCode::NotFound, message).with("kind", "volume").with("name", name)
+        not_found("volume", name, message)
     })
 }

@@ -1,15 +1,69 @@
 //! Checks which volumes, paths and networks exist on a node, before an apply or a growth of the pool.
 
 use futures_util::future::{join_all, try_join};
-use jaco_api::{ComposeVolume, Inventory, InventoryRequest};
+use jaco_model::entity::Ipam;
 use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::InUse;
 use jaco_peers::rpc::{Call, Method};
 use jaco_runtime::{Engine, PathContent, engine_unavailable, path_content};
-use jaco_runtime_core::ObservedVolume;
+use jaco_runtime_core::{EngineFault, ObservedVolume};
+use jaco_state::ownership::Writer;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// Volumes, paths and networks to look for on a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InventoryRequest {
+    /// Names of volumes.
+    pub volumes: BTreeSet<String>,
+    /// Absolute paths.
+    pub paths: BTreeSet<String>,
+    /// Volume names and absolute paths whose real paths are wanted.
+    pub sources: BTreeSet<String>,
+    /// Requests the node's writers. Containers without this cluster id are foreign.
+    pub writers_beside: Option<String>,
+    /// The current and the proposed address pool.
+    pub pool_growth: Option<(Ipam, Ipam)>,
+    /// Keys of volumes in a compose file, to be found under any project's name.
+    pub compose_keys: BTreeSet<String>,
+}
+
+/// A node's response to an [`InventoryRequest`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Inventory {
+    /// The volumes that exist, and whether a running container uses each.
+    pub volumes: BTreeMap<String, bool>,
+    /// True for each path that exists. A path is omitted if that is unknown.
+    pub paths: BTreeMap<String, bool>,
+    /// The paths that are empty directories.
+    pub empty_paths: BTreeSet<String>,
+    /// The real path of each source that can hold data; `None` from an older daemon.
+    pub real_paths: Option<BTreeMap<String, String>>,
+    pub writers: Vec<Writer>,
+    /// A network that the proposed pool would hide, such as `10.70.0.0/16 on eth1`.
+    pub pool_conflict: Option<String>,
+    /// The volumes with one of the requested compose keys.
+    pub compose_volumes: Vec<ComposeVolume>,
+}
+
+/// A volume of a docker compose project.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ComposeVolume {
+    /// Name in the engine.
+    pub name: String,
+    pub project: String,
+    pub key: String,
+}
+
+impl Inventory {
+    /// Returns true if the path exists and is not an empty directory.
+    pub fn has_content(&self, path: &str) -> bool {
+        self.paths.get(path) == Some(&true) && !self.empty_paths.contains(path)
+    }
+}
 
 /// Asks a node which of some volumes, paths and networks it has.
 #[derive(Debug, Serialize, Deserialize)]
@@ -24,9 +78,11 @@ impl Call for TakeInventory {
 
 impl TakeInventory {
     /// Takes the inventory of this host.
-    pub async fn serve(self, engine: Option<Engine>) -> Result<Inventory, Fault> {
+    pub async fn serve(self, connected: Option<Engine>) -> Result<Inventory, Fault> {
         let TakeInventory(request) = self;
         let mut found = Inventory::default();
+        let engine = || connected.as_ref().ok_or_else(engine_unavailable);
+        let docker_error = |fault: EngineFault| Fault::new(ErrorCode::DockerError, fault.reason);
         if let Some((old, new)) = request.pool_growth {
             let listed = tokio::task::spawn_blocking(jaco_netmesh::host_networks).await;
             let mut in_use = listed.map_err(internal)?.map_err(internal)?;
@@ -36,23 +92,16 @@ impl TakeInventory {
                 jaco_netmesh_core::conflict(new.pool, &in_use).map(InUse::to_string);
         }
         for name in request.volumes {
-            let in_use = engine
-                .as_ref()
-                .ok_or_else(engine_unavailable)?
-                .is_volume_in_use(&name)
-                .await
-                .map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
+            let in_use = engine()?.is_volume_in_use(&name).await.map_err(docker_error)?;
             found.volumes.extend(in_use.map(|in_use| (name, in_use)));
         }
         if !request.compose_keys.is_empty() {
-            let listed = engine.as_ref().ok_or_else(engine_unavailable)?.foreign_volumes().await;
-            let listed =
-                listed.map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
+            let listed = engine()?.foreign_volumes().await.map_err(docker_error)?;
             found
                 .compose_volumes
                 .extend(listed.iter().filter_map(|it| of_compose(it, &request.compose_keys)));
         }
-        let lookups = request.paths.iter().map(|path| path_content(engine.as_ref(), path));
+        let lookups = request.paths.iter().map(|path| path_content(connected.as_ref(), path));
         for (path, content) in request.paths.iter().zip(join_all(lookups).await) {
             found.paths.extend(content.map(|it| (path.clone(), it != PathContent::Missing)));
             if content == Some(PathContent::EmptyDirectory) {
@@ -60,11 +109,10 @@ impl TakeInventory {
             }
         }
         if let Some(cluster_id) = request.writers_beside {
-            let engine = engine.ok_or_else(engine_unavailable)?;
+            let writers = engine()?.writers(&cluster_id, None);
+            let real_paths = engine()?.real_paths(request.sources);
             let (writers, real_paths) =
-                try_join(engine.writers(&cluster_id, None), engine.real_paths(request.sources))
-                    .await
-                    .map_err(|fault| Fault::new(ErrorCode::DockerError, fault.reason))?;
+                try_join(writers, real_paths).await.map_err(docker_error)?;
             (found.writers, found.real_paths) = (writers, Some(real_paths));
         }
         Ok(found)

@@ -11,7 +11,8 @@ mod returned_data;
 mod why;
 
 pub use facts::FactSources;
-pub use inventory::TakeInventory;
+pub use inventory::{ComposeVolume, Inventory, InventoryRequest, TakeInventory};
+pub use jaco_runtime::LogQuery;
 pub use logs::{ReadLogs, logs};
 pub use returned_data::take_back_data;
 pub use why::{CollectFacts, why};

@@ -1,12 +1,11 @@
 //! Streams the logs of a container from the engine of its node.
 
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
-use jaco_api::LogQuery;
 use jaco_model::entity::Instance;
 use jaco_model::view::LogLine;
 use jaco_model::{ErrorCode, Fault, ReplicaId, WallMs};
 use jaco_peers::rpc::{Empty, Items, Method, Rpc, StreamCall};
-use jaco_runtime::{DriverHandle, LogError};
+use jaco_runtime::{DriverHandle, LogError, LogQuery};
 use serde::{Deserialize, Serialize};
 
 /// Asks the node of an instance for its log lines.
@@ -51,7 +50,7 @@ impl ReadLogs {
     /// Reads the lines from this node's engine.
     pub fn serve(self, driver: DriverHandle) -> Items<LogLine> {
         let ReadLogs { instance, host, follow, since, until, tail } = self;
-        let query = jaco_runtime::LogQuery { follow, since, until, tail };
+        let query = LogQuery { follow, since, until, tail };
         let opened = async move {
             let Instance { id, status, .. } = instance;
             let container = status.container_id.unwrap_or_else(|| id.to_string());

@@ -1,7 +1,6 @@
 //! Takes back the volumes and host paths that this host had before it was removed from the cluster.
 
-use crate::TakeInventory;
-use jaco_api::InventoryRequest;
+use crate::{InventoryRequest, TakeInventory};
 use jaco_content::Cluster;
 use jaco_model::command::{Command, VolumeReport};
 use jaco_model::{Fault, NodeId, level};

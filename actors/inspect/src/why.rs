@@ -2,10 +2,12 @@
 
 use futures_util::future::join_all;
 use jaco_acme::Resolvers;
+use jaco_model::pem_bundle::PemBundle;
+use jaco_model::spec::TlsMode;
 use jaco_model::view::{WhyQuestion, WhyView};
 use jaco_model::{Fault, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Method, Rpc};
-use jaco_state::State;
+use jaco_state::{State, domain_owner, routes_of_host};
 use jaco_why::{Diagnosis, Facts, FactsRequest, Observations, Resolved};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -38,9 +40,16 @@ pub async fn why(
     let facts = join_all(case.requests().into_iter().map(|(node, it)| facts_of(&rpc, node, it)));
     let (facts, resolved) = tokio::join!(facts, resolve(&resolvers, case.host()));
     let facts = facts.into_iter().collect();
-    let own_certificate =
-        case.host().and_then(|it| jaco_api::custom_certificate_expiry(&state, it));
+    let own_certificate = case.host().and_then(|it| custom_certificate_expiry(&state, it));
     Ok(case.explain(&Observations { facts, suspects, resolved, own_certificate, now }))
+}
+
+/// Returns the expiry time of the custom certificate for `host`, or its parse error. Returns `None`
+/// if the host has no custom certificate.
+fn custom_certificate_expiry(state: &State, host: &str) -> Option<Result<WallMs, String>> {
+    let (owner, route) = domain_owner(&routes_of_host(state, host))?;
+    let TlsMode::Own(secret) = &route.tls else { return None };
+    Some(PemBundle::read(owner.secrets.get(secret)?.reveal()).map(|bundle| bundle.leaf.not_after))
 }
 
 /// Returns a node's facts, or the reason why they are missing.

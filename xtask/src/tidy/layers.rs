@@ -102,7 +102,7 @@ impl<'a> Layer<'a> {
             Self::Core(_) => shared.contains(&other),
             // It reads what the other drivers observe, and answers the API's questions with it.
             Self::Shell("inspect") => {
-                other.is_pure() || matches!(other, Self::Shell(_) | Self::Kit | Self::Api)
+                other.is_pure() || matches!(other, Self::Shell(_) | Self::Kit)
             }
             // Membership creates a member's storage and transport, before there is a daemon around them.
             Self::Shell("membership") => {
@@ -122,10 +122,10 @@ impl<'a> Layer<'a> {
                 own || shared.contains(&other) || matches!(other, Self::Kit | Self::Wire)
             }
             Self::Api => {
-                let is_store = matches!(other, Self::Shell("content" | "images"));
+                let is_called = matches!(other, Self::Shell("content" | "images" | "inspect"));
                 // `plan` runs the scheduler on a copy of the state.
                 let is_used = matches!(other, Self::Kit | Self::Manifest | Self::Core("scheduler"));
-                shared.contains(&other) || other == Self::Endpoints || is_store || is_used
+                shared.contains(&other) || other == Self::Endpoints || is_called || is_used
             }
             Self::Wiring | Self::Simulator => other.is_pure(),
             Self::It => other == Self::Lab,

@@ -2,7 +2,7 @@
 //! of removed nodes it gives up.
 
 use super::existing_data::Found;
-use crate::backend::ComposeVolume;
+use jaco_inspect::ComposeVolume;
 use jaco_model::spec::{DeploymentSpec, VolumeSpec};
 use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, name};

@@ -2,7 +2,7 @@
 //! before each start ([`jaco_state::ownership`]), and against data that is on different nodes.
 
 use super::existing_data::Found;
-use crate::backend::{Inventory, InventoryRequest};
+use jaco_inspect::{Inventory, InventoryRequest};
 use jaco_model::entity::{Instance, Node, Slot};
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec, bound_device};

@@ -3,7 +3,7 @@
 //! No service starts on an empty volume or directory while another node has its data.
 
 use super::project::Home;
-use crate::backend::{Inventory, InventoryRequest};
+use jaco_inspect::{Inventory, InventoryRequest};
 use jaco_model::entity::{Node, Slot};
 use jaco_model::level;
 use jaco_model::spec::{

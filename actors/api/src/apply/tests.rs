@@ -14,11 +14,11 @@
 //! | `spec` | lists the mounts and constraints of the current revision |
 
 use super::{apply, check_unchanged, compute, plan};
-use crate::backend::ComposeVolume;
 use crate::caller::Caller;
 use crate::request::RequestContext;
 use crate::testing::TestDaemon;
 use jaco_fixtures::{self as fixtures, golden};
+use jaco_inspect::ComposeVolume;
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::command::{Command, Rollback};
 use jaco_model::entity::{Desired, InstanceState, Leaving, Node, NodeStatus};
