@@ -6,6 +6,7 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found, rfc3339};
 use jaco_endpoints::{GetCertificate, ListCertificates};
 use jaco_model::entity::CaKind;
+use jaco_model::pem_bundle::Leaf;
 use jaco_model::spec::{DeploymentSpec, TlsMode};
 use jaco_model::view::CertificateView;
 use jaco_model::{DeploymentName, WallMs};
@@ -57,7 +58,10 @@ pub(crate) fn rows(
         let is_of = of.is_none_or(|of| routes.iter().any(|(spec, _)| spec.name == *of));
         let (owner, route) = domain_owner(&routes)?;
         let view = match &route.tls {
-            TlsMode::Own(secret) => custom(owner, secret, domain, cache, now),
+            TlsMode::Own(secret) => {
+                let text = owner.secrets.get(secret);
+                custom(text.map(|text| cache.custom(domain, text)), domain, secret, now)
+            }
             _ => {
                 let row = automatic.get(domain)?;
                 wildcard(state, &wildcards, &automatic, (domain, owner), cache, now)
@@ -92,7 +96,10 @@ fn wildcard(
 ) -> Option<CertificateView> {
     let wildcard = wildcards.serving_or_pending(state, domain, &owner.name, now)?;
     let view = match wildcard.tls {
-        TlsMode::Own(secret) => custom(wildcard.owner, secret, wildcard.domain, cache, now),
+        TlsMode::Own(secret) => {
+            let text = wildcard.owner.secrets.get(secret);
+            custom(text.map(|text| cache.custom(wildcard.domain, text)), domain, secret, now)
+        }
         _ => auto(state, automatic.get(wildcard.domain)?, cache, now),
     };
     let served_by = Some(wildcard.domain.to_owned());
@@ -135,14 +142,13 @@ fn auto(
 
 /// The row of a custom certificate.
 fn custom(
-    owner: &DeploymentSpec,
-    secret: &str,
+    read: Option<Result<Arc<Leaf>, String>>,
     domain: &str,
-    cache: &CertificateCache,
+    secret: &str,
     now: WallMs,
 ) -> CertificateView {
     let absent = || Err("its secret was not sent with the deployment".to_owned());
-    let read = owner.secrets.get(secret).map_or_else(absent, |text| cache.custom(domain, text));
+    let read = read.unwrap_or_else(absent);
     let view = CertificateView {
         domain: domain.to_owned(),
         environment: environment(None).to_owned(),
@@ -185,6 +191,7 @@ fn environment(kind: Option<CaKind>) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::custom_certificate::custom_leaf;
     use jaco_fixtures as fixtures;
     use jaco_model::command::{ApplyDeployment, Command, Envelope};
     use jaco_model::entity::{Certificate, ClusterMeta, IssuedCertificate};

@@ -90,17 +90,14 @@ fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Ou
         name,
     };
     let RouteSecrets { needed_secrets, needed_configs, .. } = secrets;
-    let builds = services
-        .iter()
-        .filter_map(|draft| Some((draft.name.clone(), draft.build.clone()?)))
-        .collect();
+    let builds = services.iter().filter_map(|it| Some((it.name.clone(), it.build.clone()?)));
     let privileged = check_admission(cx, input, &spec, &services);
     Outcome {
         spec: Some(spec),
         needed_secrets,
         needed_configs,
         privileged,
-        builds,
+        builds: builds.collect(),
         ..Outcome::default()
     }
 }

@@ -5,7 +5,6 @@ use super::context::{Context, Spanned};
 use super::deploy::{Policy, default_restart};
 use super::networks;
 use super::service::Draft;
-use super::service_options::Options;
 use crate::Reason;
 use jaco_model::spec::{
     FailureAction, Mount, MountKind, NetworkAttachment, NetworkMode, NetworkSpec, NodeLossAction,
@@ -178,7 +177,7 @@ fn mode(cx: &mut Context, draft: &Draft, placement: PlacementPolicy) -> ServiceM
     ServiceMode::Replicated { replicas }
 }
 
-fn placement(cx: &mut Context, draft: &Draft, options: &Options) -> Placement {
+fn placement(cx: &mut Context, draft: &Draft) -> Placement {
     let Draft { deploy, options, .. } = draft;
     let native = if deploy.is_global() { PlacementPolicy::Global } else { PlacementPolicy::Spread };
     let policy = value(&options.placement).unwrap_or(native);
