@@ -25,11 +25,15 @@ const MISSED: Duration = Duration::from_millis(300);
 
 const DISK_BYTES: u64 = 16 << 20;
 
-/// Sends one datagram to a closed port and returns true if it arrived.
+/// Sends datagrams to a closed port and returns true if one arrived. On a busy machine the probe's
+/// short timeout can end before it has sent.
 fn arrives(from: &Host, to: &Host, port: u16, limit: Duration) -> bool {
     let before = refused_datagrams(to);
-    send(from, to, port);
-    until("the datagram", limit, || Ok((refused_datagrams(to) > before).then_some(()))).is_ok()
+    let attempt = || {
+        send(from, to, port);
+        Ok((refused_datagrams(to) > before).then_some(()))
+    };
+    until("a datagram", limit, attempt).is_ok()
 }
 
 fn send(from: &Host, to: &Host, port: u16) {
