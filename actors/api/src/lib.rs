@@ -1,9 +1,9 @@
 //! The HTTP API: decode, command or query, encode.
 //!
 //! Handlers read the replicated state or propose a command. They reach the rest of the daemon only
-//! through [`Backend`], so this crate depends on neither raft nor Docker. The API listens on a unix
-//! socket, whose callers count as local administrators. Only the join API and the metrics are
-//! served over TCP.
+//! through [`Cluster`] and its [`Backend`], so their tests need neither raft nor Docker. The API
+//! listens on a unix socket, whose callers count as local administrators. Only the join API and the
+//! metrics are served over TCP.
 //!
 //! The endpoints are declared in `jaco_endpoints`. `dispatch` takes a request to its handler, and
 //! the handlers are in one file per resource. The types that they share are in `context`,
