@@ -264,7 +264,8 @@ fn earlier_data<'a>(
     let members = state.nodes.values().map(|it| (&it.id, &it.folders));
     let all = members.chain(state.tombstones.values().map(|it| (&it.node, &it.folders)));
     for (node, folder) in all.flat_map(|(node, all)| all.iter().map(move |it| (node, it))) {
-        for path in project.paths.keys().filter(|it| !is_copy(it)) {
+        // A service follows its absolute paths, wherever the checkout is.
+        for path in project.paths.keys().filter(|it| !it.starts_with('/') && !is_copy(it)) {
             let at = bound.get(path);
             let is_same_path = at.is_some_and(|at| absolute(&at.directory, path) == folder.path);
             let is_same_node = at.is_some_and(|at| at.node.as_str() == host_of(state, node));
