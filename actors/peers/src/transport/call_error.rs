@@ -30,7 +30,7 @@ pub enum CallError {
     #[error("too many calls are open")]
     TooMany,
     /// The call may have taken effect.
-    #[error("the connection closed before the response")]
+    #[error("the connection closed too early")]
     Closed,
 }
 
