@@ -4,7 +4,7 @@
 use jaco_dns_core::Explanation as DnsExplanation;
 use jaco_firewall_core::Ruleset;
 use jaco_ingress_core::{ListenError, ListenKey, ListenKind};
-use jaco_kit::error_chain;
+use jaco_kit::{ChildStatus, error_chain};
 use jaco_model::{Fault, NodeId};
 use jaco_netmesh_core::{Installed, MeshView, PublicKey, Route};
 use jaco_runtime::DriverHandle;
@@ -31,6 +31,7 @@ pub struct FactSources {
     /// Ingress sockets that could not be opened.
     pub closed: BTreeMap<ListenKey, ListenError>,
     pub orders: Option<bool>,
+    pub children: Vec<ChildStatus>,
 }
 
 impl FactSources {
@@ -50,7 +51,9 @@ impl FactSources {
         let names = dns_facts(look, self.dns.as_ref());
         let door = look.host.as_deref().map(|host| ingress_facts(host, &self));
         let (index, suspects) = (self.state.applied_index, self.suspects);
-        Facts { index, suspects, filter, mesh, bridges, names, container, door }
+        let stopped = self.children.into_iter().filter(|child| !child.is_running);
+        let failing = stopped.filter_map(|it| Some((it.name.to_owned(), it.failure?))).collect();
+        Facts { index, suspects, filter, mesh, bridges, names, container, door, failing }
     }
 }
 

@@ -3,6 +3,8 @@
 use jaco_model::view::{WhyStep, WhyView};
 use jaco_model::{Fault, WallMs};
 
+const WAITING: &str = "waiting at";
+
 /// An explanation under construction. Its first broken link becomes the summary.
 #[derive(Debug)]
 pub(crate) struct Chain {
@@ -55,6 +57,11 @@ impl Chain {
     pub(crate) fn new(kind: &str, subject: String) -> Chain {
         let (kind, ok) = (kind.to_owned(), true);
         Chain { view: WhyView { kind, subject, ok, ..WhyView::default() } }
+    }
+
+    /// Reopens an explanation whose only problem is work in progress.
+    pub(crate) fn of_waiting(view: &WhyView) -> Option<Chain> {
+        view.summary.starts_with(WAITING).then(|| Chain { view: view.clone() })
     }
 
     /// Adds a link and returns true if it is intact. `source` names the origin of the data.
@@ -116,10 +123,10 @@ impl Chain {
 /// state defines policy; a node that drops traffic which the state allows has failed.
 fn verdict(broken: &BrokenLink, source: &str) -> &'static str {
     match broken.code.as_str() {
-        _ if broken.is_in_progress => "waiting at",
+        _ if broken.is_in_progress => WAITING,
         "cross_scope" | "host" | "control" | "internal" if source == "state" => "denied at",
         "metadata" => "denied at",
-        "pending" | "pulling" | "starting" | "updating" | "draining" => "waiting at",
+        "pending" | "pulling" | "starting" | "updating" | "draining" => WAITING,
         // The node's containers may still be running and reachable.
         "node_unreachable" => "unknown beyond",
         _ => "broken at",

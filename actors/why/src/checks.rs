@@ -52,6 +52,20 @@ impl<'a> Context<'a> {
         chain.add(step, &source, link);
     }
 
+    /// Adds a broken link for each failing child of a queried node that `matters`. It becomes the
+    /// summary, because it is the cause of the others.
+    pub(crate) fn children_links(&self, chain: &mut Chain, matters: impl Fn(&str) -> bool) {
+        for node in self.observed.facts.keys() {
+            let failing = self.facts(node).into_iter().flat_map(|facts| &facts.failing);
+            for (child, cause) in failing.filter(|(child, _)| matters(child)) {
+                let host = self.host(node);
+                let detail = format!("{child} is failing on {host}: {cause}");
+                let link = broken("child_failing", detail, daemon_log_fix(&host));
+                chain.add_overriding("daemon", &host, link);
+            }
+        }
+    }
+
     fn node(&self, node: &NodeId) -> Link {
         let host = self.host(node);
         let Some(member) = self.state.nodes.get(node) else {

@@ -58,6 +58,8 @@ pub struct Facts {
     pub container: Option<ContainerStatus>,
     /// The ingress; `None` if not requested or not reported by this node's version.
     pub door: Option<IngressFacts>,
+    /// The daemon's cores and tasks that wait for their restart, each with its failure.
+    pub failing: BTreeMap<String, String>,
 }
 
 /// The firewall status of a node.

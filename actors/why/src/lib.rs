@@ -34,6 +34,7 @@ pub use facts::{
     UpstreamResolver,
 };
 
+use chain::Chain;
 use jaco_model::view::{WhyQuestion, WhyView};
 use jaco_model::{Fault, NodeId};
 use jaco_state::State;
@@ -70,6 +71,11 @@ impl Diagnosis {
             Subject::Path { from, to, .. } => path::requests(state, from, to),
             Subject::Route { host, .. } | Subject::Cert { host } => ingress::requests(state, host),
         };
+        // Work in progress needs the leader's scheduler and the runtimes, so ask whether they run.
+        let is_work = matches!(self.subject, Subject::Replica(_) | Subject::Deployment(_));
+        if is_work && Chain::of_waiting(&self.explain(&Observations::default())).is_some() {
+            state.nodes.keys().for_each(|node| _ = requests.entry(node.clone()).or_default());
+        }
         // Do not wait for nodes that are down or unknown.
         requests
             .retain(|node, _| state.nodes.get(node).is_some_and(|node| !endpoint::is_down(node)));
@@ -89,6 +95,13 @@ impl Diagnosis {
     /// Builds the explanation from the collected facts.
     pub fn explain(&self, observed: &Observations) -> WhyView {
         let cx = checks::Context { state: &self.state, observed };
+        let view = self.explain_subject(cx);
+        let Some(mut chain) = Chain::of_waiting(&view) else { return view };
+        cx.children_links(&mut chain, |child| matches!(child, "scheduler" | "runtime"));
+        chain.end("")
+    }
+
+    fn explain_subject(&self, cx: checks::Context<'_>) -> WhyView {
         match &self.subject {
             Subject::Replica(slot) => {
                 let replica = self.state.replicas.get(&slot.replica);

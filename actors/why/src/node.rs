@@ -41,6 +41,7 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
         }
         chain.add("names", &host, dns_link(cx, id, facts));
     }
+    cx.children_links(&mut chain, |_| true);
     chain.end(format!("{host} is healthy"))
 }
 

@@ -2,6 +2,7 @@
 
 use super::Hub;
 use jaco_inspect::FactSources;
+use jaco_kit::Supervisor;
 
 impl Hub {
     pub(crate) fn fact_sources(&self) -> FactSources {
@@ -17,6 +18,7 @@ impl Hub {
             ingress: inner.drivers.ingress.clone(),
             closed: inner.channels.closed.borrow().clone(),
             orders: inner.drivers.orders,
+            children: inner.channels.supervisor.iter().flat_map(Supervisor::children).collect(),
         }
     }
 }

@@ -60,6 +60,11 @@ fn the_scheduler_keeps_panicking(c: &Cluster) -> Result<()> {
         let is_named = message.contains("scheduler") && message.contains("requested this panic");
         Ok(is_named.then_some(()))
     })?;
+    until("why to name the scheduler", TIMEOUT, || {
+        let view = c.node(0).json(&["why", "late"])?.json()?;
+        let summary = view["summary"].as_str().unwrap_or_default();
+        Ok(summary.contains("scheduler is failing").then_some(()))
+    })?;
     ensure!(c.containers("late")?.is_empty(), "something was scheduled without a scheduler");
     causes().try_for_each(fs::remove_file)?;
     c.node(0).ok(&["wait", "late", "--timeout", "60s"]).map(drop)

@@ -103,6 +103,7 @@ fn allows(world: &World, flow: Flow) -> bool {
 /// Applies the override of a `sees` command.
 fn apply_override(facts: &mut Facts, words: &[&str]) {
     match words {
+        ["failing", child] => _ = facts.failing.insert(child.to_string(), "a panic".to_owned()),
         ["no", "table"] => facts.filter.table = None,
         ["empty", "table"] => {
             if let Some(table) = &mut facts.filter.table {
