@@ -92,8 +92,14 @@ impl Store {
     }
 
     async fn copy_to(&self, node: &NodeId, id: &ContentId) -> Result<()> {
-        while let IsComplete(false) = self.call(node, Keep { keep: id.clone() }).await? {}
-        Ok(())
+        let copy = async {
+            while let IsComplete(false) = self.call(node, Keep { keep: id.clone() }).await? {}
+            Ok(())
+        };
+        tokio::select! {
+            copied = copy => copied,
+            error = self.await_failure(node, id) => Err(error),
+        }
     }
 
     /// Makes the content complete on this node.
