@@ -153,6 +153,9 @@ pub(crate) fn start(
     cores.start_all(raft, running.marker.raft_id, host, network.start(&cores, inherited)?)?;
     hub.set_scheduling(scheduling(config));
     hub.publish_state();
+    let supervisor = Supervisor::clone(supervisor);
+    let watch = move || hub.clone().watch_runtime(supervisor.clone());
+    actix::spawn(task::restarting(Branch::Node, "runtime-watch", watch));
     Ok(running)
 }
 

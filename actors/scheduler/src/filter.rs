@@ -102,21 +102,20 @@ pub(crate) fn check_volume_drivers(node: &Node, drivers: &BTreeSet<&str>) -> Opt
 
 /// Filter 11: the state of the engine.
 pub(crate) fn check_engine(node: &Node) -> Option<Reason> {
-    check_conditions(node, [Node::ENGINE_UNAVAILABLE, "disk_pressure"])
+    check_conditions(node, &[Node::ENGINE_UNAVAILABLE, Node::RUNTIME_FAILING, "disk_pressure"])
 }
 
 fn check_status(node: &Node) -> Option<Reason> {
     match node.status {
         NodeStatus::Down => Some(Reason::new("node_down")),
         NodeStatus::Joining => Some(Reason::new("node_not_ready")),
-        NodeStatus::Ready => check_conditions(node, ["isolation_unavailable", "pool_conflict"]),
+        NodeStatus::Ready => check_conditions(node, &["isolation_unavailable", "pool_conflict"]),
     }
 }
 
 /// Returns the first of `conditions` that the node reports.
-fn check_conditions(node: &Node, conditions: [&'static str; 2]) -> Option<Reason> {
-    let has = |condition: &&str| node.facts.conditions.iter().any(|known| known == condition);
-    conditions.into_iter().find(has).map(Reason::new)
+fn check_conditions(node: &Node, conditions: &[&'static str]) -> Option<Reason> {
+    conditions.iter().copied().find(|it| node.has_condition(it)).map(Reason::new)
 }
 
 fn runs_platform(node: &Node, wanted: &str) -> bool {

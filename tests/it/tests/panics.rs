@@ -38,6 +38,7 @@ fn cores_panic_under_load_and_no_request_fails() -> Result<()> {
         ensure!(pids(c) == daemons, "a daemon has ended");
         let alarms = c.node(0).ok(&["audit", "--type", "node_down"])?;
         ensure!(alarms == json!([]), "{alarms:#}");
+        a_failing_runtime_is_not_trusted(c)?;
         the_new_cores_work(c)
     })
 }
@@ -95,6 +96,27 @@ fn each_core_panics_once(c: &Cluster) -> Result<()> {
         ensure!(restarts(node, core)? == 1, "the new {core} on {} failed too", node.name());
     }
     Ok(())
+}
+
+/// Nothing watches the containers of its node, so no command may call them healthy.
+fn a_failing_runtime_is_not_trusted(c: &Cluster) -> Result<()> {
+    let (node, cause) = (c.node(1), c.node(1).daemon_dir().join("panic-runtime"));
+    let constraint = format!("node.hostname == {}", node.name());
+    let web = probe(json!({ "deploy": { "placement": { "constraints": [constraint] } } }));
+    let stack = Stack::new("blind", json!({ "services": { "web": web } }))?;
+    c.node(0).ok(&["apply", &stack.path()])?;
+    fs::write(&cause, "")?;
+    c.node(0).ok(&["cluster", "set", "reschedule_grace=2h"])?;
+    until("why to name the runtime", TIMEOUT, || {
+        let view = c.node(0).json(&["why", "blind"])?.json()?;
+        let summary = view["summary"].as_str().unwrap_or_default();
+        Ok(summary.contains("keeps failing").then_some(()))
+    })?;
+    let wait = |timeout| ["wait", "blind", "--for", "healthy", "--timeout", timeout];
+    ensure!(c.node(0).ok(&wait("2s")).is_err(), "an unwatched replica counts as healthy");
+    fs::remove_file(cause)?;
+    until("the replica to be healthy again", TIMEOUT, || Ok(c.node(0).ok(&wait("2s")).ok()))
+        .map(drop)
 }
 
 /// Starts requests that outlast the panics: to the published port, and by name.

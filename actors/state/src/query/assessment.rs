@@ -18,7 +18,9 @@ use super::instances::{down_node_of, is_up_to_date};
 use super::{dependency_met, wanted_count};
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
-use jaco_model::entity::{Desired, Instance, InstanceState, NodeStatus, Replica, RolloutState};
+use jaco_model::entity::{
+    Desired, Instance, InstanceState, Node, NodeStatus, Replica, RolloutState,
+};
 use jaco_model::spec::{Condition, HealthcheckTest};
 use jaco_model::{ErrorCode, Fault, InstanceId, ServiceName};
 
@@ -172,12 +174,20 @@ impl<'a> Assessor<'a> {
                 (node, ErrorCode::NodeLost, message)
             }
             None => {
-                let node = self.state.nodes.get(&instance.node).filter(|it| it.lacks_engine())?;
+                let node = self.state.nodes.get(&instance.node)?;
+                let host = &node.name;
                 if instance.status.state.has_ended() {
                     return None;
+                } else if node.lacks_engine() {
+                    let message = format!("the Docker Engine of {host} does not respond");
+                    (&**node, ErrorCode::DockerError, message)
+                } else if node.has_condition(Node::RUNTIME_FAILING) {
+                    let message =
+                        format!("the runtime of {host} keeps failing; see `jaco why node {host}`");
+                    (&**node, ErrorCode::Internal, message)
+                } else {
+                    return None;
                 }
-                let message = format!("the Docker Engine of {} does not respond", node.name);
-                (&**node, ErrorCode::DockerError, message)
             }
         };
         let waiting =

@@ -3,13 +3,14 @@
 
 use crate::State;
 use jaco_model::NodeId;
-use jaco_model::entity::NodeStatus;
+use jaco_model::entity::{Node, NodeStatus};
 use std::collections::BTreeSet;
 
 /// The rank of a node's replicas for new connections, from last resort to first choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Preference {
-    /// The node does not reply to probes. Its containers still serve if only the daemon has failed.
+    /// The node does not reply to probes, or its runtime keeps failing. Its containers still serve
+    /// if only the daemon has failed.
     Suspect,
     /// The node has no firewall. The same fault may have hit every node.
     Exposed,
@@ -29,7 +30,9 @@ impl State {
         let (record, is_remote) = (self.nodes.get(node), node != from);
         if is_remote && record.is_none_or(|record| record.status == NodeStatus::Down) {
             None
-        } else if is_remote && suspects.contains(node) {
+        } else if (is_remote && suspects.contains(node))
+            || record.is_some_and(|record| record.has_condition(Node::RUNTIME_FAILING))
+        {
             Some(Preference::Suspect)
         } else if record.is_some_and(|record| record.lacks_firewall()) {
             Some(Preference::Exposed)

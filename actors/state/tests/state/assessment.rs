@@ -136,9 +136,10 @@ fn a_job_that_is_waited_for_may_listen() {
 
 #[test]
 fn a_deployment_that_lost_its_only_replica_is_degraded() {
-    let losses: [fn(&mut Node); 2] = [
+    let losses: [fn(&mut Node); 3] = [
         |node| node.status = NodeStatus::Down,
         |node| node.facts.conditions.push("engine_unavailable".to_owned()),
+        |node| node.facts.conditions.push(Node::RUNTIME_FAILING.to_owned()),
     ];
     for loss in losses {
         for rollout in [RolloutState::InProgress, RolloutState::Completed] {

@@ -252,6 +252,9 @@ impl Node {
     /// The condition of a node whose engine does not respond.
     pub const ENGINE_UNAVAILABLE: &str = "engine_unavailable";
 
+    /// The condition of a node whose runtime keeps failing, so that nothing watches its containers.
+    pub const RUNTIME_FAILING: &str = "runtime_failing";
+
     /// Creates the record of a joining node that has not reported any facts yet.
     pub fn new(id: NodeId, name: NodeName, raft_id: u64) -> Node {
         Node {
@@ -281,9 +284,13 @@ impl Node {
         self.liveness_since.filter(|_| self.status == NodeStatus::Down)
     }
 
+    pub fn has_condition(&self, condition: &str) -> bool {
+        self.facts.conditions.iter().any(|it| it == condition)
+    }
+
     /// Returns true if the node has the condition [`Node::ENGINE_UNAVAILABLE`].
     pub fn lacks_engine(&self) -> bool {
-        self.facts.conditions.iter().any(|condition| condition == Node::ENGINE_UNAVAILABLE)
+        self.has_condition(Node::ENGINE_UNAVAILABLE)
     }
 
     /// Returns the time at which the engine was reported unavailable, if it still is and the time
@@ -313,7 +320,7 @@ impl Node {
 
     /// Returns true if the node has the condition [`Node::FIREWALL_MISSING`].
     pub fn lacks_firewall(&self) -> bool {
-        self.facts.conditions.iter().any(|condition| condition == Node::FIREWALL_MISSING)
+        self.has_condition(Node::FIREWALL_MISSING)
     }
 }
 
