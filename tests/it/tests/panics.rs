@@ -10,9 +10,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use jaco_it::{
     Cluster, Node, Run, Stack, import_client, pause, probe, row_of, served_stack, with_cluster,
-    without_failed_requests,
+    with_node, without_failed_requests,
 };
-use jaco_lab::until;
+use jaco_lab::{FdStore, until};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,6 +40,22 @@ fn cores_panic_under_load_and_no_request_fails() -> Result<()> {
         ensure!(alarms == json!([]), "{alarms:#}");
         a_failing_runtime_is_not_trusted(c)?;
         the_new_cores_work(c)
+    })
+}
+
+#[test]
+fn the_watchdog_is_pinged_while_a_core_keeps_panicking() -> Result<()> {
+    with_node("watchdog", |node| {
+        let systemd = FdStore::open(&node.host().run_dir().join("notify.sock"))?;
+        node.daemon().stop()?;
+        fs::write(node.daemon_dir().join("panic-scheduler"), "")?;
+        node.daemon().set_env("NOTIFY_SOCKET", &systemd.path().display().to_string());
+        node.daemon().set_env("WATCHDOG_USEC", "4000000");
+        node.daemon().start_again()?;
+        while restarts(node, "scheduler")? < 7 {
+            systemd.take_ping()?;
+        }
+        systemd.take_ping()
     })
 }
 

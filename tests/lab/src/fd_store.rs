@@ -45,6 +45,12 @@ impl FdStore {
         }
     }
 
+    /// Waits for the next ping of the watchdog, skipping other notifications.
+    pub fn take_ping(&self) -> Result<()> {
+        while self.next()?.0 != "WATCHDOG=1" {}
+        Ok(())
+    }
+
     fn next(&self) -> Result<(String, Option<OwnedFd>)> {
         let mut bytes = [0; 4096];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
