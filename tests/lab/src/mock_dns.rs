@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -61,9 +61,22 @@ impl MockDns {
         let child = spawn(&mut command, log)?;
         let names = Self { address, child };
         until("the name server", TIMEOUT, || {
-            Ok(TcpStream::connect((address, MANAGEMENT)).is_ok().then_some(()))
+            let is_managed = TcpStream::connect((address, MANAGEMENT)).is_ok();
+            Ok((is_managed && names.query_root().is_ok()).then_some(()))
         })?;
         Ok(names)
+    }
+
+    /// The server opens its ports in no fixed order, so only a reply shows that it is ready.
+    fn query_root(&self) -> Result<()> {
+        // A header with one question, then the root's name, type NS and class IN.
+        const QUERY: &[u8] = b"\0\x01\0\0\0\x01\0\0\0\0\0\0\0\0\x02\0\x01";
+        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+        socket.set_read_timeout(Some(Duration::from_secs(1)))?;
+        socket.connect(self.server())?;
+        socket.send(QUERY)?;
+        socket.recv(&mut [0; 512])?;
+        Ok(())
     }
 
     /// Returns the address for DNS queries.
