@@ -5,49 +5,45 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow, ensure};
 use jaco_lab::{Engine, until};
+use serde_json::{Value, json};
 
 use crate::container::Container;
-use crate::node::{IMAGE, Node};
+use crate::node::Node;
 use crate::pause::pause;
 use crate::run::Run;
+use crate::stack::probe;
 
 /// Timeout for the client to collect responses.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// An unmanaged container that requests a service by name 50 times per second.
+/// The service `client` of a stack, which requests another service by name 50 times per second.
+///
+/// A foreign container would not do: Docker's resolver lists a replica until its process has exited.
 #[derive(Debug)]
 pub struct Client<'a> {
     node: &'a Node,
-    name: String,
+    container: String,
 }
 
 impl<'a> Client<'a> {
-    /// Starts the client on the deployment's default network.
-    pub fn start(node: &'a Node, deployment: &str, service: &str) -> Result<Client<'a>> {
-        let filter = format!("name=jaco_{deployment}_");
-        let networks = docker(node, &["network", "ls", "--quiet", "--filter", &filter])?;
-        let network = networks.lines().next().context("the stack has no network")?;
-        let name = format!("client-{deployment}");
-        let peer = format!("PROBE_PEER=http://{service}:8080/");
-        let run = ["run", "--detach", "--name", &name, "--network", network];
-        let env = ["--env", &peer, "--env", "PROBE_EVERY_MS=20", IMAGE, "worker"];
-        docker(node, &[&run[..], &env[..]].concat())?;
-        Ok(Client { node, name })
+    /// Returns the definition of a client of `service`.
+    #[must_use]
+    pub fn service(service: &str) -> Value {
+        let peer = format!("http://{service}:8080/");
+        let environment = json!({ "PROBE_PEER": peer, "PROBE_EVERY_MS": "20" });
+        probe(json!({ "command": ["worker"], "environment": environment }))
     }
 
-    /// Removes the client. Returns the number of successes and the log line of each failure.
-    pub fn stop(self) -> Result<(usize, Vec<String>)> {
-        let counted = self.counted()?;
-        docker(self.node, &["rm", "--force", &self.name])?;
-        Ok(counted)
+    /// Finds the running client of a deployment.
+    pub fn of(node: &'a Node, deployment: &str) -> Result<Client<'a>> {
+        Ok(Client { node, container: node.container(deployment, "client")?.id })
     }
 
-    /// Waits until the client has more than the given number of successes. Docker publishes a name
-    /// before its container is on the network, which can delay a connection by a second.
+    /// Waits until the client has more than the given number of successes.
     pub fn wait_for_more_than(&self, responses: usize) -> Result<()> {
         until(
             "answers to the client",
@@ -56,18 +52,16 @@ impl<'a> Client<'a> {
         )
     }
 
-    fn counted(&self) -> Result<(usize, Vec<String>)> {
-        let log = docker(self.node, &["logs", &self.name])?;
-        let (good, bad): (Vec<&str>, Vec<&str>) = log
-            .lines()
-            .filter(|line| line.starts_with("tick "))
-            .partition(|line| line.ends_with(" peer 200"));
+    /// Returns the number of successes, and the log line of each failure after the first success.
+    pub fn counted(&self) -> Result<(usize, Vec<String>)> {
+        let log =
+            Run::of(&mut self.node.host().docker(["logs", &self.container]))?.exits(0)?.stdout;
+        let is_success = |line: &&str| line.ends_with(" peer 200");
+        let ticks = log.lines().filter(|line| line.starts_with("tick "));
+        let (good, bad): (Vec<&str>, Vec<&str>) =
+            ticks.skip_while(|line| !is_success(line)).partition(is_success);
         Ok((good.len(), bad.into_iter().map(str::to_owned).collect()))
     }
-}
-
-fn docker(node: &Node, args: &[&str]) -> Result<String> {
-    Ok(Run::of(&mut node.host().docker(args))?.exits(0)?.stdout)
 }
 
 /// Extremes of a service's container count over a period.

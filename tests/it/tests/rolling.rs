@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Client, ReplicaWatch, Stack, checked, with_node};
+use jaco_it::{Client, Node, ReplicaWatch, Stack, checked, with_node};
 use jaco_lab::until;
 use serde_json::json;
 
@@ -12,23 +12,26 @@ fn start_first_never_drops_below_the_wanted_number() -> Result<()> {
     with_node("rolling", |c| {
         let web = |color: &str| {
             let more = json!({ "environment": { "COLOR": color }, "deploy": { "replicas": 3 } });
-            json!({ "services": { "web": checked(more) } })
+            json!({ "services": { "web": checked(more), "client": Client::service("web") } })
+        };
+        let replicas = |c: &Node| -> Result<Vec<_>> {
+            Ok(c.containers("shop")?.into_iter().filter(|it| it.service == "web").collect())
         };
         let stack = Stack::new("shop", web("blue"))?;
         c.ok(&["apply", &stack.path()])?;
-        let before = c.containers("shop")?;
-        let client = Client::start(c, "shop", "web")?;
+        let (before, client) = (replicas(c)?, Client::of(c, "shop")?);
+        client.wait_for_more_than(0)?;
         stack.write(web("green"))?;
         let (watch, _) =
             ReplicaWatch::during(&[c.engine()], "shop", "web", || c.ok(&["apply", &stack.path()]))?;
-        client.wait_for_more_than(50)?;
-        let (answered, failed) = client.stop()?;
         ensure!(watch.lowest >= 3, "{watch:?}");
         ensure!((4..=5).contains(&watch.highest), "one starts while at most one drains: {watch:?}");
-        ensure!(answered > 50 && failed.is_empty(), "{answered} answers, and {failed:#?}");
         let after = until("the last old replica to drain", Duration::from_secs(30), || {
-            Ok(Some(c.containers("shop")?).filter(|all| all.len() == 3))
+            Ok(Some(replicas(c)?).filter(|all| all.len() == 3))
         })?;
+        client.wait_for_more_than(50)?;
+        let (answered, failed) = client.counted()?;
+        ensure!(failed.is_empty(), "{answered} answers, and {failed:#?}");
         for (new, old) in after.iter().zip(&before) {
             ensure!(new.replica == old.replica && new.generation == old.generation + 1);
         }
