@@ -118,16 +118,16 @@ fn started(c: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
 fn replicas_of_a_lost_node_are_reported_lost(c: &mut Cluster) -> Result<()> {
     c.healthy(&ALL)?;
     c.node_mut(2).daemon().kill()?;
-    until("a replica that is lost", TIMEOUT, || {
-        let seen = c.node(0).ok(&["status", "shop"])?;
-        Ok((seen["deployments"][0]["running"] == 2).then_some(()))
+    // If that node was the leader, its replica is first lost for the reason `no_leader`.
+    until("a replica that is lost with its node", TIMEOUT, || {
+        let rows = c.node(0).ok(&["ps", "shop"])?;
+        let row = rows.as_array().and_then(|rows| rows.iter().find(|row| row["host"] == "node-3"));
+        let row = row.with_context(|| format!("{rows:#}"))?;
+        Ok((row["state"] == "lost" && row["code"] == "node_lost").then_some(()))
     })?;
-    let rows = c.node(0).ok(&["ps", "shop"])?;
-    let lost = rows.as_array().and_then(|rows| rows.iter().find(|row| row["host"] == "node-3"));
-    let lost = lost.with_context(|| format!("{rows:#}"))?;
-    ensure!(lost["state"] == "lost" && lost["code"] == "node_lost", "{lost:#}");
     let status = c.node(0).ok(&["status", "shop"])?;
     ensure!(status["deployments"][0]["status"] == "degraded", "{status:#}");
+    ensure!(status["deployments"][0]["running"] == 2, "{status:#}");
     c.node(0).json(&["wait", "shop", "--for", "healthy", "--timeout", "1s"])?.exits(3)?;
     c.node_mut(2).daemon().start_again()
 }
