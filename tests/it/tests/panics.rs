@@ -52,10 +52,11 @@ fn the_watchdog_is_pinged_while_a_core_keeps_panicking() -> Result<()> {
         node.daemon().set_env("NOTIFY_SOCKET", &systemd.path().display().to_string());
         node.daemon().set_env("WATCHDOG_USEC", "4000000");
         node.daemon().start_again()?;
-        node.wait_until_ready()?;
-        while restarts(node, "scheduler")? < 7 {
+        until("pings during seven restarts", TIMEOUT, || {
             systemd.take_ping()?;
-        }
+            // The request fails while the daemon replays its log.
+            Ok(restarts(node, "scheduler").is_ok_and(|count| count >= 7).then_some(()))
+        })?;
         systemd.take_ping()
     })
 }
