@@ -16,7 +16,7 @@ use crate::measure::{peak_rss_mb, reset_peak, sleep, stopwatch};
 use crate::{Figure, Goal, Reporter};
 
 pub(super) const METHOD: &str = "Three healthy nodes run while spinning threads keep all CPUs \
-    busy, and 1,536 connections to each node send writes, which is more than a daemon queues. \
+    busy, and 1,536 connections to each node send writes. \
     Every `node_down` event in the audit log is a false alarm. Memory (peak RSS) and mailbox are \
     those of the daemon with the highest value.";
 
