@@ -12,6 +12,14 @@ pub(crate) const DOMAINS: [&str; 3] = ["door.sim", "gate.sim", "hatch.sim"];
 /// Certificate lifetime in milliseconds.
 const LIFE: u64 = 90 * 86_400_000;
 
+/// The ACME core that sent a request. A rebuilt core is like a new leader: a request of its
+/// predecessor may still be on its way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Sender {
+    pub(crate) term: u64,
+    pub(crate) epoch: u64,
+}
+
 /// Accounts and orders of the CA.
 #[derive(Debug, Default)]
 pub(crate) struct AcmeCa {
@@ -22,8 +30,8 @@ pub(crate) struct AcmeCa {
 #[derive(Debug)]
 struct Order {
     domain: String,
-    /// Raft term of the leader that created the order.
-    term: u64,
+    /// The core that created the order.
+    sender: Sender,
     stage: Stage,
 }
 
@@ -41,8 +49,7 @@ enum Stage {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arrived<'a> {
     pub(crate) call: &'a Call,
-    /// The raft term in which it was sent.
-    pub(crate) term: u64,
+    pub(crate) sender: Sender,
     /// True if the node picked for validation serves the challenge token.
     pub(crate) is_answered: bool,
     pub(crate) now: WallMs,
@@ -54,7 +61,7 @@ impl AcmeCa {
         &mut self,
         arrived: Arrived<'_>,
     ) -> Result<Result<CallResponse, CallFailure>, String> {
-        let Arrived { call, term, is_answered, now } = arrived;
+        let Arrived { call, sender, is_answered, now } = arrived;
         let found = match call {
             Call::Challenge { order, .. }
             | Call::StartValidation { order, .. }
@@ -70,7 +77,7 @@ impl AcmeCa {
                 CallResponse::Account { credentials: SecretText::new(url.clone()), url }
             }
             Call::NewOrder { domain, find_existing: look, .. } => {
-                self.order(domain, term, *look)?
+                self.order(domain, sender, *look)?
             }
             Call::NewKey => CallResponse::Key(SecretText::new(format!("key of {}", now.0))),
             Call::RenewalInfo { .. } => CallResponse::RenewalInfo {
@@ -108,7 +115,7 @@ impl AcmeCa {
         Some((known.domain.clone(), token(order)))
     }
 
-    fn order(&mut self, domain: &str, term: u64, look: bool) -> Result<CallResponse, String> {
+    fn order(&mut self, domain: &str, sender: Sender, look: bool) -> Result<CallResponse, String> {
         let is_open = |order: &Order| {
             order.domain == domain && matches!(order.stage, Stage::Pending | Stage::Ready)
         };
@@ -116,10 +123,13 @@ impl AcmeCa {
         if let Some(at) = open.filter(|_| look) {
             return Ok(CallResponse::Order { url: url(at) });
         }
-        if self.orders.iter().any(|order| is_open(order) && order.term == term) {
-            return Err(format!("the leader of term {term} makes a second order of {domain}"));
+        if self.orders.iter().any(|order| is_open(order) && order.sender == sender) {
+            return Err(format!(
+                "the leader of term {} makes a second order of {domain}",
+                sender.term
+            ));
         }
-        let order = Order { domain: domain.to_owned(), term, stage: Stage::Pending };
+        let order = Order { domain: domain.to_owned(), sender, stage: Stage::Pending };
         self.orders.push(order);
         Ok(CallResponse::Order { url: url(self.orders.len() - 1) })
     }

@@ -2,7 +2,7 @@
 //! the sending daemon may exit while its request is in flight.
 
 use super::World;
-use crate::acme_ca::Arrived;
+use crate::acme_ca::{Arrived, Sender};
 use crate::clock::START;
 use crate::event::{Event, Incarnation};
 use crate::host::Host;
@@ -80,7 +80,9 @@ impl World {
             Err(failure)
         } else {
             let is_answered = self.is_answered(&call);
-            match self.acme_ca.serve(Arrived { call: &call, term, is_answered, now }) {
+            // The upper half of an operation's id is its core's epoch.
+            let sender = Sender { term, epoch: op.0 >> 32 };
+            match self.acme_ca.serve(Arrived { call: &call, sender, is_answered, now }) {
                 Err(what) => return self.violate(format!("certificates: {what}")),
                 Ok(_) if fault == AcmeFault::ResponseLost => Err(silence()),
                 Ok(result) => result,
