@@ -1,14 +1,6 @@
 //! The entry point. Invoked as `jacod`, the binary is the daemon; otherwise it is the command line.
 
-#![deny(unsafe_code)]
-
-mod cli;
-mod daemon;
-mod install;
-#[cfg(test)]
-#[path = "../tests/interface/mod.rs"]
-mod interface;
-mod version;
+#![forbid(unsafe_code)]
 
 use std::process::ExitCode;
 
@@ -16,5 +8,8 @@ fn main() -> ExitCode {
     let mut args = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();
     let args: Vec<String> = args.collect();
-    if name.rsplit('/').next() == Some("jacod") { daemon::main(&args) } else { cli::main(&args) }
+    match name.rsplit('/').next() {
+        Some("jacod") => jaco_daemon::main(&args),
+        _ => jaco_cli::main(&args),
+    }
 }

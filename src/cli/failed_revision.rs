@@ -1,6 +1,6 @@
 //! Formats a failed revision, including the last log lines of the instance that failed.
 
-use crate::cli::client::Client;
+use crate::client::Client;
 use jaco_endpoints::{GetLogs, LogsQuery};
 use jaco_model::view::{LogItem, LogLine};
 use std::collections::BTreeMap;

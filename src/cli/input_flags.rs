@@ -47,8 +47,8 @@ macro_rules! with_input_flags {
         }
 
         impl $verb {
-            fn input_flags(&self, path: Option<&String>) -> $crate::cli::input_flags::InputFlags {
-                $crate::cli::input_flags::InputFlags {
+            fn input_flags(&self, path: Option<&String>) -> $crate::input_flags::InputFlags {
+                $crate::input_flags::InputFlags {
                     path: path.cloned(),
                     compose: self.compose.clone(),
                     jaco: self.jaco.clone(),

@@ -1,10 +1,10 @@
 //! The daemon's implementation of the API's [`Backend`] trait. It runs on the API threads and
 //! passes requests to the main thread.
 
-use crate::daemon::config::{self, Config};
-use crate::daemon::content::Content;
-use crate::daemon::hub::{StatusChannels, overloaded};
-use crate::daemon::network_setup::forwarders;
+use crate::config::{self, Config};
+use crate::content::Content;
+use crate::hub::{StatusChannels, overloaded};
+use crate::network_setup::forwarders;
 use jaco_acme::Resolvers;
 use jaco_api::{Admission, Backend, BoxFuture, Cluster, LogStream, NodeConfig, PeerReachability};
 use jaco_images::{Images, Lookup, ResolvedImage};
@@ -57,7 +57,7 @@ pub(crate) fn cluster(
     config: &Config,
     file: Option<PathBuf>,
 ) -> Cluster {
-    let version = crate::version::view();
+    let version = jaco_version::view();
     let secrets = config.run_dir().join("secrets");
     let resolvers = Resolvers::configured_or_system(forwarders(&config.dns.forwarders));
     Cluster {
@@ -203,7 +203,7 @@ impl Backend for DaemonBackend {
     }
 
     fn metrics(&self) -> Option<String> {
-        crate::daemon::metrics::text(&self.channels)
+        crate::metrics::text(&self.channels)
     }
 
     fn settings(&self, shared: &config::Settings) -> Result<SettingsView, Fault> {

@@ -1,6 +1,6 @@
 //! The unix socket of the local API: inherited from systemd, or bound here.
 
-use crate::daemon::config::Config;
+use crate::config::Config;
 use actix_web::dev::{Server, ServerHandle};
 use jaco_kit::{Branch, task};
 use std::fs::Permissions;
@@ -72,7 +72,7 @@ fn restrict(path: &Path, group: &str) -> io::Result<()> {
         return Ok(());
     }
     let groups = std::fs::read_to_string("/etc/group").unwrap_or_default();
-    let Some(gid) = crate::install::find_id(&groups, group) else {
+    let Some(gid) = find_id(&groups, group) else {
         tracing::warn!(group, "the socket's group does not exist; only its owner may use it");
         return Ok(());
     };
@@ -91,6 +91,14 @@ pub(crate) fn spawn_server(name: &'static str, server: Server) -> ServerHandle {
         }
     }));
     handle
+}
+
+/// Finds the id of `name` in the text of /etc/passwd or /etc/group. It is the third field in both.
+pub fn find_id(text: &str, name: &str) -> Option<u32> {
+    text.lines().find_map(|line| {
+        let mut fields = line.split(':');
+        (fields.next()? == name).then(|| fields.nth(1)?.parse().ok())?
+    })
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Starts a member from its data directory. Storage, cores and drivers are assembled here.
 
-use crate::daemon::config::Config;
-use crate::daemon::host_lock::HostLocked;
-use crate::daemon::hub::{Cores, Hub, HubParts, Mailboxes, StatusChannels, start_encoder};
-use crate::daemon::network_setup::NetworkSetup;
-use crate::daemon::peer_server::{self, PeerServer, PeerServerDeps};
-use crate::daemon::socket_activation::InheritedSockets;
+use crate::config::Config;
+use crate::host_lock::HostLocked;
+use crate::hub::{Cores, Hub, HubParts, Mailboxes, StatusChannels, start_encoder};
+use crate::network_setup::NetworkSetup;
+use crate::peer_server::{self, PeerServer, PeerServerDeps};
+use crate::socket_activation::InheritedSockets;
 use jaco_api::Membership;
 use jaco_kit::{Branch, Entropy, Mailbox, Supervisor, task};
 use jaco_membership::{Addresses, Cluster, PeerPort, Storage};
@@ -222,7 +222,7 @@ fn host(config: &Config, node: NodeId, cluster: ClusterId, addresses: Option<&Ad
         cluster,
         address: addresses.map(|at| at.public_peer.clone()).unwrap_or_default(),
         api_address: addresses.map(|at| at.public_api.clone()).unwrap_or_default(),
-        version: crate::version::VERSION.to_owned(),
+        version: jaco_version::VERSION.to_owned(),
         reserved: Capacity {
             cpu_milli,
             memory: reserved_memory(config.reserved.memory),

@@ -1,7 +1,7 @@
 //! The table of all calls and streams that this node serves, to its peers and to itself.
 
-use crate::daemon::content::Content;
-use crate::daemon::hub::{Hub, HubHandle};
+use crate::content::Content;
+use crate::hub::{Hub, HubHandle};
 use jaco_inspect::{CollectFacts, ReadLogs, TakeInventory};
 use jaco_membership::calls::Admit;
 use jaco_model::{Fault, NodeId};

@@ -3,7 +3,7 @@
 //! The settings are stored in the replicated state. Each node caches them in a file, because it
 //! needs them before it has replayed its log.
 
-pub(crate) use jaco_config::*;
+pub use jaco_config::*;
 
 use jaco_membership::NodeDir;
 use jaco_model::view::SettingsView;
@@ -15,7 +15,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// Returns all errors, one line each: `file:line:column: path: message`.
-pub(crate) fn load(
+pub fn load(
     file: Option<&Path>,
     variables: &BTreeMap<String, String>,
 ) -> Result<Loaded, Vec<String>> {

@@ -1,8 +1,8 @@
 //! Connects the content store and the image store to the cluster and to the engine driver.
 
-use crate::daemon::api_backend::{Request, send_request};
-use crate::daemon::config::Config;
-use crate::daemon::hub::StatusChannels;
+use crate::api_backend::{Request, send_request};
+use crate::config::Config;
+use crate::hub::StatusChannels;
 use futures_util::future::BoxFuture;
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;

@@ -27,7 +27,7 @@ use publish::publish;
 pub(crate) use snapshot_encoder::{SnapshotEncoder, start_encoder};
 pub(crate) use status_channels::StatusChannels;
 
-use crate::daemon::sys::KernelClock;
+use crate::sys::KernelClock;
 use jaco_api::Membership;
 use jaco_kit::Clock;
 use jaco_kit_core::Mono;

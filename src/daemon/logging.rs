@@ -4,7 +4,7 @@ mod journald;
 
 pub(crate) use jaco_kit::error_chain as chain;
 
-use crate::daemon::config::Config;
+use crate::config::Config;
 use journald::Journald;
 use std::error::Error;
 use std::io::IsTerminal;
@@ -21,7 +21,7 @@ type Handle = reload::Handle<Targets, Registry>;
 static LEVELS: OnceLock<Handle> = OnceLock::new();
 
 /// Initialises logging. Further calls in the same process only update the levels.
-pub(crate) fn start(config: &Config) {
+pub fn start(config: &Config) {
     let (filter, handle) = reload::Layer::new(targets(config));
     let sink: Box<dyn Layer<_> + Send + Sync> = match format(config) {
         Format::Journald(journald) => Box::new(journald),
@@ -109,13 +109,13 @@ pub(crate) fn report(error: &dyn Error) {
     if !std::io::stderr().is_terminal() {
         return;
     }
-    crate::cli::eprint_line(&format!("Error: {text}"));
+    crate::eprint_line(&format!("Error: {text}"));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::config::load;
+    use crate::config::load;
     use std::collections::BTreeMap;
 
     #[test]

@@ -9,8 +9,8 @@ mod histograms;
 pub(super) mod renewals;
 mod snapshot;
 
-use crate::daemon::config;
-use crate::daemon::hub::StatusChannels;
+use crate::config;
+use crate::hub::StatusChannels;
 use jaco_kit::{Branch, task};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
@@ -39,7 +39,7 @@ pub(crate) fn start(config: &config::Metrics) -> Result<(), BuildError> {
     }));
     count_panics();
     describe_gauge!("jaco_build_info", "Version of the daemon.");
-    gauge!("jaco_build_info", "version" => crate::version::VERSION).set(1);
+    gauge!("jaco_build_info", "version" => jaco_version::VERSION).set(1);
     renewals::register();
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! Starts the drivers of the cluster network from the configuration, and derives the settings of
 //! their cores: firewall, DNS, ingress, ACME and mesh.
 
-use crate::daemon::config::{AccountBinding, Config};
-use crate::daemon::hub::{Cores, Hub};
-use crate::daemon::socket_activation::InheritedSockets;
+use crate::config::{AccountBinding, Config};
+use crate::hub::{Cores, Hub};
+use crate::socket_activation::InheritedSockets;
 use ipnet::IpNet;
 use jaco_ingress::ListenHost;
 use jaco_ingress_core::ListenKind;

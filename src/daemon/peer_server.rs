@@ -1,6 +1,6 @@
 //! Starts the peer transport and the join API, and hands their messages to the rest of the daemon.
 
-use crate::daemon::hub::{Hub, HubHandle, overloaded};
+use crate::hub::{Hub, HubHandle, overloaded};
 use jaco_api::{BoxFuture, JoinService};
 use jaco_kit::Mailbox;
 use jaco_membership::calls::Admit;

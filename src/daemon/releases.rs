@@ -43,7 +43,10 @@ const SECOND: Release = Release {
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(self.commit).join(file)
+        Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../../tests/releases")
+            .join(self.commit)
+            .join(file)
     }
 
     /// Copies the data directories, because opening one modifies it.

@@ -6,14 +6,14 @@ mod shutdown;
 #[cfg(test)]
 mod tests;
 
-use crate::daemon::api_backend::{REQUESTS_MAX, Request};
-use crate::daemon::boot::{self, RunningMember};
-use crate::daemon::config::{self, Config};
-use crate::daemon::content::ClusterHandle;
-use crate::daemon::host_lock::HostLock;
-use crate::daemon::hub::{Hub, HubHandle, HubTask, StatusChannels};
-use crate::daemon::socket_activation::InheritedSockets;
-use crate::daemon::{api_socket, logging, sd_notify};
+use crate::api_backend::{REQUESTS_MAX, Request};
+use crate::boot::{self, RunningMember};
+use crate::config::{self, Config};
+use crate::content::ClusterHandle;
+use crate::host_lock::HostLock;
+use crate::hub::{Hub, HubHandle, HubTask, StatusChannels};
+use crate::socket_activation::InheritedSockets;
+use crate::{api_socket, logging, sd_notify};
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
 use jaco_kit::{Branch, Clock, Supervisor, task};
@@ -31,19 +31,20 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
 /// Options that differ between a standalone daemon and the one embedded in `jaco up`.
-pub(crate) struct Options {
+#[derive(Debug)]
+pub struct Options {
     /// The configuration file, read again on SIGHUP.
-    pub(crate) file: Option<PathBuf>,
+    pub file: Option<PathBuf>,
     /// Initialise a cluster with this name if there is none.
-    pub(crate) init: Option<String>,
+    pub init: Option<String>,
     /// Notified once the API is up.
-    pub(crate) ready: Option<std::sync::mpsc::Sender<()>>,
+    pub ready: Option<std::sync::mpsc::Sender<()>>,
     /// Stops the daemon when signalled or dropped.
-    pub(crate) stop: Option<oneshot::Receiver<()>>,
+    pub stop: Option<oneshot::Receiver<()>>,
     /// Handle SIGTERM, SIGINT and SIGHUP. False if the daemon shares its process.
-    pub(crate) signals: bool,
+    pub signals: bool,
     /// Open the peer port and the join API.
-    pub(crate) opens_ports: bool,
+    pub opens_ports: bool,
 }
 
 impl Options {
@@ -63,7 +64,7 @@ const EXIT_RESTART: u8 = 75;
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs a daemon until a signal, a fatal error or `stop` ends it. Returns the exit code.
-pub(crate) fn run(config: Config, options: Options) -> u8 {
+pub fn run(config: Config, options: Options) -> u8 {
     let clock = Clock::new();
     let system = actix::System::new();
     let outcome = system.block_on(async move {
@@ -123,7 +124,7 @@ async fn serve(
         &config,
         options.file.clone(),
     );
-    let (version, opens_ports) = (crate::version::VERSION, options.opens_ports);
+    let (version, opens_ports) = (jaco_version::VERSION, options.opens_ports);
     let host = Host { config, version, opens_ports, clock: supervisor.clock() };
     let settings = host.node_dir().settings();
     let mut daemon = Daemon {

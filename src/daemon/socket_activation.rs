@@ -2,7 +2,7 @@
 //! previous daemon left in the file descriptor store. While no daemon runs, connections queue in
 //! the kernel.
 
-use crate::daemon::{sd_notify, sys};
+use crate::{sd_notify, sys};
 use jaco_ingress_core::{ListenKey, ListenKind};
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;

@@ -1,13 +1,13 @@
 //! `jaco apply`: sends a deployment's files and follows the rollout.
 
-use crate::cli::client::Client;
-use crate::cli::docker::{Docker, missing_image};
-use crate::cli::input_flags::with_input_flags;
-use crate::cli::manifest::{Checked, load_valid, warn_from_server};
-use crate::cli::output::{eprint_line, notice, print, show};
-use crate::cli::progress::{follow, parse_timeout, wait_for};
-use crate::cli::prompt::{has_terminal, require_yes};
-use crate::cli::{Failure, Format, Globals, Outcome, build, origin, upload};
+use crate::client::Client;
+use crate::docker::{Docker, missing_image};
+use crate::input_flags::with_input_flags;
+use crate::manifest::{Checked, load_valid, warn_from_server};
+use crate::output::{eprint_line, notice, print, show};
+use crate::progress::{follow, parse_timeout, wait_for};
+use crate::prompt::{has_terminal, require_yes};
+use crate::{Failure, Format, Globals, Outcome, build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetDeployment, ListRoutes};
 use jaco_model::entity::Origin;

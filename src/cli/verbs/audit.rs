@@ -1,10 +1,10 @@
 //! `jaco audit`: lists and follows audit events.
 
-use crate::cli::client::Client;
-use crate::cli::output::{Table, pairs, print, show, show_item};
-use crate::cli::stream::for_each_item;
-use crate::cli::time::{now, parse_time_flag};
-use crate::cli::{Failure, Format, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, pairs, print, show, show_item};
+use crate::stream::for_each_item;
+use crate::time::{now, parse_time_flag};
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{AuditQuery, ListAudit};
 use jaco_model::entity::{AuditEvent, AuditType};

@@ -3,9 +3,9 @@
 mod reset_keys;
 mod settings;
 
-use crate::cli::client::Client;
-use crate::cli::output::{show, upper};
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::{show, upper};
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetCluster, InitCluster, RaiseLevel};
 use jaco_model::view::{ClusterView, InitRequest, InitView, NodeView};

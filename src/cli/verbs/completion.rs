@@ -4,10 +4,10 @@
 //! words typed so far, so they always match the installed binary.
 
 use super::Jaco;
-use crate::cli::args::is_flag;
-use crate::cli::client::Client;
-use crate::cli::output::print;
-use crate::cli::{Failure, Globals, OPTIONS, Outcome, SWITCHES};
+use crate::args::is_flag;
+use crate::client::Client;
+use crate::output::print;
+use crate::{Failure, Globals, OPTIONS, Outcome, SWITCHES};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, FromArgs};
 use jaco_endpoints::GetStatus;
 use std::collections::BTreeSet;

@@ -1,10 +1,10 @@
 //! `jaco config`: prints the resolved files or, with a subcommand, manages the cluster's configs.
 
 use super::secrets_configs::{Cat, Create, Inspect, Ls, Objects, Rm, Rotate};
-use crate::cli::input_flags::with_input_flags;
-use crate::cli::manifest::{Checked, Rules, check, warn};
-use crate::cli::output::{json, notice, print, show};
-use crate::cli::{Failure, Format, Globals, Outcome};
+use crate::input_flags::with_input_flags;
+use crate::manifest::{Checked, Rules, check, warn};
+use crate::output::{json, notice, print, show};
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::spec::ObjectKind;
 

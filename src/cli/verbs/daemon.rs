@@ -1,6 +1,6 @@
 //! `jaco daemon`: runs the daemon, like `jacod`.
 
-use crate::cli::{Failure, Outcome};
+use crate::{Failure, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ pub(crate) struct Daemon {
 }
 
 pub(crate) fn run(verb: &Daemon) -> Outcome {
-    match crate::daemon::start(verb.config.as_deref()) {
+    match jaco_daemon::start(verb.config.as_deref()) {
         0 => Ok(()),
         code => Err(Failure::Silent(code)),
     }

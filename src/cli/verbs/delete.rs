@@ -1,10 +1,10 @@
 //! `jaco delete`: removes deployments.
 
-use crate::cli::client::Client;
-use crate::cli::output::{eprint_line, show};
-use crate::cli::progress::{parse_timeout, reach, wait_for};
-use crate::cli::prompt::{has_terminal, require_yes};
-use crate::cli::{Failure, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{eprint_line, show};
+use crate::progress::{parse_timeout, reach, wait_for};
+use crate::prompt::{has_terminal, require_yes};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery};
 use jaco_model::view::{VolumeView, WaitFor};

@@ -1,12 +1,12 @@
 //! `jaco diff`: compares local files with the current revision, or two revisions.
 
-use crate::cli::client::Client;
-use crate::cli::input_flags::with_input_flags;
-use crate::cli::manifest::{Checked, load_valid};
-use crate::cli::output::{notice, show};
-use crate::cli::unified_diff::unified_diff;
-use crate::cli::verbs::plan::EXIT_CHECK_FAILED;
-use crate::cli::{Failure, Globals, Outcome, upload};
+use crate::client::Client;
+use crate::input_flags::with_input_flags;
+use crate::manifest::{Checked, load_valid};
+use crate::output::{notice, show};
+use crate::unified_diff::unified_diff;
+use crate::verbs::plan::EXIT_CHECK_FAILED;
+use crate::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{DeploymentQuery, GetDeployment};
 use jaco_manifest::{ObjectSource, UploadSource};

@@ -4,11 +4,11 @@ mod children;
 mod firewall;
 mod host;
 
-use crate::cli::client::Client;
-use crate::cli::output::{Table, print, show, upper};
-use crate::cli::{Failure, Format, Globals, Outcome};
-use crate::daemon::config::{self, Effective};
+use crate::client::Client;
+use crate::output::{Table, print, show, upper};
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_daemon::config::{self, Effective};
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
 use jaco_model::view::{CertificateView, ClusterView, NodeView};
 use serde::Serialize;
@@ -95,10 +95,10 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
 
 /// Warns if this host's firewall blocks ports that JACO needs.
 pub(super) fn warn_about_firewall(globals: &Globals) {
-    let loaded = config::load(None, &crate::daemon::variables()).ok();
+    let loaded = config::load(None, &jaco_daemon::variables()).ok();
     if let Some(check) = loaded.and_then(|loaded| firewall::check(&loaded.config)) {
         let hint = check.hint.unwrap_or_default();
-        crate::cli::output::notice(globals, &format!("warning: {} ({hint})", check.message));
+        crate::output::notice(globals, &format!("warning: {} ({hint})", check.message));
     }
 }
 
@@ -219,7 +219,7 @@ fn certificate(row: &CertificateView) -> Option<Check> {
 fn version(globals: &Globals) -> Option<Check> {
     let client = Client::new(globals).ok()?;
     let server = client.call(GetVersion {}).ok()?;
-    let (ours, theirs) = (crate::version::VERSION, server.version);
+    let (ours, theirs) = (jaco_version::VERSION, server.version);
     Some(match theirs == ours {
         true => Check::ok("version", theirs),
         false => Check::warn(
@@ -278,7 +278,7 @@ fn remedy(condition: &str) -> &'static str {
 
 /// `doctor --config`: prints every value with its origin.
 fn configuration(globals: &Globals, path: Option<&str>) -> Outcome {
-    let loaded = match config::load(path.map(Path::new), &crate::daemon::variables()) {
+    let loaded = match config::load(path.map(Path::new), &jaco_daemon::variables()) {
         Ok(loaded) => loaded,
         Err(faults) => {
             let faults = faults.into_iter().map(|fault| {
@@ -288,7 +288,7 @@ fn configuration(globals: &Globals, path: Option<&str>) -> Outcome {
         }
     };
     for warning in &loaded.warnings {
-        crate::cli::output::notice(globals, &format!("warning: {warning}"));
+        crate::output::notice(globals, &format!("warning: {warning}"));
     }
     if globals.output != Format::Table {
         show(globals, &Settings { ok: true, settings: loaded.effective }, String::new);

@@ -5,9 +5,9 @@ mod deployment;
 mod replica;
 mod route;
 
-use crate::cli::client::Client;
-use crate::cli::output::{Table, show, state};
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, show, state};
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListDeployments, ListNetworks, ListReplicas, ListVolumes, ReplicasQuery};
 

@@ -1,8 +1,8 @@
 //! `jaco history`: lists the retained revisions of a deployment.
 
-use crate::cli::client::Client;
-use crate::cli::output::{Table, show, state};
-use crate::cli::{Globals, Outcome, failed_revision};
+use crate::client::Client;
+use crate::output::{Table, show, state};
+use crate::{Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetHistory;
 use jaco_model::view::RevisionView;

@@ -1,10 +1,10 @@
 //! `jaco image`: manages images that are distributed to the nodes without a registry.
 
-use crate::cli::client::Client;
-use crate::cli::docker::{Docker, missing_image};
-use crate::cli::output::{Table, notice, short_id, show};
-use crate::cli::prompt::confirm_removal;
-use crate::cli::{Failure, Globals, Outcome, time, upload};
+use crate::client::Client;
+use crate::docker::{Docker, missing_image};
+use crate::output::{Table, notice, short_id, show};
+use crate::prompt::confirm_removal;
+use crate::{Failure, Globals, Outcome, time, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};
 use jaco_model::view::{ImageView, PruneRequest, PushRequest};

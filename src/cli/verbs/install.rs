@@ -4,12 +4,12 @@
 mod leave_cluster;
 mod purge_plan;
 
-use crate::cli::output::{eprint_line, notice, show};
-use crate::cli::prompt::{ask_to_remove, has_terminal};
-use crate::cli::{Failure, Globals, Outcome};
-use crate::daemon::config;
 use crate::install::{self, Error, Purge, Target};
+use crate::output::{eprint_line, notice, show};
+use crate::prompt::{ask_to_remove, has_terminal};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_daemon::config;
 use jaco_model::{ErrorCode, Fault};
 use std::path::{Path, PathBuf};
 
@@ -88,7 +88,7 @@ pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
     let target = target(&verb.root, &verb.prefix, !verb.no_systemd)?;
     let file = target.at("/etc/jaco/jacod.yaml");
     let file = Some(file).filter(|file| file.try_exists().unwrap_or(false));
-    let loaded = config::load(file.as_deref(), &crate::daemon::variables());
+    let loaded = config::load(file.as_deref(), &jaco_daemon::variables());
     let config = loaded.map_err(|faults| Failure::usage(faults.join("\n")))?.config;
     let data_dir = &config.data_dir;
     let mut warnings = Vec::new();
@@ -163,7 +163,7 @@ fn failure(error: Error) -> Failure {
         }
         Error::UnsupportedHost(_) => Fault::new(ErrorCode::Unsupported, message),
         Error::Data(_) => Fault::new(ErrorCode::VersionSkew, message)
-            .with("have", crate::version::VERSION)
+            .with("have", jaco_version::VERSION)
             .with("hint", "install the version that runs here, or a newer one"),
         Error::Member(_) => Fault::new(ErrorCode::InUse, message).with("kind", "node").with(
             "hint",

@@ -3,9 +3,9 @@
 mod fill;
 
 use super::{Jaco, audit, doctor, node, plan, validate, wait};
-use crate::cli::{OPTIONS, SWITCHES};
 use crate::install::{Installed, Removed};
 use crate::interface::{breaking_changes, check};
+use crate::{OPTIONS, SWITCHES};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, Optionality};
 use fill::Fill;
 use jaco_model::ErrorCode;

@@ -1,10 +1,10 @@
 //! `jaco logs`: prints the container logs of replicas.
 
-use crate::cli::client::Client;
-use crate::cli::output::{eprint_line, show_item};
-use crate::cli::stream::for_each_item;
-use crate::cli::time::{now, parse_time_flag};
-use crate::cli::{Failure, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{eprint_line, show_item};
+use crate::stream::for_each_item;
+use crate::time::{now, parse_time_flag};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetLogs, LogsQuery};
 use jaco_model::view::{LogItem, LogLine};

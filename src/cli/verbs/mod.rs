@@ -35,7 +35,7 @@ mod wait;
 mod why;
 
 use super::{Globals, Outcome};
-use crate::cli::client::Client;
+use crate::client::Client;
 use argh::{ArgsInfo, FromArgs};
 
 /// Just Another Container Orchestrator: compose files on a handful of Docker hosts.

@@ -1,10 +1,10 @@
 //! `jaco network`: the networks of the cluster, which deployments join with `external: true`.
 
 use super::secrets_configs::labels;
-use crate::cli::client::Client;
-use crate::cli::output::{Table, show};
-use crate::cli::prompt::confirm_removal;
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, show};
+use crate::prompt::confirm_removal;
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{CreateClusterNetwork, ListClusterNetworks, RemoveClusterNetwork};
 use jaco_model::entity::ClusterNetwork;

@@ -8,8 +8,8 @@ mod remove;
 #[cfg(test)]
 pub(super) use join::Joined;
 
-use crate::cli::client::Client;
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 
 /// add, remove, inspect and maintain nodes

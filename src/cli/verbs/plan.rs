@@ -1,12 +1,12 @@
 //! `jaco plan`: previews an apply.
 
-use crate::cli::client::Client;
-use crate::cli::input_flags::{InputFlags, with_input_flags};
-use crate::cli::manifest::{load_valid, warn_from_server};
-use crate::cli::output::show;
-use crate::cli::upload;
-use crate::cli::verbs::apply::resolve_image;
-use crate::cli::{Failure, Globals, Outcome};
+use crate::client::Client;
+use crate::input_flags::{InputFlags, with_input_flags};
+use crate::manifest::{load_valid, warn_from_server};
+use crate::output::show;
+use crate::upload;
+use crate::verbs::apply::resolve_image;
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::VolumeChoice;
 use jaco_model::view::{ChangeView, PlanRequest, PlanView};

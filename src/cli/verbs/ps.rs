@@ -1,10 +1,10 @@
 //! `jaco ps`: lists replicas in one table.
 
 use super::status::stale_text;
-use crate::cli::client::Client;
-use crate::cli::output::{Table, eprint_line, show, state};
-use crate::cli::time::{format_elapsed, now};
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, eprint_line, show, state};
+use crate::time::{format_elapsed, now};
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetCluster, ListReplicas, ReplicasQuery};
 use jaco_model::view::ReplicaRow;

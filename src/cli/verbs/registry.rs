@@ -1,9 +1,9 @@
 //! `jaco registry`: the cluster's credentials for private registries.
 
-use crate::cli::client::Client;
-use crate::cli::output::{Table, show};
-use crate::cli::prompt::read_hidden;
-use crate::cli::{Failure, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, show};
+use crate::prompt::read_hidden;
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListCredentials, LoginQuery, RemoveCredential, StoreCredential};
 use jaco_model::entity::CredentialKey;

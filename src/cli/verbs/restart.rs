@@ -1,9 +1,9 @@
 //! `jaco restart`: replaces containers with an unchanged spec, or restarts them in place.
 
-use crate::cli::client::Client;
-use crate::cli::output::show;
-use crate::cli::progress::{parse_timeout, reach, wait_for};
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::show;
+use crate::progress::{parse_timeout, reach, wait_for};
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{RestartRequest, WaitFor};
 

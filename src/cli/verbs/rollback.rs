@@ -1,10 +1,10 @@
 //! `jaco rollback`: applies an earlier revision as a new one.
 
-use crate::cli::client::Client;
-use crate::cli::output::{notice, show};
-use crate::cli::progress::parse_timeout;
-use crate::cli::verbs::apply::finish;
-use crate::cli::{Failure, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{notice, show};
+use crate::progress::parse_timeout;
+use crate::verbs::apply::finish;
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetHistory;
 use jaco_model::ErrorCode;

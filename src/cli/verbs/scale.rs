@@ -1,9 +1,9 @@
 //! `jaco scale`: overrides the replica counts from the files.
 
-use crate::cli::client::Client;
-use crate::cli::output::show;
-use crate::cli::progress::{parse_timeout, reach, wait_for};
-use crate::cli::{Failure, Globals, Outcome};
+use crate::client::Client;
+use crate::output::show;
+use crate::progress::{parse_timeout, reach, wait_for};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ScaleRequest, WaitFor};
 use std::collections::BTreeMap;

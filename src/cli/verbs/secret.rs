@@ -1,7 +1,7 @@
 //! `jaco secret`: manages secrets. Unlike configs, their values cannot be printed.
 
 use super::secrets_configs::{Create, Inspect, Ls, Objects, Rm, Rotate};
-use crate::cli::{Globals, Outcome};
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::spec::ObjectKind;
 

@@ -1,11 +1,11 @@
 //! Subcommands shared by `jaco secret` and `jaco config`.
 
-use crate::cli::client::Client;
-use crate::cli::manifest::OsFiles;
-use crate::cli::output::{Table, show, yaml};
-use crate::cli::progress::{follow, parse_timeout, wait_for};
-use crate::cli::prompt::{confirm_removal, read_hidden};
-use crate::cli::{Failure, Globals, Outcome, upload};
+use crate::client::Client;
+use crate::manifest::OsFiles;
+use crate::output::{Table, show, yaml};
+use crate::progress::{follow, parse_timeout, wait_for};
+use crate::prompt::{confirm_removal, read_hidden};
+use crate::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{
     CreateConfig, CreateSecret, GetConfig, GetConfigValue, GetSecret, ListConfigs, ListSecrets,

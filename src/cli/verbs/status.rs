@@ -1,9 +1,9 @@
 //! `jaco status`: the current state of deployments, replicas, routes and certificates.
 
-use crate::cli::client::Client;
-use crate::cli::output::{Table, notice, print, short_id, show, state, yaml};
-use crate::cli::stream::for_each_item;
-use crate::cli::{Format, Globals, Outcome, failed_revision};
+use crate::client::Client;
+use crate::output::{Table, notice, print, short_id, show, state, yaml};
+use crate::stream::for_each_item;
+use crate::{Format, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetStatus, StatusQuery};
 use jaco_model::view::{CertificateView, DeploymentRow, StatusView, Warning, WrittenFileRow};

@@ -3,13 +3,13 @@
 
 mod embedded;
 
-use crate::cli::client::Client;
-use crate::cli::input_flags::InputFlags;
-use crate::cli::manifest::{Checked, load_valid};
-use crate::cli::output::{notice, print};
-use crate::cli::progress::{parse_timeout, reach, wait_for};
-use crate::cli::{Failure, Globals, Outcome};
-use crate::cli::{build, origin, upload};
+use crate::client::Client;
+use crate::input_flags::InputFlags;
+use crate::manifest::{Checked, load_valid};
+use crate::output::{notice, print};
+use crate::progress::{parse_timeout, reach, wait_for};
+use crate::{Failure, Globals, Outcome};
+use crate::{build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use embedded::Embedded;
 use jaco_endpoints::{DeleteDeployment, GetCluster, GetHistory, GetLogs, LogsQuery};

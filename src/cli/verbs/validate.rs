@@ -1,9 +1,9 @@
 //! `jaco validate`: checks the files; no daemon is required.
 
-use crate::cli::input_flags::{InputFlags, with_input_flags};
-use crate::cli::manifest::{Rules, check};
-use crate::cli::output::{Table, eprint_line, notice, print, show};
-use crate::cli::{Failure, Format, Globals, Outcome};
+use crate::input_flags::{InputFlags, with_input_flags};
+use crate::manifest::{Rules, check};
+use crate::output::{Table, eprint_line, notice, print, show};
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_manifest::{Field, Problem, Problems};
 use jaco_model::Fault;

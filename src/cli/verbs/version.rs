@@ -1,8 +1,8 @@
 //! `jaco version`: prints the versions of this binary and the daemon.
 
-use crate::cli::client::Client;
-use crate::cli::output::show;
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::show;
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetVersion;
 
@@ -16,7 +16,7 @@ pub(crate) struct Version {
 }
 
 pub(crate) fn run(globals: &Globals, verb: &Version) -> Outcome {
-    let mut view = crate::version::view();
+    let mut view = jaco_version::view();
     if verb.full {
         let client = Client::new(globals)?;
         // The client's version is still printed if the daemon is unreachable.

@@ -1,10 +1,10 @@
 //! `jaco volume`: lists, adopts and removes named volumes.
 
-use crate::cli::client::Client;
-use crate::cli::output::show;
-use crate::cli::prompt::confirm_removal;
-use crate::cli::verbs::get;
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::show;
+use crate::prompt::confirm_removal;
+use crate::verbs::get;
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{AdoptVolume, RemoveVolume, VolumeQuery};
 use jaco_model::view::{AdoptVolumeRequest, RemovedVolumeView};

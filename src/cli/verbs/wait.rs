@@ -1,9 +1,9 @@
 //! `jaco wait`: blocks until a deployment reaches a condition.
 
-use crate::cli::client::Client;
-use crate::cli::output::{print, show};
-use crate::cli::progress::{follow, parse_timeout, wait_for};
-use crate::cli::{Failure, Format, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{print, show};
+use crate::progress::{follow, parse_timeout, wait_for};
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::ErrorCode;
 use jaco_model::view::WaitFor;

@@ -1,8 +1,8 @@
 //! `jaco why`: prints a chain of checks and highlights the first that fails.
 
-use crate::cli::client::Client;
-use crate::cli::output::show;
-use crate::cli::{Failure, Globals, Outcome, failed_revision};
+use crate::client::Client;
+use crate::output::show;
+use crate::{Failure, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{WhyQuestion, WhyStep, WhyView};
 

@@ -1,8 +1,8 @@
 //! The member's cores: their mailboxes, their places in the tree, and the driver that they share.
 
 use super::Hub;
-use crate::daemon::config::Config;
-use crate::daemon::network_setup::NetworkSettings;
+use crate::config::Config;
+use crate::network_setup::NetworkSettings;
 use jaco_acme_core::AcmeCore;
 use jaco_dns_core::DnsCore;
 use jaco_firewall_core::FirewallCore;

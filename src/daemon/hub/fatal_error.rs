@@ -27,7 +27,7 @@ impl Hub {
     /// Takes the pending fatal error, if any.
     pub(super) fn take_fatal_error(&self) -> Result<(), DriverFailed> {
         match self.inner.borrow_mut().fatal.take() {
-            Some(error) => Err(DriverFailed(crate::daemon::logging::chain(&error))),
+            Some(error) => Err(DriverFailed(crate::logging::chain(&error))),
             None => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! Periodic checks of host state that other programs can change: iptables, port 53 and addresses.
 
 use super::Hub;
-use crate::daemon::logging;
+use crate::logging;
 use jaco_kit::task;
 use jaco_membership::Addresses;
 use jaco_runtime_core::{Condition, Input};

@@ -1,7 +1,7 @@
 //! Samples load and disk space and probes the witness, and delivers the results to the cores.
 
 use super::Hub;
-use crate::daemon::witness;
+use crate::witness;
 use jaco_kit::task;
 use jaco_model::ClusterId;
 use jaco_runtime::LoadSampler;

@@ -1,7 +1,7 @@
 //! Holds the drivers of the cluster network, and passes effects to those of the mesh and the ingress.
 
 use super::{Hub, Inner};
-use crate::daemon::{sd_notify, socket_activation};
+use crate::{sd_notify, socket_activation};
 use jaco_netmesh_core::MeshView;
 use std::os::fd::AsFd;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Publishes a new state to the other threads.
 
 use super::StatusChannels;
-use crate::daemon::metrics::renewals;
+use crate::metrics::renewals;
 use jaco_model::event::Event;
 use jaco_state::State;
 use std::sync::Arc;

@@ -29,8 +29,8 @@ pub(crate) fn count(line: &AuditEvent) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::metrics::render_once;
-    use crate::daemon::metrics::tests::samples;
+    use crate::metrics::render_once;
+    use crate::metrics::tests::samples;
     use jaco_model::{Identity, WallMs};
 
     #[test]

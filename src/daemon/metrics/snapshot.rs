@@ -130,8 +130,8 @@ pub(super) fn record_certificates(state: &State) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::metrics::render_once;
-    use crate::daemon::metrics::tests::samples;
+    use crate::metrics::render_once;
+    use crate::metrics::tests::samples;
     use jaco_ingress::{RequestCounts, RouteStats};
 
     fn counts(answers: &[(&'static str, &str, u64)]) -> RequestCounts {

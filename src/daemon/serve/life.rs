@@ -1,9 +1,9 @@
 //! The changes of the daemon's [`Life`]: start, init, join, rejoin and leaving the cluster.
 
 use super::Daemon;
-use crate::daemon::api_backend::Request;
-use crate::daemon::boot::{self, StartOptions};
-use crate::daemon::host_lock::HostLock;
+use crate::api_backend::Request;
+use crate::boot::{self, StartOptions};
+use crate::host_lock::HostLock;
 use jaco_api::Membership;
 use jaco_kit::{Branch, error_chain, task};
 use jaco_membership::{Found, NodeDir, Storage, create_cluster_ca, node_name};

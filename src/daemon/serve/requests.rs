@@ -1,8 +1,8 @@
 //! Dispatches the requests of the API and of local tasks on the main thread.
 
 use super::Daemon;
-use crate::daemon::api_backend::{Request, stopping};
-use crate::daemon::hub::Hub;
+use crate::api_backend::{Request, stopping};
+use crate::hub::Hub;
 use jaco_kit::task;
 use jaco_model::{Fault, WallMs};
 use tokio::sync::oneshot;

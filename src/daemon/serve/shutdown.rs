@@ -4,8 +4,8 @@
 //! the next daemon has started.
 
 use super::Daemon;
-use crate::daemon::hub::IngressHandles;
-use crate::daemon::sd_notify;
+use crate::hub::IngressHandles;
+use crate::sd_notify;
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
 use std::time::Duration;

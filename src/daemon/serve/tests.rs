@@ -1,7 +1,7 @@
 //! Tests the renewal of a certificate in a running daemon.
 
 use super::{Options, run};
-use crate::daemon::config::{self, Config};
+use crate::config::{self, Config};
 use jaco_model::command::Command;
 use jaco_model::{ClusterId, NodeId, WallMs};
 use jaco_peers::NodeFiles;

@@ -52,7 +52,7 @@ impl<'a> Layer<'a> {
     fn of(directory: &'a str) -> Option<Self> {
         let parts: Vec<&str> = directory.split('/').filter(|part| !part.is_empty()).collect();
         Some(match parts.as_slice() {
-            [] => Self::Root,
+            [] | ["src", _] => Self::Root,
             ["proto", "codegen"] => Self::Codegen,
             ["proto", "config"] => Self::Config,
             ["proto", "model"] => Self::Model,

@@ -1,9 +1,9 @@
 //! `jaco cluster reset-keys`: gives up the content that no node can decrypt.
 
-use crate::cli::client::Client;
-use crate::cli::output::{eprint_line, show};
-use crate::cli::prompt::confirm_removal;
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::{eprint_line, show};
+use crate::prompt::confirm_removal;
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ResetKeysRequest, ResetKeysView};
 

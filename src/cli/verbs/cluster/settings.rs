@@ -1,8 +1,8 @@
 //! `jaco cluster get` and `jaco cluster set`: cluster-wide settings.
 
-use crate::cli::client::Client;
-use crate::cli::output::{Table, notice, show};
-use crate::cli::{Failure, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, notice, show};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ChangeSettings, GetSettings};
 use jaco_model::view::{ChangeSettingsRequest, SettingsView};

@@ -5,7 +5,7 @@
 //! sources counts as open.
 
 use super::Check;
-use crate::daemon::config::Config;
+use jaco_daemon::config::Config;
 use jaco_firewall_core::{PUBLISHED_TCP, PUBLISHED_UDP};
 use jaco_model::name::MESH_INTERFACE;
 use std::process::Command;

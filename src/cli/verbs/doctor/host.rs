@@ -1,15 +1,15 @@
 //! Checks of this host that need no daemon: Docker, disk, clock, kernel, network.
 
 use super::Check;
-use crate::cli::time;
-use crate::daemon::config;
+use crate::time;
+use jaco_daemon::config;
 use jaco_runtime::Engine;
 use std::path::Path;
 use std::process::Command;
 
 /// Runs all host checks and labels them with the hostname.
 pub(super) fn checks() -> Vec<Check> {
-    let mut checks = match config::load(None, &crate::daemon::variables()) {
+    let mut checks = match config::load(None, &jaco_daemon::variables()) {
         Ok(loaded) => {
             let config = loaded.config;
             let always =

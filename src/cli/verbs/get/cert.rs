@@ -1,9 +1,9 @@
 //! `jaco get certs` and `jaco get cert`.
 
 use super::key_values;
-use crate::cli::client::Client;
-use crate::cli::output::{Table, show, state};
-use crate::cli::{Globals, Outcome, time};
+use crate::client::Client;
+use crate::output::{Table, show, state};
+use crate::{Globals, Outcome, time};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetCertificate, ListCertificates};
 use jaco_model::view::CertificateView;

@@ -1,9 +1,9 @@
 //! `jaco get deployment`: one revision of a deployment, with its documents.
 
 use super::key_values;
-use crate::cli::client::Client;
-use crate::cli::output::{Table, show, state};
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, show, state};
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{DeploymentQuery, GetDeployment};
 use jaco_model::view::{DeploymentView, ServiceSummary};

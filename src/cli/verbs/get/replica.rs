@@ -1,10 +1,10 @@
 //! `jaco get replica`: one replica with its dependencies and state history.
 
 use super::key_values;
-use crate::cli::client::Client;
-use crate::cli::output::{Table, pairs, show, state, upper};
-use crate::cli::verbs::status::reason;
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, pairs, show, state, upper};
+use crate::verbs::status::reason;
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetReplica;
 use jaco_model::view::{DependencyView, ReplicaDetail, TransitionView};

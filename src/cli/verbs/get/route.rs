@@ -1,8 +1,8 @@
 //! `jaco get routes` and `jaco get route`.
 
-use crate::cli::client::Client;
-use crate::cli::output::{Table, show};
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, show};
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetRoute, ListRoutes, RoutesQuery};
 

@@ -2,11 +2,11 @@
 
 use super::Uninstall;
 use super::purge_plan::{Kind, POLL_INTERVAL, PurgePlan};
-use crate::cli::client::Client;
-use crate::cli::output::notice;
-use crate::cli::progress::{reach, wait_for};
-use crate::cli::{Failure, Globals};
+use crate::client::Client;
 use crate::install;
+use crate::output::notice;
+use crate::progress::{reach, wait_for};
+use crate::{Failure, Globals};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery, GetCluster, RemoveNode};
 use jaco_kit::Clock;
 use jaco_model::view::{RemoveNodeRequest, WaitFor};

@@ -3,10 +3,10 @@
 //! If other members remain, this node leaves as with `node remove` and they keep the deployments.
 //! Deployments are deleted only when the last member is purged.
 
-use crate::cli::client::Client;
-use crate::cli::{Failure, Globals};
-use crate::daemon::config::Config;
+use crate::client::Client;
 use crate::install;
+use crate::{Failure, Globals};
+use jaco_daemon::config::Config;
 use jaco_endpoints::{GetCluster, ListDeployments, ListVolumes};
 use jaco_kit::Clock;
 use jaco_model::view::{ClusterView, NodeView, VolumeView};

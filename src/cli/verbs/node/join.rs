@@ -1,11 +1,11 @@
 //! `jaco node issue-join-token`, `join` and `rejoin`.
 
 use super::list::members;
-use crate::cli::client::Client;
-use crate::cli::output::{eprint_line, notice, show};
-use crate::cli::progress::parse_timeout;
-use crate::cli::verbs::doctor::warn_about_firewall;
-use crate::cli::{Failure, Format, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{eprint_line, notice, show};
+use crate::progress::parse_timeout;
+use crate::verbs::doctor::warn_about_firewall;
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{JoinCluster, RejoinCluster};
 use jaco_kit::Clock;
@@ -135,7 +135,7 @@ const POLL_INTERVAL_MS: u64 = 100;
 /// `state`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
-pub(in crate::cli::verbs) struct Joined {
+pub(in crate::verbs) struct Joined {
     host: String,
     hostname: String,
     cluster_id: String,

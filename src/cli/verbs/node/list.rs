@@ -1,8 +1,8 @@
 //! `jaco node list`.
 
-use crate::cli::client::Client;
-use crate::cli::output::{Table, pairs, show, state, upper};
-use crate::cli::{Failure, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{Table, pairs, show, state, upper};
+use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::ListNodes;
 use jaco_model::view::NodeView;
 

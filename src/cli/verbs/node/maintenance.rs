@@ -1,10 +1,10 @@
 //! Node maintenance: `jaco node cordon`, `uncordon`, `drain`, `label` and `inspect`.
 
 use super::list::members;
-use crate::cli::client::Client;
-use crate::cli::output::{notice, pairs, show, yaml};
-use crate::cli::time::parse_duration_flag;
-use crate::cli::{Failure, Globals, Outcome};
+use crate::client::Client;
+use crate::output::{notice, pairs, show, yaml};
+use crate::time::parse_duration_flag;
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{
     CordonNode, DrainNode, LabelNode, ListReplicas, ReplicasQuery, Restart, UncordonNode,

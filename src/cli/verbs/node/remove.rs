@@ -1,11 +1,11 @@
 //! `jaco node remove`.
 
 use super::list::members;
-use crate::cli::client::Client;
-use crate::cli::output::show;
-use crate::cli::prompt::ask_to_remove;
-use crate::cli::time::parse_duration_flag;
-use crate::cli::{Globals, Outcome};
+use crate::client::Client;
+use crate::output::show;
+use crate::prompt::ask_to_remove;
+use crate::time::parse_duration_flag;
+use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::RemoveNode;
 use jaco_kit::Clock;

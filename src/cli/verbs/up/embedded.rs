@@ -1,9 +1,9 @@
 //! The daemon that `jaco up` embeds on hosts that are not cluster members.
 
-use crate::cli::Failure;
-use crate::cli::output::eprint_line;
-use crate::daemon::config::{self, Config};
-use crate::daemon::{Options, run as serve};
+use crate::Failure;
+use crate::output::eprint_line;
+use jaco_daemon::config::{self, Config};
+use jaco_daemon::{Options, run as serve};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -34,7 +34,7 @@ impl Embedded {
         };
         let spawned = std::thread::Builder::new().name("jacod".into());
         let thread = spawned.spawn(move || {
-            crate::daemon::log(&config);
+            jaco_daemon::log(&config);
             serve(config, options)
         });
         let thread = thread.map_err(|error| Failure::internal(error.to_string()))?;

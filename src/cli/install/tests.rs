@@ -125,14 +125,14 @@ fn a_prefix_reaches_the_unit_and_the_removal() {
 fn the_default_configuration_holds_with_and_without_its_comments() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("jacod.yaml");
-    let defaults = crate::daemon::config::load(Some(Path::new("/dev/null")), &BTreeMap::new());
+    let defaults = jaco_daemon::config::load(Some(Path::new("/dev/null")), &BTreeMap::new());
     let defaults = defaults.unwrap();
     let text = dist::CONFIG.lines().map(|line| match line.strip_prefix('#') {
         Some(rest) if !rest.starts_with(' ') || rest.starts_with("  ") => rest,
         _ => line,
     });
     fs::write(&file, text.collect::<Vec<_>>().join("\n")).unwrap();
-    let loaded = crate::daemon::config::load(Some(&file), &BTreeMap::new()).unwrap();
+    let loaded = jaco_daemon::config::load(Some(&file), &BTreeMap::new()).unwrap();
     assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
     for (shown, default) in loaded.effective.iter().zip(&defaults.effective) {
         let sample = matches!(shown.key, "node_name" | "node_labels");

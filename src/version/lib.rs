@@ -1,12 +1,14 @@
 //! Version information of this binary.
 
+#![forbid(unsafe_code)]
+
 use jaco_model::view::VersionView;
 
 /// The version line, such as `v0.1.0`.
-pub(crate) const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
+pub const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
 /// Returns version, commit and build date. `cargo xtask dist` sets the last two.
-pub(crate) fn view() -> VersionView {
+pub fn view() -> VersionView {
     VersionView {
         version: VERSION.to_owned(),
         commit: option_env!("JACO_COMMIT").unwrap_or("unknown").to_owned(),

@@ -13,7 +13,7 @@ mod user_and_service;
 #[cfg(test)]
 pub(crate) use remove::Removed;
 pub(crate) use remove::{Purge, is_member, remove};
-pub(crate) use user_and_service::{enable, find_id, require_root};
+pub(crate) use user_and_service::{enable, require_root};
 
 use files::{Action, FileInstaller, InstalledPath, Owner};
 use serde::Serialize;
@@ -22,10 +22,10 @@ use std::path::{Path, PathBuf};
 
 /// The files embedded from `dist/`.
 mod dist {
-    pub(super) const SERVICE: &str = include_str!("../../dist/systemd/jaco.service");
-    pub(super) const SOCKET: &str = include_str!("../../dist/systemd/jaco.socket");
-    pub(super) const SYSUSERS: &str = include_str!("../../dist/sysusers.d/jaco.conf");
-    pub(super) const CONFIG: &str = include_str!("../../dist/jacod.yaml");
+    pub(super) const SERVICE: &str = include_str!("../../../dist/systemd/jaco.service");
+    pub(super) const SOCKET: &str = include_str!("../../../dist/systemd/jaco.socket");
+    pub(super) const SYSUSERS: &str = include_str!("../../../dist/sysusers.d/jaco.conf");
+    pub(super) const CONFIG: &str = include_str!("../../../dist/jacod.yaml");
 }
 
 /// The default directory of the binary, as written in the units.

@@ -1,10 +1,12 @@
 //! The daemon: configuration, the supervisor tree, the API, signals.
 
+#![deny(unsafe_code)]
+
 mod api_backend;
 mod api_socket;
 mod boot;
 mod calls;
-pub(crate) mod config;
+pub mod config;
 mod content;
 mod host_lock;
 mod hub;
@@ -20,13 +22,14 @@ mod socket_activation;
 mod sys;
 mod witness;
 
-pub(crate) use logging::start as log;
-pub(crate) use serve::{Options, run};
+pub use api_socket::find_id;
+pub use logging::start as log;
+pub use serve::{Options, run};
 
-use crate::cli::eprint_line;
 use config::Loaded;
 use jaco_runtime::Watchdog;
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -34,10 +37,10 @@ use std::process::ExitCode;
 const EXIT_CONFIG: u8 = 78;
 
 /// The entry point of `jacod [--config PATH]`.
-pub(crate) fn main(args: &[String]) -> ExitCode {
+pub fn main(args: &[String]) -> ExitCode {
     match args {
         [flag] if flag == "--version" => {
-            print_line(crate::version::VERSION);
+            print_line(jaco_version::VERSION);
             ExitCode::SUCCESS
         }
         [flag] if flag == "--help" || flag == "-h" => {
@@ -73,7 +76,7 @@ pub(crate) fn main(args: &[String]) -> ExitCode {
 }
 
 /// Loads the configuration, runs the daemon and returns the exit code.
-pub(crate) fn start(file: Option<&Path>) -> u8 {
+pub fn start(file: Option<&Path>) -> u8 {
     let Loaded { config, warnings, .. } = match config::load(file, &variables()) {
         Ok(loaded) => loaded,
         Err(faults) => {
@@ -91,12 +94,17 @@ pub(crate) fn start(file: Option<&Path>) -> u8 {
 }
 
 /// Returns the environment variables, skipping those that are not UTF-8.
-pub(crate) fn variables() -> BTreeMap<String, String> {
+pub fn variables() -> BTreeMap<String, String> {
     std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
         .collect()
 }
 
 fn print_line(line: &str) {
-    crate::cli::print(&format!("{line}\n"));
+    let _ = writeln!(std::io::stdout(), "{line}");
+}
+
+fn eprint_line(line: &str) {
+    // A failure to write to standard error cannot be reported anywhere.
+    let _ = writeln!(std::io::stderr(), "{line}");
 }

@@ -1,7 +1,8 @@
 //! Manages the `jaco` user, its groups and the systemd service through the system's own tools.
 
 use super::Error;
-use crate::cli::{Globals, eprint_line};
+use crate::{Globals, eprint_line};
+use jaco_daemon::find_id;
 use std::fs::Permissions;
 use std::io::{self, Write};
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -79,14 +80,6 @@ fn id_of(file: &str, name: &str) -> Result<Option<u32>, Error> {
     Ok(find_id(&text, name))
 }
 
-/// Finds the id of `name` in the text of /etc/passwd or /etc/group. It is the third field in both.
-pub(crate) fn find_id(text: &str, name: &str) -> Option<u32> {
-    text.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        (fields.next()? == name).then(|| fields.nth(1)?.parse().ok())?
-    })
-}
-
 /// Creates the data directory, owned by `jaco`. Mode 0711 lets others reach the CA certificate.
 pub(super) fn create_state_dir(dir: &Path) -> Result<(), Error> {
     let made = std::fs::create_dir_all(dir)
@@ -113,7 +106,7 @@ pub(crate) fn enable(globals: &Globals) {
     match run_tool("systemctl", &["enable", "jaco.service"], None) {
         Ok(ToolStatus::Done) => {}
         Ok(ToolStatus::Missing) => {
-            crate::cli::notice(globals, "notice: no systemctl here; nothing starts jacod at boot");
+            crate::notice(globals, "notice: no systemctl here; nothing starts jacod at boot");
         }
         Err(error) => eprint_line(&format!("warning: jacod does not start at boot: {error}")),
     }

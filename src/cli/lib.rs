@@ -1,5 +1,7 @@
 //! The `jaco` command line. Each verb has one file in `verbs` and uses only the HTTP API.
 
+#![forbid(unsafe_code)]
+
 mod args;
 mod build;
 mod client;
@@ -9,6 +11,10 @@ mod failed_revision;
 mod failure;
 mod globals;
 mod input_flags;
+mod install;
+#[cfg(test)]
+#[path = "../../tests/interface/mod.rs"]
+mod interface;
 mod manifest;
 mod origin;
 mod output;
@@ -27,7 +33,7 @@ pub(crate) use output::{eprint_line, notice, print};
 use std::process::ExitCode;
 
 /// Runs one command. `args` excludes the program name.
-pub(crate) fn main(args: &[String]) -> ExitCode {
+pub fn main(args: &[String]) -> ExitCode {
     match run(args) {
         Ok(()) => ExitCode::SUCCESS,
         Err((failure, format)) => failure.report(format),
