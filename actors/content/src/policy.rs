@@ -137,6 +137,7 @@ mod tests {
                 arch: String::new(),
                 pushed: true,
                 stored_at: jaco_model::WallMs(1),
+                deployment: None,
             };
             state.images.insert(digest, Arc::new(image));
         }

@@ -140,6 +140,7 @@ mod tests {
             arch,
             pushed,
             stored_at: WallMs(5),
+            deployment: None,
         }
     }
 

@@ -143,6 +143,7 @@ impl Images {
             arch: image.arch.clone(),
             pushed: false,
             stored_at: WallMs(0),
+            deployment: None,
         })
     }
 }

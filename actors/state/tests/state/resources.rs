@@ -168,6 +168,7 @@ fn store_image(harness: &mut Harness, digest: &str) {
         arch: "amd64".to_owned(),
         pushed: true,
         stored_at: WallMs(0),
+        deployment: None,
     };
     change(harness, ResourceChange::StoreImage(image)).expect("the command is accepted");
 }

@@ -25,6 +25,9 @@ pub struct StoredImage {
     pub pushed: bool,
     /// The time at which it was last stored.
     pub stored_at: WallMs,
+    /// Set if a token for this deployment stored the image. It then has no reference.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<DeploymentName>,
 }
 
 /// The registry and deployment that a credential applies to.
