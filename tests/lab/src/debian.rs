@@ -52,6 +52,11 @@ impl Program {
         Program::fetch("knot", "knotd")
     }
 
+    /// Returns OpenSSH's server.
+    pub fn sshd() -> Result<Program> {
+        Program::fetch("openssh-server", "sshd")
+    }
+
     /// Returns the Pebble of Debian 14. Unlike Debian 12's, it supports ARI and `Retry-After`.
     pub fn pebble() -> Result<Program> {
         Program::of_forky("pebble", "usr/bin/pebble")

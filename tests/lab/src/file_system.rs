@@ -2,7 +2,7 @@
 //!
 //! The first three are stored in the host's data directory. All other paths are the machine's, so a
 //! temporary directory is the same on every host. Mounts made inside, such as the engine's, are not
-//! visible outside.
+//! visible outside. A host that runs sshd also has its own system directories.
 
 use std::env;
 use std::fs::{self, DirBuilder};
@@ -14,11 +14,17 @@ use anyhow::{Context, Result};
 
 use crate::artifacts::WORKSPACE;
 use crate::host::{Host, enter};
-use crate::layout::{HostLayout, LAB_DIRECTORIES};
+use crate::layout::{DATA_ROOT, HostLayout, LAB_DIRECTORIES};
 use crate::run::run;
 
 /// The directories that each host has for itself, with their modes on Debian.
 const PRIVATE: [(&str, u32); 3] = [("home", 0o755), ("root", 0o700), ("srv", 0o755)];
+
+/// The further directories of a host that runs sshd, in which users and programs are installed.
+const SYSTEM: [&str; 4] = ["etc", "run", "usr/local", "var/log"];
+
+/// The further directory of a bare host.
+const STATE: &str = "var/lib";
 
 /// Unmounts everything below the given directories. Errors are ignored because nested mounts
 /// disappear with their parent.
@@ -40,9 +46,10 @@ mkdir -p "$stage" "$target"
 mount --bind "$source" "$stage"
 for kept; do
     mkdir -p "$stage${kept#"$target"}"
-    mount --bind "$kept" "$stage${kept#"$target"}"
+    mount --rbind "$kept" "$stage${kept#"$target"}"
 done
-mount --move "$stage" "$target"
+mount --no-mtab --move "$stage" "$target"
+rmdir "$stage"
 "#;
 
 /// udev lets everybody open the TUN device, but not every machine has udev.
@@ -59,8 +66,11 @@ impl Host {
     pub fn path(&self, inside: impl AsRef<Path>) -> PathBuf {
         let inside = inside.as_ref();
         let relative = inside.strip_prefix("/").unwrap_or(inside);
-        let is_private = PRIVATE.iter().any(|(name, _)| relative.starts_with(name));
-        if is_private { self.layout.private_root().join(relative) } else { inside.to_owned() }
+        let root = self.layout.private_root();
+        let mut names = PRIVATE.iter().map(|(name, _)| *name).chain(SYSTEM).chain([STATE]);
+        let is_private = names.any(|name| relative.starts_with(name) && root.join(name).is_dir());
+        let is_lab = LAB_DIRECTORIES.iter().any(|directory| inside.starts_with(directory));
+        if is_private && !is_lab { root.join(relative) } else { inside.to_owned() }
     }
 }
 
@@ -76,26 +86,47 @@ pub(crate) fn create(host: &HostLayout) -> Result<()> {
         .arg(format!("--mount={}", host.mount_namespace().display()))
         .args(["--propagation", "slave", "sh", "-ec", &format!("{UNMOUNT_BELOW}{DEVICES}"), "sh"])
         .args(LAB_DIRECTORIES))?;
-    let shared = shared_directories(host)?;
-    for (name, mode) in PRIVATE {
-        let (source, target) = (host.private_root().join(name), Path::new("/").join(name));
-        fs::create_dir_all(host.private_root())?;
-        DirBuilder::new().mode(mode).create(&source)?;
-        let kept = shared.iter().filter(|path| path.starts_with(&target));
-        let mut cover = enter(host, "sh");
-        cover.args(["-ec", COVER, "sh"]).args([&directory.join("stage"), &source, &target]);
-        run(cover.args(kept)).with_context(|| format!("{}: its own /{name}", host.name))?;
+    PRIVATE.iter().try_for_each(|(name, mode)| cover(host, name, *mode))
+}
+
+/// Gives the host a copy of `/etc`, and the other [`SYSTEM`] directories empty.
+pub(crate) fn separate_system(host: &HostLayout) -> Result<()> {
+    let etc = host.private_root().join("etc");
+    run(Command::new("cp").args(["--archive", "/etc"]).arg(&etc))?;
+    // The file may be a link into `/run`.
+    if let Ok(name_servers) = fs::read("/etc/resolv.conf") {
+        fs::remove_file(etc.join("resolv.conf"))?;
+        fs::write(etc.join("resolv.conf"), name_servers)?;
     }
-    Ok(())
+    SYSTEM.iter().try_for_each(|name| cover(host, name, 0o755))
+}
+
+/// Gives the host an empty `/var/lib`.
+pub(crate) fn separate_state(host: &HostLayout) -> Result<()> {
+    cover(host, STATE, 0o755)
+}
+
+/// Mounts the host's own directory `name` over the machine's.
+fn cover(host: &HostLayout, name: &str, mode: u32) -> Result<()> {
+    let (source, target) = (host.private_root().join(name), Path::new("/").join(name));
+    fs::create_dir_all(host.private_root())?;
+    DirBuilder::new().recursive(true).mode(mode).create(&source)?;
+    let shared = shared_directories(host)?;
+    let kept = shared.iter().filter(|path| path.starts_with(&target));
+    // A stage inside a kept directory would be mounted into itself.
+    let mut cover = enter(host, "sh");
+    cover.args(["-ec", COVER, "sh", "/dev/net/stage"]).args([&source, &target]);
+    run(cover.args(kept)).with_context(|| format!("{}: its own /{name}", host.name))
 }
 
 /// Returns the directories that every host must see, wherever they are: the sources, the built
-/// programs, temporary files and the lab's data.
+/// programs, temporary files and the lab's files.
 fn shared_directories(host: &HostLayout) -> Result<Vec<PathBuf>> {
     let program = env::current_exe()?;
     let target = program.ancestors().find(|path| path.join("CACHEDIR.TAG").is_file());
     let mut all = vec![WORKSPACE.into(), env::current_dir()?, env::temp_dir()];
-    all.extend([target, host.data_dir.parent()].into_iter().flatten().map(Path::to_owned));
+    let lab = [host.data_dir.parent(), host.run_dir.parent(), Some(Path::new(DATA_ROOT))];
+    all.extend(lab.into_iter().chain([target]).flatten().map(Path::to_owned));
     let mut all: Vec<_> = all.iter().filter_map(|path| path.canonicalize().ok()).collect();
     all.sort();
     all.dedup_by(|inner, outer| inner.starts_with(outer));

@@ -15,6 +15,11 @@ mod inventory;
 mod lab;
 mod layout;
 
+// Access over SSH.
+mod bare;
+mod laptop;
+mod ssh;
+
 // Fault injection.
 mod disk;
 mod faults;
@@ -64,11 +69,13 @@ pub use fd_store::FdStore;
 pub use host::Host;
 pub use inventory::{Owner, Record, list};
 pub use lab::{Lab, LabOptions};
+pub use laptop::Laptop;
 pub use layout::NUMBERS;
 pub use mock_dns::{MockDns, loopback};
 pub use pebble::{Pebble, PebbleOptions};
 pub use release::Release;
 pub use server::Server;
 pub use service_user::SERVICE_USER;
-pub use tools::{ensure_test_tools, ensure_tools};
+pub use ssh::SUDO_USER;
+pub use tools::{ensure_ssh_tools, ensure_test_tools, ensure_tools};
 pub use wait::{until, until_every};

@@ -44,6 +44,10 @@ const TEST_PROGRAMS: [(&str, &str); 6] = [
     ("python3", "python3"),
 ];
 
+/// Programs for hosts with sshd. The server itself is unpacked, because its package starts it.
+const SSH_PROGRAMS: [(&str, &str); 3] =
+    [("ssh", "openssh-client"), ("sudo", "sudo"), ("useradd", "passwd")];
+
 /// Reads `Y` if AppArmor is enabled. dockerd then needs the profile loader to start any container.
 const APPARMOR: &str = "/sys/module/apparmor/parameters/enabled";
 
@@ -59,9 +63,16 @@ pub fn ensure_tools() -> Result<()> {
     ensure(&PROGRAMS)
 }
 
+/// Installs the tools that hosts with sshd need in addition to [`ensure_tools`].
+pub fn ensure_ssh_tools() -> Result<()> {
+    ensure(&SSH_PROGRAMS)?;
+    Program::sshd().map(drop)
+}
+
 /// Installs the tools that tests need in addition to [`ensure_tools`].
 pub fn ensure_test_tools() -> Result<()> {
     ensure(&TEST_PROGRAMS)?;
+    ensure_ssh_tools()?;
     // Fill the cache in advance; otherwise the first test would download these.
     Program::pebble()?;
 

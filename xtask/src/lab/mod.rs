@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use argh::FromArgs;
-use jaco_lab::{EngineRelease, LabOptions, ensure_tools};
+use jaco_lab::{EngineRelease, Host, LabOptions, Laptop, ensure_ssh_tools, ensure_tools};
 
 /// Bring labs up and down: hosts as network namespaces, each with its own Docker Engine.
 #[derive(Debug, FromArgs)]
@@ -47,6 +47,9 @@ struct Up {
     /// engine of the next host, may be given for each: installed (default), 26.1, 28.5
     #[argh(option)]
     engine: Vec<EngineRelease>,
+    /// make servers with nothing but Docker and sshd, and one more host as a laptop
+    #[argh(switch)]
+    bare: bool,
 }
 
 /// Remove a lab with everything in it.
@@ -111,7 +114,7 @@ impl Up {
             "lab {0} is already up; remove it with `cargo xtask lab down --name {0}`",
             self.name
         );
-        let mut options = LabOptions::new(&self.name, self.hosts);
+        let mut options = LabOptions::new(&self.name, self.hosts.saturating_add(self.bare.into()));
         if let Some(data_dir) = self.data_dir {
             options.data_root = std::path::absolute(data_dir)?;
         }
@@ -120,6 +123,12 @@ impl Up {
         for host in lab.hosts() {
             let socket = host.docker_socket();
             println!("{} {} unix://{}", host.name(), host.address(), socket.display());
+        }
+        if let Some((laptop, servers)) = lab.hosts().split_last().filter(|_| self.bare) {
+            ensure_ssh_tools()?;
+            servers.iter().try_for_each(Host::make_bare)?;
+            Laptop::new(laptop, &servers.iter().collect::<Vec<_>>())?;
+            println!("{} is the laptop", laptop.name());
         }
         lab.keep()
     }

@@ -1,0 +1,74 @@
+#!/bin/bash
+# A stand-in for systemctl on bare lab hosts. It runs the installed jaco.service with the unit's
+# user, groups, capabilities and directories, and restarts it after a failure. It has no sandbox and
+# no socket activation: the daemon opens its socket itself.
+set -eu
+
+unit=/etc/systemd/system/jaco.service
+enabled=/etc/systemd/system/multi-user.target.wants/jaco.service
+socket=/run/jaco/jaco.sock
+# Holds the supervisor's and the daemon's process IDs while they run.
+state=/run/systemd/jaco
+
+setting() { sed -n "s/^$1=//p" "$unit"; }
+
+is_active() { test -e "$state/supervisor"; }
+
+supervise() {
+    local capabilities groups
+    capabilities=-all$(setting AmbientCapabilities | sed 's/ *CAP_/,+/g' | tr '[:upper:]' '[:lower:]')
+    groups=$(getent group "$(setting SupplementaryGroups)" | cut -d: -f3)
+    trap 'rm -f "$state"/*' EXIT
+    trap 'kill "$daemon" 2>/dev/null; wait; exit' TERM
+    echo $$ >"$state/supervisor"
+    while :; do
+        env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin JACO_LOG_FORMAT=text \
+            setpriv --reuid "$(setting User)" --regid "$(setting Group)" --groups "$groups" \
+            --no-new-privs --inh-caps "$capabilities" --ambient-caps "$capabilities" \
+            --bounding-set "$capabilities" -- "$(setting ExecStart)" &
+        daemon=$!
+        echo "$daemon" >"$state/daemon"
+        if wait "$daemon"; then return; fi
+        sleep "$(setting RestartSec)"
+    done
+}
+
+start() {
+    if is_active; then return; fi
+    test -e "$unit" || fail "Unit jaco.service not found."
+    install -d -o "$(setting User)" -g "$(setting Group)" "/run/$(setting RuntimeDirectory)"
+    mkdir -p "$state"
+    rm -f "$socket"
+    (cd / && setsid --fork "$0" supervise </dev/null >>/var/log/jaco.log 2>&1)
+    for _ in $(seq 1200); do
+        if test -S "$socket"; then return; fi
+        sleep 0.05
+    done
+    fail "Job for jaco.service failed: $(tail -n 5 /var/log/jaco.log)"
+}
+
+stop() {
+    if is_active; then kill "$(cat "$state/supervisor")"; fi
+    while is_active; do sleep 0.05; done
+}
+
+fail() {
+    echo "$1" >&2
+    exit 1
+}
+
+case "$*" in
+    supervise) supervise ;;
+    daemon-reload) ;;
+    is-system-running) echo running ;;
+    "start jaco"*) start ;;
+    "stop jaco"*) stop ;;
+    "restart jaco"*) stop; start ;;
+    "try-restart jaco"*) if is_active; then stop; start; fi ;;
+    "enable jaco"*) test -L "$enabled" || { mkdir -p "${enabled%/*}"; ln -s "$unit" "$enabled"; } ;;
+    "disable --now jaco"*) rm -f "$enabled"; stop ;;
+    "is-enabled jaco"*) if test -L "$enabled"; then echo enabled; else echo disabled; exit 1; fi ;;
+    "is-active jaco"*) if is_active; then echo active; else echo inactive; exit 3; fi ;;
+    "show --property MainPID --value jaco"*) cat "$state/daemon" 2>/dev/null || echo 0 ;;
+    *) fail "the lab's systemctl does not support: $*" ;;
+esac
