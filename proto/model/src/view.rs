@@ -30,7 +30,7 @@ pub use image::{
 pub use node::{
     CapacityView, ChangeSettingsRequest, ChildView, ClusterView, DrainNodeRequest, FeatureView,
     InitRequest, InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView,
-    LabelNodeRequest, MeshNodeView, NodeView, NodesView, QuorumView, RaisedView, RemoveNodeRequest,
+    LabelNodeRequest, MeshNodeView, NodeView, NodesView, PortCheckView, QuorumView, RaisedView, RemoveNodeRequest,
     RemovedNodeView, SettingView, SettingsView, VersionView,
 };
 pub use resource::{

@@ -126,6 +126,18 @@ pub struct RemovedNodeView {
     pub removed: bool,
 }
 
+/// Result of a TCP connection from the responding node to a port of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PortCheckView {
+    /// The responding node.
+    pub from: String,
+    /// `host:port`, as the member advertises it.
+    pub address: String,
+    /// Omitted if the connection was accepted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
 /// Response to `node list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodesView {
