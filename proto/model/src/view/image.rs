@@ -63,6 +63,12 @@ pub enum PushRequest {
     },
     /// All images in an uploaded archive.
     Archive(ContentId),
+    /// The uploaded output of `docker save <id>`, which has no name. The cluster keeps it as it is.
+    Unnamed {
+        /// The name to give the image.
+        reference: String,
+        content: ContentId,
+    },
 }
 
 /// One reference of a stored image.

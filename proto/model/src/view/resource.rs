@@ -5,18 +5,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Body of `POST /v1/content`.
+/// Body of the requests that look for chunks and join them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ContentRequest {
-    /// The ids returned by `POST /v1/content/chunks`, in order.
+    /// The ids of the chunks, in order. Each is the BLAKE3 digest of the chunk, in hex.
     pub chunks: Vec<ContentId>,
 }
 
 /// Response to an upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContentView {
-    /// The keyed digest of the upload.
+    /// The id of a chunk, or the keyed digest of a completed upload.
     pub id: ContentId,
 }
 
