@@ -20,10 +20,9 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod transfer;
-mod uploads;
 mod writes;
 
+pub use archive::{Excludes, pack};
 pub use error::Error;
 pub use mounts::wipe;
-pub use store::{Cluster, Store};
-pub use uploads::ChunkOwner;
+pub use store::{Cluster, Store, chunks};

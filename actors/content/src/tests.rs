@@ -1,7 +1,7 @@
 //! Several stores around one real state machine.
 
 use crate::disk::entries;
-use crate::{ChunkOwner, Cluster, Error, Store};
+use crate::{Cluster, Error, Store, chunks};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use jaco_model::command::{Command, Envelope, InitCluster, ResourceChange};
@@ -12,8 +12,7 @@ use jaco_peers::rpc::{Handlers, Method, Rpc};
 use jaco_peers::transport::{ByteStream, CallError, CallResult, Transport};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -108,13 +107,6 @@ impl Transport for Link {
         };
         handlers.serve_stream(self.0.clone(), method, payload, input).inspect_ok(count).boxed()
     }
-}
-
-pub(crate) fn packed(directory: &Path, path: &str) -> Vec<u8> {
-    let mut archive = jaco_archive::pack(directory, path.as_ref(), Default::default()).unwrap();
-    let mut bytes = Vec::new();
-    archive.read_to_end(&mut bytes).unwrap();
-    bytes
 }
 
 fn node(name: &str) -> Node {
@@ -347,7 +339,7 @@ async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
     let (store, root) = (world.store("a"), world.root.path());
     std::fs::write(root.join("app.conf"), "old").unwrap();
     let content = world
-        .upload("a", &packed(root, "app.conf"))
+        .upload("a", &crate::pack(root, "app.conf".as_ref(), &Default::default()).unwrap())
         .await;
     let file = FileMount {
         source: FileSource::Project("app.conf".into()),
@@ -377,7 +369,7 @@ async fn a_written_file_is_reported_and_kept_until_it_is_given_up() {
     });
     let (store, root) = (world.store("a"), world.root.path());
     std::fs::write(root.join("users"), "old").unwrap();
-    let archive = packed(root, "users");
+    let archive = crate::pack(root, "users".as_ref(), &Default::default()).unwrap();
     let content = world.upload("a", &archive).await;
     let source = FileSource::Project("users".into());
     let file = FileMount { source, content, target: "/u".into(), read_only: false };
