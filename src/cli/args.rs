@@ -7,6 +7,7 @@
 use super::globals::{OPTIONS, SWITCHES};
 use super::verbs::Jaco;
 use super::{Failure, Format, Globals};
+use crate::access::Command;
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, FromArgs};
 use jaco_model::suggest::closest;
 use jaco_model::{ErrorCode, Fault};
@@ -33,7 +34,10 @@ pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let words = if words.is_empty() { vec!["--help"] } else { words };
     match Jaco::from_args(&["jaco"], &words) {
-        Ok(jaco) => Ok(Parsed::Run(Box::new(globals), Box::new(jaco))),
+        Ok(jaco) => {
+            globals.access.check_flags().map_err(|fault| (fault.into(), globals.output))?;
+            Ok(Parsed::Run(Box::new(globals), Box::new(jaco)))
+        }
         Err(exit) if exit.status.is_ok() => Ok(Parsed::Print(with_globals(&exit.output))),
         Err(exit) => {
             // argh spreads its message over several lines; join them into one.
@@ -56,7 +60,12 @@ fn with_globals(help: &str) -> String {
     const GLOBALS: &str = "
 Global flags:
   -o, --output      table, json or yaml (JACO_OUTPUT)
+  --server          ssh://[user@]host[:port], or host[:port] for TLS (JACO_SERVER)
+  --context         named servers and credentials (JACO_CONTEXT; default: the current one)
   --socket          path of the local API (JACO_SOCKET; default /var/run/jaco/jaco.sock)
+  --token-file      file with the token for TLS (JACO_TOKEN holds the token itself)
+  --token           the token for TLS; other users can see it in the process list
+  --ca-cert         file with the cluster's CA, for a token without one (JACO_CA_CERT)
   --color           auto, always or never (NO_COLOR)
   --request-timeout timeout of one request, excluding waits (default 15s)
   -q, --quiet       only results and errors
@@ -94,6 +103,8 @@ impl<'a> Rewriter<'a> {
                 self.word(arg)?;
             }
         }
+        let names: Vec<&str> = self.commands[1..].iter().map(|command| command.name).collect();
+        self.globals.access.command = Command(names.join(" "));
         if !self.arguments.is_empty() {
             self.words.push("--".to_owned());
             self.words.append(&mut self.arguments);

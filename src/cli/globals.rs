@@ -1,9 +1,15 @@
 //! Global flags, which every command accepts in any position.
 
 use super::Failure;
+use crate::access::{Access, Target};
+use crate::client::Session;
+use crate::contexts::Contexts;
+use crate::server::Server;
 use jaco_manifest::parse_duration;
+use std::cell::OnceCell;
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The output format.
@@ -21,8 +27,11 @@ pub(crate) enum Format {
 /// Values of the global flags. Flags override environment variables.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Globals {
-    /// Path of the local API socket.
-    pub(crate) socket: PathBuf,
+    pub(crate) access: Access,
+    /// Overrides the choice that `access` would make.
+    target: Option<Target>,
+    /// The connections that the clients of these globals and their copies share.
+    pub(crate) session: Rc<OnceCell<Rc<Session>>>,
     pub(crate) output: Format,
     /// `None` enables colour if standard output is a terminal.
     color: Option<bool>,
@@ -36,8 +45,17 @@ pub(crate) struct Globals {
 }
 
 /// Global options that take a value, and their short forms.
-pub(crate) const OPTIONS: &[(&str, Option<char>)] =
-    &[("--socket", None), ("--output", Some('o')), ("--color", None), ("--request-timeout", None)];
+pub(crate) const OPTIONS: &[(&str, Option<char>)] = &[
+    ("--server", None),
+    ("--context", None),
+    ("--socket", None),
+    ("--token", None),
+    ("--token-file", None),
+    ("--ca-cert", None),
+    ("--output", Some('o')),
+    ("--color", None),
+    ("--request-timeout", None),
+];
 
 /// Global switches and their short forms.
 pub(crate) const SWITCHES: &[(&str, Option<char>)] =
@@ -52,9 +70,8 @@ impl Globals {
     /// Reads the environment variables and falls back to the defaults.
     pub(super) fn from_environment() -> Result<Globals, Failure> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let socket = variable("JACO_SOCKET").unwrap_or_else(|| "/var/run/jaco/jaco.sock".into());
         let mut globals = Globals {
-            socket: PathBuf::from(socket),
+            access: Access::from_variables(variable),
             color: variable("NO_COLOR").map(|_| false),
             request_timeout: Duration::from_secs(15),
             ..Globals::default()
@@ -68,7 +85,7 @@ impl Globals {
     /// Sets one option by its long form.
     pub(super) fn set(&mut self, option: &str, value: &str) -> Result<(), Failure> {
         match option {
-            "--socket" => self.socket = PathBuf::from(value),
+            _ if self.access.flags.set(option, value) => {}
             "--output" => self.output = format(value)?,
             "--color" => self.color = color(value)?,
             _ => {
@@ -90,9 +107,24 @@ impl Globals {
         }
     }
 
-    /// Returns a copy that uses another socket.
-    pub(crate) fn with_socket(&self, socket: PathBuf) -> Globals {
-        Globals { socket, ..self.clone() }
+    /// Returns the path of this host's socket, whichever server is selected.
+    pub(crate) fn socket(&self) -> PathBuf {
+        self.access.socket()
+    }
+
+    /// Returns the selected servers and their credentials.
+    pub(crate) fn target(&self) -> Result<Target, Failure> {
+        Ok(self.target.clone().map_or_else(|| self.access.target(Contexts::load), Ok)?)
+    }
+
+    /// Returns a copy that uses other servers, over connections of its own.
+    pub(crate) fn with_target(&self, target: Target) -> Globals {
+        Globals { target: Some(target), session: Rc::default(), ..self.clone() }
+    }
+
+    /// Like [`Globals::with_target`], for one server that needs no token.
+    pub(crate) fn with_server(&self, server: Server) -> Globals {
+        self.with_target(Target::of(vec![server]))
     }
 
     /// Returns the terminal width, or `None` if standard output is not a terminal.
@@ -144,7 +176,7 @@ impl Globals {
     /// Tables without colour, for tests.
     pub(crate) fn plain() -> Globals {
         Globals {
-            socket: PathBuf::from("/nonexistent/jaco.sock"),
+            target: Some(Target::of(vec![Server::Socket("/nonexistent/jaco.sock".into())])),
             color: Some(false),
             request_timeout: Duration::from_secs(1),
             ..Globals::default()

@@ -2,9 +2,11 @@
 
 #![forbid(unsafe_code)]
 
+mod access;
 mod args;
 mod build;
 mod client;
+mod contexts;
 mod docker;
 mod docker_credentials;
 mod failed_revision;
@@ -20,6 +22,8 @@ mod origin;
 mod output;
 mod progress;
 mod prompt;
+mod server;
+mod ssh;
 mod stream;
 mod time;
 mod unified_diff;

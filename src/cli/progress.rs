@@ -55,13 +55,14 @@ pub(crate) fn follow(
 ) -> Result<WaitResult, Failure> {
     client.block_on(async {
         tokio::select! {
-            ended = read_across_restarts(globals, client, wanted) => ended,
+            biased;
             () = client.interrupted() => {
                 eprint_line(&format!(
                     "The operation continues; follow it with: jaco wait {}", wanted.name
                 ));
                 Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
             }
+            ended = read_across_restarts(globals, client, wanted) => ended,
         }
     })
 }
@@ -121,6 +122,8 @@ async fn read(
                 mut error, status, restored_revision: restored, services, ..
             } => {
                 display.show(&services);
+                // Frees the connection for the next request.
+                drop(lines);
                 add_log_tail(client, &mut error.details).await;
                 return Ok(WaitResult { status, restored, services, error: Some(error) });
             }

@@ -21,8 +21,9 @@ pub(crate) fn for_each_item<E: Endpoint<Reply: Streamed>>(
     };
     client.block_on(async {
         tokio::select! {
-            end = read => end,
+            biased;
             () = client.interrupted() => Err(Failure::Silent(ErrorCode::Canceled.exit_code())),
+            end = read => end,
         }
     })
 }

@@ -55,7 +55,7 @@ fn global_flags_are_accepted_in_any_position() {
         let mut globals = Globals::plain();
         assert_eq!(rewrite(&words(line), &mut globals).unwrap(), ["status", "--", "shop"]);
         assert_eq!(globals.output, Format::Json, "{line}");
-        assert_eq!(globals.socket.to_str(), Some("/s"), "{line}");
+        assert_eq!(globals.socket().to_str(), Some("/s"), "{line}");
         assert!(globals.quiet && globals.yes && !globals.verbose, "{line}");
     }
 }

@@ -6,6 +6,7 @@
 use super::Jaco;
 use crate::args::is_flag;
 use crate::client::Client;
+use crate::contexts::Contexts;
 use crate::output::print;
 use crate::{Failure, Globals, OPTIONS, Outcome, SWITCHES};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, FromArgs};
@@ -62,7 +63,8 @@ pub(crate) fn run(globals: &Globals, verb: &Completion) -> Outcome {
         "zsh" => print(ZSH),
         "fish" => print(FISH),
         "next" => {
-            let names = |deployments_only| names(globals, deployments_only);
+            let globals = with_typed_flags(globals, &verb.words);
+            let names = |kind| names(&globals, kind);
             let next = next(&Jaco::get_args_info(), &verb.words, names);
             print(&next.iter().map(|word| format!("{word}\n")).collect::<String>());
         }
@@ -75,7 +77,7 @@ pub(crate) fn run(globals: &Globals, verb: &Completion) -> Outcome {
 fn next(
     info: &CommandInfoWithArgs,
     words: &[String],
-    names: impl Fn(bool) -> BTreeSet<String>,
+    names: impl Fn(Names) -> BTreeSet<String>,
 ) -> BTreeSet<String> {
     let (last, before) = match words.split_last() {
         Some((last, before)) => (last.as_str(), before),
@@ -95,9 +97,10 @@ fn next(
     let mut found = BTreeSet::new();
     // The last word is the value of a flag.
     if skip {
-        return found;
-    }
-    if last.starts_with('-') {
+        if before.last().is_some_and(|flag| flag == "--context") {
+            found = names(Names::Contexts);
+        }
+    } else if last.starts_with('-') {
         let own = command.flags.iter().filter(|flag| !flag.hidden).map(|flag| flag.long);
         let all = own.chain(OPTIONS.iter().chain(SWITCHES).map(|(long, _)| *long));
         found.extend(all.chain(["--help", "--version"]).map(str::to_owned));
@@ -105,12 +108,13 @@ fn next(
         found.extend(command.commands.iter().map(|sub| sub.name.to_owned()));
     } else {
         match command.positionals.first().map(|positional| positional.name) {
-            Some("TARGET" | "WHAT" | "REPLICA") => found = names(false),
+            Some("TARGET" | "WHAT" | "REPLICA") => found = names(Names::Targets),
             Some("SUBJECT") => {
-                found = names(false);
+                found = names(Names::Targets);
                 found.extend(super::why::KINDS.map(str::to_owned));
             }
-            Some("DEPLOYMENT") => found = names(true),
+            Some("DEPLOYMENT") => found = names(Names::Deployments),
+            Some("CONTEXT") => found = names(Names::Contexts),
             Some("SHELL") => found.extend(["bash", "zsh", "fish"].map(str::to_owned)),
             _ => {}
         }
@@ -132,15 +136,44 @@ fn takes_value(command: &CommandInfoWithArgs, word: &str) -> bool {
 /// Timeout for fetching names. It is short because it blocks the user's prompt.
 const LIMIT: Duration = Duration::from_millis(300);
 
-/// Fetches the names of deployments and optionally of their services and replicas. Returns an empty
-/// set if the daemon does not respond in time.
-fn names(globals: &Globals, deployments_only: bool) -> BTreeSet<String> {
+/// The kinds of names that are looked up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    Contexts,
+    Deployments,
+    /// Deployments, services and replicas.
+    Targets,
+}
+
+/// Applies the access flags among `words`, so that names come from the command's own cluster.
+fn with_typed_flags(globals: &Globals, words: &[String]) -> Globals {
+    let mut globals = globals.clone();
+    // bash splits `--context=prod` into three words, and the other shells do not.
+    let complete = words.split_last().map_or(words, |(_, before)| before);
+    let words = complete.iter().flat_map(|word| word.splitn(2, '=')).filter(|it| !it.is_empty());
+    for (flag, value) in words.clone().zip(words.skip(1)) {
+        if matches!(flag, "--context" | "--socket") {
+            globals.access.flags.set(flag, value);
+        } else if flag == "--server" {
+            // bash also splits at colons, so the address is unknown. No server has an empty one.
+            globals.access.flags.set(flag, "");
+        }
+    }
+    globals
+}
+
+/// Looks up names. Returns an empty set if the daemon does not respond in time.
+fn names(globals: &Globals, kind: Names) -> BTreeSet<String> {
+    if kind == Names::Contexts {
+        let contexts = Contexts::load().unwrap_or_default().contexts;
+        return contexts.into_iter().map(|context| context.name).collect();
+    }
     let Ok(client) = Client::new(globals) else { return BTreeSet::new() };
     let call = GetStatus { query: Default::default() };
     let Some(view) = client.call_within(LIMIT, call) else { return BTreeSet::new() };
     let mut names: BTreeSet<String> =
         view.deployments.into_iter().map(|deployment| deployment.name).collect();
-    if !deployments_only {
+    if kind == Names::Targets {
         for replica in view.replicas {
             names.insert(format!("{}/{}", replica.deployment, replica.service));
             names.insert(replica.id);
@@ -155,10 +188,13 @@ mod tests {
 
     fn offered(line: &str) -> Vec<String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let names = |deployments_only| {
-            let all = ["shop", "shop/web", "shop-web-0"];
-            let all = all.iter().take(if deployments_only { 1 } else { 3 });
-            all.map(|name| (*name).to_owned()).collect()
+        let names = |kind| {
+            let all = match kind {
+                Names::Contexts => &["prod"][..],
+                Names::Deployments => &["shop"],
+                Names::Targets => &["shop", "shop/web", "shop-web-0"],
+            };
+            all.iter().map(|name| (*name).to_owned()).collect()
         };
         next(&Jaco::get_args_info(), &words, names).into_iter().collect()
     }
@@ -178,6 +214,8 @@ mod tests {
             ("apply ", &[]),
             ("why path shop-", &["shop-web-0"]),
             ("why na", &["name"]),
+            ("ps --context ", &["prod"]),
+            ("context use p", &["prod"]),
             ("completion z", &["zsh"]),
         ] {
             assert_eq!(offered(typed), words, "{typed}");

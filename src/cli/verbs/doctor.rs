@@ -5,7 +5,7 @@ mod firewall;
 mod host;
 
 use crate::client::Client;
-use crate::output::{Table, print, show, upper};
+use crate::output::{Table, notice, print, show, upper};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_daemon::config::{self, Effective};
@@ -86,8 +86,17 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     if verb.path.is_some() {
         return Err(Failure::usage("doctor takes a PATH only with --config"));
     }
-    let mut checks = daemon(globals);
-    checks.extend(host::checks());
+    let client = Client::new(globals)?;
+    let mut checks = daemon(&client);
+    if client.is_remote() {
+        let server = client.server();
+        notice(
+            globals,
+            &format!("To check the kernel and the firewall of {server}, run `jaco doctor` there."),
+        );
+    } else {
+        checks.extend(host::checks());
+    }
     let report = Report { ok: checks.iter().all(|check| check.result != "fail"), checks };
     show(globals, &report, || table(&report));
     if report.ok { Ok(()) } else { Err(Failure::Silent(1)) }
@@ -98,7 +107,7 @@ pub(super) fn warn_about_firewall(globals: &Globals) {
     let loaded = config::load(None, &jaco_daemon::variables()).ok();
     if let Some(check) = loaded.and_then(|loaded| firewall::check(&loaded.config)) {
         let hint = check.hint.unwrap_or_default();
-        crate::output::notice(globals, &format!("warning: {} ({hint})", check.message));
+        notice(globals, &format!("warning: {} ({hint})", check.message));
     }
 }
 
@@ -113,18 +122,20 @@ fn table(report: &Report) -> String {
 }
 
 /// Checks the daemon, its cluster and the engines through the API.
-fn daemon(globals: &Globals) -> Vec<Check> {
-    let response = Client::new(globals).and_then(|client| settled_cluster(&client));
-    let view = match response {
+fn daemon(client: &Client) -> Vec<Check> {
+    let view = match settled_cluster(client) {
         Ok(view) => view,
         Err(failure) => {
-            let words = failure.fault().map(|fault| fault.message.clone()).unwrap_or_default();
-            return vec![Check::fail("daemon", words, "start it with: systemctl start jaco")];
+            let fault = failure.fault();
+            let words = fault.map(|fault| fault.message.clone()).unwrap_or_default();
+            let hint = fault.and_then(|fault| fault.detail("hint").or(fault.detail("servers")));
+            let hint = hint.filter(|_| client.is_remote());
+            let hint = hint.unwrap_or("start it with: systemctl start jaco");
+            return vec![Check::fail("daemon", words, hint)];
         }
     };
-    let socket = globals.socket.display();
-    let mut checks = vec![Check::ok("daemon", format!("listening on {socket}"))];
-    checks.extend(version(globals));
+    let mut checks = vec![Check::ok("daemon", format!("listening on {}", client.server()))];
+    checks.extend(version(client));
     if !view.initialized {
         checks.push(Check::warn("cluster", "not in a cluster", "jaco cluster init"));
         return checks;
@@ -143,9 +154,11 @@ fn daemon(globals: &Globals) -> Vec<Check> {
     checks.extend(children::checks(&view.children));
     checks.extend(view.nodes.iter().map(engine));
     checks.extend(view.nodes.iter().filter_map(ports));
-    checks.extend(host::boot());
+    if !client.is_remote() {
+        checks.extend(host::boot());
+    }
     checks.extend(addresses(&view));
-    checks.extend(certificates(globals));
+    checks.extend(certificates(client));
     checks
 }
 
@@ -187,9 +200,8 @@ fn addresses(view: &ClusterView) -> Option<Check> {
 }
 
 /// Checks the ingress certificates.
-fn certificates(globals: &Globals) -> Vec<Check> {
-    let response = Client::new(globals).and_then(|client| client.call(ListCertificates {}));
-    let rows = response.unwrap_or_default();
+fn certificates(client: &Client) -> Vec<Check> {
+    let rows = client.call(ListCertificates {}).unwrap_or_default();
     if rows.is_empty() {
         return Vec::new();
     }
@@ -216,8 +228,7 @@ fn certificate(row: &CertificateView) -> Option<Check> {
 }
 
 /// Checks that the daemon has this binary's version. After an update it needs a restart.
-fn version(globals: &Globals) -> Option<Check> {
-    let client = Client::new(globals).ok()?;
+fn version(client: &Client) -> Option<Check> {
     let server = client.call(GetVersion {}).ok()?;
     let (ours, theirs) = (jaco_version::VERSION, server.version);
     Some(match theirs == ours {
@@ -225,7 +236,7 @@ fn version(globals: &Globals) -> Option<Check> {
         false => Check::warn(
             "version",
             format!("the daemon is {theirs}, but this client is {ours}"),
-            "systemctl restart jaco",
+            if client.is_remote() { "upgrade the older one" } else { "systemctl restart jaco" },
         ),
     })
 }
@@ -288,7 +299,7 @@ fn configuration(globals: &Globals, path: Option<&str>) -> Outcome {
         }
     };
     for warning in &loaded.warnings {
-        crate::output::notice(globals, &format!("warning: {warning}"));
+        notice(globals, &format!("warning: {warning}"));
     }
     if globals.output != Format::Table {
         show(globals, &Settings { ok: true, settings: loaded.effective }, String::new);

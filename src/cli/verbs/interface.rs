@@ -2,7 +2,7 @@
 
 mod fill;
 
-use super::{Jaco, audit, doctor, node, plan, validate, wait};
+use super::{Jaco, audit, context, doctor, node, plan, validate, wait};
 use crate::install::{Installed, Removed};
 use crate::interface::{breaking_changes, check};
 use crate::{OPTIONS, SWITCHES};
@@ -181,6 +181,10 @@ fn list_resources_and_hosts(list: &mut List) {
     list.printed("doctor --config", Fill::make::<doctor::Settings>);
     list.printed("install", Fill::make::<Installed>);
     list.printed("uninstall", Fill::make::<Removed>);
+    for verb in ["add", "use", "show"] {
+        list.printed(&format!("context {verb}"), Fill::make::<context::ContextView>);
+    }
+    list.printed("context ls", Fill::make::<Vec<context::ContextView>>);
     list.read("version", Fill::make::<VersionView>);
 }
 

@@ -5,8 +5,10 @@ mod audit;
 mod cluster;
 mod completion;
 mod config;
+mod context;
 mod daemon;
 mod delete;
+mod dial_stdio;
 mod diff;
 mod doctor;
 mod get;
@@ -73,9 +75,11 @@ enum Verb {
     Registry(registry::Registry),
     Secret(secret::Secret),
     Config(config::Config),
+    Context(context::ContextVerb),
     Doctor(doctor::Doctor),
     Up(up::Up),
     Daemon(daemon::Daemon),
+    DialStdio(dial_stdio::DialStdio),
     Install(install::Install),
     Uninstall(install::Uninstall),
     Completion(completion::Completion),
@@ -110,9 +114,11 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Registry(verb) => registry::run(globals, &client()?, verb),
         Verb::Secret(verb) => secret::run(globals, &verb),
         Verb::Config(verb) => config::run(globals, &verb),
+        Verb::Context(verb) => context::run(globals, verb),
         Verb::Doctor(verb) => doctor::run(globals, &verb),
         Verb::Up(verb) => up::run(globals, verb),
         Verb::Daemon(verb) => daemon::run(&verb),
+        Verb::DialStdio(dial_stdio::DialStdio {}) => dial_stdio::run(globals),
         Verb::Install(verb) => install::install(globals, &verb),
         Verb::Uninstall(verb) => install::uninstall(globals, &verb),
         Verb::Completion(verb) => completion::run(globals, &verb),

@@ -6,7 +6,7 @@ use crate::output::{Table, eprint_line, show, state};
 use crate::time::{format_elapsed, now};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{GetCluster, ListReplicas, ReplicasQuery};
+use jaco_endpoints::{ListReplicas, ReplicasQuery};
 use jaco_model::view::ReplicaRow;
 
 /// list replicas with their images, ports and uptime
@@ -30,7 +30,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Ps) -> Outcome {
     let rows = client.call(ListReplicas { query })?;
     show(globals, &rows, || text(globals, &rows, now()));
     // The response is a list, so it has no place for warnings. The rows are useful without them.
-    let cluster = client.call_once(GetCluster {}).unwrap_or_default();
+    let cluster = client.recent_cluster().unwrap_or_default();
     stale_text(&cluster.warnings).lines().for_each(eprint_line);
     Ok(())
 }

@@ -8,6 +8,7 @@ use crate::input_flags::InputFlags;
 use crate::manifest::{Checked, load_valid};
 use crate::output::{notice, print};
 use crate::progress::{parse_timeout, reach, wait_for};
+use crate::server::Server;
 use crate::{Failure, Globals, Outcome};
 use crate::{build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
@@ -95,7 +96,7 @@ impl Session {
         let daemon = Embedded::start(config)?;
         notice(globals, &format!("Socket: {} (jaco --socket {0} …)", socket.display()));
         notice(globals, "One node: no mesh; the firewall isolates the networks.");
-        let globals = globals.with_socket(socket);
+        let globals = globals.with_server(Server::Socket(socket));
         let client = Client::new(&globals)?;
         let run = || {
             wait_for_engine(&client)?;
@@ -125,10 +126,7 @@ impl Session {
                 remove(globals, client, name)?;
             }
         }
-        notice(
-            globals,
-            &format!("Runs in this host's cluster, through {}", globals.socket.display()),
-        );
+        notice(globals, &format!("Runs in this host's cluster, through {}", client.server()));
         let run = || {
             let applied = self.apply(globals, client)?;
             if let Some(applied_at) = last_applied_at(client, name)? {

@@ -77,7 +77,9 @@ pub(super) fn issue(globals: &Globals, verb: &IssueJoinToken) -> Outcome {
         }
         text
     });
-    warn_about_firewall(globals);
+    if !client.is_remote() {
+        warn_about_firewall(globals);
+    }
     Ok(())
 }
 

@@ -1,0 +1,78 @@
+//! Classifies commands by their use of the selected server.
+
+/// Commands that act on this host. They use its socket, whatever the context.
+const ON_THIS_HOST: &[&str] = &[
+    "cluster init",
+    "daemon",
+    "dial-stdio",
+    "install",
+    "node join",
+    "node rejoin",
+    "uninstall",
+    "up",
+];
+
+/// A command with one of these words changes nothing in the cluster.
+const READING: &[&str] = &[
+    "audit",
+    "ca",
+    "completion",
+    "context",
+    "diff",
+    "doctor",
+    "get",
+    "history",
+    "inspect",
+    "list",
+    "logs",
+    "ls",
+    "plan",
+    "ps",
+    "status",
+    "validate",
+    "version",
+    "wait",
+    "whoami",
+    "why",
+];
+
+/// The words that name a command, such as `node join`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Command(pub(crate) String);
+
+impl Command {
+    pub(super) fn is_on_this_host(&self) -> bool {
+        ON_THIS_HOST.contains(&self.0.as_str())
+    }
+
+    /// Returns true unless the command is listed as reading.
+    pub(crate) fn may_change(&self) -> bool {
+        // Without a subcommand, `config` prints a project's resolved files.
+        self.0 != "config" && !self.0.split(' ').any(|word| READING.contains(&word))
+    }
+
+    /// Returns false for completion, which runs while the user types.
+    pub(crate) fn may_prompt(&self) -> bool {
+        self.0 != "completion"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::args::{Parsed, parse};
+
+    #[test]
+    fn the_commands_of_this_host_exist_and_refuse_another_server() {
+        for command in ON_THIS_HOST {
+            let parsed = |line: String| parse(&line.split(' ').map(Into::into).collect::<Vec<_>>());
+            assert!(matches!(parsed(format!("{command} --help")), Ok(Parsed::Print(_))));
+            for flag in ["--server", "--context"] {
+                let Err((failure, _)) = parsed(format!("{flag} a {command}")) else {
+                    panic!("{command} accepts {flag}")
+                };
+                assert!(failure.fault().unwrap().message.contains("this host"), "{failure:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! `jaco context add`: tests servers and credentials, then saves them under a name.
+
+use super::ContextView;
+use crate::access::{Access, CaDigest, Target, Token};
+use crate::client::{Client, tls};
+use crate::contexts::{self, Context, Contexts};
+use crate::output::show;
+use crate::prompt::{has_terminal, read_hidden};
+use crate::server::{Address, Server};
+use crate::{Failure, Globals, Outcome, eprint_line, notice};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::GetCluster;
+use jaco_model::{ErrorCode, Fault};
+use std::io::{self, IsTerminal};
+
+/// test the servers of a cluster and save them under a name
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "add")]
+pub(super) struct Add {
+    /// name of the new context
+    #[argh(positional, arg_name = "NAME")]
+    name: String,
+    /// ssh://[user@]host[:port], or host[:port] for TLS; repeat it or use commas for several
+    #[argh(option)]
+    server: Vec<String>,
+    /// digest of the cluster's CA (sha256:…), for a token without one
+    #[argh(option)]
+    ca_digest: Option<String>,
+    /// read the token from standard input (default: JACO_TOKEN, else a prompt)
+    #[argh(switch)]
+    token_stdin: bool,
+    /// make it the current context
+    #[argh(switch, long = "use")]
+    make_current: bool,
+}
+
+pub(super) fn run(globals: &Globals, verb: Add) -> Outcome {
+    contexts::check_name(&verb.name)?;
+    require_free(&Contexts::load()?, &verb.name)?;
+    let servers: Vec<&str> =
+        globals.access.flags.server.iter().chain(&verb.server).map(|it| &**it).collect();
+    if servers.is_empty() {
+        return Err(Failure::usage("context add needs --server"));
+    }
+    let servers = Server::list(&servers.join(","))?;
+    let mut context = Context {
+        name: verb.name.clone(),
+        servers: servers.iter().map(Server::to_string).collect(),
+        ..Context::default()
+    };
+    if servers.iter().any(Server::is_tls) {
+        test_tls(globals, &verb, &servers, &mut context)?;
+    } else if verb.token_stdin || verb.ca_digest.is_some() || globals.access.flags.has_credentials()
+    {
+        return Err(Failure::usage("a context of SSH servers has no token and no CA"));
+    } else {
+        let client = Client::new(&globals.with_target(Target::of(servers)))?;
+        context.cluster_id = client.call(GetCluster {})?.cluster_id;
+    }
+    let view = Contexts::update(|all| {
+        require_free(all, &verb.name)?;
+        if verb.make_current {
+            all.current = Some(verb.name.clone());
+        }
+        all.contexts.push(context.clone());
+        Ok(ContextView::of(&context, all))
+    })?;
+    show(globals, &view, || format!("Added context {}\n", view.name));
+    if !view.current {
+        notice(globals, &format!("Make it the current one with: jaco context use {}", view.name));
+    }
+    Ok(())
+}
+
+fn require_free(all: &Contexts, name: &str) -> Result<(), Fault> {
+    all.find(name).map_or(Ok(()), |_| {
+        Err(Fault::new(
+            ErrorCode::AlreadyExists,
+            format!("there is a context named {name} already"),
+        )
+        .with("hint", format!("jaco context rm {name}")))
+    })
+}
+
+/// Finds the token and the CA, tests them on the TLS servers, and adds them to `context`.
+fn test_tls(globals: &Globals, verb: &Add, servers: &[Server], context: &mut Context) -> Outcome {
+    let addresses: Vec<&Address> = servers.iter().filter_map(Server::tls_address).collect();
+    let servers = addresses.iter().map(|address| Server::Tls((*address).clone())).collect();
+    let given = match (&verb.ca_digest, &globals.access.flags.ca_cert) {
+        (Some(_), Some(_)) => return Err(Failure::usage("give either --ca-digest or --ca-cert")),
+        (Some(digest), None) => Some(digest.parse()?),
+        (None, path) => path.as_deref().map(CaDigest::of_file).transpose()?,
+    };
+    let mut target = globals.access.with_credentials(servers, None)?;
+    if verb.token_stdin || target.token.is_none() {
+        target.token = Some(read_token(&globals.access, verb)?);
+    }
+    let named = target.token.as_ref().and_then(Token::ca);
+    if given.zip(named).is_some_and(|(given, named)| given != named) {
+        let message = "the token belongs to another CA than the one given; it was not sent";
+        return Err(Fault::new(ErrorCode::CaDigestMismatch, message).into());
+    }
+    let ca = match named.or(given).or(target.ca) {
+        Some(ca) => ca,
+        None => ask_for_ca(globals, addresses[0])?,
+    };
+    target.ca = Some(ca);
+    context.token = target.token.as_ref().map(|token| token.text().clone());
+    context.ca_digest = Some(ca.to_string());
+
+    let client = Client::new(&globals.with_target(target))?;
+    context.cluster_id = client.call(GetCluster {})?.cluster_id;
+    if let Some(address) = client.server().tls_address() {
+        context.ca_pem = client.block_on(tls::ca_pem(address, ca, globals.request_timeout));
+    }
+    Ok(())
+}
+
+fn read_token(access: &Access, verb: &Add) -> Result<Token, Failure> {
+    let text = match (verb.token_stdin, io::stdin().is_terminal()) {
+        (true, _) if access.flags.has_token() => {
+            return Err(Failure::usage("give only one of --token-stdin, --token-file and --token"));
+        }
+        (true, false) => io::read_to_string(io::stdin()),
+        (_, true) => read_hidden("Token:"),
+        (false, false) => {
+            return Err(Failure::usage("TLS needs a token: use --token-stdin or JACO_TOKEN"));
+        }
+    };
+    let text = text.map_err(|error| Failure::usage(format!("cannot read the token: {error}")))?;
+    Ok(Token::parse(&text, "standard input")?)
+}
+
+/// Shows the CA that the server claims, and has the user type the one that the cluster has.
+fn ask_for_ca(globals: &Globals, address: &Address) -> Result<CaDigest, Failure> {
+    if !has_terminal() {
+        return Err(tls::unknown_ca(address).into());
+    }
+    let client = Client::new(&globals.with_server(Server::Tls(address.clone())))?;
+    let claimed = client.block_on(tls::claimed_ca(address, globals.request_timeout))?;
+    eprint_line(&format!("{address} presents the CA {claimed}."));
+    eprint_line("Enter the digest that `jaco ca show` prints on a node:");
+    let line = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    Ok(line.trim().parse()?)
+}
