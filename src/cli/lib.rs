@@ -5,6 +5,7 @@
 mod access;
 mod args;
 mod build;
+mod check;
 mod client;
 mod contexts;
 mod docker;
@@ -22,6 +23,7 @@ mod origin;
 mod output;
 mod progress;
 mod prompt;
+mod provision;
 mod server;
 mod ssh;
 mod stream;

@@ -35,7 +35,13 @@ impl Destination {
         command
     }
 
-    fn command_with(&self, options: &[&str], timeout: Duration, remote: &[&str]) -> Command {
+    /// Like [`Destination::command`], with further options of `ssh`.
+    pub(crate) fn command_with(
+        &self,
+        options: &[&str],
+        timeout: Duration,
+        remote: &[&str],
+    ) -> Command {
         let mut command = Command::new("ssh");
         // These override settings for interactive logins, which would break the data stream.
         command.args(["-T", "-x", "-oRemoteCommand=none", "-oClearAllForwardings=yes"]);

@@ -155,6 +155,10 @@ impl Backend for DaemonBackend {
         }
     }
 
+    fn connect(&self, address: String) -> BoxFuture<Result<(), String>> {
+        Box::pin(async move { jaco_membership::connect(&address).await.map(drop) })
+    }
+
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>> {
         send_request(&self.requests, |reply_tx| Request::Propose(Box::new(envelope), reply_tx))
     }

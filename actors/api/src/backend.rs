@@ -76,6 +76,9 @@ pub trait Backend: Send + Sync + 'static {
 
     fn peer_reachability(&self) -> PeerReachability;
 
+    /// Opens a TCP connection to `host:port` and closes it. The error is the reason for a failure.
+    fn connect(&self, address: String) -> BoxFuture<Result<(), String>>;
+
     /// Proposes a command and returns once it is durable and applied.
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>>;
 

@@ -1,18 +1,19 @@
-//! Handlers for `/v1/nodes`: list, join tokens, remove, cordon, drain and labels.
+//! Handlers for `/v1/nodes`: list, port checks, join tokens, remove, cordon, drain and labels.
 
-use crate::backend::PeerReachability;
+use crate::backend::{Membership, PeerReachability};
 use crate::context::{Api, Handle};
 use crate::request::{RequestContext, random_id};
 use crate::response::{ApiResult, invalid_field, not_found, rfc3339};
 use jaco_endpoints::{
-    CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, RemoveNode, UncordonNode,
+    CheckPorts, CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, RemoveNode,
+    UncordonNode,
 };
 use jaco_model::command::{Command, NodeAction};
 use jaco_model::entity::{Capacity, Drain, Leaving, Node};
 use jaco_model::level;
 use jaco_model::view::{
     CapacityView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
-    RemovedNodeView,
+    PortCheckView, RemovedNodeView,
 };
 use jaco_state::State;
 use std::sync::Arc;
@@ -27,6 +28,26 @@ impl Handle for ListNodes {
         let state = api.state()?;
         let contacts = api.backend.peer_reachability();
         Ok(NodesView { nodes: rows(&state, &contacts) })
+    }
+}
+
+impl Handle for CheckPorts {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<PortCheckView>> {
+        let state = api.state()?;
+        let facts = &find_node(&state, &self.name)?.facts;
+        let from = match &*api.membership.borrow() {
+            Membership::Member { node, .. } => state.nodes.get(node).map(|me| me.name.to_string()),
+            _ => None,
+        };
+        let mut checks = Vec::new();
+        for address in [&facts.api_address, &facts.address] {
+            if !address.is_empty() {
+                let error = api.backend.connect(address.clone()).await.err();
+                let from = from.clone().unwrap_or_default();
+                checks.push(PortCheckView { from, address: address.clone(), error });
+            }
+        }
+        Ok(checks)
     }
 }
 

@@ -144,6 +144,10 @@ impl Backend for TestDaemon {
         PeerReachability::default()
     }
 
+    fn connect(&self, address: String) -> BoxFuture<Result<(), String>> {
+        Box::pin(ready(if address.starts_with("closed") { Err("refused".into()) } else { Ok(()) }))
+    }
+
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>> {
         Box::pin(ready(self.link.apply(&envelope)))
     }

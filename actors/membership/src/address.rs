@@ -7,6 +7,10 @@ use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::time::Duration;
+
+/// Allows for the retransmissions of a lost SYN after 1 s and 3 s.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The listen and advertised addresses of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +69,7 @@ fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// An error selecting the listen addresses.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub enum Error {
     /// The host has only public addresses, and none is configured.
     #[error(
         "this host has no private address; set listen_addr and cluster_addr (and advertise_addr, \
@@ -83,7 +87,7 @@ pub(crate) enum Error {
 
 /// Resolves `listen_addr`, `cluster_addr` and `advertise_addr`. An unspecified host becomes
 /// `preferred`, as long as the machine has that address.
-pub(crate) fn resolve(
+pub fn resolve(
     listen: &str,
     cluster: &str,
     advertise: &str,
@@ -105,6 +109,18 @@ pub(crate) fn source_ip_for(peer: &str) -> Option<IpAddr> {
     // Connecting a UDP socket selects a route without sending a packet.
     socket.connect(peer).ok()?;
     Some(socket.local_addr().ok()?.ip())
+}
+
+/// Checks that `address` accepts a TCP connection, and returns this host's address on it.
+pub async fn connect(address: &str) -> Result<IpAddr, String> {
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address));
+    let stream = stream.await.map_err(|_| "no answer".to_owned())?;
+    stream.and_then(|it| it.local_addr()).map(|at| at.ip()).map_err(|error| error.to_string())
+}
+
+/// Returns the addresses of this host that other hosts might reach.
+pub fn host_addresses() -> Vec<Ipv4Addr> {
+    external(&interfaces()).map(|(_, ip)| ip).collect()
 }
 
 fn listen_address(

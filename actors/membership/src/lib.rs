@@ -28,7 +28,9 @@ mod recovery;
 mod rejoin;
 mod signing;
 
-pub use address::Addresses;
+pub use address::{
+    Addresses, Error as AddressError, connect, host_addresses, resolve as resolve_addresses,
+};
 pub use address_change::AddressWatcher;
 pub use admit::{admit, list_members, readmit, standing};
 pub use cluster::{Cluster, system_envelope};

@@ -21,4 +21,4 @@ pub use cluster_settings::{Settings, check_setting};
 pub use config::{
     AccountBinding, Admission, Config, Dns, Ingress, Isolation, Metrics, Reserved, WireGuard,
 };
-pub use sources::{Effective, Loaded, load_with};
+pub use sources::{Effective, Loaded, load_text, load_with};

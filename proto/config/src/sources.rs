@@ -59,6 +59,21 @@ pub fn load_with(
     overrides.read_file(file, variables)?;
     overrides.read_variables(variables)?;
     overrides.read_settings(settings);
+    merge(overrides)
+}
+
+/// Loads the text of a file called `name`, without variables and cluster settings.
+///
+/// # Errors
+/// As [`load_with`].
+pub fn load_text(text: &str, name: &str) -> Result<Loaded, Vec<String>> {
+    let mut overrides = Overrides::default();
+    overrides.read_text(text, name)?;
+    merge(overrides)
+}
+
+/// Applies the overrides to the defaults.
+fn merge(mut overrides: Overrides) -> Result<Loaded, Vec<String>> {
     let mut figment = Figment::new();
     let mut effective = Vec::new();
     for key in keys::all() {
@@ -109,9 +124,12 @@ impl Overrides {
             }
             Err(error) => return Err(vec![format!("{}: {error}", path.display())]),
         };
-        let name = path.display().to_string();
-        let root = jaco_manifest::parse_document(&text, &name).map_err(|problems| {
-            problems.errors.iter().map(|problem| problem.text(&name)).collect::<Vec<_>>()
+        self.read_text(&text, &path.display().to_string())
+    }
+
+    fn read_text(&mut self, text: &str, name: &str) -> Result<(), Vec<String>> {
+        let root = jaco_manifest::parse_document(text, name).map_err(|problems| {
+            problems.errors.iter().map(|problem| problem.text(name)).collect::<Vec<_>>()
         })?;
         self.read_map("", &root);
         self.faults.sort();

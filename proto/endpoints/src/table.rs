@@ -97,6 +97,8 @@ endpoints! {
 
     /// Lists the nodes.
     ListNodes {} -> Json<NodesView> = get("/v1/nodes", Read);
+    /// Connects from the responding node to the API port and the peer port of a node.
+    CheckPorts { path: name } -> Json<Vec<PortCheckView>> = get("/v1/nodes/{name}/ports", Admin);
     /// Creates a join token for one node.
     IssueJoinToken { body: JoinTokenRequest } -> Json<JoinTokenView>
         = post("/v1/nodes/join-tokens", Admin);

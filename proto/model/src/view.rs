@@ -30,8 +30,8 @@ pub use image::{
 pub use node::{
     CapacityView, ChangeSettingsRequest, ChildView, ClusterView, DrainNodeRequest, FeatureView,
     InitRequest, InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView,
-    LabelNodeRequest, MeshNodeView, NodeView, NodesView, PortCheckView, QuorumView, RaisedView, RemoveNodeRequest,
-    RemovedNodeView, SettingView, SettingsView, VersionView,
+    LabelNodeRequest, MeshNodeView, NodeView, NodesView, PortCheckView, QuorumView, RaisedView,
+    RemoveNodeRequest, RemovedNodeView, SettingView, SettingsView, VersionView,
 };
 pub use resource::{
     ClusterNetworkView, ContentRequest, ContentView, MountedFileView, ObjectRequest, ObjectView,

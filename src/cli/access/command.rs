@@ -6,6 +6,7 @@ const ON_THIS_HOST: &[&str] = &[
     "daemon",
     "dial-stdio",
     "install",
+    "node check",
     "node join",
     "node rejoin",
     "uninstall",

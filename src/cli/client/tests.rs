@@ -85,16 +85,20 @@ fn a_change_whose_server_is_lost_goes_to_the_next_with_the_same_key() {
 #[test]
 fn a_server_without_a_leader_is_left_for_one_that_has_one() {
     const ALONE: Step = Respond(503, r#"{"error":{"code":"no_leader","message":"alone"}}"#);
-    let servers =
-        servers(&[&[Accept, Receive, ALONE, Receive, ALONE, Receive, ALONE], &[Accept, Receive, RAISED]]);
+    let servers = servers(&[
+        &[Accept, Receive, ALONE, Receive, ALONE, Receive, ALONE],
+        &[Accept, Receive, RAISED],
+    ]);
     servers.client.call(RaiseLevel {}).unwrap();
     assert_eq!(servers.keys.try_iter().map(|(server, _)| server).collect::<Vec<_>>(), [0, 0, 1]);
 }
 
 #[test]
 fn after_an_upload_only_reads_go_to_another_server() {
-    let servers =
-        servers(&[&[Accept, Receive, STORED], &[Accept, Receive, Respond(200, "ok"), Receive, RAISED]]);
+    let servers = servers(&[
+        &[Accept, Receive, STORED],
+        &[Accept, Receive, Respond(200, "ok"), Receive, RAISED],
+    ]);
     servers.client.call(upload()).unwrap();
     servers.client.call(GetHealth {}).unwrap();
     let failure = servers.client.call(RaiseLevel {}).unwrap_err();

@@ -73,24 +73,28 @@ impl<'a> FileInstaller<'a> {
         self.put(&self.target.at(path), text.as_bytes(), mode, Owner::Root)
     }
 
-    /// Writes a file that the user may edit. If it exists with other content, the default is
-    /// written to `<path>.new` instead.
+    /// Writes a file that the user may edit: `edited`, or else the existing content or `default`.
+    /// If the file does not start with the default, that is written to `<path>.new`.
     pub(super) fn write_default(
         &mut self,
         path: &str,
-        text: &str,
+        default: &str,
+        edited: Option<&str>,
         mode: u32,
         owner: Owner,
     ) -> Result<(), Error> {
         let to = self.target.at(path);
-        match read(&to)? {
-            Some(existing) if existing != text.as_bytes() => {
-                self.record(&to, Action::Kept);
-                let new = self.target.at(format!("{path}.new"));
-                self.put(&new, text.as_bytes(), mode, owner)
-            }
-            Some(_) | None => self.put(&to, text.as_bytes(), mode, owner),
+        let existing = read(&to)?;
+        let bytes = edited.map(str::as_bytes).or(existing.as_deref()).unwrap_or(default.as_bytes());
+        if existing.as_deref() == Some(bytes) && bytes != default.as_bytes() {
+            self.record(&to, Action::Kept);
+        } else {
+            self.put(&to, bytes, mode, owner)?;
         }
+        if bytes.starts_with(default.as_bytes()) {
+            return Ok(());
+        }
+        self.put(&self.target.at(format!("{path}.new")), default.as_bytes(), mode, owner)
     }
 
     /// Creates or replaces the symlink `at`, pointing to `to`.
@@ -154,7 +158,7 @@ impl<'a> FileInstaller<'a> {
 }
 
 /// Reads a file, or returns `None` if it does not exist.
-fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
+pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -8,11 +8,13 @@ mod files;
 mod network;
 mod preflight;
 mod remove;
+mod settings;
 mod user_and_service;
 
 #[cfg(test)]
 pub(crate) use remove::Removed;
 pub(crate) use remove::{Purge, is_member, remove};
+pub(crate) use settings::configure;
 pub(crate) use user_and_service::{enable, require_root};
 
 use files::{Action, FileInstaller, InstalledPath, Owner};
@@ -51,6 +53,11 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    /// Returns the running system, with the default directories.
+    pub(crate) fn system() -> Target {
+        Target { root: "/".into(), prefix: PREFIX.into(), systemd: true }
+    }
+
     /// Returns true for the running system, where users and services are changed too.
     pub(crate) fn is_live(&self) -> bool {
         self.root == Path::new("/")
@@ -82,6 +89,9 @@ pub(crate) enum Error {
     /// A preflight check failed.
     #[error("this host cannot run JACO: {0}")]
     UnsupportedHost(String),
+    /// The configuration would be invalid.
+    #[error("{0}")]
+    Config(String),
     /// A file operation failed.
     #[error("{path}: {source}")]
     File { path: String, source: io::Error },
@@ -107,8 +117,8 @@ impl Error {
     }
 }
 
-/// Installs, updates or repairs JACO by copying `binary`. `step` is called with a description
-/// before each step.
+/// Installs, updates or repairs JACO by copying `binary`, and writes `settings` into its
+/// configuration. `step` is called with a description before each step.
 ///
 /// # Errors
 /// Fails if the host is unsuitable, the caller is not root, or a step fails. Completed steps are
@@ -116,6 +126,7 @@ impl Error {
 pub(crate) fn install(
     target: &Target,
     binary: &Path,
+    settings: &[String],
     start: bool,
     step: &mut dyn FnMut(&str),
 ) -> Result<Installed, Error> {
@@ -123,6 +134,10 @@ pub(crate) fn install(
     preflight::data(target)?;
     if target.is_live() {
         require_root()?;
+    }
+    // Without settings an invalid file is no obstacle: another version may have written it.
+    let configured = (!settings.is_empty()).then(|| configure(target, settings)).transpose()?;
+    if target.is_live() {
         step("Checking the host");
         done.warnings.extend(preflight::run(target)?);
         step("Creating user and group jaco");
@@ -137,7 +152,8 @@ pub(crate) fn install(
         installer.link(&target.prefix.join("jaco").to_string_lossy(), &target.at(SUDO_LINK))?;
     }
     step("Writing the configuration");
-    installer.write_default(CONFIG_FILE, dist::CONFIG, 0o640, Owner::RootJaco)?;
+    let edited = configured.as_ref().map(|(text, _)| text.as_str());
+    installer.write_default(CONFIG_FILE, dist::CONFIG, edited, 0o640, Owner::RootJaco)?;
     if target.is_live() {
         user_and_service::create_state_dir(Path::new(STATE_DIR))?;
     }

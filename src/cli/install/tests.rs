@@ -11,7 +11,7 @@ fn target(root: &Path) -> Target {
 
 /// Installs `binary` and returns the action for each path.
 fn run(target: &Target, binary: &Path) -> BTreeMap<String, Action> {
-    let done = install(target, binary, true, &mut |_| {}).unwrap();
+    let done = install(target, binary, &[], true, &mut |_| {}).unwrap();
     assert!(!done.started, "a packager's root starts nothing");
     done.installed.into_iter().map(|placed| (placed.path, placed.action)).collect()
 }
@@ -60,6 +60,26 @@ fn an_installation_is_these_files_and_the_second_one_changes_nothing() {
 }
 
 #[test]
+fn settings_are_written_once_and_only_if_all_are_valid() {
+    let dir = tempfile::tempdir().unwrap();
+    let (binary, root) = (dir.path().join("built"), dir.path().join("root"));
+    fs::write(&binary, "binary").unwrap();
+    let set = |last: &str| {
+        let settings = ["node_name=a".to_owned(), last.to_owned()];
+        install(&target(&root), &binary, &settings, true, &mut |_| {})
+    };
+    for bad in ["wg_port=0", "wg_prot=1", "wg_port", "wg_port=1\ndata_dir: /", "#=1"] {
+        assert!(matches!(set(bad), Err(Error::Config(_))), "{bad}");
+        assert!(!root.try_exists().unwrap(), "{bad}");
+    }
+    set("wg_port=7").unwrap();
+    assert!(set("wg_port=7").unwrap().installed.iter().all(|it| it.action == Action::Kept));
+    assert!(run(&target(&root), &binary).values().all(|action| *action == Action::Kept));
+    let text = fs::read_to_string(root.join("etc/jaco/jacod.yaml")).unwrap();
+    assert_eq!(text, format!("{}node_name: a\nwg_port: 7\n", dist::CONFIG));
+}
+
+#[test]
 fn a_version_that_cannot_read_the_data_is_not_installed() {
     let dir = tempfile::tempdir().unwrap();
     let binary = dir.path().join("built");
@@ -69,17 +89,20 @@ fn a_version_that_cannot_read_the_data_is_not_installed() {
     fs::create_dir_all(data.join("raft")).unwrap();
     fs::create_dir(data.join("node")).unwrap();
     fs::write(data.join("node/id"), r#"{ "format": 9 }"#).unwrap();
-    let error = install(&target(&root), &binary, true, &mut |_| {}).unwrap_err();
+    let error = install(&target(&root), &binary, &[], true, &mut |_| {}).unwrap_err();
     assert!(matches!(&error, Error::Data(why) if why.contains("format 9")), "{error}");
     assert_eq!(files(&root).into_keys().collect::<Vec<_>>(), ["/var/lib/jaco/node/id"]);
     // Corrupt data must not block the installation, because a newer version may repair it.
     fs::write(data.join("node/id"), "damaged").unwrap();
-    assert!(install(&target(&root), &binary, true, &mut |_| {}).is_ok());
+    assert!(install(&target(&root), &binary, &[], true, &mut |_| {}).is_ok());
     // A configured directory is checked too, even if this version rejects other keys.
     fs::write(data.join("node/id"), r#"{ "format": 9 }"#).unwrap();
     fs::rename(&data, root.join("moved")).unwrap();
     fs::write(target(&root).at(CONFIG_FILE), "data_dir: /moved\nnewer_key: 1\n").unwrap();
-    assert!(matches!(install(&target(&root), &binary, true, &mut |_| {}), Err(Error::Data(_))));
+    assert!(matches!(
+        install(&target(&root), &binary, &[], true, &mut |_| {}),
+        Err(Error::Data(_))
+    ));
 }
 
 #[test]

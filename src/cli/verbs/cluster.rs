@@ -1,5 +1,6 @@
 //! `jaco cluster`: initialisation, status and feature level.
 
+mod init_over_ssh;
 mod reset_keys;
 mod settings;
 
@@ -10,6 +11,8 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetCluster, InitCluster, RaiseLevel};
 use jaco_model::view::{ClusterView, InitRequest, InitView, NodeView};
 use settings::{Get, Set};
+use std::net::IpAddr;
+use std::path::PathBuf;
 
 /// create, inspect and configure the cluster
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -49,16 +52,31 @@ enum FeatureVerb {
 #[argh(subcommand, name = "raise")]
 struct Raise {}
 
-/// make this node the first member of a new cluster
+/// make this node, or a host that is reached over SSH, the first member of a new cluster
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "init")]
 struct Init {
+    /// a host to check and install JACO on first, as ssh://[user@]host[:port]
+    #[argh(positional)]
+    host: Option<String>,
     /// name of the cluster (default: this node's name)
     #[argh(option)]
     name: Option<String>,
     /// do not enable the service at boot
     #[argh(switch)]
     no_systemd_enable: bool,
+    /// over SSH: jaco for Linux and the host's processor, if this binary does not run there
+    #[argh(option)]
+    file: Option<PathBuf>,
+    /// over SSH: the host's address for traffic between nodes, if it has several or no private one
+    #[argh(option)]
+    address: Option<IpAddr>,
+    /// over SSH: KEY=VALUE to write into the host's jacod.yaml; may be repeated
+    #[argh(option)]
+    set: Vec<String>,
+    /// over SSH: time to wait for the final checks to pass; 0 waits forever (default: 2m)
+    #[argh(option)]
+    timeout: Option<String>,
 }
 
 /// show the leader, the raft index and the nodes
@@ -68,6 +86,7 @@ struct Status {}
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Cluster) -> Outcome {
     match verb.verb {
+        Verb::Init(init) if init.is_over_ssh() => init_over_ssh::run(globals, init),
         Verb::Init(init) => initialize(globals, client, init),
         Verb::Status(Status {}) => status(globals, client),
         Verb::Get(get) => settings::get(globals, client, get),
@@ -79,18 +98,20 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Cluster) -> Outcome 
 
 fn initialize(globals: &Globals, client: &Client, init: Init) -> Outcome {
     let view = client.call(InitCluster { body: InitRequest { name: init.name } })?;
-    show(globals, &view, || {
-        let InitView { cluster_id, name, node, pool, pool_reason } = &view;
-        let reason = pool_reason.iter().map(|why| format!(" ({why})")).collect::<String>();
-        let pool = pool.map(|pool| format!("  addresses:  {pool}{reason}\n")).unwrap_or_default();
-        format!(
-            "Cluster initialized.\n  cluster_id: {cluster_id}\n  name:       {name}\n  node:       {node}\n{pool}"
-        )
-    });
+    show(globals, &view, || initialized(&view));
     if !init.no_systemd_enable {
         crate::install::enable(globals);
     }
     Ok(())
+}
+
+fn initialized(view: &InitView) -> String {
+    let InitView { cluster_id, name, node, pool, pool_reason } = view;
+    let reason = pool_reason.iter().map(|why| format!(" ({why})")).collect::<String>();
+    let pool = pool.map(|pool| format!("  addresses:  {pool}{reason}\n")).unwrap_or_default();
+    format!(
+        "Cluster initialized.\n  cluster_id: {cluster_id}\n  name:       {name}\n  node:       {node}\n{pool}"
+    )
 }
 
 fn status(globals: &Globals, client: &Client) -> Outcome {

@@ -2,10 +2,11 @@
 
 mod children;
 mod firewall;
-mod host;
+pub(super) mod host;
 
+use crate::check::{self, Check};
 use crate::client::Client;
-use crate::output::{Table, notice, print, show, upper};
+use crate::output::{Table, notice, print, show};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_daemon::config::{self, Effective};
@@ -30,7 +31,6 @@ pub(crate) struct Doctor {
 /// JSON output of `doctor`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
-#[cfg_attr(test, serde(bound(deserialize = "'de: 'static")))]
 pub(super) struct Report {
     ok: bool,
     checks: Vec<Check>,
@@ -43,40 +43,6 @@ pub(super) struct Report {
 pub(super) struct Settings {
     ok: bool,
     settings: Vec<Effective>,
-}
-
-/// The result of one check.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(serde::Deserialize))]
-struct Check {
-    id: &'static str,
-    /// Hostname; empty for checks of the daemon or of the whole cluster.
-    host: String,
-    /// Older name of `host`, kept for compatibility.
-    node: String,
-    result: &'static str,
-    message: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    hint: Option<String>,
-}
-
-impl Check {
-    fn ok(id: &'static str, message: impl Into<String>) -> Check {
-        let (host, node) = (String::new(), String::new());
-        Check { id, host, node, result: "ok", message: message.into(), hint: None }
-    }
-
-    fn warn(id: &'static str, message: impl Into<String>, hint: &str) -> Check {
-        Check { result: "warn", hint: Some(hint.to_owned()), ..Check::ok(id, message) }
-    }
-
-    fn fail(id: &'static str, message: impl Into<String>, hint: &str) -> Check {
-        Check { result: "fail", hint: Some(hint.to_owned()), ..Check::ok(id, message) }
-    }
-
-    fn on_host(self, name: &str) -> Check {
-        Check { host: name.to_owned(), node: name.to_owned(), ..self }
-    }
 }
 
 pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
@@ -97,8 +63,8 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     } else {
         checks.extend(host::checks());
     }
-    let report = Report { ok: checks.iter().all(|check| check.result != "fail"), checks };
-    show(globals, &report, || table(&report));
+    let report = Report { ok: !checks.iter().any(Check::has_failed), checks };
+    show(globals, &report, || check::table(&report.checks));
     if report.ok { Ok(()) } else { Err(Failure::Silent(1)) }
 }
 
@@ -109,16 +75,6 @@ pub(super) fn warn_about_firewall(globals: &Globals) {
         let hint = check.hint.unwrap_or_default();
         notice(globals, &format!("warning: {} ({hint})", check.message));
     }
-}
-
-fn table(report: &Report) -> String {
-    let hint = |it: &Check| it.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
-    Table::of(&report.checks)
-        .column("CHECK", |it| it.id)
-        .column("NODE", |it| &it.node)
-        .column("RESULT", |it| upper(it.result))
-        .column("MESSAGE", |it| format!("{}{}", it.message, hint(it)))
-        .text()
 }
 
 /// Checks the daemon, its cluster and the engines through the API.
@@ -316,6 +272,7 @@ fn configuration(globals: &Globals, path: Option<&str>) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::Grade;
 
     #[test]
     fn a_port_in_use_is_not_an_engine_problem() {
@@ -325,18 +282,21 @@ mod tests {
             conditions: vec![PORT_IN_USE.to_owned()],
             ..NodeView::default()
         };
-        assert_eq!(engine(&node).result, "ok");
-        assert_eq!(ports(&node).map(|check| (check.id, check.result)), Some(("ports", "warn")));
+        assert_eq!(engine(&node).result, Grade::Ok);
+        assert_eq!(
+            ports(&node).map(|check| (check.id, check.result)),
+            Some(("ports".into(), Grade::Warn))
+        );
         let well = NodeView { conditions: vec!["suspect".to_owned()], ..node };
-        assert_eq!((engine(&well).result, ports(&well).is_none()), ("warn", true));
+        assert_eq!((engine(&well).result, ports(&well).is_none()), (Grade::Warn, true));
     }
 
     #[test]
     fn an_engine_fails_only_once_its_node_says_so() {
         let new = NodeView { status: "joining".to_owned(), ..NodeView::default() };
-        assert_eq!(engine(&new).result, "warn");
+        assert_eq!(engine(&new).result, Grade::Warn);
         let without = NodeView { conditions: vec!["engine_unavailable".to_owned()], ..new };
-        assert_eq!(engine(&without).result, "fail");
+        assert_eq!(engine(&without).result, Grade::Fail);
     }
 
     #[test]
@@ -349,9 +309,9 @@ mod tests {
         };
         let result = |row| certificate(&row).map(|check| check.result);
         assert_eq!(result(row("active", None)), None);
-        assert_eq!(result(row("active", Some("it expires in 3 days"))), Some("warn"));
-        assert_eq!(result(row("expired", Some("it has expired"))), Some("fail"));
+        assert_eq!(result(row("active", Some("it expires in 3 days"))), Some(Grade::Warn));
+        assert_eq!(result(row("expired", Some("it has expired"))), Some(Grade::Fail));
         let failed = CertificateView { last_error: Some("no".into()), ..row("failed", None) };
-        assert_eq!(result(failed), Some("warn"));
+        assert_eq!(result(failed), Some(Grade::Warn));
     }
 }

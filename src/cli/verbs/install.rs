@@ -20,6 +20,9 @@ pub(crate) struct Install {
     /// directory of the binary (default: /usr/local/bin)
     #[argh(option, default = "PathBuf::from(install::PREFIX)")]
     prefix: PathBuf,
+    /// KEY=VALUE to write into jacod.yaml; may be repeated
+    #[argh(option)]
+    set: Vec<String>,
     /// do not start the service
     #[argh(switch)]
     no_start: bool,
@@ -63,7 +66,7 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
     let binary = std::env::current_exe()
         .map_err(|error| Failure::internal(format!("cannot find this binary: {error}")))?;
     let mut step = |text: &str| notice(globals, text);
-    let done = install::install(&target, &binary, !verb.no_start, &mut step);
+    let done = install::install(&target, &binary, &verb.set, !verb.no_start, &mut step);
     let done = done.map_err(failure)?;
     for warning in &done.warnings {
         notice(globals, &format!("warning: {warning}"));
@@ -152,7 +155,7 @@ fn confirm(globals: &Globals, losses: &[String], data_dir: &Path) -> Result<bool
 }
 
 /// Converts an installation error, adding an error code and a hint.
-fn failure(error: Error) -> Failure {
+pub(super) fn failure(error: Error) -> Failure {
     let message = error.to_string();
     let fault = match error {
         Error::NotRoot => {
@@ -162,6 +165,7 @@ fn failure(error: Error) -> Failure {
             Fault::new(ErrorCode::PermissionDenied, message).with("path", path)
         }
         Error::UnsupportedHost(_) => Fault::new(ErrorCode::Unsupported, message),
+        Error::Config(_) => Fault::new(ErrorCode::ValidationFailed, message),
         Error::Data(_) => Fault::new(ErrorCode::VersionSkew, message)
             .with("have", jaco_version::VERSION)
             .with("hint", "install the version that runs here, or a newer one"),

@@ -175,6 +175,9 @@ fn list_resources_and_hosts(list: &mut List) {
     }
     list.read("node list", Fill::make::<NodesView>);
     list.read("node issue-join-token", Fill::make::<JoinTokenView>);
+    list.printed("cluster init ssh://", Fill::make::<crate::provision::Summary>);
+    list.printed("node add", Fill::make::<crate::provision::Summary>);
+    list.read("node check", Fill::make::<crate::provision::HostReport>);
     list.printed("node join", Fill::make::<node::Joined>);
     list.read("node remove", Fill::make::<RemovedNodeView>);
     list.printed("doctor", Fill::make::<doctor::Report>);

@@ -1,5 +1,7 @@
 //! `jaco node`: dispatches the node subcommands.
 
+mod add;
+mod check;
 mod join;
 mod list;
 mod maintenance;
@@ -23,6 +25,8 @@ pub(crate) struct Node {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand)]
 enum Verb {
+    Add(add::Add),
+    Check(check::CheckHost),
     Cordon(maintenance::Cordon),
     Drain(maintenance::Drain),
     Inspect(maintenance::Inspect),
@@ -48,6 +52,8 @@ struct Ls {}
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Node) -> Outcome {
     match verb.verb {
+        Verb::Add(verb) => add::run(globals, client, verb),
+        Verb::Check(verb) => check::run(globals, &verb),
         Verb::Cordon(verb) => maintenance::cordon(globals, client, &verb),
         Verb::Drain(verb) => maintenance::drain(globals, client, &verb),
         Verb::Inspect(verb) => maintenance::inspect(globals, client, &verb),

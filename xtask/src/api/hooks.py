@@ -24,6 +24,7 @@ EXAMPLES = {
     "GetLogs": {"query": {"target": "shop"}},
     "Why": {"query": {"subject": "shop-web-0"}},
     "LabelNode": {"path_parameters": NODE, "body": {"set": {"zone": "a"}}},
+    "CheckPorts": {"path_parameters": NODE},
     "CordonNode": {"path_parameters": NODE},
     "UncordonNode": {"path_parameters": NODE},
     "CreateClusterNetwork": {"body": {"name": "shared"}},

@@ -34,6 +34,23 @@ async fn a_node_is_cordoned_labelled_and_drained() {
 }
 
 #[actix_web::test]
+async fn both_ports_of_a_member_are_checked() {
+    let daemon = TestDaemon::member_of(&["a", "b"]);
+    daemon.change(|state| {
+        let id = jaco_model::NodeId::new("b");
+        let mut node = jaco_model::entity::Node::clone(&state.nodes[&id]);
+        (node.facts.api_address, node.facts.address) = ("open:7000".into(), "closed:7001".into());
+        state.nodes.insert(id, node.into());
+    });
+    let server = Server::of(daemon);
+    let checks = server.call(CheckPorts { name: "b".into() }).await.unwrap();
+    let checks: Vec<_> =
+        checks.iter().map(|it| (&*it.from, &*it.address, it.error.is_some())).collect();
+    assert_eq!(checks, [("a", "open:7000", false), ("a", "closed:7001", true)]);
+    assert_eq!(server.refusal(CheckPorts { name: "c".into() }).await, ErrorCode::NotFound);
+}
+
+#[actix_web::test]
 async fn the_lifetime_of_a_join_token_is_limited() {
     for ttl_ms in [Some(0), Some(u64::MAX)] {
         let call = IssueJoinToken { body: JoinTokenRequest { ttl_ms } };

@@ -40,16 +40,16 @@ mod tests {
             let (name, failure) = ("scheduler".to_owned(), failure.map(str::to_owned));
             let child = ChildView { name, running, failure, restarts: 3, ..ChildView::default() };
             let checks = checks(&[raft.clone(), child]).into_iter();
-            checks.map(|check| format!("{}: {}", check.result, check.message)).collect::<Vec<_>>()
+            checks.map(|check| format!("{:?}: {}", check.result, check.message)).collect::<Vec<_>>()
         };
-        assert_eq!(results(true, None), ["ok: 2 cores, tasks and threads run"]);
+        assert_eq!(results(true, None), ["Ok: 2 cores, tasks and threads run"]);
         assert_eq!(
             results(false, Some("no node")),
-            ["fail: scheduler is failing (restarts: 3): no node"]
+            ["Fail: scheduler is failing (restarts: 3): no node"]
         );
         assert_eq!(
             results(true, Some("no node")),
-            ["warn: scheduler runs again (restarts: 3) after: no node"]
+            ["Warn: scheduler runs again (restarts: 3) after: no node"]
         );
         assert!(checks(&[]).is_empty());
     }

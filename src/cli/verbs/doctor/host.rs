@@ -2,23 +2,24 @@
 
 use super::Check;
 use crate::time;
-use jaco_daemon::config;
+use jaco_daemon::config::{self, Loaded};
 use jaco_runtime::Engine;
 use std::path::Path;
 use std::process::Command;
 
 /// Runs all host checks and labels them with the hostname.
 pub(super) fn checks() -> Vec<Check> {
-    let mut checks = match config::load(None, &jaco_daemon::variables()) {
-        Ok(loaded) => {
-            let config = loaded.config;
-            let always =
-                [settings(&loaded.warnings), docker(&config.docker_host), disk(&config.data_dir)];
-            always.into_iter().chain(super::firewall::check(&config)).collect()
+    checks_with(config::load(None, &jaco_daemon::variables()).as_ref().map_err(Vec::as_slice))
+}
+
+/// Like [`checks`], for a given configuration or its errors.
+pub(in crate::verbs) fn checks_with(loaded: Result<&Loaded, &[String]>) -> Vec<Check> {
+    let mut checks = match loaded {
+        Ok(Loaded { config, warnings, .. }) => {
+            let always = [settings(warnings), docker(&config.docker_host), disk(&config.data_dir)];
+            always.into_iter().chain(super::firewall::check(config)).collect()
         }
-        Err(faults) => {
-            vec![Check::fail("config", faults.join("; "), "see jaco doctor --config")]
-        }
+        Err(faults) => vec![Check::fail("config", faults.join("; "), "see jaco doctor --config")],
     };
     checks.extend([clock(time::now()), kernel(), nftables(), mesh()]);
     checks.extend(conntrack(Path::new("/proc/sys/net/netfilter")));
@@ -187,6 +188,7 @@ fn mesh() -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::Grade;
 
     #[test]
     fn wireguard_counts_before_it_is_loaded() {
@@ -206,18 +208,18 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_never_set_fails() {
-        assert_eq!(clock(0).result, "fail");
-        assert_eq!(clock(TOO_EARLY).result, "ok");
+        assert_eq!(clock(0).result, Grade::Fail);
+        assert_eq!(clock(TOO_EARLY).result, Grade::Ok);
     }
 
     #[test]
     fn space_is_found_for_a_directory_that_is_not_there_yet() {
-        assert_ne!(disk(Path::new("/nonexistent/jaco")).result, "warn");
+        assert_ne!(disk(Path::new("/nonexistent/jaco")).result, Grade::Warn);
     }
 
     #[test]
     fn an_engine_that_is_not_there_fails() {
-        assert_eq!(docker("unix:///nonexistent/docker.sock").result, "fail");
+        assert_eq!(docker("unix:///nonexistent/docker.sock").result, Grade::Fail);
     }
 
     #[test]
@@ -249,7 +251,7 @@ mod tests {
     fn live_restore_is_only_a_recommendation() {
         for is_off in [true, false] {
             let check = running_engine(String::new(), is_off);
-            assert_eq!((check.result, check.hint.is_some()), ("ok", is_off));
+            assert_eq!((check.result, check.hint.is_some()), (Grade::Ok, is_off));
         }
     }
 }

@@ -1,0 +1,64 @@
+//! The result of checking a host or a cluster, and the table in which results are shown.
+
+use crate::output::Table;
+use serde::{Deserialize, Serialize};
+
+/// The result of one check.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Check {
+    pub(crate) id: String,
+    /// Hostname; empty for checks of the daemon or of the whole cluster.
+    pub(crate) host: String,
+    /// Older name of `host`, kept for compatibility.
+    pub(crate) node: String,
+    pub(crate) result: Grade,
+    pub(crate) message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) hint: Option<String>,
+}
+
+/// The outcome of a check. Only `Fail` changes the exit code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Grade {
+    Ok,
+    Warn,
+    Fail,
+}
+
+impl Check {
+    pub(crate) fn ok(id: &str, message: impl Into<String>) -> Check {
+        let (id, host, node) = (id.to_owned(), String::new(), String::new());
+        Check { id, host, node, result: Grade::Ok, message: message.into(), hint: None }
+    }
+
+    pub(crate) fn warn(id: &str, message: impl Into<String>, hint: &str) -> Check {
+        Check { result: Grade::Warn, hint: Some(hint.to_owned()), ..Check::ok(id, message) }
+    }
+
+    pub(crate) fn fail(id: &str, message: impl Into<String>, hint: &str) -> Check {
+        Check { result: Grade::Fail, hint: Some(hint.to_owned()), ..Check::ok(id, message) }
+    }
+
+    pub(crate) fn on_host(self, name: &str) -> Check {
+        Check { host: name.to_owned(), node: name.to_owned(), ..self }
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.result == Grade::Fail
+    }
+}
+
+pub(crate) fn table(checks: &[Check]) -> String {
+    let hint = |it: &Check| it.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
+    Table::of(checks)
+        .column("CHECK", |it| &it.id)
+        .column("NODE", |it| &it.node)
+        .column("RESULT", |it| match it.result {
+            Grade::Ok => "OK",
+            Grade::Warn => "WARN",
+            Grade::Fail => "FAIL",
+        })
+        .column("MESSAGE", |it| format!("{}{}", it.message, hint(it)))
+        .text()
+}

@@ -1,0 +1,252 @@
+//! The steps on a host: connect, check, install, and run its `jaco`.
+
+use super::Options;
+use super::binary::{Binary, Program, USE_NEWER};
+use super::session::Session;
+use super::system::{INSTALLED, System};
+use crate::check::Check;
+use crate::output::notice;
+use crate::progress::parse_timeout;
+use crate::prompt::{has_terminal, require_yes};
+use crate::ssh::{Destination, printable};
+use crate::{Failure, Globals, Outcome};
+use jaco_model::view::ClusterView;
+use jaco_model::{ErrorCode, Fault, Millis};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+
+/// The output of `jaco node check`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct HostReport {
+    /// True if no check has failed.
+    pub(crate) ok: bool,
+    /// The name that the node has or would have.
+    pub(crate) node: String,
+    /// The cluster whose data the host has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster_id: Option<String>,
+    /// Known only while the daemon runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster_name: Option<String>,
+    /// Omitted unless a daemon responds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) daemon_version: Option<String>,
+    /// The highest level that the checking binary supports.
+    pub(crate) feature_level: u32,
+    pub(crate) socket: String,
+    pub(crate) mesh_port: u16,
+    pub(crate) checks: Vec<Check>,
+}
+
+/// A host on which commands run as root, and which has the binary to install.
+pub(super) struct Host<'a> {
+    globals: &'a Globals,
+    options: &'a Options,
+    /// The limit of the final checks.
+    pub(super) timeout: Millis,
+    /// The `--set` flags for `node check` and `install`.
+    settings: Vec<String>,
+    system: System,
+    // Declared before `session`, so that a temporary copy is removed before the connection ends.
+    program: Program,
+    session: Session,
+}
+
+impl<'a> Host<'a> {
+    /// Logs in, checks the system, and provides the binary without installing it.
+    pub(super) fn connect(globals: &'a Globals, options: &'a Options) -> Result<Self, Failure> {
+        let destination: Destination = options.host.parse()?;
+        let timeout = parse_timeout(options.timeout.as_deref().unwrap_or("2m"))?;
+        let file = options.file.as_deref().map(Binary::read).transpose()?;
+        let name = destination.host.clone();
+        let say = |text: &str| notice(globals, &format!("{name}: {text}"));
+        say("connecting");
+        let mut session = Session::open(destination, globals.request_timeout)?;
+        let system = System::of(&session)?;
+        system.check(&name)?;
+        if let Some(user) = system.unprivileged_user() {
+            session.use_sudo(&user)?;
+        }
+        let program = Program::provide(&session, &system, file, &say)?;
+        let settings = settings(options);
+        Ok(Host { globals, options, timeout, settings, system, program, session })
+    }
+
+    pub(super) fn destination(&self) -> &Destination {
+        &self.session.destination
+    }
+
+    /// Announces a step.
+    pub(super) fn say(&self, text: &str) {
+        notice(self.globals, &format!("{}: {}", self.destination().host, printable(text)));
+    }
+
+    /// Checks the host and its way to `peers`. Fails with one error for each failed check.
+    pub(super) fn check(&self, peers: &[String]) -> Result<HostReport, Failure> {
+        self.say(if peers.is_empty() {
+            "checking the host"
+        } else {
+            "checking the way to the cluster"
+        });
+        let name = &self.destination().host;
+        self.refuse_downgrade(self.system.installed_version())?;
+        let report = self.report(peers)?;
+        self.refuse_downgrade(report.daemon_version.clone())?;
+        let failed = report.checks.iter().filter(|check| check.has_failed());
+        let faults: Vec<Fault> = failed.map(|check| fault(name, check)).collect();
+        if faults.is_empty() {
+            return Ok(report);
+        }
+        self.say("a check has failed, so nothing was changed");
+        Err(Failure::manifest(faults))
+    }
+
+    fn refuse_downgrade(&self, present: Option<String>) -> Result<(), Fault> {
+        let Some(newer) = present.filter(|it| self.program.is_older_than(it)) else {
+            return Ok(());
+        };
+        let (name, ours) = (&self.destination().host, &self.program.version);
+        let message = format!("{name} has JACO {newer}, which is newer than {ours}");
+        Err(Fault::new(ErrorCode::VersionSkew, message).with("hint", USE_NEWER))
+    }
+
+    /// Runs `jaco node check`, whether or not the checks pass.
+    pub(super) fn report(&self, peers: &[String]) -> Result<HostReport, Failure> {
+        let peers: Vec<String> = peers.iter().map(|peer| format!("--peer={peer}")).collect();
+        let mut words = vec![&self.program.path, "--output=json", "node", "check"];
+        words.extend(self.settings.iter().chain(&peers).map(String::as_str));
+        let output = self.session.output(&words, "")?;
+        let report = document(&String::from_utf8_lossy(&output.stdout));
+        report.map_err(|_| self.session.failure("jaco node check", &output))
+    }
+
+    /// Installs or repairs JACO, starts the daemon, and lets the user use its socket.
+    pub(super) fn install(&self, report: &HostReport) -> Outcome {
+        let Program { path, version, .. } = &self.program;
+        let is_member = report.cluster_id.is_some();
+        if is_member && !self.program.is_installed() {
+            self.confirm_update(report)?;
+        }
+        self.say(&match self.program.is_installed() {
+            true => format!("checking the installation of {version}"),
+            false => format!("installing {version}"),
+        });
+        let mut words = vec![path, "--output=json", "--quiet", "install"];
+        // The check has shown that a member has these settings.
+        words.extend(self.settings.iter().filter(|_| !is_member).map(String::as_str));
+        self.session.run(&words, "")?;
+        // An interrupted run may have replaced files without restarting the daemon.
+        let is_stale = |running: &String| !is_member || running != version;
+        if self.program.is_installed() && report.daemon_version.as_ref().is_some_and(is_stale) {
+            self.session.run(&["systemctl", "restart", "jaco.service"], "")?;
+        }
+        if !self.options.no_systemd_enable {
+            self.session.run(&["systemctl", "enable", "jaco.service"], "")?;
+        }
+        let Some(user) = self.system.unprivileged_user() else { return Ok(()) };
+        self.grant_access(&user, report)
+    }
+
+    fn confirm_update(&self, report: &HostReport) -> Outcome {
+        let question = format!(
+            "{} is a member with another binary ({}); replace it with {} and restart its daemon?",
+            report.node,
+            self.system.installed_version().as_deref().unwrap_or("none"),
+            self.program.version,
+        );
+        match (self.globals.yes, has_terminal()) {
+            (true, _) => Ok(()),
+            (false, true) => require_yes(&question),
+            (false, false) => Err(Failure::usage(format!("{question} Confirm with --yes."))),
+        }
+    }
+
+    fn grant_access(&self, user: &str, report: &HostReport) -> Outcome {
+        // A new process of the user has the groups of a new login, unlike this session.
+        let status = [
+            "runuser",
+            "-u",
+            user,
+            "--",
+            INSTALLED,
+            "--socket",
+            &report.socket,
+            "cluster",
+            "status",
+        ];
+        if self.session.output(&status, "")?.status.success() {
+            return Ok(());
+        }
+        self.say(&format!("adding {user} to group jaco, whose members control the cluster"));
+        self.session.run(&["usermod", "--append", "--groups", "jaco", "--", user], "")?;
+        let output = self.session.output(&status, "")?;
+        match output.status.success() {
+            true => Ok(()),
+            false => Err(self.session.failure(&format!("using the socket as {user}"), &output)),
+        }
+    }
+
+    /// Runs the installed `jaco` against the host's daemon, and decodes its output.
+    pub(super) fn jaco<T: DeserializeOwned>(
+        &self,
+        report: &HostReport,
+        words: &[&str],
+        input: &str,
+    ) -> Result<T, Failure> {
+        let words = [&[INSTALLED, "--output=json", "--socket", &report.socket], words].concat();
+        document(&self.session.run(&words, input)?).map_err(|error| {
+            let name = &self.destination().host;
+            Failure::internal(format!("{name}: cannot decode the output of jaco: {error}"))
+        })
+    }
+
+    /// Returns the cluster as the host sees it.
+    pub(super) fn cluster(&self, report: &HostReport) -> Result<ClusterView, Failure> {
+        self.jaco(report, &["cluster", "status"], "")
+    }
+}
+
+/// Turns `--address` and `--set` into flags for the host. A later key overrides an earlier one.
+fn settings(options: &Options) -> Vec<String> {
+    let addresses = options.address.into_iter().flat_map(|ip| {
+        let keys = [("listen_addr", 7000), ("cluster_addr", 7001)];
+        keys.map(|(key, port)| format!("{key}=\"{}\"", SocketAddr::new(ip, port)))
+    });
+    addresses.chain(options.set.iter().cloned()).map(|setting| format!("--set={setting}")).collect()
+}
+
+/// Decodes the JSON object that follows anything that login scripts have printed.
+fn document<T: DeserializeOwned>(stdout: &str) -> serde_json::Result<T> {
+    serde_json::from_str(&stdout[stdout.rfind("\n{").unwrap_or(0)..])
+}
+
+/// Converts a failed check of the host `name`.
+pub(super) fn fault(name: &str, check: &Check) -> Fault {
+    let code = match check.id.as_str() {
+        "docker" | "engine" => ErrorCode::DockerError,
+        "disk" => ErrorCode::StorageLow,
+        "clock" => ErrorCode::ClockSkew,
+        "ports" => ErrorCode::PortConflict,
+        "config" | "name" | "address" => ErrorCode::ValidationFailed,
+        "outbound" | "inbound" | "peers" | "tunnel" => ErrorCode::NodeUnreachable,
+        "node" => ErrorCode::WaitTimeout,
+        _ => ErrorCode::Unsupported,
+    };
+    Fault::new(code, format!("{name}: {}", printable(&check.message)))
+        .with("check", printable(&check.id))
+        .with("hint", printable(check.hint.as_deref().unwrap_or_default()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_output_of_login_scripts_is_skipped() {
+        for noise in ["", "Welcome {user}\n"] {
+            let text = format!("{noise}{{\n  \"a\": {{\n  }}\n}}\n");
+            assert_eq!(document::<serde_json::Value>(&text).unwrap().to_string(), r#"{"a":{}}"#);
+        }
+    }
+}

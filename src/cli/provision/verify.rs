@@ -1,0 +1,196 @@
+//! The final checks of a node: that it is ready, and that traffic passes to and from its peers.
+
+use super::OPEN_PORTS;
+use super::host::{self, Host, HostReport};
+use crate::check::Check;
+use crate::client::Client;
+use crate::{Failure, Outcome};
+use jaco_endpoints::CheckPorts;
+use jaco_kit::Clock;
+use jaco_model::view::{ClusterView, NodeView, PortCheckView};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A new node needs a few seconds, so failures are announced only after this time.
+const QUIET_MS: u64 = 10_000;
+
+/// Peers exchange probes several times in this many seconds.
+const CONTACT_MAX_SECONDS: u64 = 5;
+
+/// Repeats the checks until they pass or time out, and leaves the last results in `checks`.
+///
+/// A member that `client` reaches connects to the node. The node connects to `ports`, and to the
+/// peer ports of all members.
+pub(super) fn until_passed(
+    host: &Host<'_>,
+    report: &HostReport,
+    client: Option<&Client>,
+    ports: &[String],
+    checks: &mut Vec<Check>,
+) -> Outcome {
+    host.say("checking the node and its connections");
+    let (clock, mut announced) = (Clock::new(), String::new());
+    loop {
+        *checks = run(host, report, client, ports)?;
+        let failed: Vec<&Check> = checks.iter().filter(|check| check.has_failed()).collect();
+        let Some(first) = failed.first() else { return Ok(()) };
+        let waited = clock.mono().0;
+        if host.timeout.0 > 0 && waited >= host.timeout.0 {
+            host.say("the host is a member; after a remedy, run the same command again");
+            let name = &host.destination().host;
+            return Err(Failure::manifest(failed.iter().map(|it| host::fault(name, it)).collect()));
+        }
+        if waited >= QUIET_MS && announced != first.message {
+            announced.clone_from(&first.message);
+            host.say(&format!(
+                "waiting: {announced} ({})",
+                first.hint.as_deref().unwrap_or_default()
+            ));
+        }
+        #[expect(clippy::disallowed_methods, reason = "this command runs on one thread")]
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Runs all checks once. Causes come before their effects.
+fn run(
+    host: &Host<'_>,
+    report: &HostReport,
+    client: Option<&Client>,
+    ports: &[String],
+) -> Result<Vec<Check>, Failure> {
+    let node = &report.node;
+    let cluster = host.cluster(report)?;
+    let mut ports = [ports, &peer_addresses(&cluster, node)].concat();
+    ports.sort();
+    ports.dedup();
+    let mut checks = host.report(&ports)?.checks;
+    if let Some(client) = client {
+        checks.extend(match client.call(CheckPorts { name: node.clone() }) {
+            Ok(results) => inbound(&results),
+            // The member lacks the call, or the cluster fails in a way that later checks show.
+            Err(failure) => {
+                let reason =
+                    failure.fault().map(|fault| fault.message.as_str()).unwrap_or_default();
+                vec![Check::warn(
+                    "inbound",
+                    format!("not checked: {reason}"),
+                    "upgrade the members",
+                )]
+            }
+        });
+    }
+    checks.extend(peers(&cluster, node, report.mesh_port));
+    checks.push(ready(&cluster, node));
+    Ok(checks.into_iter().map(|check| check.on_host(node)).collect())
+}
+
+/// Returns the members that are up, except `node`.
+fn others<'a>(cluster: &'a ClusterView, node: &'a str) -> impl Iterator<Item = &'a NodeView> {
+    cluster.nodes.iter().filter(move |it| it.hostname != node && it.status != "down")
+}
+
+/// Lists the peer ports of the members that are up, except that of `node`.
+pub(super) fn peer_addresses(cluster: &ClusterView, node: &str) -> Vec<String> {
+    others(cluster, node).map(|it| it.address.clone()).filter(|it| !it.is_empty()).collect()
+}
+
+fn inbound(results: &[PortCheckView]) -> Vec<Check> {
+    let hint = format!("{OPEN_PORTS}; behind NAT, set advertise_addr in the host's jacod.yaml");
+    let check = |PortCheckView { from, address, error }: &PortCheckView| match error {
+        None => Check::ok("inbound", format!("{from} connects to {address}")),
+        Some(error) => {
+            Check::fail("inbound", format!("{from} cannot connect to {address}: {error}"), &hint)
+        }
+    };
+    results.iter().map(check).collect()
+}
+
+/// Checks the node's contact with each peer, and the probes that both send through the mesh.
+fn peers(cluster: &ClusterView, node: &str, mesh_port: u16) -> Vec<Check> {
+    let names = |select: &dyn Fn(&NodeView) -> bool| {
+        let selected = others(cluster, node).filter(|it| select(it));
+        selected.map(|it| it.hostname.as_str()).collect::<Vec<_>>().join(", ")
+    };
+    let all = names(&|_| true);
+    if all.is_empty() {
+        return vec![Check::ok(
+            "peers",
+            "no other node is up; `jaco node add` checks the ports between nodes",
+        )];
+    }
+    let silent = names(&|it| it.last_contact_seconds.is_none_or(|age| age > CONTACT_MAX_SECONDS));
+    let cut = names(&|it| it.wireguard.as_ref().and_then(|it| it.path.as_deref()) != Some("ok"));
+    let port = format!("{mesh_port}/udp");
+    vec![
+        match silent.is_empty() {
+            true => Check::ok("peers", format!("reaches {all}")),
+            false => Check::fail("peers", format!("has no contact with {silent}"), OPEN_PORTS),
+        },
+        match cut.is_empty() {
+            true => Check::ok("tunnel", format!("packets pass to and from {all} on {port}")),
+            false => Check::fail(
+                "tunnel",
+                format!("packets do not pass to and from {cut} on {port}"),
+                OPEN_PORTS,
+            ),
+        },
+    ]
+}
+
+fn ready(cluster: &ClusterView, node: &str) -> Check {
+    let hint = format!("jaco why node {node}");
+    let own = cluster.nodes.iter().find(|it| it.hostname == node);
+    let (Some(own), Some(leader)) = (own.filter(|it| it.status == "ready"), &cluster.leader) else {
+        return Check::fail("node", "is not ready", &hint);
+    };
+    if own.engine_version.is_empty() {
+        let hint = "the socket of Docker Engine must belong to group docker";
+        return Check::fail("engine", "the daemon cannot use Docker Engine", hint);
+    }
+    // A cluster has two nodes on the way to three, and needs no witness for that time.
+    let conditions = own.conditions.iter().filter(|it| *it != "witness_missing");
+    let conditions = conditions.map(String::as_str).collect::<Vec<_>>().join(", ");
+    match conditions.is_empty() {
+        true => Check::ok("node", format!("is ready; the leader is {leader}")),
+        false => Check::warn("node", format!("is ready, but reports {conditions}"), &hint),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::view::MeshNodeView;
+
+    #[test]
+    fn each_peer_that_is_up_needs_contact_and_a_tunnel_in_both_directions() {
+        let node = |name: &str, status: &str, last_contact_seconds, path: &str| NodeView {
+            hostname: name.to_owned(),
+            status: status.to_owned(),
+            last_contact_seconds,
+            wireguard: Some(MeshNodeView { path: Some(path.to_owned()), ..Default::default() }),
+            ..NodeView::default()
+        };
+        let messages = |nodes: &[NodeView]| {
+            let cluster = ClusterView { nodes: nodes.to_vec(), ..ClusterView::default() };
+            let checks = peers(&cluster, "me", 9).into_iter();
+            checks.map(|it| format!("{:?} {}", it.result, it.message)).collect::<Vec<_>>()
+        };
+        let nodes = [
+            node("me", "ready", None, ""),
+            node("a", "ready", Some(0), "ok"),
+            node("b", "down", None, "dead"),
+            node("c", "ready", Some(60), "ok"),
+            node("d", "ready", Some(1), "one_way"),
+        ];
+        assert_eq!(
+            messages(&nodes[..3]),
+            ["Ok reaches a", "Ok packets pass to and from a on 9/udp"]
+        );
+        assert_eq!(
+            messages(&nodes),
+            ["Fail has no contact with c", "Fail packets do not pass to and from d on 9/udp"]
+        );
+    }
+}

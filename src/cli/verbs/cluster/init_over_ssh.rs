@@ -1,0 +1,36 @@
+//! `jaco cluster init ssh://…`: flags and output. The work is done by `crate::provision`.
+
+use super::{Init, initialized};
+use crate::output::show;
+use crate::provision::{self, Options};
+use crate::{Failure, Globals, Outcome};
+use serde_json::{Value, json};
+
+impl Init {
+    /// Returns true if a host, or a flag that needs one, was given.
+    pub(super) fn is_over_ssh(&self) -> bool {
+        let Init { host, file, address, set, timeout, .. } = self;
+        host.is_some()
+            || file.is_some()
+            || address.is_some()
+            || timeout.is_some()
+            || !set.is_empty()
+    }
+}
+
+pub(super) fn run(globals: &Globals, verb: Init) -> Outcome {
+    let Init { host, name, no_systemd_enable, file, address, set, timeout } = verb;
+    let host = host.ok_or_else(|| {
+        Failure::usage("--file, --address, --set and --timeout need a host: ssh://[user@]host")
+    })?;
+    let options = Options { host, file, address, set, timeout, no_systemd_enable };
+    let (created, summary, outcome) =
+        provision::init_cluster(globals, &options, name.as_deref(), &[])?;
+    // The document is that of a local `cluster init`, with more fields.
+    let parts = [json!(created), json!(summary)].into_iter();
+    let fields = parts.filter_map(|part| part.as_object().cloned()).flatten();
+    show(globals, &Value::Object(fields.collect()), || {
+        created.as_ref().map(initialized).unwrap_or_default() + &summary.text()
+    });
+    outcome
+}
