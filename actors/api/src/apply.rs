@@ -2,8 +2,8 @@
 //!
 //! | step | file | I/O |
 //! |---|---|---|
-//! | gather facts from the state, the nodes and the registries | `prepare` | reads |
-//! | decide | `compile`, `project`, `adoption`, `existing_data`, `data_owner`, `pins` | none |
+//! | gather facts from the state, the nodes and the registries | `prepare`, `kept_files` | reads |
+//! | decide | `compile`, `project`, `adoption`, `existing_data`, `data_owner`, `pins`, `platform` | none |
 //! | copy files and images, and propose the revision | this file | writes |
 //!
 //! `plan` ends with a dry run in place of the last step.
@@ -13,7 +13,9 @@ mod compile;
 mod data_owner;
 mod dns_provider;
 mod existing_data;
+pub(crate) mod kept_files;
 mod pins;
+mod platform;
 mod prepare;
 mod project;
 #[cfg(test)]

@@ -39,8 +39,9 @@ impl Handle for PushImage {
                 PushRequest::Engine { reference, id } => {
                     vec![images.push(&reference, id.as_deref()).await?]
                 }
-                PushRequest::Archive(content) | PushRequest::Unnamed { content, .. } => {
-                    images.load(content).await?
+                PushRequest::Archive(content) => images.load(content).await?,
+                PushRequest::Unnamed { reference, content } => {
+                    vec![images.load_unnamed(&reference, content).await?]
                 }
             };
             // An archive may hold several images. The last command completes the request.

@@ -1,123 +1,17 @@
-//! A file or directory of a project as a tar archive, with owners, modes and links.
-//!
-//! The archive has no times and a fixed order, so that a fresh checkout is not a change.
+//! Unpacks and compares the archives of project paths, which [`jaco_archive::pack`] makes.
 
 use crate::disk::{entries, make_private_directory};
-use glob::{MatchOptions, Pattern};
+use jaco_archive::TOP;
 use jaco_model::spec::IdShift;
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
-use tar::{EntryType, Header};
+use tar::EntryType;
 
-/// The name of the mounted file or directory within its archive.
-const TOP: &str = "mount";
-/// The largest archive, in bytes.
-const ARCHIVE_MAX: u64 = 256 << 20;
-
-/// Patterns as in `.dockerignore`: the last one that matches a path or a directory above it decides.
-#[derive(Debug, Default)]
-pub struct Excludes(Vec<(Pattern, bool)>);
-
-impl Excludes {
-    /// Reads patterns relative to the project; `!` takes files back in.
-    pub fn new<'a>(patterns: impl IntoIterator<Item = &'a str>) -> io::Result<Excludes> {
-        let parse = |text: &str| {
-            let path = text.trim_start_matches('!').trim_start_matches("./").trim_matches('/');
-            let pattern = Pattern::new(path)
-                .map_err(|error| io::Error::other(format!("exclude \"{text}\": {}", error.msg)))?;
-            Ok((pattern, !text.starts_with('!')))
-        };
-        patterns.into_iter().map(parse).collect::<io::Result<_>>().map(Excludes)
-    }
-
-    fn contains(&self, path: &Path) -> bool {
-        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
-        let last = self.0.iter().rfind(|(pattern, _)| {
-            path.ancestors().any(|it| pattern.matches_path_with(it, options))
-        });
-        last.is_some_and(|(_, excludes)| *excludes)
-    }
-}
-
-/// Packs `path` of the project in `directory`. Sockets, pipes and devices are left out.
-pub fn pack(directory: &Path, path: &Path, excludes: &Excludes) -> io::Result<Vec<u8>> {
-    let mut packer = Packer { builder: tar::Builder::new(Vec::new()), directory, excludes };
-    // Docker follows a link that is itself the source of a mount, and makes a missing directory.
-    match fs::metadata(directory.join(path)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let mut header =
-                Attributes { uid: 0, gid: 0, mode: 0o755 }.header(EntryType::Directory, 0);
-            packer.builder.append_data(&mut header, TOP, io::empty())?;
-        }
-        found => packer.add(path, Path::new(TOP), &found?)?,
-    }
-    packer.builder.into_inner()
-}
-
-struct Packer<'a> {
-    builder: tar::Builder<Vec<u8>>,
-    directory: &'a Path,
-    excludes: &'a Excludes,
-}
-
-impl Packer<'_> {
-    fn add(&mut self, path: &Path, name: &Path, found: &Metadata) -> io::Result<()> {
-        let is_excluded = name != Path::new(TOP) && self.excludes.contains(path);
-        let has_exceptions = self.excludes.0.iter().any(|(_, excludes)| !excludes);
-        if is_excluded && !(found.is_dir() && has_exceptions) {
-            return Ok(());
-        }
-        let start = self.builder.get_ref().len();
-        if start as u64 + found.len() > ARCHIVE_MAX {
-            return Err(io::Error::other(
-                "more than 256 MiB; leave files out with x-jaco.exclude, or mount an absolute path",
-            ));
-        }
-        let source = self.directory.join(path);
-        let named = |error: io::Error| {
-            io::Error::new(error.kind(), format!("{}: {error}", source.display()))
-        };
-        let attributes =
-            Attributes { uid: found.uid(), gid: found.gid(), mode: found.mode() & 0o7777 };
-        if found.is_symlink() {
-            self.builder.append_link(
-                &mut attributes.header(EntryType::Symlink, 0),
-                name,
-                source.read_link().map_err(named)?,
-            )?;
-        } else if found.is_file() {
-            let bytes = fs::read(&source).map_err(named)?;
-            self.builder.append_data(
-                &mut attributes.header(EntryType::Regular, bytes.len()),
-                name,
-                bytes.as_slice(),
-            )?;
-        } else if found.is_dir() {
-            self.builder.append_data(
-                &mut attributes.header(EntryType::Directory, 0),
-                name,
-                io::empty(),
-            )?;
-            let without_children = self.builder.get_ref().len();
-            for child in entries(&source).map_err(named)? {
-                let leaf = child.file_name().unwrap_or_default();
-                self.add(
-                    &path.join(leaf),
-                    &name.join(leaf),
-                    &child.symlink_metadata().map_err(named)?,
-                )?;
-            }
-            if is_excluded && self.builder.get_ref().len() == without_children {
-                self.builder.get_mut().truncate(start);
-            }
-        }
-        Ok(())
-    }
-}
+const GROUP_WRITE: u32 = 0o020;
 
 /// Owner and permission bits.
 #[derive(Clone, Copy)]
@@ -128,16 +22,6 @@ pub(crate) struct Attributes {
 }
 
 impl Attributes {
-    fn header(self, kind: EntryType, size: usize) -> Header {
-        let mut header = Header::new_gnu();
-        header.set_entry_type(kind);
-        header.set_size(size as u64);
-        header.set_uid(self.uid.into());
-        header.set_gid(self.gid.into());
-        header.set_mode(self.mode);
-        header
-    }
-
     /// Returns the host's ids of the owner.
     pub(crate) fn shifted(self, shift: IdShift) -> Attributes {
         let (uid, gid) = (self.uid.saturating_add(shift.uid), self.gid.saturating_add(shift.gid));
@@ -165,10 +49,10 @@ impl Attributes {
 }
 
 /// Returns the BLAKE3 of some bytes, in hex.
-pub(crate) fn digest(bytes: impl Read) -> io::Result<String> {
-    let mut hasher = blake3::Hasher::new();
-    for chunk in crate::chunks(bytes) {
-        hasher.update(&chunk?);
+pub(crate) fn digest(mut bytes: impl Read) -> io::Result<String> {
+    let (mut hasher, mut buffer) = (blake3::Hasher::new(), [0; 16 << 10]);
+    while let count @ 1.. = bytes.read(&mut buffer)? {
+        hasher.update(&buffer[..count]);
     }
     Ok(hasher.finalize().to_string())
 }
@@ -177,6 +61,27 @@ pub(crate) fn digest(bytes: impl Read) -> io::Result<String> {
 pub(crate) fn digest_of_file(archive: impl Read) -> io::Result<String> {
     let mut archive = tar::Archive::new(archive);
     digest(archive.entries()?.next().ok_or(io::ErrorKind::UnexpectedEof)??)
+}
+
+/// Returns true if two archives differ at most in owners and group-write bits, as two users'
+/// checkouts of one commit do.
+pub(crate) fn has_same_files<R: Read>(one: R, other: R) -> io::Result<bool> {
+    let describe = |entry: io::Result<tar::Entry<'_, R>>| -> io::Result<_> {
+        let entry = entry?;
+        let kind = entry.header().entry_type();
+        // The mode of a link has no effect, and differs between systems.
+        let mode = if kind.is_symlink() { 0 } else { entry.header().mode()? & !GROUP_WRITE };
+        let (name, link) = (entry.path_bytes().to_vec(), entry.link_name_bytes().map(Vec::from));
+        Ok((name, kind, mode, link, digest(entry)?))
+    };
+    let (mut one, mut other) = (tar::Archive::new(one), tar::Archive::new(other));
+    let mut others = other.entries()?.map(describe);
+    for entry in one.entries()?.map(describe) {
+        if Some(entry?) != others.next().transpose()? {
+            return Ok(false);
+        }
+    }
+    Ok(others.next().is_none())
 }
 
 /// Unpacks an archive as `target`, which does not exist yet.
@@ -256,6 +161,7 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::packed;
     use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 
     fn project() -> tempfile::TempDir {
@@ -289,7 +195,7 @@ mod tests {
     #[test]
     fn a_tree_comes_back_with_owners_modes_and_links_and_its_archive_never_changes() {
         let root = project();
-        let packed = |path: &str| pack(root.path(), Path::new(path), &Excludes::default()).unwrap();
+        let packed = |path: &str| packed(root.path(), path);
         let (archive, copy) = (packed("site"), root.path().join("copy"));
         // Other bytes would replace every container that mounts a file.
         assert_eq!(
@@ -305,7 +211,7 @@ mod tests {
     #[test]
     fn owners_are_shifted_once() {
         let (root, shift) = (project(), IdShift { uid: 100_000, gid: 200_000 });
-        let archive = pack(root.path(), Path::new("site"), &Excludes::default()).unwrap();
+        let archive = packed(root.path(), "site");
         as_daemon(|| unpack(archive.as_slice(), &root.path().join("copy"), shift).unwrap());
         for tree in ["copy", "site"].map(|it| root.path().join(it)) {
             as_daemon(|| shift_owners(&tree, shift).unwrap());
@@ -316,27 +222,39 @@ mod tests {
     }
 
     #[test]
-    fn excludes_work_as_in_dockerignore() {
-        let excludes =
-            Excludes::new(["**/*.log", "./site/cache/", "site/logs", "!site/logs/b.log", "*.txt"])
-                .unwrap();
-        let archive = pack(project().path(), Path::new("site"), &excludes).unwrap();
-        let mut archive = tar::Archive::new(archive.as_slice());
-        let names: Vec<_> = archive
-            .entries()
-            .unwrap()
-            .map(|it| it.unwrap().path().unwrap().display().to_string())
-            .collect();
-        assert_eq!(
-            names.join(" "),
-            "mount mount/a.txt mount/link mount/logs mount/logs/b.log mount/own mount/own/a.txt"
-        );
+    fn only_owners_and_group_write_bits_leave_the_files_the_same() {
+        let set = |uid, mode| move |file: &Path| Attributes { uid, gid: uid, mode }.apply(file);
+        type Change<'a> = &'a dyn Fn(&Path) -> io::Result<()>;
+        let changes: [(&str, Change<'_>, bool); 9] = [
+            ("own/a.txt", &set(1_000, 0o660), true),
+            ("own", &set(0, 0o520), true),
+            ("own/a.txt", &set(70, 0o642), false),
+            ("own/a.txt", &set(70, 0o740), false),
+            ("own/a.txt", &|file| fs::write(file, "A.txt"), false),
+            ("own/b.log", &|file| fs::remove_file(file), false),
+            ("own/b.log", &|file| fs::rename(file, file.with_extension("old")), false),
+            ("own/c", &|file| fs::write(file, ""), false),
+            ("link", &|link| fs::remove_file(link).and(symlink("other", link)), false),
+        ];
+        for (path, change, is_same) in changes {
+            let root = project();
+            let before = packed(root.path(), "site");
+            change(&root.path().join("site").join(path)).unwrap();
+            let after = packed(root.path(), "site");
+            assert!(before != after);
+            assert_eq!(has_same_files(&before[..], &after[..]).unwrap(), is_same, "{path}");
+        }
     }
 
     #[test]
     fn nothing_is_written_through_a_link() {
         let root = tempfile::tempdir().unwrap();
-        let header = |kind| Attributes { uid: 0, gid: 0, mode: 0o755 }.header(kind, 0);
+        let header = |kind| {
+            let empty = packed(root.path(), "missing");
+            let mut header = tar::Header::from_byte_slice(&empty[..512]).clone();
+            header.set_entry_type(kind);
+            header
+        };
         let mut builder = tar::Builder::new(Vec::new());
         builder.append_data(&mut header(EntryType::Directory), "mount", io::empty()).unwrap();
         builder.append_link(&mut header(EntryType::Symlink), "mount/up", "..").unwrap();

@@ -38,6 +38,18 @@ impl Call for Keep {
     type Reply = IsComplete;
 }
 
+/// Asks which of some chunks a node has. A node older than 0.6 rejects it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FindChunks {
+    pub(crate) find_chunks: Vec<ContentId>,
+}
+
+impl Call for FindChunks {
+    const METHOD: Method = Method::Content;
+    const TIMEOUT: Duration = Duration::from_secs(15);
+    type Reply = Vec<ContentId>;
+}
+
 /// Reads one piece of an index, or of a chunk if either node is older than 0.6.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -101,6 +113,9 @@ impl Store {
             let sealed = store.read_sealed(area, id).await?;
             let rest = sealed.get(offset..).unwrap_or_default();
             Ok(Raw(rest[..rest.len().min(PIECE)].to_vec()))
+        });
+        handlers.call(self.clone(), |store, _, FindChunks { find_chunks }| async move {
+            Ok(store.find_chunks(find_chunks).await?)
         });
         handlers.stream(self.clone(), |store, _, ReadChunks(chunks), _| {
             let read = move |id| store.clone().read_sealed(Area::Chunks, id).map_ok(Raw);

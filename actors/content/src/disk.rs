@@ -2,6 +2,8 @@
 
 use crate::error::{Error, Result};
 use crate::keys::{DataKeys, DecryptError, HEADER};
+use crate::uploads::ChunkOwner;
+use jaco_archive::chunk_id;
 use jaco_kit::Clock;
 use jaco_model::ContentId;
 use serde::{Deserialize, Serialize};
@@ -19,7 +21,7 @@ const SMALL: u64 = 128 << 10;
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Area {
-    /// Pieces of content, each named by its own digest.
+    /// Pieces of content, each named by a keyed digest. Readers take the names as they are.
     Chunks,
     /// Lists of chunks, one a line, named by the digest of the whole content.
     Indexes,
@@ -48,23 +50,32 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    pub(crate) fn add_chunk(&self, bytes: &[u8]) -> Result<ContentId> {
-        let id = id_of(self.keys.hasher().update(bytes));
-        // An existing chunk is decrypted, so that an upload repairs a damaged copy.
-        if self.read(Area::Chunks, &id).is_err() || !self.touch(Area::Chunks, &id) {
-            self.check_space(bytes.len() as u64)?;
-            self.write(Area::Chunks, &id, bytes)?;
+    pub(crate) fn add_chunk(&self, name: &ContentId, bytes: &[u8]) -> Result<()> {
+        if self.reuse_chunk(name) {
+            return Ok(());
         }
-        Ok(id)
+        self.check_space(bytes.len() as u64)?;
+        self.write(Area::Chunks, name, bytes)
     }
 
-    /// Joins chunks into content. Its name does not depend on where it was cut.
-    pub(crate) fn add_index(&self, chunks: &[ContentId]) -> Result<ContentId> {
-        let mut hasher = self.keys.hasher();
-        for chunk in chunks {
-            hasher.update(&self.read(Area::Chunks, chunk)?);
+    /// Marks a chunk as just used, and returns whether it is intact. It is decrypted, so that an
+    /// upload repairs a damaged copy.
+    pub(crate) fn reuse_chunk(&self, name: &ContentId) -> bool {
+        self.read(Area::Chunks, name).is_ok() && self.touch(Area::Chunks, name)
+    }
+
+    /// Joins chunks into content. Its name depends neither on where it was cut nor on the owner.
+    pub(crate) fn add_index(&self, owner: &ChunkOwner, chunks: &[ContentId]) -> Result<ContentId> {
+        let (mut hasher, mut names) = (self.keys.hasher(), Vec::new());
+        for id in chunks {
+            let name = self.keys.chunk_name(owner, id);
+            hasher.update(&self.read(Area::Chunks, &name).map_err(|error| match error {
+                Error::Missing(_) => Error::Missing(id.clone()),
+                other => other,
+            })?);
+            names.push(name);
         }
-        self.write_index(id_of(&hasher), chunks)
+        self.write_index(id_of(&hasher), &names)
     }
 
     /// Stores content that arrives in pieces of any size.
@@ -73,11 +84,13 @@ impl Disk {
         pieces: impl Iterator<Item = io::Result<Vec<u8>>>,
     ) -> Result<ContentId> {
         let (mut hasher, mut chunks) = (self.keys.hasher(), Vec::new());
-        for chunk in crate::chunks(Reader { pieces: pieces.fuse(), current: io::Cursor::default() })
-        {
+        let content = Reader { pieces: pieces.fuse(), current: io::Cursor::default() };
+        for chunk in jaco_archive::chunks(content) {
             let chunk = chunk?;
             hasher.update(&chunk);
-            chunks.push(self.add_chunk(&chunk)?);
+            let name = self.keys.chunk_name(&ChunkOwner::default(), &chunk_id(&chunk));
+            self.add_chunk(&name, &chunk)?;
+            chunks.push(name);
         }
         self.write_index(id_of(&hasher), &chunks)
     }

@@ -1,6 +1,7 @@
 //! The cryptography: data keys seal content, and each node's seal key unwraps the data keys.
 
 use crate::disk::write_durably;
+use crate::uploads::ChunkOwner;
 use chacha20poly1305::XChaCha20Poly1305;
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use hpke::aead::ChaCha20Poly1305;
@@ -9,7 +10,7 @@ use hpke::kem::X25519HkdfSha256;
 use hpke::rand_core::{self, CryptoRng, RngCore};
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
 use jaco_kit::Entropy;
-use jaco_model::ClusterId;
+use jaco_model::{ClusterId, ContentId};
 use std::io;
 use std::path::Path;
 
@@ -20,6 +21,7 @@ const FORMAT: u8 = 1;
 /// Format and key number.
 pub(crate) const HEADER: usize = 5;
 const NONCE: usize = 24;
+const CHUNK_NAMES: &str = "jaco chunk names 1";
 const HPKE_INFO: &[u8] = b"jaco data keys 1";
 
 /// A node's X25519 key pair.
@@ -120,6 +122,13 @@ impl DataKeys {
     /// A hasher for names. It is keyed, so that a name does not confirm a guessed password.
     pub(crate) fn hasher(&self) -> blake3::Hasher {
         blake3::Hasher::new_keyed(&self.naming)
+    }
+
+    /// Returns the name of a chunk's file. Its key is derived, so that no content has that name.
+    pub(crate) fn chunk_name(&self, owner: &ChunkOwner, id: &ContentId) -> ContentId {
+        let key = blake3::derive_key(CHUNK_NAMES, &self.naming);
+        let text = format!("{} {} {id}", owner.0.len(), owner.0);
+        ContentId::new(blake3::keyed_hash(&key, text.as_bytes()).to_string())
     }
 
     /// The first bytes of everything that the newest key seals.

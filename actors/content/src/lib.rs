@@ -20,9 +20,10 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod uploads;
 mod writes;
 
-pub use archive::{Excludes, pack};
 pub use error::Error;
 pub use mounts::wipe;
-pub use store::{Cluster, Store, chunks};
+pub use store::{Cluster, Store};
+pub use uploads::ChunkOwner;

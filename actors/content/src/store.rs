@@ -60,14 +60,9 @@ impl Store {
         }
     }
 
-    /// Stores one of the [`chunks`] of some content on this node.
-    pub async fn add_chunk(&self, bytes: Vec<u8>) -> Result<ContentId> {
-        self.on_disk(move |disk| disk.add_chunk(&bytes)).await
-    }
-
-    /// Joins stored chunks into content.
-    pub async fn add(&self, chunks: Vec<ContentId>) -> Result<ContentId> {
-        self.on_disk(move |disk| disk.add_index(&chunks)).await
+    /// Stores some bytes on this node.
+    pub async fn add(&self, bytes: Vec<u8>) -> Result<ContentId> {
+        self.on_disk(move |disk| disk.add(std::iter::once(Ok(bytes)))).await
     }
 
     /// Refuses at once if content of this size would not fit on this node.
@@ -122,11 +117,4 @@ impl fmt::Debug for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Store").field("data_dir", &self.data_dir).finish_non_exhaustive()
     }
-}
-
-/// Splits content at content-defined boundaries (FastCDC), so that an insertion changes only the
-/// chunks around it.
-pub fn chunks(content: impl Read) -> impl Iterator<Item = io::Result<Vec<u8>>> {
-    fastcdc::v2020::StreamCDC::new(content, 128 << 10, 512 << 10, 2 << 20)
-        .map(|chunk| Ok(chunk?.data))
 }

@@ -1,7 +1,7 @@
 //! Several stores around one real state machine.
 
 use crate::disk::entries;
-use crate::{Cluster, Error, Store, chunks};
+use crate::{ChunkOwner, Cluster, Error, Store};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use jaco_model::command::{Command, Envelope, InitCluster, ResourceChange};
@@ -12,7 +12,8 @@ use jaco_peers::rpc::{Handlers, Method, Rpc};
 use jaco_peers::transport::{ByteStream, CallError, CallResult, Transport};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -109,6 +110,17 @@ impl Transport for Link {
     }
 }
 
+pub(crate) fn packed(directory: &Path, path: &str) -> Vec<u8> {
+    let mut archive = jaco_archive::pack(directory, path.as_ref(), Default::default()).unwrap();
+    let mut bytes = Vec::new();
+    archive.read_to_end(&mut bytes).unwrap();
+    bytes
+}
+
+fn chunks(bytes: &[u8]) -> Vec<Vec<u8>> {
+    jaco_archive::chunks(bytes).map(Result::unwrap).collect()
+}
+
 fn node(name: &str) -> Node {
     Node::new(name.into(), name.into(), 1)
 }
@@ -192,11 +204,9 @@ impl World {
     }
 
     async fn upload(&self, name: &str, bytes: &[u8]) -> ContentId {
-        let (store, mut ids) = (self.store(name), Vec::new());
-        for chunk in chunks(bytes) {
-            ids.push(store.add_chunk(chunk.unwrap()).await.unwrap());
-        }
-        let id = store.add(ids).await.unwrap();
+        let (store, owner) = (self.store(name), ChunkOwner::default());
+        let ids = store.add_chunks(&owner, chunks(bytes)).await.unwrap();
+        let id = store.join_chunks(&owner, ids).await.unwrap();
         store.replicate(&id).await.unwrap();
         id
     }
@@ -339,7 +349,7 @@ async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
     let (store, root) = (world.store("a"), world.root.path());
     std::fs::write(root.join("app.conf"), "old").unwrap();
     let content = world
-        .upload("a", &crate::pack(root, "app.conf".as_ref(), &Default::default()).unwrap())
+        .upload("a", &packed(root, "app.conf"))
         .await;
     let file = FileMount {
         source: FileSource::Project("app.conf".into()),
@@ -369,7 +379,7 @@ async fn a_written_file_is_reported_and_kept_until_it_is_given_up() {
     });
     let (store, root) = (world.store("a"), world.root.path());
     std::fs::write(root.join("users"), "old").unwrap();
-    let archive = crate::pack(root, "users".as_ref(), &Default::default()).unwrap();
+    let archive = packed(root, "users");
     let content = world.upload("a", &archive).await;
     let source = FileSource::Project("users".into());
     let file = FileMount { source, content, target: "/u".into(), read_only: false };

@@ -152,7 +152,7 @@ impl Store {
         Ok(missing.len() <= most)
     }
 
-    async fn download(&self, node: &NodeId, chunks: Vec<ContentId>) -> Result<()> {
+    pub(crate) async fn download(&self, node: &NodeId, chunks: Vec<ContentId>) -> Result<()> {
         let mut items = self.cluster.rpc().stream(node, ReadChunks(chunks.clone())).fuse();
         for id in chunks {
             let item = tokio::select! {

@@ -32,8 +32,7 @@ impl Images {
         login: &Login,
         deployment: Option<DeploymentName>,
     ) -> Result<Credential, Fault> {
-        let chunk = self.store.add_chunk(login.secret.reveal().into()).await?;
-        let content = self.store.add(vec![chunk]).await?;
+        let content = self.store.add(login.secret.reveal().into()).await?;
         let key = CredentialKey { deployment, registry: login.registry.clone() };
         if self.state().credentials.get(&key).is_none_or(|old| old.content != content) {
             self.store.replicate(&content).await?;

@@ -31,18 +31,28 @@ impl Images {
         let names =
             self.engine()?.load_images(self.store.clone().stream(archive.clone()).await?).await;
         self.store.release(archive).await?;
-        let names = names.map_err(|fault| {
-            let fault = Fault::new(
-                ErrorCode::ValidationFailed,
-                format!("the engine cannot load the archive: {}", fault.message),
-            );
-            fault.with("hint", "`docker save` writes one that it can")
-        })?;
+        let names = names.map_err(|fault| load_failed(&fault))?;
         let mut stored = Vec::new();
         for name in names {
             stored.push(self.push(&name, None).await?);
         }
         Ok(stored)
+    }
+
+    /// Loads the uploaded archive of one image without a name, and names it. Such an archive has the
+    /// form of an export, so it is stored as it is, and is copied while the engine reads it.
+    pub async fn load_unnamed(
+        &self,
+        reference: &str,
+        archive: ContentId,
+    ) -> Result<StoredImage, Fault> {
+        let (engine, bytes) = (self.engine()?, self.store.clone().stream(archive.clone()).await?);
+        // `record` repeats a copy that has failed, and reports the error.
+        let (loaded, _) =
+            tokio::join!(engine.load_as(reference, bytes), self.store.replicate(&archive));
+        let image = loaded.map_err(|fault| load_failed(&fault))?;
+        let stored = self.record(&pin_of(reference, &image), &image, archive).await?;
+        Ok(StoredImage { pushed: true, ..stored })
     }
 
     /// Stores the image of an apply, if some node could not get it otherwise.
@@ -164,6 +174,12 @@ fn archive_error(image: &EngineImage) -> impl FnOnce(io::Error) -> Fault {
         );
         failed(&image.id)(PullFault::new(PullReason::NotFound, message))
     }
+}
+
+fn load_failed(fault: &PullFault) -> Fault {
+    let message = format!("the engine cannot load the archive: {}", fault.message);
+    Fault::new(ErrorCode::ValidationFailed, message)
+        .with("hint", "`docker save` writes one that it can")
 }
 
 fn missing_image(reference: &str) -> Fault {

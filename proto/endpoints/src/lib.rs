@@ -17,7 +17,7 @@ mod table;
 pub use access::{Access, Role};
 pub use endpoint::{Endpoint, Visit};
 pub use query::*;
-pub use request::{Body, Chunk, Request, bad_request};
+pub use request::{Body, Chunk, Chunks, Request, bad_request};
 pub use route::{Method, Route};
 pub use table::*;
 

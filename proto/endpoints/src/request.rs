@@ -85,6 +85,43 @@ impl Body for Chunk {
     }
 }
 
+/// Parts of uploads, each after its length as four big-endian bytes.
+#[derive(Clone, Debug, JsonSchema)]
+#[schemars(with = "String", extend("format" = "binary"))]
+pub struct Chunks(pub Vec<Vec<u8>>);
+
+impl Chunks {
+    /// The most chunks that one request may send or ask for.
+    pub const MAX: usize = 256;
+}
+
+impl Body for Chunks {
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.0.iter().map(|chunk| 4 + chunk.len()).sum());
+        for chunk in &self.0 {
+            bytes.extend_from_slice(&(chunk.len() as u32).to_be_bytes());
+            bytes.extend_from_slice(chunk);
+        }
+        bytes
+    }
+
+    fn decode(bytes: Vec<u8>) -> Result<Chunks, Fault> {
+        let (mut chunks, mut rest) = (Vec::new(), bytes.as_slice());
+        while !rest.is_empty() {
+            if chunks.len() == Chunks::MAX {
+                return Err(bad_request("body", &format!("it has over {} chunks", Chunks::MAX)));
+            }
+            let split = rest.split_first_chunk().and_then(|(length, rest)| {
+                rest.split_at_checked(u32::from_be_bytes(*length) as usize)
+            });
+            let (chunk, after) = split.ok_or_else(|| bad_request("body", &"it ends in a chunk"))?;
+            chunks.push(chunk.to_vec());
+            rest = after;
+        }
+        Ok(Chunks(chunks))
+    }
+}
+
 /// Returns the error for a `part` of a request that cannot be parsed.
 pub fn bad_request(part: &str, error: &dyn Display) -> Fault {
     Fault::new(ErrorCode::ParseFailed, format!("the request {part} is not valid: {error}"))
@@ -111,6 +148,16 @@ mod tests {
         let query = WaitQuery { goal: WaitFor::Deleted, timeout_ms: 7, ..WaitQuery::default() };
         let uri = Wait { name: "shop".into(), query }.encode().uri();
         assert_eq!(uri, "/v1/deployments/shop/wait?for=deleted&timeout_ms=7");
+    }
+
+    #[test]
+    fn chunks_are_decoded_whole_or_not_at_all() {
+        let bytes = Chunks(vec![b"ab".to_vec(), Vec::new()]).encode();
+        assert_eq!(bytes, b"\0\0\0\x02ab\0\0\0\0");
+        assert_eq!(Chunks::decode(bytes.clone()).unwrap().0, [&b"ab"[..], b""]);
+        for bad in [&bytes[..5], &bytes[..9], &[0xff; 8], &[0; 4 * (Chunks::MAX + 1)]] {
+            assert_eq!(Chunks::decode(bad.to_vec()).unwrap_err().code, ErrorCode::ParseFailed);
+        }
     }
 
     #[test]

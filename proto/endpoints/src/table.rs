@@ -7,11 +7,11 @@ use crate::Access::{Admin, Documents, Host, Operate, Public, Read, Share};
 use crate::endpoint::{Endpoint, Visit, endpoints};
 use crate::query::*;
 use crate::reply::{Json, JsonOrLines, Lines, Raw};
-use crate::request::{Body, Chunk, Request, decode_query, encode_query};
+use crate::request::{Body, Chunk, Chunks, Request, decode_query, encode_query};
 use crate::route::{Route, delete, get, post};
-use jaco_model::Fault;
 use jaco_model::entity::{AuditEvent, ClusterNetwork, CredentialKey};
 use jaco_model::view::*;
+use jaco_model::{ContentId, Fault};
 
 endpoints! {
     // Deployments
@@ -25,6 +25,9 @@ endpoints! {
     /// Shows one revision of a deployment, with its documents.
     GetDeployment { path: name, query: DeploymentQuery } -> Json<DeploymentView>
         = get("/v1/deployments/{name}", Documents);
+    /// Names the uploads for which an apply would keep the current files, although their ids differ.
+    CompareFiles { path: name, body: ProjectFiles } -> Json<Vec<String>>
+        = post("/v1/deployments/{name}/compare", Documents).slow();
     /// Starts removing a deployment.
     DeleteDeployment { path: name, query: DeleteQuery } -> Json<DeletedView>
         = delete("/v1/deployments/{name}", Operate).accepted();
@@ -153,6 +156,11 @@ endpoints! {
 
     /// Stores the body as one chunk of an upload.
     AddChunk { body: Chunk } -> Json<ContentView> = post("/v1/content/chunks", Documents);
+    /// Stores several chunks of uploads, and returns their ids.
+    AddChunks { body: Chunks } -> Json<Vec<ContentId>> = post("/v1/content/batches", Documents).slow();
+    /// Returns those of some chunks that the caller has to upload.
+    FindMissingChunks { body: ContentRequest } -> Json<Vec<ContentId>>
+        = post("/v1/content/missing", Documents).slow();
     /// Completes an upload from its chunks.
     AddContent { body: ContentRequest } -> Json<ContentView>
         = post("/v1/content", Documents).slow();

@@ -7,7 +7,7 @@
 mod interface;
 
 use jaco_endpoints::reply::{Json, JsonOrLines, Lines, NDJSON, Raw};
-use jaco_endpoints::{Chunk, Endpoint, Method, OPENAPI, Visit, visit_all};
+use jaco_endpoints::{Chunk, Chunks, Endpoint, Method, OPENAPI, Visit, visit_all};
 use jaco_model::view::ErrorBody;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
@@ -176,7 +176,7 @@ impl Document {
         if TypeId::of::<B>() == TypeId::of::<()>() {
             return None;
         }
-        let is_raw = TypeId::of::<B>() == TypeId::of::<Chunk>();
+        let is_raw = [TypeId::of::<Chunk>(), TypeId::of::<Chunks>()].contains(&TypeId::of::<B>());
         let media_type = if is_raw { "application/octet-stream" } else { "application/json" };
         let schema = self.requests.subschema_for::<B>();
         Some(json!({ "required": true, "content": { media_type: { "schema": schema } } }))

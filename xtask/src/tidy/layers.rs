@@ -25,6 +25,8 @@ enum Layer<'a> {
     Endpoints,
     Manifest,
     Config,
+    /// The form of uploads, which the command line shares with the content store.
+    Archive,
     KitCore,
     Kit,
     State,
@@ -60,6 +62,7 @@ impl<'a> Layer<'a> {
             ["proto", "endpoints"] => Self::Endpoints,
             ["proto", "manifest"] => Self::Manifest,
             ["actors", "kit", "core"] => Self::KitCore,
+            ["actors", "content", "archive"] => Self::Archive,
             ["actors", "kit"] => Self::Kit,
             ["actors", "state"] => Self::State,
             ["actors", "wiring"] => Self::Wiring,
@@ -84,7 +87,7 @@ impl<'a> Layer<'a> {
             Self::Model | Self::Wire | Self::Manifest | Self::KitCore | Self::State => true,
             Self::Endpoints | Self::Core(_) | Self::Wiring => true,
             Self::Config | Self::Kit | Self::Shell(_) | Self::Api | Self::Root => false,
-            Self::Simulator | Self::It | Self::Lab | Self::Probe => false,
+            Self::Archive | Self::Simulator | Self::It | Self::Lab | Self::Probe => false,
             Self::Xtask | Self::Bench | Self::Report | Self::Codegen | Self::Fixtures => false,
         }
     }
@@ -97,6 +100,7 @@ impl<'a> Layer<'a> {
             Self::Codegen | Self::Report => false,
             Self::Fixtures => matches!(other, Self::Model | Self::State | Self::Manifest),
             Self::Wire | Self::Endpoints | Self::Manifest | Self::State => other == Self::Model,
+            Self::Archive => other == Self::Model,
             Self::Config => matches!(other, Self::Model | Self::Manifest),
             Self::Kit => matches!(other, Self::Model | Self::KitCore),
             Self::Core(_) => shared.contains(&other),
@@ -118,7 +122,8 @@ impl<'a> Layer<'a> {
                 // Images move between the engine and the content store.
                 let joined =
                     name == "images" && matches!(other, Self::Shell("content" | "runtime"));
-                let own = other == Self::Core(name) || carried || calls_nodes || joined;
+                let packs = name == "content" && other == Self::Archive;
+                let own = other == Self::Core(name) || packs || carried || calls_nodes || joined;
                 own || shared.contains(&other) || matches!(other, Self::Kit | Self::Wire)
             }
             Self::Api => {

@@ -4,7 +4,7 @@ use super::compile::{Compiled, compile};
 use super::data_owner::{self, Writers};
 use super::pins::{self, Pins};
 use super::project::{self, Home};
-use super::{adoption, compute, existing_data};
+use super::{adoption, compute, existing_data, kept_files, platform};
 use crate::backend::Membership;
 use crate::cluster_handle::Cluster;
 use crate::files;
@@ -44,6 +44,7 @@ pub(super) async fn prepare(
         compile(&state, home.as_ref(), &config, now, documents)
     });
     let Compiled { mut spec, documents, privileged, mut warnings, built } = compiled.await??;
+    kept_files::keep(cluster, &state, &mut spec, &project).await;
     let home = home.as_ref();
     let unsearched = adopt_data(cluster, &state, &mut spec, &project, home).await?;
 
@@ -68,6 +69,7 @@ pub(super) async fn prepare(
     }
     let bound_files = project::newly_bound_files(&spec, &project, home);
     let pins = Pins::new(&state, &spec, resolve, answers, project);
+    platform::check(&state, &spec, &pins.by_service(), &pins.caller)?;
     warnings.extend(pins.warnings().chain(super::compile::client_address_warnings(&state, &spec)));
     warnings.extend(jaco_state::budget_warnings(&state, &spec, cluster.now()));
     let command = ApplyDeployment {
@@ -96,7 +98,7 @@ async fn locate(
     // A stale state could pin a secret from before its rotation, so read consistently. Without a
     // leader, use the local state so that `plan` still works.
     let state = cluster.read(has_leader && cluster.state()?.keyring().is_some()).await?;
-    let is_local = project.directory.starts_with('/') && project.host_id == jaco_kit::host_id();
+    let is_local = project::is_on_this_host(project);
     let home = match me.filter(|_| is_local).and_then(|me| state.nodes.get(&me).cloned()) {
         Some(node) => Some(Home { node, bound_files: cluster.content.bound_files(name).await? }),
         None => None,

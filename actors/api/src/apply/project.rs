@@ -19,6 +19,11 @@ pub(super) struct Home {
     pub(super) bound_files: BTreeSet<String>,
 }
 
+/// Returns true if the caller and its project directory are on the daemon's host.
+pub(super) fn is_on_this_host(project: &ProjectFiles) -> bool {
+    project.directory.starts_with('/') && project.host_id == jaco_kit::host_id()
+}
+
 /// Describes the cluster to the manifest compiler.
 pub(super) fn site<'a>(
     state: &'a State,
@@ -48,6 +53,8 @@ pub(super) fn site<'a>(
         nodes,
         current,
         volumes: held.chain(current.iter().flat_map(|spec| spec.volumes.keys())).cloned().collect(),
+        has_new_volumes: project.volumes == Some(VolumeChoice::New),
+        is_remote_client: false,
         rebinds: project.volumes == Some(VolumeChoice::Rebind),
     }
 }

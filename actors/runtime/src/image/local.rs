@@ -102,11 +102,34 @@ impl Engine {
         archive: Archive,
     ) -> Result<(), PullFault> {
         let names = self.load_images(check_layers(archive)).await?;
-        let tag = TagImageOptionsBuilder::new().repo(CACHE).tag(&cache_tag(digest)).build();
-        self.command_client()
-            .tag_image(&names[0], Some(tag))
-            .await
-            .map_err(|error| pull_fault(&error))
+        self.tag(&names[0], CACHE, &cache_tag(digest)).await
+    }
+
+    /// Loads the archive of one image without a name, and gives it `reference`.
+    pub async fn load_as(
+        &self,
+        reference: &str,
+        archive: Archive,
+    ) -> Result<EngineImage, PullFault> {
+        let id = match self.load_images(check_layers(archive)).await?.as_slice() {
+            [id] if id.starts_with("sha256:") => id.clone(),
+            _ => {
+                let message = "it has names, or several images";
+                return Err(PullFault::new(PullReason::NotFound, message));
+            }
+        };
+        let repository = jaco_model::name::repository(reference);
+        let tag = &reference[repository.len()..];
+        self.tag(&id, repository, tag.strip_prefix(':').unwrap_or(tag)).await?;
+        let image = self.inspect_image(&id).await.map_err(|error| pull_fault(&error))?;
+        Ok(engine_image(&image))
+    }
+
+    /// An empty `tag` is `latest`.
+    async fn tag(&self, image: &str, repository: &str, tag: &str) -> Result<(), PullFault> {
+        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
+        let tagged = self.command_client().tag_image(image, Some(options)).await;
+        tagged.map_err(|error| pull_fault(&error))
     }
 
     /// Removes the images that came from other nodes, except those with a needed digest.

@@ -34,6 +34,10 @@ pub struct ClusterContext<'a> {
     pub volumes: BTreeSet<String>,
     /// `--rebind`: resolve paths as in a first apply from `directory`.
     pub rebinds: bool,
+    /// `--new-volumes`: a written directory that no node has starts as an empty volume.
+    pub has_new_volumes: bool,
+    /// True on a client that is not on a node. Paths that it lacks may be bound on one.
+    pub is_remote_client: bool,
 }
 
 impl Default for ClusterContext<'_> {
@@ -49,6 +53,8 @@ impl Default for ClusterContext<'_> {
             nodes: Vec::new(),
             volumes: BTreeSet::new(),
             rebinds: false,
+            has_new_volumes: false,
+            is_remote_client: false,
         }
     }
 }

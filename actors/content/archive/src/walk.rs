@@ -1,0 +1,112 @@
+//! Lists the files of a project path in a fixed order, without the excluded ones.
+
+use glob::{MatchOptions, Pattern};
+use std::fs::{self, Metadata};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Patterns as in `.dockerignore`: the last one that matches a path or a directory above it decides.
+#[derive(Clone, Debug, Default)]
+pub struct Excludes(Vec<(Pattern, bool)>);
+
+impl Excludes {
+    /// Reads patterns relative to the project; `!` takes files back in.
+    pub fn new<'a>(patterns: impl IntoIterator<Item = &'a str>) -> io::Result<Excludes> {
+        let parse = |text: &str| {
+            let path = text.trim_start_matches('!').trim_start_matches("./").trim_matches('/');
+            let pattern = Pattern::new(path)
+                .map_err(|error| io::Error::other(format!("exclude \"{text}\": {}", error.msg)))?;
+            Ok((pattern, !text.starts_with('!')))
+        };
+        patterns.into_iter().map(parse).collect::<io::Result<_>>().map(Excludes)
+    }
+
+    fn contains(&self, path: &Path) -> bool {
+        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+        let last = self.0.iter().rfind(|(pattern, _)| {
+            path.ancestors().any(|it| pattern.matches_path_with(it, options))
+        });
+        last.is_some_and(|(_, excludes)| *excludes)
+    }
+
+    fn has_exceptions(&self) -> bool {
+        self.0.iter().any(|(_, excludes)| !excludes)
+    }
+}
+
+/// A file, directory or symbolic link.
+#[derive(Clone)]
+pub(crate) struct Entry {
+    /// The path to open.
+    pub(crate) source: PathBuf,
+    /// The path in the archive.
+    pub(crate) name: PathBuf,
+    pub(crate) found: Metadata,
+    /// The path that patterns match.
+    in_project: PathBuf,
+}
+
+/// A depth-first walk. Sockets, pipes and devices are left out.
+#[derive(Clone)]
+pub(crate) struct Walk {
+    excludes: Excludes,
+    /// The entries that are still to be visited, the next one last.
+    stack: Vec<Entry>,
+    /// Excluded directories. Each is listed only once something in it is.
+    held_back: Vec<Entry>,
+}
+
+impl Walk {
+    /// Starts at `path` of the project in `directory`, which gets the name `top`.
+    pub(crate) fn new(
+        directory: &Path,
+        path: &Path,
+        top: &str,
+        excludes: Excludes,
+    ) -> io::Result<Walk> {
+        let source = directory.join(path);
+        // Docker follows a link that is itself the source of a mount.
+        let found = fs::metadata(&source).map_err(naming(&source))?;
+        let first = Entry { source, name: top.into(), found, in_project: path.to_owned() };
+        Ok(Walk { excludes, stack: vec![first], held_back: Vec::new() })
+    }
+
+    /// Returns the next entry, after the directories that were held back for it. At the end it
+    /// returns none.
+    pub(crate) fn advance(&mut self) -> io::Result<Vec<Entry>> {
+        while let Some(entry) = self.stack.pop() {
+            let is_top = entry.name.iter().count() == 1;
+            let is_excluded = !is_top && self.excludes.contains(&entry.in_project);
+            let found = &entry.found;
+            self.held_back.retain(|it| entry.name.starts_with(&it.name));
+            if found.is_dir() && (!is_excluded || self.excludes.has_exceptions()) {
+                self.stack.extend(children(&entry)?.into_iter().rev());
+            } else if is_excluded || !(found.is_file() || found.is_symlink()) {
+                continue;
+            }
+            self.held_back.push(entry);
+            if !is_excluded {
+                return Ok(std::mem::take(&mut self.held_back));
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+fn children(parent: &Entry) -> io::Result<Vec<Entry>> {
+    let mut children = Vec::new();
+    for child in fs::read_dir(&parent.source).map_err(naming(&parent.source))? {
+        let leaf = child.map_err(naming(&parent.source))?.file_name();
+        let source = parent.source.join(&leaf);
+        let found = source.symlink_metadata().map_err(naming(&source))?;
+        let (name, in_project) = (parent.name.join(&leaf), parent.in_project.join(&leaf));
+        children.push(Entry { source, name, found, in_project });
+    }
+    children.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(children)
+}
+
+/// Adds the path to an error.
+pub(crate) fn naming(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
