@@ -1,13 +1,14 @@
 //! `apply --build`: images from source, by the caller's own Docker.
 
 use super::client::Client;
-use super::docker::Docker;
+use super::docker::{Docker, not_started};
 use super::manifest::Checked;
 use super::output::notice;
 use super::{Failure, Globals};
 use jaco_endpoints::{GetCluster, ListNodes};
 use jaco_manifest::{Build, Loaded};
 use jaco_model::entity::Node;
+use jaco_model::image::docker_arch;
 use jaco_model::name::repository;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::view::{DocumentsRequest, EngineImage, NodeView};
@@ -65,7 +66,10 @@ pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Resu
             notice(globals, &format!("Building {}", target.tag));
             run(globals, &checked.loaded, target, build).map_err(|error| {
                 let fault = build_failed(service, &error);
-                match target.platform.as_ref().filter(|_| targets.len() > 1) {
+                let own = format!("linux/{}", docker_arch(std::env::consts::ARCH));
+                let is_chosen = service.container.platform.is_none();
+                let may_be_foreign = |it: &&String| targets.len() > 1 || is_chosen && **it != own;
+                match target.platform.as_ref().filter(may_be_foreign) {
                     Some(platform) => fault.with("hint", cross_build_hint(platform)),
                     None => fault,
                 }
@@ -178,7 +182,8 @@ fn run(globals: &Globals, loaded: &Loaded, target: &Target, build: &Build) -> io
     }
     command.arg("--").arg(directory.unwrap_or_else(|| build.context.clone().into()));
     // Standard output is for the result of the apply.
-    let mut child = command.stdin(Stdio::piped()).stdout(io::stderr()).spawn()?;
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(io::stderr()).spawn().map_err(not_started)?;
     let written = child.stdin.take().map(|mut input| {
         input.write_all(build.dockerfile_inline.as_deref().unwrap_or_default().as_bytes())
     });

@@ -2,12 +2,13 @@
 //! `ssh://` work as the caller is used to.
 
 use super::client::Client;
-use super::{Failure, upload};
+use super::{Failure, transfer};
 use jaco_model::image::canonical_reference;
 use jaco_model::view::EngineImage;
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -67,16 +68,18 @@ impl Docker<'_> {
                     .with("op", "save"),
             )
         };
-        let mut child = self
-            .command("save")
-            .arg(name)
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(|error| failed(&error))?;
-        let sent =
-            child.stdout.take().map(|archive| upload::content(self.client, archive)).transpose();
+        let mut command = self.command("save");
+        let child = command.arg(name).stdout(Stdio::piped()).spawn();
+        let mut child = child.map_err(|error| failed(&not_started(error)))?;
+        let archive = child.stdout.take().expect("it is piped");
+        let sent = transfer::one(self.client, Box::new(archive));
+        if sent.is_err() {
+            // It may prepare the archive for minutes before it notices the closed pipe.
+            let _ = child.kill();
+        }
         let status = child.wait().map_err(|error| failed(&error))?;
-        sent?.filter(|_| status.success()).ok_or_else(|| failed(&status))
+        let content = sent?.map_err(|error| failed(&error))?;
+        if status.success() { Ok(content) } else { Err(failed(&status)) }
     }
 
     fn command(&self, verb: &str) -> Command {
@@ -86,6 +89,14 @@ impl Docker<'_> {
             .args(["image", verb, "--"])
             .stdin(Stdio::null());
         command
+    }
+}
+
+/// Rewords the error of a system without the `docker` command.
+pub(crate) fn not_started(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::NotFound => io::Error::other("this machine has no `docker` command"),
+        _ => error,
     }
 }
 

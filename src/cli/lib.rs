@@ -28,6 +28,7 @@ mod server;
 mod ssh;
 mod stream;
 mod time;
+mod transfer;
 mod unified_diff;
 mod upload;
 mod verbs;

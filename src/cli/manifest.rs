@@ -218,6 +218,9 @@ fn compile(loaded: &Loaded, rules: &Rules, contents: &Contents) -> Outcome {
         real
     };
     let name = loaded.name.name.to_string();
+    let mut bind_paths = rules.bind_paths.clone();
+    // No node binds this machine's paths. The daemon decides what becomes of them, and admits that.
+    bind_paths.extend(rules.is_remote.then(|| loaded.compose_dir.display().to_string()));
     let mut outcome = jaco_manifest::compile(&Input {
         overlay: loaded.overlay.as_ref(),
         name: Some(&name),
@@ -227,9 +230,10 @@ fn compile(loaded: &Loaded, rules: &Rules, contents: &Contents) -> Outcome {
         cluster: ClusterContext {
             level: rules.level,
             directory: loaded.compose_dir.to_str(),
+            is_remote_client: rules.is_remote,
             ..ClusterContext::default()
         },
-        bind_paths: rules.bind_paths.clone(),
+        bind_paths,
         requires_label: rules.requires_label,
         secrets: contents.secrets.clone(),
         configs: contents.configs.clone(),
@@ -303,6 +307,8 @@ pub(crate) struct Rules {
     level: u32,
     /// False for a daemon that would reject [`ProjectFiles::links`] as an unknown field.
     accepts_links: bool,
+    /// True if the daemon is not on this machine.
+    is_remote: bool,
 }
 
 impl Default for Rules {
@@ -312,6 +318,7 @@ impl Default for Rules {
             requires_label: false,
             level: level::NEWEST,
             accepts_links: true,
+            is_remote: false,
         }
     }
 }
@@ -319,7 +326,8 @@ impl Default for Rules {
 impl Rules {
     /// Fetches the daemon's rules, or returns those of a new cluster if it is unavailable.
     pub(crate) fn fetch(globals: &Globals) -> Rules {
-        match Client::new(globals).and_then(|client| client.call(GetCluster {})) {
+        let Ok(client) = Client::new(globals) else { return Rules::default() };
+        match client.call(GetCluster {}) {
             Ok(view) if view.initialized => Rules {
                 bind_paths: view.free_bind_paths,
                 requires_label: view.requires_label,
@@ -328,6 +336,7 @@ impl Rules {
                     .as_ref()
                     .is_some_and(|it| it.newest >= level::WRITTEN_FILES),
                 level: view.features.map_or(1, |it| it.level),
+                is_remote: client.is_remote(),
             },
             // A verb that needs the daemon reports its absence itself.
             Ok(_) | Err(_) => Rules::default(),

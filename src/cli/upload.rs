@@ -3,24 +3,20 @@
 use super::client::Client;
 use super::docker::Docker;
 use super::manifest::{Checked, read_object};
+use super::transfer::{self, Source};
 use super::{Failure, docker_credentials};
-use jaco_content::Excludes;
-use jaco_endpoints::{AddChunk, AddContent, Chunk};
+use jaco_archive::Excludes;
 use jaco_manifest::node::Node;
-use jaco_manifest::{Loaded, Problem, Reason, UploadSource};
-use jaco_model::view::{ContentRequest, DocumentsRequest, VolumeChoice};
+use jaco_manifest::{Loaded, Problem, Reason, Upload, UploadSource};
+use jaco_model::view::{DocumentsRequest, VolumeChoice};
 use jaco_model::{ContentId, ErrorCode, Fault};
-use std::io::{self, Read};
+use std::io::{self, Cursor};
 use std::path::Path;
 
-/// Uploads `bytes` in chunks and returns the id of the assembled content.
-pub(crate) fn content(client: &Client, bytes: impl Read) -> Result<ContentId, Failure> {
-    let mut chunks = Vec::new();
-    for chunk in jaco_content::chunks(bytes) {
-        let chunk = chunk.map_err(|error| Failure::internal(error.to_string()))?;
-        chunks.push(client.call(AddChunk { body: Chunk(chunk) })?.id);
-    }
-    Ok(client.call(AddContent { body: ContentRequest { chunks } })?.id)
+/// Uploads the value of a secret or config.
+pub(crate) fn value(client: &Client, bytes: Vec<u8>) -> Result<ContentId, Failure> {
+    let sent = transfer::one(client, Box::new(Cursor::new(bytes)))?;
+    sent.map_err(|error| Failure::internal(error.to_string()))
 }
 
 /// Uploads everything that a deployment mounts. Returns the documents, completed with the content
@@ -37,20 +33,15 @@ pub(crate) fn project(
     let images = services.map(|it| it.container.image.as_str()).collect();
     project.images = Docker { client, host: None }.images(&images);
     project.logins = docker_credentials::find(client, &images);
-    for (name, upload) in &checked.outcome.uploads {
-        let bytes = read(checked, &upload.source);
-        match bytes {
-            Ok(bytes) => {
-                _ = project.content.insert(name.clone(), content(client, bytes.as_slice())?)
-            }
+    let uploads = &checked.outcome.uploads;
+    let sent = sources(client, checked, uploads.values().map(|it| &it.source))?;
+    for ((name, Upload { at, field, .. }), sent) in uploads.iter().zip(sent) {
+        match sent {
+            Ok(content) => _ = project.content.insert(name.clone(), content),
             Err(reason) => {
-                let problem = Problem::invalid(
-                    upload.at,
-                    &upload.field,
-                    Reason::Required,
-                    format!("{name}: {reason}"),
-                );
-                faults.push(problem.fault(checked.outcome.problems.file(upload.at.file)));
+                let message = format!("{name}: {reason}");
+                let problem = Problem::invalid(*at, field, Reason::Required, message);
+                faults.push(problem.fault(checked.outcome.problems.file(at.file)));
             }
         }
     }
@@ -71,9 +62,10 @@ pub(crate) fn missing_path(
     // Each path is uploaded at most once, which bounds the retries.
     let source = source_of(checked, name).filter(|_| !project.content.contains_key(name));
     let Some(source) = source else { return Err(failure) };
-    let bytes = read(checked, &source)
+    let content = sources(client, checked, [&source])?
+        .remove(0)
         .map_err(|reason| Fault::new(ErrorCode::ValidationFailed, format!("{name}: {reason}")))?;
-    project.content.insert(name.to_owned(), content(client, bytes.as_slice())?);
+    project.content.insert(name.to_owned(), content);
     Ok(())
 }
 
@@ -85,22 +77,36 @@ pub(crate) fn source_of(checked: &Checked, name: &str) -> Option<UploadSource> {
     path.map(|path| UploadSource::Path(path.to_owned())).or_else(upload)
 }
 
-/// Returns the bytes to upload. The error is a message for the user.
-pub(crate) fn read(checked: &Checked, source: &UploadSource) -> Result<Vec<u8>, String> {
+/// Uploads sources together. Returns for each its content id, or why it cannot be read.
+pub(crate) fn sources<'a>(
+    client: &Client,
+    checked: &Checked,
+    sources: impl IntoIterator<Item = &'a UploadSource>,
+) -> Result<Vec<Result<ContentId, String>>, Failure> {
+    let mut readable = Vec::new();
+    let opened =
+        sources.into_iter().map(|it| open(&checked.loaded, it).map(|it| readable.push(it)));
+    let opened = Vec::from_iter(opened);
+    let mut sent = transfer::all(client, readable)?.into_iter();
+    let mut next = |()| sent.next().expect("one result per source").map_err(|it| it.to_string());
+    Ok(opened.into_iter().map(|opened| opened.and_then(&mut next)).collect())
+}
+
+fn open(loaded: &Loaded, source: &UploadSource) -> Result<Source, String> {
     match source {
-        UploadSource::Object(source) => read_object(&checked.loaded, source),
-        UploadSource::Path(path) => pack(&checked.loaded, path).map_err(|error| error.to_string()),
+        UploadSource::Object(source) => Ok(Box::new(Cursor::new(read_object(loaded, source)?))),
+        UploadSource::Path(path) => pack(loaded, path).map_err(|error| error.to_string()),
     }
 }
 
 /// Archives a project path, honouring the `exclude` patterns.
-fn pack(loaded: &Loaded, path: &str) -> io::Result<Vec<u8>> {
+fn pack(loaded: &Loaded, path: &str) -> io::Result<Source> {
     let sources = [loaded.overlay.as_ref(), loaded.compose.get("x-jaco")];
     let written = sources.into_iter().find_map(|it| it?.get("exclude"));
     // `exclude` is either a list or a single pattern.
     let patterns =
         written.into_iter().flat_map(|it| it.items().iter().chain([it])).filter_map(Node::text);
-    jaco_content::pack(&loaded.compose_dir, Path::new(path), &Excludes::new(patterns)?)
+    jaco_archive::pack(&loaded.compose_dir, Path::new(path), Excludes::new(patterns)?)
 }
 
 /// Parses the mutually exclusive `--adopt-volumes`, `--new-volumes` and `--rebind`.

@@ -1,25 +1,56 @@
 //! Uploads to the content store.
 
+use crate::apply::kept_files;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
-use jaco_endpoints::{AddChunk, AddContent};
+use jaco_content::ChunkOwner;
+use jaco_endpoints::{
+    AddChunk, AddChunks, AddContent, Chunks, CompareFiles, FindMissingChunks, bad_request,
+};
 use jaco_model::view::ContentView;
+use jaco_model::{ContentId, DeploymentName};
 use std::sync::Arc;
 
-impl Handle for AddChunk {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ContentView> {
+impl Handle for FindMissingChunks {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<ContentId>> {
         api.require_member()?;
-        let id = api.content.add_chunk(self.body.0).await?;
-        Ok(ContentView { id })
+        if self.body.chunks.len() > Chunks::MAX {
+            return Err(bad_request("body", &format!("it has over {} chunks", Chunks::MAX)).into());
+        }
+        Ok(api.content.missing_chunks(&owner(&request), self.body.chunks).await?)
+    }
+}
+
+impl Handle for AddChunks {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<ContentId>> {
+        api.require_member()?;
+        Ok(api.content.add_chunks(&owner(&request), self.body.0).await?)
+    }
+}
+
+impl Handle for AddChunk {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ContentView> {
+        let mut ids = AddChunks { body: Chunks(vec![self.body.0]) }.handle(api, request).await?;
+        Ok(ContentView { id: ids.remove(0) })
     }
 }
 
 impl Handle for AddContent {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ContentView> {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ContentView> {
         api.require_member()?;
-
-        let id = api.content.add(self.body.chunks).await?;
+        let id = api.content.join_chunks(&owner(&request), self.body.chunks).await?;
         Ok(ContentView { id })
     }
+}
+
+impl Handle for CompareFiles {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<String>> {
+        let (state, name) = (api.state()?, DeploymentName::new(&self.name));
+        Ok(kept_files::find(&api, &state, &name, &self.body).await.into_keys().collect())
+    }
+}
+
+fn owner(_: &RequestContext) -> ChunkOwner {
+    ChunkOwner::default()
 }

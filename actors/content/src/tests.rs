@@ -348,9 +348,7 @@ async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
     let world = World::new(&["a"]);
     let (store, root) = (world.store("a"), world.root.path());
     std::fs::write(root.join("app.conf"), "old").unwrap();
-    let content = world
-        .upload("a", &packed(root, "app.conf"))
-        .await;
+    let content = world.upload("a", &packed(root, "app.conf")).await;
     let file = FileMount {
         source: FileSource::Project("app.conf".into()),
         content,

@@ -6,12 +6,13 @@ use crate::manifest::{Checked, load_valid};
 use crate::output::{notice, show};
 use crate::unified_diff::unified_diff;
 use crate::verbs::plan::EXIT_CHECK_FAILED;
-use crate::{Failure, Globals, Outcome, upload};
+use crate::{Failure, Globals, Outcome, transfer, upload};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{DeploymentQuery, GetDeployment};
+use jaco_endpoints::{CompareFiles, DeploymentQuery, GetDeployment};
 use jaco_manifest::{ObjectSource, UploadSource};
-use jaco_model::ErrorCode;
-use jaco_model::view::{DiffFile, DiffView, MountedFileView};
+use jaco_model::view::{DiffFile, DiffView, MountedFileView, ProjectFiles};
+use jaco_model::{ContentId, ErrorCode};
+use std::collections::BTreeMap;
 
 with_input_flags! {
     /// compare the files with the current revision, or two revisions
@@ -122,27 +123,47 @@ fn local_versions(
     checked: &Checked,
     deployed: &[MountedFileView],
 ) -> Result<Vec<MountedFileView>, Failure> {
-    let mut files = Vec::new();
+    let (mut files, mut local) = (Vec::new(), Vec::new());
     for file in deployed {
-        let Some(source) = upload::source_of(checked, &file.name) else {
-            let newest = file.newest.clone();
-            files.extend(newest.map(|content| MountedFileView { content, ..file.clone() }));
-            continue;
-        };
-        let content = match upload::read(checked, &source) {
-            // Digests are keyed, so only the daemon can compute one.
-            Ok(bytes) => upload::content(client, bytes.as_slice())?,
-            Err(reason) => {
-                notice(globals, &format!("warning: {} is not compared: {reason}", file.name));
-                // A pipeline may compare the files without having the secrets in its environment.
-                let is_variable =
-                    matches!(source, UploadSource::Object(ObjectSource::Environment(_)));
-                if is_variable { file.content.clone() } else { "".into() }
-            }
-        };
+        match (upload::source_of(checked, &file.name), file.newest.clone()) {
+            (Some(source), _) => local.push((file, source)),
+            (None, Some(content)) => files.push(MountedFileView { content, ..file.clone() }),
+            (None, None) => {}
+        }
+    }
+    // Digests are keyed, so only the daemon can compute one.
+    let sent = upload::sources(client, checked, local.iter().map(|(_, source)| source))?;
+    let mut changed = BTreeMap::new();
+    for ((file, source), sent) in local.into_iter().zip(sent) {
+        if let Some(content) = sent.as_ref().ok().filter(|it| **it != file.content) {
+            changed.insert(file.name.clone(), content.clone());
+        }
+        let content = sent.unwrap_or_else(|reason| {
+            notice(globals, &format!("warning: {} is not compared: {reason}", file.name));
+            // A pipeline may compare the files without having the secrets in its environment.
+            let is_variable = matches!(source, UploadSource::Object(ObjectSource::Environment(_)));
+            if is_variable { file.content.clone() } else { "".into() }
+        });
         files.push(MountedFileView { content, ..file.clone() });
     }
+    let kept = kept_files(client, checked, changed)?;
+    files.retain(|file| !kept.contains(&file.name));
     Ok(files)
+}
+
+/// Returns the names of the uploads in whose place an apply would keep the deployed version.
+fn kept_files(
+    client: &Client,
+    checked: &Checked,
+    content: BTreeMap<String, ContentId>,
+) -> Result<Vec<String>, Failure> {
+    let project = checked.documents.project.clone().filter(|_| !content.is_empty());
+    let Some(project) = project else { return Ok(Vec::new()) };
+    let (name, body) = (checked.documents.name.clone(), ProjectFiles { content, ..project });
+    match client.call(CompareFiles { name, body }) {
+        Err(failure) if transfer::is_unknown_endpoint(&failure) => Ok(Vec::new()),
+        kept => kept,
+    }
 }
 
 fn compare(from: &Side, to: &Side) -> DiffView {

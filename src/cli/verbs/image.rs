@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::docker::{Docker, missing_image};
 use crate::output::{Table, notice, short_id, show};
 use crate::prompt::confirm_removal;
-use crate::{Failure, Globals, Outcome, time, upload};
+use crate::{Failure, Globals, Outcome, time, transfer};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};
 use jaco_model::view::{ImageView, PruneRequest, PushRequest};
@@ -104,37 +104,49 @@ fn push(globals: &Globals, client: &Client, verb: &Push) -> Result<Vec<ImageView
     }
     let (docker, mut rows) = (Docker { client, host: verb.docker_host.as_deref() }, Vec::new());
     let own = docker.images(&verb.images.iter().map(String::as_str).collect());
-    let store = |body| client.call(PushImage { body });
     for reference in &verb.images {
         notice(globals, &format!("Pushing {reference}"));
-        let upload = || store(PushRequest::Archive(docker.upload(reference)?));
-        rows.extend(match own.get(reference).map(|it| it.id.clone()) {
-            // Let `docker save` report the problem with the engine or the name.
-            None if docker.host.is_some() => upload(),
-            // Upload only if the node's own engine does not have the image.
-            id => match store(PushRequest::Engine { reference: reference.clone(), id: id.clone() })
-            {
-                Err(failure) if id.is_some() && missing_image(&failure).is_some() => upload(),
-                stored => stored,
-            },
-        }?);
+        rows.extend(push_one(&docker, reference, own.get(reference).map(|it| it.id.as_str()))?);
     }
     Ok(rows)
 }
 
+/// `id` is that of the image in the caller's engine, if it was found there.
+fn push_one(
+    docker: &Docker<'_>,
+    reference: &str,
+    id: Option<&str>,
+) -> Result<Vec<ImageView>, Failure> {
+    let (client, reference) = (docker.client, reference.to_owned());
+    let store = |body| client.call(PushImage { body });
+    // Nothing is uploaded if the node's own engine has the image.
+    if id.is_some() || docker.host.is_none() {
+        let may_be_here = id.is_some() || client.is_remote();
+        match store(PushRequest::Engine { reference: reference.clone(), id: id.map(Into::into) }) {
+            Err(failure) if may_be_here && missing_image(&failure).is_some() => {}
+            stored => return stored,
+        }
+    }
+    store(match id {
+        Some(id) if transfer::takes_batches(client)? => {
+            PushRequest::Unnamed { reference, content: docker.upload(id)? }
+        }
+        // Without an id, `docker save` reports the problem with the engine or the name.
+        _ => PushRequest::Archive(docker.upload(&reference)?),
+    })
+}
+
 fn load(client: &Client, input: &str) -> Result<Vec<ImageView>, Failure> {
-    let archive = match input {
+    let read_error = |error| Fault::new(ErrorCode::ValidationFailed, format!("{input}: {error}"));
+    let source: transfer::Source = match input {
         "-" if io::stdin().is_terminal() => {
-            Err(Failure::usage("image load needs -i FILE, or an archive piped in"))
+            return Err(Failure::usage("image load needs -i FILE, or an archive piped in"));
         }
-        "-" => upload::content(client, io::stdin()),
-        path => {
-            let read_error =
-                |error| Fault::new(ErrorCode::ValidationFailed, format!("{path}: {error}"));
-            upload::content(client, std::fs::File::open(path).map_err(read_error)?)
-        }
+        "-" => Box::new(io::stdin()),
+        path => Box::new(std::fs::File::open(path).map_err(read_error)?),
     };
-    client.call(PushImage { body: PushRequest::Archive(archive?) })
+    let archive = transfer::one(client, source)?.map_err(read_error)?;
+    client.call(PushImage { body: PushRequest::Archive(archive) })
 }
 
 fn prune(globals: &Globals, client: &Client, verb: &Prune) -> Result<(), Failure> {

@@ -231,7 +231,7 @@ impl<'a> Objects<'a> {
             Fault::new(ErrorCode::ValidationFailed, format!("cannot read the value: {error}"))
                 .with("hint", "name a file, pipe the value in, or use --from-env")
         };
-        upload::content(&self.client, value.map_err(read_error)?.as_slice())
+        upload::value(&self.client, value.map_err(read_error)?)
     }
 }
 

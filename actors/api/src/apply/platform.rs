@@ -73,7 +73,8 @@ mod tests {
             let mut pin = ImagePin { local: true, ..ImagePin::registry("app", "1") };
             pin.variants.extend(variant.map(|arch: &str| (arch.to_owned(), "2".to_owned())));
             let image = EngineImage { id: "1".into(), arch: built.into(), ..Default::default() };
-            let caller = ProjectFiles { images: [("app".into(), image)].into(), ..Default::default() };
+            let caller =
+                ProjectFiles { images: [("app".into(), image)].into(), ..Default::default() };
             let spec = fixtures::deployment("shop", &[service]);
             let checked = check(&state, &spec, &[("web".into(), pin)].into(), &caller);
             assert_eq!(checked.is_ok(), is_accepted, "{built} on {hosts:?}: {checked:?}");

@@ -4,8 +4,8 @@ use super::Server;
 use crate::dispatch::BODY_MAX;
 use crate::testing::TestDaemon;
 use jaco_endpoints::{
-    Access, AddChunk, Chunk, Chunks, Endpoint, GetCluster, GetOpenApi, GetStatus, InitCluster, ListNodes,
-    Method, OPENAPI, RaiseLevel, Request, Role, Route, Visit, visit_all,
+    Access, AddChunk, Chunk, Chunks, Endpoint, GetCluster, GetOpenApi, GetStatus, InitCluster,
+    ListNodes, Method, OPENAPI, RaiseLevel, Request, Role, Route, Visit, visit_all,
 };
 use jaco_model::ErrorCode;
 use std::any::TypeId;
@@ -18,8 +18,8 @@ impl<E: Endpoint<Query: 'static, Body: 'static>> Visit<E> for Samples {
     fn visit(&mut self) {
         let (parameter, query, body) = ("shop".to_owned(), String::new(), Vec::new());
         let has_query = TypeId::of::<E::Query>() != TypeId::of::<()>();
-        let has_json =
-            ![TypeId::of::<()>(), TypeId::of::<Chunk>(), TypeId::of::<Chunks>()].contains(&TypeId::of::<E::Body>());
+        let has_json = ![TypeId::of::<()>(), TypeId::of::<Chunk>(), TypeId::of::<Chunks>()]
+            .contains(&TypeId::of::<E::Body>());
         self.0.push((Request { route: E::ROUTE, parameter, query, body }, has_query, has_json));
     }
 }

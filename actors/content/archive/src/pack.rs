@@ -23,7 +23,11 @@ pub fn pack(directory: &Path, path: &Path, excludes: Excludes) -> io::Result<Box
         // Docker makes a missing directory.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let mut builder = Builder::new(Vec::new());
-            builder.append_data(&mut header(EntryType::Directory, 0, 0, 0o755), TOP, io::empty())?;
+            builder.append_data(
+                &mut header(EntryType::Directory, 0, 0, 0o755),
+                TOP,
+                io::empty(),
+            )?;
             Ok(Box::new(Cursor::new(builder.into_inner()?)))
         }
         walk => {

@@ -22,6 +22,7 @@ mod context;
 mod dependency_graph;
 mod depends_on;
 mod deploy;
+mod deployed_mounts;
 mod devices;
 mod dns_providers;
 mod domain;

@@ -120,8 +120,11 @@ impl<'a> PathUses<'a> {
     pub(super) fn within_project(&self, absolute: &str) -> Option<String> {
         // Without real paths, the caller's directory is unknown.
         self.input.real_path?;
-        let real = self.real(absolute);
-        Some(Path::new(&real).strip_prefix(self.real("")).ok()?.to_str()?.to_owned())
+        let project = self.real("");
+        let within =
+            |path: String| Some(Path::new(&path).strip_prefix(&project).ok()?.to_str()?.to_owned());
+        // The path may be a link that leads out of the project.
+        within(self.real(absolute)).or_else(|| within(normalise_path(absolute)))
     }
 
     /// Returns the path that a node binds for a project path.

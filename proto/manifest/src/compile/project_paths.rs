@@ -14,6 +14,7 @@
 use super::admission::{ALLOW_LABEL, has_label, is_unprivileged_bind};
 use super::binds::fail;
 use super::context::{Context, Location, Spanned};
+use super::deployed_mounts::Deployed;
 use super::mounts::MountDraft;
 use super::path_uses::{PathUse, PathUses};
 use super::project_pins::Pins;
@@ -99,7 +100,7 @@ pub(super) fn resolve<'a>(
     let unprivileged = drafts.iter().filter(|it| input.requires_label && !has_label(&it.container));
     let (unprivileged, data) = (unprivileged.map(|it| it.name.clone()).collect(), [].into());
     let mut paths = ProjectPaths { input, volumes, directory, uses, uploaded, data, unprivileged };
-    if paths.make_relative(drafts) {
+    if paths.make_relative(cx, drafts) {
         paths.uses = PathUses::new(input, directory, drafts, volumes);
     }
     let mounts = || drafts.iter().flat_map(|draft| &draft.mounts).map(|it| &it.value);
@@ -128,29 +129,39 @@ pub(super) fn resolve<'a>(
 }
 
 impl ProjectPaths<'_> {
-    /// Turns `${PWD}/up` into `./up` if both are mounted and the node does not have the caller's
-    /// directory. They would be two directories otherwise. Returns true if a mount changed.
-    fn make_relative(&self, drafts: &mut [Draft]) -> bool {
-        let cluster = &self.input.cluster;
+    /// Turns absolute sources inside the project directory, such as `${PWD}/up`, into relative ones
+    /// where the node's path of that name is not meant. Returns true if a mount changed.
+    fn make_relative(&self, cx: &mut Context, drafts: &mut [Draft]) -> bool {
+        let (cluster, mut has_changed) = (&self.input.cluster, false);
         let is_elsewhere = self.directory.is_none() || self.directory != cluster.directory;
-        let services = cluster.current.iter().flat_map(|spec| spec.services.values());
-        let deployed: BTreeSet<_> = services
-            .flat_map(|it| &it.container.mounts)
-            .filter_map(|it| it.bind_source())
-            .collect();
-        let mut has_changed = false;
-        for Spanned { value, .. } in drafts.iter_mut().flat_map(|draft| &mut draft.mounts) {
-            let source = value.mount.bind_source().filter(|_| value.project_path.is_none());
-            let Some(path) = source.and_then(|it| self.uses.within_project(it)) else { continue };
-            // The client sends the kinds that its own compilation has looked up.
-            self.kind(&path);
-            let uses = self.uses.overlapping(&path);
-            if is_elsewhere
-                && source.is_some_and(|source| !deployed.contains(source))
-                && uses.iter().any(|it| it.project_path().is_some())
-                && uses.iter().any(|it| it.writes)
-            {
-                (value.project_path, has_changed) = (Some(path), true);
+        let deployed = Deployed::new(cluster);
+        for Draft { name, mounts, .. } in drafts {
+            for Spanned { value, location } in mounts {
+                let source = value.mount.bind_source().filter(|_| value.project_path.is_none());
+                let path = source.and_then(|it| self.uses.within_project(it));
+                let Some((source, path)) = source.zip(path) else { continue };
+                // The client sends the kinds that its own compilation has looked up.
+                let kind = self.kind(&path);
+                if deployed.binds(source) {
+                    continue;
+                }
+                // Every path is inside `/`, and a socket or device belongs to its host.
+                let is_away = cluster.directory.is_none()
+                    && self.uses.real("") != "/"
+                    && kind != PathKind::Other;
+                // `${PWD}/up` and `./up` would otherwise be two directories.
+                let uses = self.uses.overlapping(&path);
+                let is_shared = is_elsewhere
+                    && uses.iter().any(|it| it.project_path().is_some())
+                    && uses.iter().any(|it| it.writes);
+                let is_volume = self.is_volume(&path)
+                    && deployed.has_volume(name, &value.mount, &volume_key(&path));
+                if is_away && deployed.keep_bind(cx, location, name, value, &path) {
+                    has_changed = true;
+                } else if is_away || is_shared || is_volume {
+                    deployed.keep_creation(name, value, &path);
+                    (value.project_path, has_changed) = (Some(path), true);
+                }
             }
         }
         has_changed
@@ -279,14 +290,23 @@ impl ProjectPaths<'_> {
         if writers.iter().all(|it| it.project_path().is_some_and(is_file)) {
             return shared_or_stale(path, writers);
         }
+        let real = self.uses.real(path);
+        let are_all_relative = writers.iter().all(|it| it.project_path().is_some());
+        let is_written = self.kind(path) == PathKind::NonEmptyDir
+            && are_all_relative
+            && writers.iter().any(|it| it.real == real);
         let is_empty = matches!(self.kind(path), PathKind::Missing | PathKind::EmptyDir);
-        if !is_empty || writers.iter().any(|it| it.project_path().is_none()) {
+        if is_written && !self.input.cluster.has_new_volumes {
+            return Treatment::Rejected(format!(
+                "./{path} is writable but is not on a cluster node; add :ro, run the apply on a node, or start with an empty volume by --new-volumes"
+            ));
+        }
+        if !(is_empty || is_written) || !are_all_relative {
             let is_own = writer.project_path() == Some(path);
             let other = format!("overlaps a path that {} writes", writer.service);
             return rejected(if is_own { "is writable".to_owned() } else { other });
         }
         // One volume serves all names of a directory, but no directory inside or above it.
-        let real = self.uses.real(path);
         let (same, nested): (Vec<&PathUse>, Vec<&PathUse>) =
             uses.iter().partition(|it| it.real == real);
         let is_apart = |it: &&&PathUse| same.iter().any(|own| own.service != it.service);
@@ -309,7 +329,12 @@ impl ProjectPaths<'_> {
     ) -> Option<FileMount> {
         let (cluster, kind) = (&self.input.cluster, self.kind(path));
         let has_file_info = self.input.path_kind.is_some();
+        // A checkout lacks the files that are written on a node, such as `acme.json`.
+        let is_bound_elsewhere = matches!(treatment, Treatment::InPlace)
+            && (cluster.is_remote_client
+                || cluster.directory.is_none() && cluster.bound.contains_key(&path.to_owned()));
         if has_file_info
+            && !is_bound_elsewhere
             && kind == PathKind::Missing
             && !path.contains("{{")
             && has_suffix(path, &FILE_SUFFIXES)
