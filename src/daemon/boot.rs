@@ -77,7 +77,7 @@ impl RunningMember {
         let port = PeerPort::open(host, &self.marker, files, addresses.clone(), handler);
         let port = port.map_err(peer_server::Error::from)?;
         self.peer_server = Some(PeerServer::start(&port, addresses, &self.deps)?);
-        self.hub.connect(port.peers.clone());
+        self.hub.connect(&port);
         self.hub.driver().attach(port);
         Ok(())
     }

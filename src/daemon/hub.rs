@@ -290,8 +290,9 @@ impl Hub {
     }
 
     /// Attaches the peer transport.
-    pub(crate) fn connect(&self, peers: Peers) {
-        let mut inner = self.inner.borrow_mut();
+    pub(crate) fn connect(&self, port: &jaco_membership::PeerPort) {
+        let (mut inner, peers) = (self.inner.borrow_mut(), port.peers.clone());
+        inner.member.set_key(port.identity.id().key);
         inner.channels.peers.send_replace(Some(peers.clone()));
         inner.channels.rpc.set_transport(peers.clone());
         inner.peers = Some(peers);

@@ -53,7 +53,7 @@ impl Handle for RejoinCluster {
 impl Handle for RaiseLevel {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RaisedView> {
         let level = level::NEWEST;
-        api.write(&request, async { Ok((Command::RaiseFeatureLevel { level }, ())) }).await?;
+        api.write(&request, async { Ok((Command::raise_level(level), ())) }).await?;
         Ok(RaisedView { level })
     }
 }

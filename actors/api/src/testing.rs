@@ -91,7 +91,7 @@ impl TestDaemon {
 
     fn found(&self, name: &str) -> Result<(), Fault> {
         self.commit(fixtures::init("c1", node(name, 1), None))?;
-        self.commit(Command::RaiseFeatureLevel { level: level::NEWEST })?;
+        self.commit(Command::raise_level(level::NEWEST))?;
         self.act_as(name);
         Ok(())
     }

@@ -58,7 +58,7 @@ mod tests {
         first.facts.version = "0.6.0".to_owned();
         first.facts.platform.arch = "amd64".to_owned();
         let spec = fixtures::deployment("shop", &[fixtures::service("web", &[])]);
-        let raise = Command::RaiseFeatureLevel { level };
+        let raise = Command::raise_level(level);
         for (command, index) in
             [fixtures::init("c1", first, None), raise, fixtures::apply(spec)].into_iter().zip(1..)
         {

@@ -33,6 +33,7 @@ impl Clock {
     }
 
     /// Milliseconds since the host booted, suspended time included; equal in all its processes.
+    #[cfg(target_os = "linux")]
     pub fn since_boot() -> u64 {
         let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
         Duration::try_from(time).map_or(0, millis)

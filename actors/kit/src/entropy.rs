@@ -13,7 +13,7 @@ pub fn host_id() -> String {
     )
 }
 
-/// Random bytes from the kernel (`getrandom`). Each method fails if the system call does.
+/// Random bytes from the kernel (`getrandom` on Linux). Each method fails if the system call does.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Entropy;
 
@@ -31,12 +31,8 @@ impl Entropy {
     /// Returns `N` random bytes, suitable for keys.
     pub fn bytes<const N: usize>(self) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
-        let mut filled = 0;
-        // `getrandom` may return fewer bytes than requested.
-        while filled < N {
-            let flags = rustix::rand::GetRandomFlags::empty();
-            filled += rustix::rand::getrandom(&mut bytes[filled..], flags)?;
-        }
+        let filled = rustls::crypto::ring::default_provider().secure_random.fill(&mut bytes);
+        filled.map_err(|_| io::Error::other("the kernel provides no random bytes"))?;
         Ok(bytes)
     }
 }

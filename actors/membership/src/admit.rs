@@ -45,7 +45,7 @@ pub async fn admit(cluster: impl Cluster, call: Admit) -> Result<Raw, Fault> {
         return Err(Fault::new(ErrorCode::Internal, "unexpected reply to the join command"));
     };
 
-    let certificate = sign(&cluster, &csr, &node).await?;
+    let certificate = sign(&cluster, &csr, &node, &request.names).await?;
     let (cluster_id, epoch, cluster_ca) = cluster_ca(&cluster.view().state)?;
     let (cluster_id, ca) = (cluster_id.to_string(), cluster_ca.cert_pem);
     let peers = member_list(&cluster).peers;

@@ -4,6 +4,7 @@ use jaco_membership_core::messages::{MemberList, PeerRecord};
 use jaco_model::NodeId;
 use jaco_peers::rpc::{Call, DecodeError, Method, Payload, Raw};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Timeout of calls that make the leader propose commands.
@@ -63,9 +64,30 @@ pub struct RejoinReply {
     pub(crate) peers: Vec<PeerRecord>,
 }
 
-/// Requests a certificate in PEM for a signing request in DER.
+/// Requests a certificate in PEM with hostnames and addresses.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RenewWithNames {
+    /// The signing request, DER.
+    pub(crate) csr: Vec<u8>,
+    pub(crate) names: BTreeSet<String>,
+}
+
+impl Call for RenewWithNames {
+    const METHOD: Method = Method::RenewCertificate;
+    const TIMEOUT: Duration = LEADER_TIMEOUT;
+    type Reply = Raw;
+}
+
+/// Requests a certificate in PEM for a signing request in DER, as versions up to 0.5 do. Any bytes
+/// decode as this call, so its handler comes after that of [`RenewWithNames`].
 #[derive(Debug)]
 pub struct Renew(pub(crate) Vec<u8>);
+
+impl From<Renew> for RenewWithNames {
+    fn from(Renew(csr): Renew) -> RenewWithNames {
+        RenewWithNames { csr, names: BTreeSet::new() }
+    }
+}
 
 impl Call for Renew {
     const METHOD: Method = Method::RenewCertificate;

@@ -1,18 +1,17 @@
 //! [`Driver`]: performs the effects of the membership core.
 
-use crate::calls::{ListMembers, Renew, StandingRequest};
+use crate::calls::{ListMembers, Renew, RenewWithNames, StandingRequest};
 use crate::error::internal;
-use crate::peer_port::roster_entry;
+use crate::peer_port::{describe, roster_entry};
 use crate::{Addresses, Host, PeerPort};
 use jaco_endpoints::STANDING_PATH;
 use jaco_kit::{Mailbox, task};
 use jaco_membership_core::messages::Standing;
-use jaco_membership_core::{Effect, Fence, Input, Lookup, Notice, Validity};
-use jaco_model::{Fault, NodeId};
-use jaco_peers::pki::{JoinToken, NodeKey, spki_digest};
+use jaco_membership_core::{Certificate, Effect, Fence, Input, Lookup, Notice};
+use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_peers::pki::{NodeKey, spki_digest};
 use jaco_peers::rpc::{Raw, Rpc};
-use jaco_peers::tls::Identity;
-use jaco_peers::{NodeFiles, join_call};
+use jaco_peers::{NodeFiles, Pins, join_call};
 use std::cell::OnceCell;
 use std::rc::Rc;
 use tokio::sync::watch;
@@ -41,7 +40,7 @@ impl Driver {
     /// Starts discovery and renewal on an open port. A member does that at most once.
     pub fn attach(&self, port: PeerPort) {
         self.mailbox.send(Input::PortsOpened(self.host.node_dir().peers()));
-        self.mailbox.send(Input::CertificateChanged(validity(&port.identity)));
+        self.mailbox.send(Input::CertificateChanged(port.certificate.clone()));
         self.port.get_or_init(|| port);
     }
 
@@ -73,16 +72,16 @@ impl Driver {
                 self.start_operation(async move { Input::MembersReported(node, list.await.ok()) });
             }
             (Effect::LookUp(lookups), _) => self.start_operation(look_up(lookups)),
-            (Effect::QueryStanding(node, address), Some(port)) => {
-                let standing = query_standing(port.me.clone(), address, port.roots.clone());
+            (Effect::QueryStanding { node, address, key }, Some(port)) => {
+                let standing = query_standing(port.me.clone(), address, port.roots.clone(), key);
                 self.start_operation(async move { Input::StandingReported(node, standing.await) });
             }
             (Effect::Leave { confirmations }, _) => {
                 tracing::warn!(confirmations, "other members report that this node was removed");
                 self.removed.send_replace(true);
             }
-            (Effect::Renew { leader }, Some(port)) => {
-                let renewal = self.clone().renew(leader, port.clone());
+            (Effect::Renew { leader, with_names }, Some(port)) => {
+                let renewal = self.clone().renew(leader, with_names, port.clone());
                 self.start_operation(async move {
                     renewal.await.map(Input::CertificateChanged).unwrap_or_else(|fault| {
                         tracing::warn!(%fault, "the node's certificate was not renewed");
@@ -99,22 +98,28 @@ impl Driver {
         actix::spawn(task::operation(async move { mailbox.send(result.await) }));
     }
 
-    /// Obtains a certificate for a new key, stores it and switches to it.
-    async fn renew(self, leader: NodeId, port: PeerPort) -> Result<Validity, Fault> {
-        let PeerPort { identity, roots, .. } = port;
-        let key = NodeKey::create().map_err(internal)?;
-        let Raw(certificate) = self.rpc.call(&leader, Renew(key.csr_der)).await?;
-        let certificate = String::from_utf8(certificate).map_err(internal)?;
-        let files = NodeFiles { roots, certificate, key: key.key_pem };
-        files.write(&self.host.config.data_dir).map_err(internal)?;
-        identity.replace(&files.roots, &files.certificate, &files.key).map_err(internal)?;
-        Ok(validity(&identity))
+    /// Obtains a certificate, stores it and switches to it. The key stays the same (ADR 0046).
+    async fn renew(
+        self,
+        leader: NodeId,
+        with_names: bool,
+        port: PeerPort,
+    ) -> Result<Certificate, Fault> {
+        let (data_dir, wanted_names) = (&self.host.config.data_dir, port.certificate.wanted_names);
+        let old = NodeFiles::read(data_dir).map_err(internal)?;
+        let old = old.ok_or_else(|| Fault::new(ErrorCode::StorageFailed, "node.crt is missing"))?;
+        let csr = NodeKey::from_pem(&old.key).map_err(internal)?.csr_der;
+        let Raw(certificate) = if with_names {
+            self.rpc.call(&leader, RenewWithNames { csr, names: wanted_names.clone() }).await?
+        } else {
+            self.rpc.call(&leader, Renew(csr)).await?
+        };
+        let files =
+            NodeFiles { certificate: String::from_utf8(certificate).map_err(internal)?, ..old };
+        files.write(data_dir).map_err(internal)?;
+        port.identity.replace(&files.roots, &files.certificate, &files.key).map_err(internal)?;
+        describe(&files, wanted_names).map_err(internal)
     }
-}
-
-fn validity(identity: &Identity) -> Validity {
-    let validity = identity.validity();
-    validity.not_before..=validity.not_after
 }
 
 async fn look_up(lookups: Vec<Lookup>) -> Input {
@@ -133,11 +138,15 @@ async fn new_address(Lookup { name, known, .. }: &Lookup) -> Option<String> {
     others.next().filter(|found| found != known)
 }
 
-async fn query_standing(node: NodeId, address: String, roots: String) -> Option<Standing> {
-    // Only the token's CA digest is used, to verify the server. No secret is sent.
-    let token = JoinToken { digest: spki_digest(&roots).ok()?, secret: [0; 16] };
+async fn query_standing(
+    node: NodeId,
+    address: String,
+    roots: String,
+    key: Option<String>,
+) -> Option<Standing> {
+    let pins = Pins { ca: spki_digest(&roots).ok()?, key };
     let body = serde_json::to_vec(&StandingRequest { node }).ok()?;
-    let (status, bytes) = join_call(&address, &token, STANDING_PATH, body).await.ok()?;
+    let (status, bytes) = join_call(&address, &pins, STANDING_PATH, body).await.ok()?;
     serde_json::from_slice(&bytes).ok().filter(|_| status == 200)
 }
 

@@ -4,9 +4,11 @@ use crate::NodeDir;
 use crate::address::{self, Addresses};
 use jaco_config::Config;
 use jaco_kit::Clock;
+use jaco_membership_core::names::host_of;
 use jaco_model::view::JoinView;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeName, WallMs};
 use jaco_raft::Marker;
+use std::collections::BTreeSet;
 
 /// The machine and the daemon, whether or not they are a member.
 #[derive(Clone, Debug)]
@@ -35,6 +37,15 @@ impl Host {
         let preferred = self.node_dir().preferred_address();
         let Config { listen_addr, cluster_addr, advertise_addr, .. } = &self.config;
         address::resolve(listen_addr, cluster_addr, advertise_addr, preferred)
+    }
+
+    /// Returns the hostname and the addresses of the API, for this node's certificate.
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        let mut names = BTreeSet::from([node_name(&self.config).to_string()]);
+        if let Ok(Addresses { api, public_api, .. }) = self.resolve() {
+            names.extend([api.ip().to_string(), host_of(&public_api).to_owned()]);
+        }
+        names
     }
 
     /// Returns the addresses for a join or rejoin.

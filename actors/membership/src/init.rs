@@ -4,13 +4,14 @@
 use crate::{Error, Host, Storage, node_name};
 use ipnet::Ipv4Net;
 use jaco_kit::Entropy;
+use jaco_membership_core::names::certificate_names;
 use jaco_model::command::{Command, Envelope, InitCluster};
 use jaco_model::entity::{ClusterCaPem, Ipam, Node, NodeFacts};
 use jaco_model::view::InitView;
-use jaco_model::{ClusterId, Identity, NodeId, RequestId, WallMs, level};
+use jaco_model::{ClusterId, Identity, NodeId, RequestId, level};
 use jaco_netmesh_core::InUse;
 use jaco_peers::NodeFiles;
-use jaco_peers::pki::{ClusterCa, NODE_LIFETIME, NodeKey};
+use jaco_peers::pki::{ClusterCa, NODE_LIFETIME, NodeKey, csr_key_digest};
 use jaco_raft::{HostDisk, Marker, Store};
 use jaco_raft_core::{Members, Position, SnapshotFile, SnapshotMeta};
 use jaco_state::State;
@@ -43,7 +44,7 @@ pub fn create_cluster(
     let (pool, pool_reason) = choose_pool(config.ipam_pool, config.has_ipam_pool, in_use)?;
     let cluster_id = ClusterId::from_bytes(marker.cluster_id);
     let name = name.unwrap_or_else(|| hostname.to_string());
-    let own = host.opens_ports.then(|| create_identity(&cluster_id, &node_id, now)).transpose()?;
+    let own = host.opens_ports.then(|| create_identity(host, &cluster_id, &node_id)).transpose()?;
     let command = Command::InitCluster(Box::new(InitCluster {
         cluster_id: cluster_id.clone(),
         name: name.clone(),
@@ -56,6 +57,7 @@ pub fn create_cluster(
             facts: facts(host),
             joined_at: now,
             serials: own.iter().map(|own| own.serial.clone()).collect(),
+            key: own.as_ref().map(|own| own.key.clone()),
             ..Node::new(node_id, hostname.clone(), raft_id)
         },
     }));
@@ -109,24 +111,28 @@ fn facts(host: &Host) -> NodeFacts {
 struct FirstIdentity {
     trust: ClusterCaPem,
     serial: String,
+    key: String,
     files: NodeFiles,
 }
 
 fn create_identity(
+    host: &Host,
     cluster: &ClusterId,
     node: &NodeId,
-    now: WallMs,
 ) -> Result<FirstIdentity, jaco_peers::Error> {
+    let now = host.now();
+    let names = Vec::from_iter(certificate_names(&State::default(), node, &host.names()));
     let cluster_ca = ClusterCa::create(cluster, now)?;
     let key = NodeKey::create()?;
-    let signed = cluster_ca.sign_node(&key.csr_der, cluster, node, now, NODE_LIFETIME)?;
+    let signed = cluster_ca.sign_node(&key.csr_der, cluster, node, &names, now, NODE_LIFETIME)?;
     let files = NodeFiles {
         roots: cluster_ca.cert_pem.clone(),
         certificate: signed.cert_pem,
         key: key.key_pem,
     };
-    let trust = ClusterCaPem { certificate: cluster_ca.cert_pem, key: cluster_ca.key_pem };
-    Ok(FirstIdentity { trust, serial: signed.serial, files })
+    let trust =
+        ClusterCaPem { certificate: cluster_ca.cert_pem, key: cluster_ca.key_pem.to_string() };
+    Ok(FirstIdentity { trust, serial: signed.serial, key: csr_key_digest(&key.csr_der)?, files })
 }
 
 /// Builds the snapshot at [`FIRST`].
@@ -137,7 +143,7 @@ fn first_snapshot(marker: &Marker, init: &Envelope) -> Result<SnapshotFile, Erro
     // A new cluster has no members on older versions, so it starts at the newest feature level.
     let raise = Envelope {
         request_id: RequestId(init.request_id.0.wrapping_add(1)),
-        command: Command::RaiseFeatureLevel { level: level::NEWEST },
+        command: Command::raise_level(level::NEWEST),
         ..init.clone()
     };
     jaco_state::apply(&mut state, FIRST.index, &raise).result.map_err(io::Error::other)?;

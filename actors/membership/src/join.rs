@@ -9,7 +9,7 @@ use jaco_membership_core::messages::{AdmitRequest, LEVEL_OFFSET};
 use jaco_model::view::{ErrorBody, JoinRequest, JoinView};
 use jaco_model::{ClusterId, ErrorCode, Fault, level};
 use jaco_peers::pki::{self, JoinToken};
-use jaco_peers::{JoinError, NodeFiles, join_call};
+use jaco_peers::{JoinError, NodeFiles, Pins, join_call};
 use jaco_raft::{HostDisk, Marker, Store};
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +47,7 @@ pub async fn join(host: &Host, request: JoinRequest) -> Result<(Storage, JoinVie
         version: host.version.to_owned(),
         now_ms: host.now().0,
         level: level::NEWEST + LEVEL_OFFSET,
+        names: host.names(),
     };
     let reply = request_admission(&request.peer, &token, &admission).await?;
     let files = NodeFiles { roots: reply.ca, certificate: reply.certificate, key: key.key_pem };
@@ -80,9 +81,10 @@ async fn request_admission(
     admission: &AdmitRequest,
 ) -> Result<AdmitReply, Fault> {
     let body = serde_json::to_vec(admission).map_err(internal)?;
+    let pins = Pins { ca: token.digest, key: None };
     let (mut tries, mut lost) = (0, 0);
     loop {
-        let response = join_call(peer, token, ADMIT_PATH, body.clone()).await;
+        let response = join_call(peer, &pins, ADMIT_PATH, body.clone()).await;
         let is_lost =
             matches!(response, Err(JoinError::Timeout { .. } | JoinError::Response { .. }));
         let fault = match response.map_err(|error| join_fault(peer, &error)) {

@@ -11,6 +11,7 @@ use jaco_peers::pki::{JoinToken, NodeKey};
 use serde::{Deserialize, Serialize};
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
+use zeroize::{Zeroize, Zeroizing};
 
 const FILE: &str = "join.json";
 
@@ -26,15 +27,16 @@ struct StoredKey {
 pub(crate) fn load_or_create(node_dir: &NodeDir, token: &JoinToken) -> Result<NodeKey, Fault> {
     let secret_hash = token.secret_hash();
     let path = node_dir.0.join(FILE);
-    let bytes = std::fs::read(&path).unwrap_or_default();
+    let bytes = Zeroizing::new(std::fs::read(&path).unwrap_or_default());
     let stored = serde_json::from_slice::<StoredKey>(&bytes).ok();
     if let Some(stored) = stored.filter(|stored| stored.secret_hash == secret_hash) {
-        return Ok(NodeKey { key_pem: stored.key_pem, csr_der: stored.csr_der });
+        return Ok(NodeKey { key_pem: stored.key_pem.into(), csr_der: stored.csr_der });
     }
     let key = NodeKey::create().map_err(internal)?;
-    let (key_pem, csr_der) = (key.key_pem.clone(), key.csr_der.clone());
-    let bytes =
-        serde_json::to_vec(&StoredKey { secret_hash, key_pem, csr_der }).map_err(internal)?;
+    let (key_pem, csr_der) = (key.key_pem.to_string(), key.csr_der.clone());
+    let mut stored = StoredKey { secret_hash, key_pem, csr_der };
+    let bytes = Zeroizing::new(serde_json::to_vec(&stored).map_err(internal)?);
+    stored.key_pem.zeroize();
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&node_dir.0);
     made.and_then(|()| write_atomic(&path, &bytes)).map_err(internal)?;
     Ok(key)

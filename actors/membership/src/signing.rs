@@ -1,34 +1,52 @@
 //! The uses of the cluster CA's key in a running cluster: node certificates and join tokens.
 
-use crate::calls::Renew;
+use crate::calls::RenewWithNames;
 use crate::cluster::{Cluster, propose_as_leader};
 use crate::error::internal;
+use jaco_membership_core::admission::bad_request;
+use jaco_membership_core::names::certificate_names;
 use jaco_model::command::Command;
 use jaco_model::entity::ClusterCaPem;
 use jaco_model::view::JoinTokenView;
-use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, RequestId, WallMs};
+use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::NodeFiles;
 use jaco_peers::pki::{self, ClusterCa, JoinToken, NODE_LIFETIME, NodeKey};
 use jaco_peers::rpc::Raw;
 use jaco_state::State;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Issues a new certificate for `node`, which has authenticated with its old one.
-pub async fn renew(cluster: impl Cluster, node: NodeId, Renew(csr): Renew) -> Result<Raw, Fault> {
-    Ok(Raw(sign(&cluster, &csr, &node).await?.into_bytes()))
+pub async fn renew(
+    cluster: impl Cluster,
+    node: NodeId,
+    RenewWithNames { csr, names }: RenewWithNames,
+) -> Result<Raw, Fault> {
+    let key = pki::csr_key_digest(&csr).map_err(|_| bad_request("csr"))?;
+    let state = cluster.view().state;
+    // Members that are down would not learn of another key, and would reject the node.
+    if state.nodes.get(&node).and_then(|it| it.key.as_ref()).is_some_and(|listed| *listed != key) {
+        return Err(Fault::new(ErrorCode::Forbidden, "a member cannot change its key"));
+    }
+    Ok(Raw(sign(&cluster, &csr, &node, &names).await?.into_bytes()))
 }
 
-/// Signs a node certificate and records its serial in the log, which makes peers accept it.
+/// Signs a node certificate and records it in the log, which makes peers accept it.
 pub(crate) async fn sign(
     cluster: &impl Cluster,
     csr: &[u8],
     node: &NodeId,
+    names: &BTreeSet<String>,
 ) -> Result<String, Fault> {
-    let (id, _, cluster_ca) = cluster_ca(&cluster.view().state)?;
-    let now = cluster.driver().host.now();
-    let signed = cluster_ca.sign_node(csr, &id, node, now, NODE_LIFETIME).map_err(internal)?;
+    let (state, now) = (cluster.view().state, cluster.driver().host.now());
+    let (id, _, cluster_ca) = cluster_ca(&state)?;
+    let names = Vec::from_iter(certificate_names(&state, node, names));
+    let signed =
+        cluster_ca.sign_node(csr, &id, node, &names, now, NODE_LIFETIME).map_err(internal)?;
+    let key = pki::csr_key_digest(csr).map_err(internal)?;
+    let key = (state.feature_level() >= level::MEMBER_KEYS).then_some(key);
     let (node, serial) = (node.clone(), signed.serial);
-    propose_as_leader(cluster, Command::RecordCertificate { node, serial }).await?;
+    propose_as_leader(cluster, Command::RecordCertificate { node, serial, key }).await?;
     Ok(signed.cert_pem)
 }
 
@@ -37,10 +55,11 @@ pub async fn create_cluster_ca(cluster: &impl Cluster) -> Result<NodeFiles, Faul
     let view = cluster.view();
     let id = &view.state.cluster.as_ref().ok_or_else(no_cluster)?.cluster_id;
     let new_ca = ClusterCa::create(id, cluster.driver().host.now()).map_err(internal)?;
-    let trust = ClusterCaPem { certificate: new_ca.cert_pem, key: new_ca.key_pem };
+    let trust = ClusterCaPem { certificate: new_ca.cert_pem, key: new_ca.key_pem.to_string() };
     propose_as_leader(cluster, Command::EstablishTrust(trust)).await?;
     let key = NodeKey::create().map_err(internal)?;
-    let certificate = sign(cluster, &key.csr_der, &view.me).await?;
+    let names = cluster.driver().host.names();
+    let certificate = sign(cluster, &key.csr_der, &view.me, &names).await?;
     let (_, _, cluster_ca) = cluster_ca(&cluster.view().state)?;
     Ok(NodeFiles { roots: cluster_ca.cert_pem, certificate, key: key.key_pem })
 }

@@ -10,20 +10,27 @@ use hyper::client::conn::http1;
 use hyper::header::{CONTENT_TYPE, HOST};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
-use rustls::{CertificateError, OtherError};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::pki::JoinToken;
-use crate::tls::{DigestMismatch, pinned_client_config};
+use crate::pki::{self, DigestMismatch, PeerId, pinned_client_config};
 
 /// Applies separately to connecting and to receiving the response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum size of a response body in bytes.
 const RESPONSE_MAX: usize = 4 << 20;
+
+/// The identity that a server must prove.
+#[derive(Clone, Debug)]
+pub struct Pins {
+    /// SHA-256 of the SubjectPublicKeyInfo of the cluster CA.
+    pub ca: [u8; 32],
+    /// The server's listed key. A node that has not joined yet has no list.
+    pub key: Option<String>,
+}
 
 /// Failure of a request to the join API.
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +45,7 @@ pub enum JoinError {
     /// The server's CA does not match the token. The secret was not sent.
     #[error("{0}")]
     CaDigestMismatch(DigestMismatch),
-    /// The server's certificate does not verify against the pinned CA. The secret was not sent.
+    /// The server's certificate does not verify against the pins. The secret was not sent.
     #[error("the server at {address} cannot prove that it is a member")]
     Handshake {
         address: String,
@@ -51,7 +58,7 @@ pub enum JoinError {
     #[error("invalid request path {path:?}")]
     Path { path: String },
     #[error("cannot set up TLS")]
-    Setup(#[source] crate::Error),
+    Setup(#[source] pki::Error),
     /// The response is malformed, too large or truncated. The request may have taken effect.
     #[error("{address} sent an invalid response")]
     Response {
@@ -61,14 +68,14 @@ pub enum JoinError {
     },
 }
 
-/// Posts a JSON body to the join API at `address` (`host:port`), after verifying that the server is
-/// a member of the token's cluster. Returns the status and body of the response.
+/// Posts a JSON body to the join API at `address` (`host:port`), after verifying the server
+/// against the pins. Returns the status and body of the response.
 ///
 /// # Errors
 /// See [`JoinError`]. Verification errors occur before any byte of the body is sent.
 pub async fn join_call(
     address: &str,
-    token: &JoinToken,
+    pins: &Pins,
     path: &str,
     body: Vec<u8>,
 ) -> Result<(u16, Vec<u8>), JoinError> {
@@ -78,41 +85,38 @@ pub async fn join_call(
         .header(CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body)))
         .map_err(|_| JoinError::Path { path: path.into() })?;
-    let stream = timeout(TIMEOUT, connect(address, token)).await.map_err(|_| timed_out())??;
+    let stream = timeout(TIMEOUT, connect(address, pins)).await.map_err(|_| timed_out())??;
     let response = exchange(stream, request);
     let response = timeout(TIMEOUT, response).await.map_err(|_| timed_out())?;
     response.map_err(|source| JoinError::Response { address: address.into(), source })
 }
 
 /// Connects and verifies the server.
-async fn connect(address: &str, token: &JoinToken) -> Result<TlsStream<TcpStream>, JoinError> {
-    let config = pinned_client_config(token.digest).map_err(JoinError::Setup)?;
+async fn connect(address: &str, pins: &Pins) -> Result<TlsStream<TcpStream>, JoinError> {
+    let config = pinned_client_config(pins.ca).map_err(JoinError::Setup)?;
     let connected = TcpStream::connect(address).await;
     let socket =
         connected.map_err(|source| JoinError::Connect { address: address.into(), source })?;
-    TlsConnector::from(config).connect(server_name(address), socket).await.map_err(|source| {
-        match mismatch(&source) {
-            Some(mismatch) => JoinError::CaDigestMismatch(mismatch),
-            None => JoinError::Handshake { address: address.into(), source },
-        }
-    })
+    let rejected = |source| match DigestMismatch::of(&source) {
+        Some(mismatch) => JoinError::CaDigestMismatch(mismatch),
+        None => JoinError::Handshake { address: address.into(), source },
+    };
+    let handshake = TlsConnector::from(config).connect(server_name(address), socket);
+    let stream = handshake.await.map_err(rejected)?;
+    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let key = leaf.and_then(|leaf| PeerId::from_der(leaf).ok()).map(|id| id.key);
+    if pins.key.is_some() && pins.key != key {
+        return Err(rejected(io::Error::other("its key is not listed")));
+    }
+    Ok(stream)
 }
 
-/// Returns the name for SNI. Verification uses a different name (see `tls::pinned_ca`).
+/// Returns the name for SNI. Verification uses a different name (see [`pinned_client_config`]).
 fn server_name(address: &str) -> ServerName<'static> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(host.to_owned())
         .unwrap_or(ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into()))
-}
-
-/// Extracts the verifier's [`DigestMismatch`] from a handshake error.
-fn mismatch(error: &io::Error) -> Option<DigestMismatch> {
-    let tls = error.get_ref()?.downcast_ref::<rustls::Error>()?;
-    let rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(reason))) = tls else {
-        return None;
-    };
-    reason.downcast_ref::<DigestMismatch>().cloned()
 }
 
 async fn exchange(

@@ -1,8 +1,7 @@
-//! Certificates of members, and the mutually authenticated transport between them.
+//! The mutually authenticated transport between members.
 //!
 //! ```text
-//! pki          cluster CA, node certificates, join tokens
-//! tls          certificate verification for the peer port, the join API and joining nodes
+//! tls          configurations of the peer port and the join API, and the verification of members
 //! transport    raft messages, snapshots, calls and streams between members
 //! rpc          typed calls and streams on top of the transport
 //! join_client  client of the join API
@@ -17,12 +16,12 @@
 mod error;
 mod join_client;
 mod node_files;
-pub mod pki;
 pub mod rpc;
 pub mod tls;
 pub mod transport;
 
 pub use error::Error;
+pub use jaco_pki as pki;
 pub use jaco_wire::peer::{Method, Refusal};
-pub use join_client::{JoinError, join_call};
+pub use join_client::{JoinError, Pins, join_call};
 pub use node_files::NodeFiles;

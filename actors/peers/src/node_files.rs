@@ -4,10 +4,12 @@
 //! written to `node.key.next` and renamed after the new certificate is in place. A reader uses the
 //! key that matches the certificate.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+
+use zeroize::Zeroizing;
 
 use crate::error::Error;
 use crate::tls::Identity;
@@ -25,7 +27,7 @@ pub struct NodeFiles {
     /// Root certificates of the cluster CA.
     pub roots: String,
     pub certificate: String,
-    pub key: String,
+    pub key: Zeroizing<String>,
 }
 
 impl std::fmt::Debug for NodeFiles {
@@ -57,7 +59,20 @@ impl NodeFiles {
         for step in Self::steps() {
             step(self, &directory)?;
         }
-        Ok(())
+        NodeFiles::publish_roots(data_dir)
+    }
+
+    /// Lets every user read `ca.crt`, for `curl --cacert`. They cannot list the directory, and each
+    /// other file in it has mode 0600.
+    ///
+    /// # Errors
+    /// If a mode cannot be set.
+    pub fn publish_roots(data_dir: &Path) -> Result<(), Error> {
+        let directory = data_dir.join(DIRECTORY);
+        [(directory.join(ROOTS), 0o644), (directory, 0o711)].iter().try_for_each(|(path, mode)| {
+            let set = fs::set_permissions(path, Permissions::from_mode(*mode));
+            set.map_err(file_error("set the mode of", path))
+        })
     }
 
     /// The steps of [`NodeFiles::write`], separate so that tests can simulate a crash between them.
@@ -78,16 +93,16 @@ impl NodeFiles {
         let directory = data_dir.join(DIRECTORY);
         let Some(certificate) = read_optional(&directory, CERTIFICATE)? else { return Ok(None) };
         let roots = read_optional(&directory, ROOTS)?.ok_or_else(|| missing(&directory, ROOTS))?;
-        let mut files = NodeFiles { roots, certificate, key: String::new() };
+        let mut files = NodeFiles { roots, certificate, key: Zeroizing::default() };
         // A write was interrupted. Complete it if the new certificate is already in place.
         if let Some(next) = read_optional(&directory, NEXT_KEY)? {
-            files.key = next;
+            files.key = next.into();
             if files.identity().is_ok() {
                 promote_key(&directory)?;
                 return Ok(Some(files));
             }
         }
-        files.key = read_optional(&directory, KEY)?.ok_or_else(|| missing(&directory, KEY))?;
+        files.key = read_optional(&directory, KEY)?.ok_or_else(|| missing(&directory, KEY))?.into();
         Ok(Some(files))
     }
 }
@@ -134,7 +149,6 @@ fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Er
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt;
 
     use jaco_model::{ClusterId, NodeId, WallMs};
 
@@ -144,7 +158,7 @@ mod tests {
         let (cluster, node) = (ClusterId::from("c"), NodeId::from("n"));
         let key = NodeKey::create().unwrap();
         let now = WallMs(1_790_000_000_000);
-        let signed = ca.sign_node(&key.csr_der, &cluster, &node, now, NODE_LIFETIME);
+        let signed = ca.sign_node(&key.csr_der, &cluster, &node, &[], now, NODE_LIFETIME);
         let certificate = signed.unwrap().cert_pem;
         NodeFiles { roots: ca.cert_pem.clone(), certificate, key: key.key_pem }
     }
@@ -154,18 +168,19 @@ mod tests {
     }
 
     #[test]
-    fn files_come_back_and_are_closed_to_others() {
+    fn files_come_back_and_only_the_roots_are_open_to_others() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(NodeFiles::read(dir.path()).unwrap(), None);
         let files = issue(&ca());
         files.write(dir.path()).unwrap();
         assert_eq!(NodeFiles::read(dir.path()).unwrap(), Some(files));
         let node = dir.path().join(DIRECTORY);
-        assert_eq!(node.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+        assert_eq!(node.metadata().unwrap().permissions().mode() & 0o777, 0o711);
         let mut names = Vec::new();
         for entry in fs::read_dir(node).unwrap() {
             let entry = entry.unwrap();
-            assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+            let mode = if entry.file_name() == ROOTS { 0o644 } else { 0o600 };
+            assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o777, mode);
             names.push(entry.file_name().into_string().unwrap());
         }
         names.sort();
@@ -201,7 +216,7 @@ mod tests {
         let (one, other) = (issue(&ca), issue(&ca));
         let dir = tempfile::tempdir().unwrap();
         let mixed = NodeFiles { key: other.key, ..one };
-        assert!(matches!(mixed.write(dir.path()), Err(Error::Key { .. })));
+        assert!(matches!(mixed.write(dir.path()), Err(Error::Pki(jaco_pki::Error::Key { .. }))));
         assert_eq!(NodeFiles::read(dir.path()).unwrap(), None);
     }
 

@@ -212,7 +212,7 @@ impl Scheduler {
         if let Some(timer) = &mut self.level_timer
             && let Some(level) = timer.fire(&state, now, |at| due_level(&state, at))
         {
-            effects.push(self.propose(Proposal::Level, Command::RaiseFeatureLevel { level }));
+            effects.push(self.propose(Proposal::Level, Command::raise_level(level)));
         }
         if !steps.is_empty() {
             let command = Command::Schedule { based_on: state.applied_index, steps };

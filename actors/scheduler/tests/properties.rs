@@ -248,10 +248,7 @@ fn the_feature_level_rises_a_day_after_the_last_node_is_upgraded() {
     assert_eq!(world.scheduler.deadline(), Some(upgraded_at.plus(HOUR * 24)));
     world.advance(HOUR);
     let effects = world.scheduler.wake(world.clock());
-    assert_eq!(
-        world.run(effects),
-        [Command::RaiseFeatureLevel { level: jaco_model::level::NEWEST }]
-    );
+    assert_eq!(world.run(effects), [Command::raise_level(jaco_model::level::NEWEST)]);
     assert_eq!(
         (world.state.feature_level(), world.pass()),
         (jaco_model::level::NEWEST, Vec::new())

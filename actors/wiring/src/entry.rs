@@ -31,7 +31,7 @@ pub(crate) fn encode_at(
     mut level: u32,
 ) -> Result<Vec<u8>, jaco_wire::Error> {
     // Write a level raise in the new format, so that older binaries stop at this entry.
-    if let Command::RaiseFeatureLevel { level: next } = envelope.command {
+    if let Command::RaiseFeatureLevel { level: next, .. } = envelope.command {
         level = level.max(next);
     }
     let header = EntryHeader {

@@ -1,5 +1,5 @@
 //! Fills in outgoing heartbeats and distributes the data of incoming ones: state hash, clock
-//! reading, applied index and load sample.
+//! reading, applied index, load sample and key.
 
 use crate::router::{EffectRouter, deliver};
 use crate::step::{Delivery, Step};
@@ -13,13 +13,14 @@ use std::time::Duration;
 const LOAD_SAMPLE_TTL: Duration = Duration::from_secs(1);
 
 impl EffectRouter {
-    /// Adds this member's state hash, clock reading and load to an outgoing heartbeat.
+    /// Adds this member's state hash, clock reading, load and key to an outgoing heartbeat.
     pub fn complete_heartbeat(&self, now: Now, heartbeat: Heartbeat) -> Heartbeat {
         let checkpoint = self.checkpoints.local.clone();
         Heartbeat {
             checkpoint,
             clock: Some(self.clock.reading(now)),
             load: self.fresh_load(now),
+            key: self.unlisted_key(),
             ..heartbeat
         }
     }
@@ -32,6 +33,7 @@ impl EffectRouter {
         heartbeat: &Heartbeat,
     ) -> Vec<Step> {
         self.observe_peer_clock(now, from, heartbeat.clock);
+        self.observe_key(from, heartbeat.key.as_deref());
         let mut steps = self.correct_clock(now);
         steps.extend(self.record_peer_progress(from, heartbeat));
         steps.extend(self.compare_checkpoint(from, heartbeat));

@@ -18,6 +18,7 @@ mod authorize;
 mod cluster_time;
 mod divergence;
 mod heartbeat;
+mod member_keys;
 mod membership;
 mod network;
 mod propose;

@@ -86,7 +86,10 @@ impl EffectRouter {
     /// so that one node's wrong clock cannot advance cluster time and expire things early.
     fn propose(&mut self, now: Now, origin: Origin, envelope: &Envelope) -> Vec<Step> {
         let mut steps = self.correct_clock(now);
-        steps.extend(self.send_proposal(now, origin, envelope));
+        steps.extend(match self.with_member_keys(envelope) {
+            Ok(raise) => self.send_proposal(now, origin, raise.as_ref().unwrap_or(envelope)),
+            Err(fault) => self.reply(origin, 0, Err(fault)),
+        });
         steps
     }
 

@@ -85,6 +85,8 @@ pub struct EffectRouter {
     pub(crate) is_setting_back: bool,
     /// This node's last load sample, and its time.
     pub(crate) load: Option<(NodeLoad, Mono)>,
+    /// The keys that the members have announced, including this node's.
+    pub(crate) keys: BTreeMap<NodeId, String>,
 }
 
 impl EffectRouter {
@@ -123,6 +125,7 @@ impl EffectRouter {
             network: NetworkState::default(),
             clock,
             is_setting_back: false,
+            keys: BTreeMap::new(),
             load: None,
         }
     }

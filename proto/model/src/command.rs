@@ -108,6 +108,9 @@ pub enum Command {
         node: NodeId,
         /// Lower-case hex.
         serial: String,
+        /// The certificate's key, as in [`Node::key`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        key: Option<String>,
     },
     /// Sets the cluster CA of a cluster that was created without one.
     EstablishTrust(ClusterCaPem),
@@ -115,7 +118,13 @@ pub enum Command {
     EstablishAddresses(Ipam),
     /// Raises the [feature level](crate::level). This is irreversible: from then on, only versions
     /// that support the level can be members.
-    RaiseFeatureLevel { level: u32 },
+    RaiseFeatureLevel {
+        level: u32,
+        /// The members' keys, as in [`Node::key`]. The leader adds them to the raise that reaches
+        /// [`level::MEMBER_KEYS`].
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        keys: BTreeMap<NodeId, String>,
+    },
     /// Completes a removal after the member has left the raft group.
     ForgetNode { node: NodeId },
     /// Marks a node as down or up, as observed by the leader and its peers.
@@ -204,6 +213,11 @@ pub enum NodeAction {
 }
 
 impl Command {
+    /// Creates a [`Command::RaiseFeatureLevel`] for the leader to complete.
+    pub const fn raise_level(level: u32) -> Command {
+        Command::RaiseFeatureLevel { level, keys: BTreeMap::new() }
+    }
+
     /// Returns the rules that apply to the command before its handler runs.
     pub fn describe(&self) -> Description<'_> {
         match self {
@@ -235,7 +249,10 @@ impl Command {
             // A join is deduplicated by its token.
             Command::JoinNode(_) => leader("join_node"),
             Command::RejoinNode { .. } => leader("rejoin_node"),
-            Command::RecordCertificate { .. } => leader("record_certificate"),
+            Command::RecordCertificate { key: None, .. } => leader("record_certificate"),
+            Command::RecordCertificate { key: Some(_), .. } => {
+                leader("record_certificate").since(level::MEMBER_KEYS, "listing a member's key")
+            }
             Command::EstablishTrust(_) => leader("establish_trust"),
             Command::EstablishAddresses(_) => leader("establish_addresses"),
             Command::ForgetNode { .. } => leader("forget_node"),

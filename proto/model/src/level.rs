@@ -110,6 +110,9 @@ pub const HASHED_ERROR_CODES: u32 = 6;
 /// Snapshots omit empty sections, so a new type of entity needs no new format.
 pub const SPARSE_SNAPSHOTS: u32 = 6;
 
+/// Enables [`crate::entity::Node::key`].
+pub const MEMBER_KEYS: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6)];
 

@@ -48,7 +48,7 @@ pub(crate) struct CaDigest(pub(crate) [u8; 32]);
 impl CaDigest {
     /// Returns the digest of the first certificate. `origin` names the source in the error.
     pub(crate) fn of_pem(pem: &str, origin: &str) -> Result<CaDigest, Fault> {
-        jaco_peers::pki::spki_digest(pem).map(CaDigest).map_err(|_| {
+        jaco_pki::spki_digest(pem).map(CaDigest).map_err(|_| {
             Fault::new(ErrorCode::CertInvalid, format!("{origin} holds no certificate in PEM form"))
                 .with("hint", "`jaco ca show --pem` prints the cluster's CA")
         })

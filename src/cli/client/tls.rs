@@ -6,7 +6,7 @@ use crate::server::Address;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jaco_model::{ErrorCode, Fault};
-use jaco_peers::tls::{DigestMismatch, pinned_client_config};
+use jaco_pki::{DigestMismatch, pinned_client_config};
 use rustix::net::sockopt;
 use std::io::{self, ErrorKind};
 use std::time::Duration;

@@ -95,10 +95,10 @@ fn a_daemon_renews_a_certificate_that_is_due_or_over() {
     let now = jaco_kit::Clock::new().wall().0;
     let node = NodeId::new(loaded.marker.node_id.clone());
     let cluster_id: &ClusterId = &cluster.cluster_id;
-    let key = NodeKey::create().unwrap();
+    let key = NodeKey::from_pem(&NodeFiles::read(&data_dir).unwrap().unwrap().key).unwrap();
     let ttl = jaco_peers::pki::NODE_LIFETIME;
     let made = WallMs(now - 120 * DAY);
-    let old = cluster_ca.sign_node(&key.csr_der, cluster_id, &node, made, ttl).unwrap();
+    let old = cluster_ca.sign_node(&key.csr_der, cluster_id, &node, &[], made, ttl).unwrap();
     let roots = cluster_ca.cert_pem.clone();
     let files = NodeFiles { roots, certificate: old.cert_pem, key: key.key_pem };
     files.write(&data_dir).unwrap();

@@ -187,7 +187,7 @@ impl Cluster {
             let node = node(number);
             cluster.state.nodes.insert(node.id.clone(), Arc::new(node));
         }
-        cluster.send(Command::RaiseFeatureLevel { level: level::NEWEST })?;
+        cluster.send(Command::raise_level(level::NEWEST))?;
         cluster.scheduler.step(cluster.now(), Input::Leadership(true));
         Ok(cluster)
     }

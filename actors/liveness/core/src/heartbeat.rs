@@ -16,7 +16,7 @@ pub(crate) const SUSPECTS_MAX: usize = 64;
 
 /// The sender's own status and the peers that it cannot reach.
 ///
-/// `checkpoint`, `clock` and `load` are piggybacked for other components; liveness ignores them.
+/// `checkpoint`, `clock`, `load` and `key` are piggybacked for other components; liveness ignores them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Heartbeat {
@@ -40,6 +40,9 @@ pub struct Heartbeat {
     /// The sender's load; set only for a short time after each sample.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub load: Option<Box<NodeLoad>>,
+    /// The digest of the sender's public key; set only until the state lists it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     /// The sender's host is shutting down, including its containers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,

@@ -44,7 +44,10 @@ impl MembershipCore {
                 self.discovery.standing_reported(node, standing);
             }
             Input::CertificateChanged(new) => {
-                effects.extend(self.renewal.certificate_changed(now, new))
+                effects.extend(self.renewal.certificate_changed(now, new));
+                if let Some(view) = &self.view {
+                    self.renewal.review(view);
+                }
             }
             Input::RenewalFailed => self.renewal.failed(now),
         }
@@ -56,6 +59,9 @@ impl MembershipCore {
         let is_same = self.view.as_ref().is_some_and(|old| {
             old.has_caught_up == view.has_caught_up && old.state.nodes == view.state.nodes
         });
+        if !is_same || self.view.as_ref().is_some_and(|old| old.leader != view.leader) {
+            self.renewal.review(&view);
+        }
         let mut has_changed = !is_same && self.roster.follow_log(&view, effects);
         has_changed |= self.roster.drop_stale_list(&view);
         self.view = Some(view);

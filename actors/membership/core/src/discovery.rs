@@ -175,7 +175,8 @@ fn look_up(view: &View) -> Effect {
 
 fn check_removal(view: &View, effects: &mut Vec<Effect>) -> Phase {
     for node in view.others() {
-        effects.push(Effect::QueryStanding(node.id.clone(), node.facts.api_address.clone()));
+        let (address, key) = (node.facts.api_address.clone(), node.key.clone());
+        effects.push(Effect::QueryStanding { node: node.id.clone(), address, key });
     }
     Phase::CheckingRemoval(Poll::of(view.others().map(|node| node.id.clone())))
 }

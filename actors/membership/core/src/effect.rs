@@ -16,15 +16,22 @@ pub enum Effect {
     /// Resolve hostnames with the system resolver.
     LookUp(Vec<Lookup>),
     /// Request this node's standing on a peer's join API, which has this `host:port`.
-    QueryStanding(NodeId, String),
+    QueryStanding {
+        node: NodeId,
+        address: String,
+        /// The listed key, which the server must present.
+        key: Option<String>,
+    },
     /// Remove this node's containers and cluster data, and exit.
     Leave {
         /// The number of peers that confirmed the removal.
         confirmations: usize,
     },
-    /// Obtain a certificate for a new key, store it and switch to it.
+    /// Obtain a certificate for the current key, store it and switch to it.
     Renew {
         leader: NodeId,
+        /// False if the leader runs a version that puts no names into certificates.
+        with_names: bool,
     },
     Log(Notice),
 }

@@ -1,7 +1,7 @@
 //! Inputs of the membership core.
 
 use crate::messages::{MemberList, PeerRecord, Standing};
-use crate::{Lookup, Validity, View};
+use crate::{Certificate, Lookup, View};
 use jaco_kit_core::{Policy, Queued};
 use jaco_model::NodeId;
 
@@ -14,7 +14,7 @@ pub enum Input {
     PortsOpened(Vec<PeerRecord>),
     /// The transport uses this certificate: at its start, or as the result of
     /// [`crate::Effect::Renew`].
-    CertificateChanged(Validity),
+    CertificateChanged(Certificate),
     /// The result of [`crate::Effect::QueryMembers`].
     MembersReported(NodeId, Option<MemberList>),
     /// The result of [`crate::Effect::LookUp`]: the lookups that found another address.

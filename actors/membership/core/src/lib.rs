@@ -2,7 +2,7 @@
 //!
 //! [`MembershipCore`] chooses the peers that the transport accepts, searches for the members while
 //! there is no leader, finds out that this node was removed, and times the renewal of its
-//! certificate. The requests of other nodes need no memory: [`View`] and [`admission`] decide them.
+//! certificate. The requests of other nodes need no memory: [`View`], [`admission`] and [`names`] decide them.
 //! [`Life`] is the daemon's state between start and exit.
 //!
 //! Tested in `tests/` and by the simulator.
@@ -16,6 +16,7 @@ mod effect;
 mod input;
 mod life;
 pub mod messages;
+pub mod names;
 mod renewal;
 mod roster;
 mod view;
@@ -24,6 +25,6 @@ pub use crate::core::MembershipCore;
 pub use effect::{Effect, Lookup, Notice};
 pub use input::Input;
 pub use life::{Fence, Life};
-pub use renewal::Validity;
+pub use renewal::Certificate;
 pub use roster::Peer;
 pub use view::View;

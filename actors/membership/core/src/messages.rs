@@ -2,6 +2,7 @@
 
 use jaco_model::NodeId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The data needed to contact a member before the replicated state is available.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -9,6 +10,9 @@ pub struct PeerRecord {
     pub node: NodeId,
     pub raft_id: u64,
     pub address: String,
+    /// The listed key; `None` below feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 /// A member list from a peer or from the peers file.
@@ -48,6 +52,9 @@ pub struct AdmitRequest {
     pub now_ms: u64,
     /// The newest feature level that the node supports, plus [`LEVEL_OFFSET`].
     pub level: u32,
+    /// The names that the node requests for its certificate.
+    #[serde(default)]
+    pub names: BTreeSet<String>,
 }
 
 /// Offset added to the feature level in join requests, because the first release numbered levels

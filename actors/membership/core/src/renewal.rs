@@ -1,16 +1,19 @@
 //! The timing of the renewal of this node's certificate. An expired certificate is renewed too, in
-//! case the cluster was down.
+//! case the cluster was down, and so is one that has the wrong names.
 //!
 //! | phase | event | next phase |
 //! |---|---|---|
 //! | `Off` | the first certificate | `Waiting`, for a check at once |
-//! | `Waiting` | the check finds the certificate due | `Due` |
+//! | `Waiting` | the check finds the certificate due or outdated | `Due` |
 //! | `Due` | the view is current, so there is a leader to sign | `Renewing` |
 //! | `Renewing` | the result arrives | `Waiting` |
 
+use crate::names::certificate_names;
 use crate::{Effect, Notice, View};
 use jaco_kit_core::{Mono, Now};
-use jaco_model::WallMs;
+use jaco_model::{WallMs, level};
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Interval between expiry checks.
@@ -19,13 +22,37 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// The interval while this node's clock disagrees with the leader's, when every check would renew.
 const SKEWED_CHECK_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The validity period of a certificate, inclusive.
-pub type Validity = std::ops::RangeInclusive<WallMs>;
+/// The pause after a failure to replace an outdated certificate. It is long enough for the state to
+/// show whether the leader has recorded one.
+const OUTDATED_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The certificate that this node uses.
+#[derive(Clone, Debug)]
+pub struct Certificate {
+    pub validity: RangeInclusive<WallMs>,
+    pub serial: String,
+    /// Its hostnames and addresses.
+    pub names: BTreeSet<String>,
+    /// The hostnames and addresses at which the node serves the API now.
+    pub wanted_names: BTreeSet<String>,
+}
+
+impl Certificate {
+    /// Creates a certificate that has no names and needs none.
+    pub fn unnamed(validity: RangeInclusive<WallMs>) -> Certificate {
+        let (names, wanted_names) = (BTreeSet::new(), BTreeSet::new());
+        Certificate { validity, serial: String::new(), names, wanted_names }
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Renewal {
     phase: Phase,
-    certificate: Validity,
+    certificate: Certificate,
+    /// The leader would sign other names, or would list the key.
+    is_outdated: bool,
+    /// The earliest time to replace an outdated certificate.
+    outdated_not_before: Mono,
     /// From 0 to 100. Keeps the members from renewing at the same time.
     jitter: u64,
 }
@@ -40,28 +67,51 @@ enum Phase {
 
 impl Renewal {
     pub(crate) fn new(raft_id: u64) -> Renewal {
-        Renewal { phase: Phase::Off, certificate: WallMs(0)..=WallMs(0), jitter: raft_id % 101 }
+        Renewal {
+            phase: Phase::Off,
+            certificate: Certificate::unnamed(WallMs(0)..=WallMs(0)),
+            is_outdated: false,
+            outdated_not_before: Mono(0),
+            jitter: raft_id % 101,
+        }
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        if let Phase::Waiting(until) = self.phase { Some(until) } else { None }
+        let Phase::Waiting(until) = self.phase else { return None };
+        Some(if self.is_outdated { until.min(self.outdated_not_before) } else { until })
+    }
+
+    /// Finds out whether the certificate is outdated, after a change of the members or the leader.
+    pub(crate) fn review(&mut self, view: &View) {
+        let (state, Certificate { serial, names, wanted_names, .. }) =
+            (&view.state, &self.certificate);
+        let me = state.nodes.get(&view.me).filter(|_| view.has_caught_up && signs_names(view));
+        self.is_outdated = me.is_some_and(|me| {
+            let has_ca = state.cluster.as_ref().is_some_and(|cluster| cluster.trust.is_some());
+            // A single node whose ports were closed at the raise.
+            let lacks_key =
+                has_ca && me.key.is_none() && state.feature_level() >= level::MEMBER_KEYS;
+            // After a lost reply, one more serial would displace the one in use.
+            let is_safe = me.key.is_some() || me.serials.last() == Some(serial);
+            lacks_key || (is_safe && *names != certificate_names(state, &me.id, wanted_names))
+        });
     }
 
     pub(crate) fn advance(&mut self, now: Now, view: &View, effects: &mut Vec<Effect>) {
         if self.deadline().is_some_and(|at| at <= now.mono) {
             let later = Phase::Waiting(now.mono.plus(CHECK_INTERVAL));
-            self.phase = if self.is_due(now) { Phase::Due } else { later };
-            if now.wall.0 > self.certificate.end().0 {
+            self.phase = if self.is_due(now) || self.is_outdated { Phase::Due } else { later };
+            if now.wall.0 > self.certificate.validity.end().0 {
                 effects.push(Effect::Log(Notice::Expired));
             }
         }
         if let (Phase::Due, true, Some(leader)) = (&self.phase, view.has_caught_up, &view.leader) {
             self.phase = Phase::Renewing;
-            effects.push(Effect::Renew { leader: leader.clone() });
+            effects.push(Effect::Renew { leader: leader.clone(), with_names: signs_names(view) });
         }
     }
 
-    pub(crate) fn certificate_changed(&mut self, now: Now, new: Validity) -> Option<Effect> {
+    pub(crate) fn certificate_changed(&mut self, now: Now, new: Certificate) -> Option<Effect> {
         self.certificate = new;
         let (pause, notice) = match self.phase {
             Phase::Renewing if self.is_due(now) => {
@@ -71,20 +121,28 @@ impl Renewal {
             Phase::Off | Phase::Waiting(_) | Phase::Due => (Duration::ZERO, None),
         };
         self.phase = Phase::Waiting(now.mono.plus(pause));
+        self.outdated_not_before = now.mono.plus(pause);
         notice.map(Effect::Log)
     }
 
     pub(crate) fn failed(&mut self, now: Now) {
         self.phase = Phase::Waiting(now.mono.plus(CHECK_INTERVAL));
+        self.outdated_not_before = now.mono.plus(OUTDATED_RETRY_INTERVAL);
     }
 
     /// Returns true once a third of the lifetime remains, ± 10 % of that third depending on the
     /// jitter. A certificate that is not valid yet is also due, because it was signed with a clock
     /// that ran ahead.
     fn is_due(&self, now: Now) -> bool {
-        let (start, end) = (self.certificate.start().0, self.certificate.end().0);
+        let (start, end) = (self.certificate.validity.start().0, self.certificate.validity.end().0);
         let third = end.saturating_sub(start) / 3;
         let early = (third / 10 * 2).saturating_mul(self.jitter) / 100;
         now.wall.0 < start || end.saturating_sub(now.wall.0) <= third - third / 10 + early
     }
+}
+
+/// Returns true if the leader's version puts names into certificates.
+fn signs_names(view: &View) -> bool {
+    let leader = view.leader.as_ref().and_then(|leader| view.state.nodes.get(leader));
+    leader.is_some_and(|leader| level::of_version(&leader.facts.version) >= level::MEMBER_KEYS)
 }

@@ -2,6 +2,7 @@
 //!
 //! They come from the local log. While the log is behind, a newer list from a peer overrides it,
 //! and the peers file adds to it. The result of a hostname lookup overrides a member's address.
+//! A member keeps its key, so no source replaces a key that is already known.
 
 use crate::messages::{MemberList, PeerRecord};
 use crate::{Effect, Lookup, View};
@@ -16,7 +17,7 @@ const MEMBERS_MAX: usize = 1_024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     pub record: PeerRecord,
-    /// Serial numbers of its accepted certificates.
+    /// Serial numbers of its accepted certificates, which count while no keys are listed.
     pub serials: Vec<String>,
     /// True if `serials` is complete. False while this node is catching up, so that a peer with a
     /// renewed certificate is not locked out.
@@ -56,10 +57,14 @@ impl Roster {
     }
 
     /// Adopts a peer's list if it is newer than the log and than every earlier list.
-    pub(crate) fn accept(&mut self, list: MemberList, state: &State) -> bool {
+    pub(crate) fn accept(&mut self, mut list: MemberList, state: &State) -> bool {
         let newest = self.reported.applied_index.max(state.applied_index);
         let is_accepted = list.applied_index > newest && list.peers.len() <= MEMBERS_MAX;
         if is_accepted {
+            for record in &mut list.peers {
+                let known = self.reported.peers.iter().find(|it| it.node == record.node);
+                record.key = known.and_then(|it| it.key.clone()).or(record.key.take());
+            }
             self.reported = list;
         }
         is_accepted
@@ -101,10 +106,16 @@ impl Roster {
         let is_newer = self.reported.applied_index > state.applied_index;
         let reported = self.reported.peers.iter();
         for record in reported.filter(|it| !state.tombstones.contains_key(&it.raft_id)) {
-            if is_newer || (is_replaying && !peers.contains_key(&record.node)) {
-                // Keep the known serials: they still identify a certificate that has expired.
-                let serials = peers.remove(&record.node).map(|it| it.serials).unwrap_or_default();
-                let peer = Peer { record: record.clone(), serials, is_current: false };
+            if let Some(peer) = peers.get_mut(&record.node) {
+                // The log may be replayed from before the entry that lists the keys.
+                let key = peer.record.key.take().or_else(|| record.key.clone());
+                if is_newer {
+                    // Keep the known serials: they still identify a certificate that has expired.
+                    (peer.record, peer.is_current) = (record.clone(), false);
+                }
+                peer.record.key = key;
+            } else if is_newer || is_replaying {
+                let peer = Peer { record: record.clone(), serials: Vec::new(), is_current: false };
                 peers.insert(record.node.clone(), peer);
             }
         }

@@ -41,7 +41,8 @@ impl View {
         let record = |node: &Arc<Node>| {
             let is_own = node.id == self.me && !own_address.is_empty();
             let address = if is_own { own_address } else { &node.facts.address };
-            PeerRecord { node: node.id.clone(), raft_id: node.raft_id, address: address.to_owned() }
+            let (address, key) = (address.to_owned(), node.key.clone());
+            PeerRecord { node: node.id.clone(), raft_id: node.raft_id, address, key }
         };
         let peers = self.state.nodes.values().map(record).collect();
         MemberList { applied_index: self.state.applied_index, peers }

@@ -12,7 +12,6 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::error::Error;
 use crate::tls::identity::{Identity, provider};
 use crate::tls::member_verifier::MemberVerifier;
-use crate::tls::pinned_ca::PinnedCa;
 use crate::tls::roster::Roster;
 
 /// ALPN identifier of the peer protocol.
@@ -75,23 +74,5 @@ pub fn api_server_config(identity: &Identity) -> Result<Arc<ServerConfig>, Error
         .with_no_client_auth()
         .with_cert_resolver(identity.chain_resolver());
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
-}
-
-/// Client configuration of the join API. `digest` pins the cluster CA by the SHA-256 of its
-/// SubjectPublicKeyInfo.
-///
-/// # Errors
-/// As [`peer_server_config`].
-pub fn pinned_client_config(digest: [u8; 32]) -> Result<Arc<ClientConfig>, Error> {
-    let verifier = PolicyVerifier::new(PinnedCa { digest }, &provider());
-    let mut config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(Error::Tls)?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_no_client_auth();
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }

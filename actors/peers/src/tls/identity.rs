@@ -12,7 +12,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, RootCertStore, SignatureScheme};
 
 use crate::error::Error;
-use crate::pki::{PeerId, Validity, certificates_from_pem, key_from_pem, validity};
+use crate::pki::{self, PeerId, Validity, certificates_from_pem, key_from_pem, validity};
 
 /// The TLS identity of this node. Clones share it, and new connections use the latest certificate.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ impl Identity {
         let same =
             (&new.id.cluster_id, &new.id.node_id) == (&current.id.cluster_id, &current.id.node_id);
         if !same {
-            return Err(Error::Certificate { reason: "it belongs to another node" });
+            return Err(pki::Error::Certificate { reason: "it belongs to another node" }.into());
         }
         *current = Arc::new(new);
         Ok(())
@@ -126,12 +126,12 @@ impl Loaded {
         let signing = provider()
             .key_provider
             .load_private_key(key_from_pem(key)?)
-            .map_err(|_| Error::Key { reason: "TLS cannot use it" })?;
+            .map_err(|_| pki::Error::Key { reason: "TLS cannot use it" })?;
         let with = |chain: Vec<CertificateDer<'static>>| CertifiedKey::new(chain, signing.clone());
         let alone = with(vec![leaf.clone()]);
         alone
             .keys_match()
-            .map_err(|_| Error::Key { reason: "it does not match the certificate" })?;
+            .map_err(|_| pki::Error::Key { reason: "it does not match the certificate" })?;
         let mut chain = vec![leaf];
         chain.extend(roots);
         let store = Arc::new(store);
@@ -140,19 +140,14 @@ impl Loaded {
             validity: validity(certificate)?,
             leaf: Arc::new(alone),
             chain: Arc::new(with(chain)),
-            servers: server_verifier(store.clone())?,
+            servers: WebPkiServerVerifier::builder_with_provider(store.clone(), provider())
+                .build()
+                .map_err(|_| no_root())?,
             clients: WebPkiClientVerifier::builder_with_provider(store, provider())
                 .build()
                 .map_err(|_| no_root())?,
         })
     }
-}
-
-/// Returns a chain verifier that trusts only `roots`.
-pub(super) fn server_verifier(
-    roots: Arc<RootCertStore>,
-) -> Result<Arc<WebPkiServerVerifier>, Error> {
-    WebPkiServerVerifier::builder_with_provider(roots, provider()).build().map_err(|_| no_root())
 }
 
 fn no_root() -> Error {

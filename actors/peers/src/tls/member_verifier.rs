@@ -24,7 +24,7 @@ pub(super) struct MemberVerifier {
 
 impl MemberVerifier {
     /// Checks the identity against the roster, after the chain was verified. An expired certificate
-    /// is accepted only if the roster lists its serial number.
+    /// is accepted only if the roster lists its key or serial number.
     fn admit(
         &self,
         certificate: &CertificateDer<'_>,
@@ -45,7 +45,7 @@ impl MemberVerifier {
             return Err(NotAdmitted::OtherNode { dialled: dialled.clone(), found: peer.node_id });
         }
         self.roster.admit(&peer)?;
-        if date == TimeValidity::Expired && !self.roster.lists_serial(&peer) {
+        if date == TimeValidity::Expired && !self.roster.lists(&peer) {
             return Err(NotAdmitted::Expired { node: peer.node_id, serial: peer.serial });
         }
         if date != TimeValidity::Valid {

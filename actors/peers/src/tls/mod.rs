@@ -8,12 +8,8 @@
 mod config;
 mod identity;
 mod member_verifier;
-mod pinned_ca;
 mod roster;
 
-pub use config::{
-    PEER_ALPN, api_server_config, peer_client_config, peer_server_config, pinned_client_config,
-};
+pub use config::{PEER_ALPN, api_server_config, peer_client_config, peer_server_config};
 pub use identity::Identity;
-pub use pinned_ca::DigestMismatch;
 pub use roster::{NotAdmitted, Roster, RosterEntry};

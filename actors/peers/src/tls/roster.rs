@@ -1,4 +1,4 @@
-//! The roster: cluster members and the serial numbers of their accepted certificates.
+//! The roster: cluster members with their keys, or the serial numbers of their certificates.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -14,6 +14,8 @@ pub struct RosterEntry {
     pub raft_id: u64,
     /// Peer port as `host:port`.
     pub address: String,
+    /// The listed key, as in [`PeerId::key`]. If any member has one, only keys are checked.
+    pub key: Option<String>,
     /// Serial numbers, 32 lowercase hex digits each, of its certificates that are in use.
     pub serials: Vec<String>,
     /// True if `serials` is complete. While this node's state is stale the member may have renewed
@@ -30,6 +32,9 @@ pub enum NotAdmitted {
     Cluster { found: ClusterId },
     #[error("node {node} is not a member")]
     Member { node: NodeId },
+    /// Any host that has been a member can sign such a certificate.
+    #[error("the key {key} is not listed for node {node}")]
+    Key { node: NodeId, key: String },
     /// The certificate has been replaced.
     #[error("the certificate {serial} of node {node} is not in use")]
     Serial { node: NodeId, serial: String },
@@ -62,22 +67,28 @@ impl Roster {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns true if the certificate's serial number is listed for its node.
-    pub(super) fn lists_serial(&self, peer: &PeerId) -> bool {
+    /// Returns true if the certificate's key or serial number is listed for its node.
+    pub(super) fn lists(&self, peer: &PeerId) -> bool {
         let members = self.members();
-        members.get(&peer.node_id).is_some_and(|entry| entry.serials.contains(&peer.serial))
+        let Some(entry) = members.get(&peer.node_id) else { return false };
+        entry.key.as_ref() == Some(&peer.key) || entry.serials.contains(&peer.serial)
     }
 
     /// Returns the raft id of the member with this certificate. The caller checks the cluster id.
     ///
     /// # Errors
-    /// If the node is not a member or the certificate is not in use.
+    /// If the node is not a member, or its key or certificate is not listed.
     pub fn admit(&self, peer: &PeerId) -> Result<u64, NotAdmitted> {
         let members = self.members();
         let node = || peer.node_id.clone();
         let entry =
             members.get(&peer.node_id).ok_or_else(|| NotAdmitted::Member { node: node() })?;
-        if entry.is_current && !entry.serials.contains(&peer.serial) {
+        if members.values().any(|member| member.key.is_some()) {
+            // A member keeps its key, so even a stale list is right about it.
+            if entry.key.as_ref() != Some(&peer.key) {
+                return Err(NotAdmitted::Key { node: node(), key: peer.key.clone() });
+            }
+        } else if entry.is_current && !entry.serials.contains(&peer.serial) {
             return Err(NotAdmitted::Serial { node: node(), serial: peer.serial.clone() });
         }
         Ok(entry.raft_id)

@@ -37,6 +37,7 @@ fn server(ca: &Ca, serials: &[&str]) -> Node {
         node: node_id(2),
         raft_id: 2,
         address: "127.0.0.1:1".into(),
+        key: None,
         serials: serials.iter().map(|&serial| serial.to_owned()).collect(),
         is_current: true,
     };
@@ -235,7 +236,7 @@ fn odd_certificate(ca: &Ca, unit: &str, usage: rcgen::ExtendedKeyUsagePurpose) -
     Files {
         root: ca.0.cert_pem.clone(),
         certificate,
-        key: key.serialize_pem(),
+        key: key.serialize_pem().into(),
         serial: "01".repeat(16),
     }
 }

@@ -12,7 +12,7 @@ use jaco_kit::Clock;
 use jaco_model::{ClusterId, WallMs};
 use jaco_peers::pki::{JoinToken, certificates_from_pem, spki_digest};
 use jaco_peers::tls::api_server_config;
-use jaco_peers::{JoinError, join_call};
+use jaco_peers::{JoinError, Pins, join_call};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
@@ -85,7 +85,13 @@ fn chain(certificates: &[&str], key: &str) -> Arc<ServerConfig> {
 
 async fn join(address: &str, token: &JoinToken) -> Result<(u16, Vec<u8>), JoinError> {
     let body = format!("{{\"secret\":\"{}\"}}", token.secret_text());
-    join_call(address, token, "/v1/cluster/nodes", body.into_bytes()).await
+    join_call(
+        address,
+        &Pins { ca: token.digest, key: None },
+        "/v1/cluster/nodes",
+        body.into_bytes(),
+    )
+    .await
 }
 
 #[tokio::test]
@@ -142,7 +148,7 @@ async fn only_unexpired_node_certificates_are_trusted() {
     let unfit = Files { certificate: client_only(&ca), ..ca.issue(1) };
     for files in [expired, unfit] {
         let key =
-            if files.certificate.contains("KEY") { split(&files).1 } else { files.key.clone() };
+            if files.certificate.contains("KEY") { split(&files).1 } else { files.key.to_string() };
         let leaf = split(&files).0;
         let (address, recorded) = recorder(chain(&[&leaf, &ca.0.cert_pem], &key)).await;
         let refused = join(&address, &token(&ca)).await;
@@ -184,7 +190,9 @@ async fn each_failure_has_its_own_error() {
     drop(listener);
     let refused = join(&address, &token(&ca)).await;
     assert!(matches!(refused, Err(JoinError::Connect { .. })), "{refused:?}");
-    let bad = join_call(&address, &token(&ca), "no path\n", Vec::new()).await;
+    let bad =
+        join_call(&address, &Pins { ca: token(&ca).digest, key: None }, "no path\n", Vec::new())
+            .await;
     assert!(matches!(bad, Err(JoinError::Path { .. })), "{bad:?}");
     // A plain HTTP server.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -196,7 +196,8 @@ async fn an_old_peer_is_asked_on_the_connection_for_calls() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, serials) =
         (listener.local_addr().unwrap().to_string(), vec![files.serial.clone()]);
-    let old = RosterEntry { node: node_id(2), raft_id: 2, address, serials, is_current: true };
+    let old =
+        RosterEntry { node: node_id(2), raft_id: 2, address, key: None, serials, is_current: true };
     new.peers.set_roster(vec![new.entry(), old]);
     let tls = peer_server_config(&files.identity(), &Roster::new(vec![new.entry()])).unwrap();
     tokio::spawn(serve_as_0_5(listener, tls));

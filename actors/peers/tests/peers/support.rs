@@ -17,6 +17,7 @@ use jaco_peers::transport::{
 };
 use jaco_raft_core::eraftpb::{Message, MessageType, Snapshot};
 use jaco_wire::peer::{Method, Refusal};
+use zeroize::Zeroizing;
 
 /// Far longer than anything here takes, even on a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,7 +47,7 @@ pub(crate) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<
 pub(crate) struct Files {
     pub(crate) root: String,
     pub(crate) certificate: String,
-    pub(crate) key: String,
+    pub(crate) key: Zeroizing<String>,
     pub(crate) serial: String,
 }
 
@@ -76,7 +77,8 @@ impl Ca {
     pub(crate) fn issue_for(&self, cluster: &ClusterId, number: u64, now: WallMs) -> Files {
         let key = NodeKey::create().unwrap();
         let node = node_id(number);
-        let signed = self.0.sign_node(&key.csr_der, cluster, &node, now, NODE_LIFETIME).unwrap();
+        let signed =
+            self.0.sign_node(&key.csr_der, cluster, &node, &[], now, NODE_LIFETIME).unwrap();
         Files {
             root: self.0.cert_pem.clone(),
             certificate: signed.cert_pem,
@@ -249,6 +251,7 @@ impl Node {
             node: node_id(self.number),
             raft_id: self.number,
             address: self.peers.local_addr().to_string(),
+            key: None,
             serials: vec![self.files.serial.clone()],
             is_current: true,
         }

@@ -53,7 +53,7 @@ impl World {
         for index in 1..n_nodes {
             world.put_node(node(index));
         }
-        world.send(Command::RaiseFeatureLevel { level: level::NEWEST }).unwrap();
+        world.send(Command::raise_level(level::NEWEST)).unwrap();
         let effects = world.scheduler.step(world.clock(), Input::Leadership(true));
         assert!(effects.is_empty());
         world

@@ -1,11 +1,11 @@
 //! Cluster-wide commands: initialisation, settings and the feature level.
 
 use super::node::invalid;
-use super::{Tx, address, slot_address, volume};
+use super::{Tx, address, membership, slot_address, volume};
 use jaco_model::command::{InitCluster, Reply};
 use jaco_model::entity::{AuditType, ClusterMeta, Ipam, Node, NodeStatus};
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault, NodeId, level};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -52,7 +52,11 @@ pub(super) fn init_cluster(tx: &mut Tx<'_>, init: &InitCluster) -> Result<Reply,
     Ok(Reply::Done)
 }
 
-pub(super) fn raise_feature_level(tx: &mut Tx<'_>, level: u32) -> Result<Reply, Fault> {
+pub(super) fn raise_feature_level(
+    tx: &mut Tx<'_>,
+    level: u32,
+    keys: &BTreeMap<NodeId, String>,
+) -> Result<Reply, Fault> {
     let cluster = tx.cluster()?;
     let old: Vec<&str> = tx.state.members_below(level).map(|node| node.name.as_str()).collect();
     if !old.is_empty() {
@@ -61,6 +65,8 @@ pub(super) fn raise_feature_level(tx: &mut Tx<'_>, level: u32) -> Result<Reply, 
         return Err(Fault::new(ErrorCode::VersionSkew, message).with("hosts", old.join(",")));
     }
     if level > cluster.feature_level {
+        tx.state.check_member_keys(level, keys)?;
+        membership::list_keys(tx, keys);
         tx.state.put_cluster(ClusterMeta { feature_level: level, ..cluster });
         // Backfill the data that lower levels do not record.
         backfill_down_times(tx);

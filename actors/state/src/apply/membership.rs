@@ -20,6 +20,7 @@ use jaco_model::entity::{
 use jaco_model::event::Event;
 use jaco_model::spec::MountKind;
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, NodeName, WallMs, level};
+use std::collections::BTreeMap;
 
 /// Time for which a node may retry a join whose response was lost.
 const RETRY_WINDOW: Millis = Millis::secs(15 * 60);
@@ -329,6 +330,7 @@ pub(super) fn record_certificate(
     tx: &mut Tx<'_>,
     id: &NodeId,
     serial: &str,
+    key: Option<&str>,
 ) -> Result<Reply, Fault> {
     let Some(member) = tx.state.nodes.get(id) else { return Err(unknown_node(id)) };
     let mut member = member.as_ref().clone();
@@ -336,6 +338,7 @@ pub(super) fn record_certificate(
         return Ok(Reply::Done);
     }
     let is_renewal = !member.serials.is_empty();
+    member.key = key.map(str::to_owned).or(member.key);
     member.serials.push(serial.to_owned());
     let n_surplus = member.serials.len().saturating_sub(Node::SERIALS_KEPT);
     member.serials.drain(..n_surplus);
@@ -346,6 +349,16 @@ pub(super) fn record_certificate(
         tx.audit(AuditType::NodeCertRotated, &[("host", name), ("serial", serial.to_owned())]);
     }
     Ok(Reply::Done)
+}
+
+/// Lists the keys of the members that joined below [`level::MEMBER_KEYS`].
+pub(super) fn list_keys(tx: &mut Tx<'_>, keys: &BTreeMap<NodeId, String>) {
+    for (id, key) in keys {
+        if let Some(member) = tx.state.nodes.get(id).filter(|it| it.key.is_none()).cloned() {
+            tx.state.put(Node { key: Some(key.clone()), ..member.as_ref().clone() });
+            tx.events.push(Event::NodeChanged(id.clone()));
+        }
+    }
 }
 
 pub(super) fn establish_trust(tx: &mut Tx<'_>, trust: &ClusterCaPem) -> Result<Reply, Fault> {

@@ -118,12 +118,14 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::RejoinNode { node, old_raft_id, raft_id } => {
             membership::rejoin(tx, node, *old_raft_id, *raft_id)
         }
-        Command::RecordCertificate { node, serial } => {
-            membership::record_certificate(tx, node, serial)
+        Command::RecordCertificate { node, serial, key } => {
+            membership::record_certificate(tx, node, serial, key.as_deref())
         }
         Command::EstablishTrust(trust) => membership::establish_trust(tx, trust),
         Command::EstablishAddresses(ipam) => address::establish(tx, *ipam),
-        Command::RaiseFeatureLevel { level } => cluster::raise_feature_level(tx, *level),
+        Command::RaiseFeatureLevel { level, keys } => {
+            cluster::raise_feature_level(tx, *level, keys)
+        }
         Command::ForgetNode { node } => membership::forget(tx, node),
         Command::SetLiveness { node, up, epoch, evidence } => {
             membership::set_liveness(tx, node, *up, *epoch, evidence)

@@ -2,7 +2,8 @@
 
 use crate::State;
 use jaco_model::entity::Node;
-use jaco_model::{WallMs, level};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
+use std::collections::BTreeMap;
 
 /// Delay between the upgrade of the last node and the automatic raise of the level. Nodes can be
 /// downgraded during this time.
@@ -24,6 +25,40 @@ impl State {
     pub fn supported_level(&self) -> u32 {
         let levels = self.nodes.values().map(|node| level::of_version(&node.facts.version));
         levels.min().unwrap_or(1)
+    }
+
+    /// Returns true if a raise to `level` starts the listing of the members' keys.
+    pub fn starts_listing_keys(&self, level: u32) -> bool {
+        self.feature_level() < level::MEMBER_KEYS && level >= level::MEMBER_KEYS
+    }
+
+    /// Checks that a raise to `level` with these keys locks out no member.
+    ///
+    /// # Errors
+    /// If a member with peers has no key in `keys`.
+    pub fn check_member_keys(
+        &self,
+        level: u32,
+        keys: &BTreeMap<NodeId, String>,
+    ) -> Result<(), Fault> {
+        let has_ca = self.cluster.as_ref().is_some_and(|cluster| cluster.trust.is_some());
+        let unknown = self.nodes.values().filter(|node| !keys.contains_key(&node.id));
+        let unknown: Vec<&str> = unknown.map(|node| node.name.as_str()).collect();
+        if !self.starts_listing_keys(level)
+            || !has_ca
+            || self.nodes.len() == 1
+            || unknown.is_empty()
+        {
+            return Ok(());
+        }
+        let message = format!(
+            "feature level {level} admits members by their keys, and the leader has not received \
+             the key of {}",
+            unknown.join(", ")
+        );
+        Err(Fault::new(ErrorCode::NodeUnreachable, message)
+            .with("host", unknown.join(","))
+            .with("hint", "start or remove each node that is down, then try again"))
     }
 
     /// Returns the cluster time of the automatic raise, or `None` unless all nodes support a higher

@@ -25,14 +25,14 @@ fn report(version: &str) -> Command {
 /// Upgrades the only node and raises the level.
 pub(crate) fn raise_level(harness: &mut Harness, level: u32) {
     harness.run(report(&jaco_model::level::first_version(level))).expect("the node exists");
-    harness.run(Command::RaiseFeatureLevel { level }).expect("the node supports the level");
+    harness.run(Command::raise_level(level)).expect("the node supports the level");
 }
 
 #[test]
 fn the_level_waits_for_the_last_member_and_never_goes_back() {
     let mut state = State::default();
     run(&mut state, 0, init(10)).unwrap();
-    let raise = || Command::RaiseFeatureLevel { level: 5 };
+    let raise = || Command::raise_level(5);
     run(&mut state, 1, report("v0.1.0")).unwrap();
     let rejected = run(&mut state, 2, raise()).unwrap_err();
     assert_eq!((rejected.code, rejected.detail("hosts")), (ErrorCode::VersionSkew, Some("alpha")));
@@ -47,7 +47,7 @@ fn the_level_waits_for_the_last_member_and_never_goes_back() {
     assert_eq!(restored.level_rises_at(), Some(WallMs(START + 500 + DAY)));
 
     run(&mut state, 600, raise()).unwrap();
-    run(&mut state, 601, Command::RaiseFeatureLevel { level: 1 }).unwrap();
+    run(&mut state, 601, Command::raise_level(1)).unwrap();
     assert_eq!((state.feature_level(), state.level_rises_at()), (5, None));
 }
 

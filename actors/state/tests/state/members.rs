@@ -42,7 +42,7 @@ pub(crate) fn command(line: &Line<'_>) -> Command {
         }
         "forget" => Command::ForgetNode { node: node() },
         "certificate" => {
-            Command::RecordCertificate { node: node(), serial: line.word(2).to_owned() }
+            Command::RecordCertificate { node: node(), serial: line.word(2).to_owned(), key: None }
         }
         "trust" => Command::EstablishTrust(ClusterCaPem {
             certificate: "a certificate".to_owned(),

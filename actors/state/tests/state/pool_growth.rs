@@ -18,7 +18,7 @@ fn exhausted(level: u32) -> Harness {
         ..NodeFacts::default()
     });
     let report = Command::ReportNode { node: "n1".into(), status: NodeStatus::Ready, facts };
-    for command in [init(POOL, 22), report, Command::RaiseFeatureLevel { level }] {
+    for command in [init(POOL, 22), report, Command::raise_level(level)] {
         harness.run(command).expect("the command is accepted");
     }
     for deployment in ["a", "b", "c", "d"] {

@@ -27,7 +27,7 @@ fn upgraded_with(web: &str) -> Harness {
         status: NodeStatus::Ready,
         facts,
     });
-    harness.apply(Command::RaiseFeatureLevel { level: level::SLOT_ADDRESSES });
+    harness.apply(Command::raise_level(level::SLOT_ADDRESSES));
     harness
 }
 

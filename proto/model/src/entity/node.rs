@@ -47,6 +47,12 @@ pub struct ClusterCaPem {
     pub key: String,
 }
 
+impl Drop for ClusterCaPem {
+    fn drop(&mut self) {
+        zeroize::Zeroize::zeroize(&mut self.key);
+    }
+}
+
 /// Omits the private key.
 impl std::fmt::Debug for ClusterCaPem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -119,6 +125,10 @@ pub struct Node {
     /// Serials of the node's accepted certificates, in lower-case hex, newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub serials: Vec<String>,
+    /// SHA-256 of the node's public key, as hex. A member keeps its key, and peers accept no other.
+    /// `None` below feature level 6, and until the node has a certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     /// Incremented each time the leader declares the node down.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub liveness_epoch: u64,
@@ -268,6 +278,7 @@ impl Node {
             facts: NodeFacts::default(),
             joined_at: WallMs(0),
             serials: Vec::new(),
+            key: None,
             liveness_epoch: 0,
             liveness_since: None,
             engine_since: None,

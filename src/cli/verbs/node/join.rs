@@ -11,7 +11,7 @@ use jaco_endpoints::{JoinCluster, RejoinCluster};
 use jaco_kit::Clock;
 use jaco_model::view::{JoinRequest, JoinTokenRequest, JoinView, NodeView};
 use jaco_model::{ErrorCode, Fault, Millis};
-use jaco_peers::pki::JoinToken;
+use jaco_pki::JoinToken;
 use serde::Serialize;
 use std::io::{BufRead, IsTerminal};
 use std::time::Duration;

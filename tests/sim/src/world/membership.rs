@@ -4,7 +4,7 @@ use super::World;
 use crate::event::{Call, Event, HostId, Incarnation};
 use crate::queue::{Micros, SECOND};
 use jaco_kit_core::OpId;
-use jaco_membership_core::{Effect, Input};
+use jaco_membership_core::{Certificate, Effect, Input};
 use jaco_model::{NodeId, WallMs};
 use jaco_wiring::Delivery;
 
@@ -17,7 +17,8 @@ impl World {
         let stored = self.host(host).known_peers.clone();
         let Some(process) = self.process_mut(host) else { return };
         process.peers = stored.iter().map(|peer| (peer.node.clone(), peer.raft_id)).collect();
-        let certificate = Input::CertificateChanged(WallMs(0)..=WallMs(u64::MAX));
+        let certificate =
+            Input::CertificateChanged(Certificate::unnamed(WallMs(0)..=WallMs(u64::MAX)));
         process.cores.push(Delivery::Membership(Input::PortsOpened(stored)));
         process.cores.push(Delivery::Membership(certificate));
     }
@@ -37,7 +38,7 @@ impl World {
             }
             // Simulated hosts keep their addresses.
             Effect::LookUp(_) => (self.delay(), Input::LookedUp(Vec::new())),
-            Effect::QueryStanding(node, address) => {
+            Effect::QueryStanding { node, address, .. } => {
                 self.query_standing(incarnation, &node, &address);
                 (QUERY_TIMEOUT, Input::StandingReported(node, None))
             }

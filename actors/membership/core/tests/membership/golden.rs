@@ -10,6 +10,7 @@
 //! | `found NODE …` | the lookups end; these names lead from port 1 to port 4 |
 //! | `standing NODE WORD` | a reply of the join API: `member`, `removed`, `unknown` or `silent` |
 //! | `certificate FROM TO` | the transport uses a certificate for these days |
+//! | `named SERIAL HAS WANTS` | it uses one for days 0 to 90, with these lists of names |
 //! | `refused` | the renewal fails |
 //! | `wait` | time passes until a wakeup has effects |
 
@@ -17,7 +18,7 @@ use crate::{at, record, view};
 use jaco_fixtures::golden;
 use jaco_kit_core::Core;
 use jaco_membership_core::messages::{MemberList, PeerRecord, Standing};
-use jaco_membership_core::{Effect, Input, Lookup, MembershipCore, Peer};
+use jaco_membership_core::{Certificate, Effect, Input, Lookup, MembershipCore, Peer};
 use jaco_model::WallMs;
 
 const HOUR: u64 = 3_600_000;
@@ -86,14 +87,28 @@ fn inputs(words: &[&str]) -> Vec<Input> {
             let standing = all.into_iter().find(|it| format!("{it:?}").to_lowercase() == *word);
             Input::StandingReported((*node).into(), standing)
         }
-        ["certificate", from, to] => Input::CertificateChanged(day(from)..=day(to)),
+        ["certificate", from, to] => {
+            Input::CertificateChanged(Certificate::unnamed(day(from)..=day(to)))
+        }
+        ["named", serial, names, wanted] => {
+            let set =
+                |list: &str| list.split(',').filter(|it| *it != "-").map(Into::into).collect();
+            Input::CertificateChanged(Certificate {
+                validity: day("0")..=day("90"),
+                serial: (*serial).to_owned(),
+                names: set(names),
+                wanted_names: set(wanted),
+            })
+        }
         ["refused"] => Input::RenewalFailed,
         _ => panic!("unknown command {words:?}"),
     }]
 }
 
 fn describe(effect: &Effect) -> String {
-    let record = |it: &PeerRecord| format!("{}{} at {}", it.node, it.raft_id, it.address);
+    let key = |it: &Option<String>| it.as_ref().map(|key| format!("={key}")).unwrap_or_default();
+    let record =
+        |it: &PeerRecord| format!("{}{}{} at {}", it.node, it.raft_id, key(&it.key), it.address);
     let peer = |it: &Peer| {
         let others = if it.is_current { "" } else { "*" };
         format!("{} [{}{others}]", record(&it.record), it.serials.join(" "))
@@ -106,9 +121,12 @@ fn describe(effect: &Effect) -> String {
         Effect::LookUp(lookups) => {
             format!("look up {}", list(lookups.iter().map(|it| it.name.to_string()).collect()))
         }
-        Effect::QueryStanding(_, address) => format!("query the standing at {address}"),
+        Effect::QueryStanding { address, key: pin, .. } => {
+            format!("query the standing at {address}{}", key(pin))
+        }
         Effect::Leave { confirmations } => format!("leave after {confirmations} confirmations"),
-        Effect::Renew { leader } => format!("renew through {leader}"),
+        Effect::Renew { leader, with_names: true } => format!("renew through {leader}"),
+        Effect::Renew { leader, .. } => format!("renew through {leader} without names"),
         Effect::Log(notice) => format!("log {notice:?}"),
     }
 }

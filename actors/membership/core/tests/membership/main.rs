@@ -12,11 +12,12 @@ use jaco_model::entity::Tombstone;
 use jaco_state::State;
 use std::sync::Arc;
 
-/// Builds a record from `b2`: the node `b` with raft id 2, at `b:port`.
+/// Builds a record from `b2`: the node `b` with raft id 2, at `b:port`. `b2=k` has the key `k`.
 fn record(word: &str, port: u16) -> PeerRecord {
+    let (word, key) = word.split_once('=').map_or((word, None), |it| (it.0, Some(it.1.to_owned())));
     let (node, raft_id) = word.split_at(1);
     let raft_id = raft_id.parse().expect("a raft id");
-    PeerRecord { node: node.into(), raft_id, address: format!("{node}:{port}") }
+    PeerRecord { node: node.into(), raft_id, address: format!("{node}:{port}"), key }
 }
 
 /// Builds the view of the node `a`. `b2` is a member at `b:1`, and `-b2` a tombstone.
@@ -24,7 +25,8 @@ fn view(applied_index: u64, words: &[&str], has_caught_up: bool, leader: Option<
     let mut state = State::default();
     state.applied_index = applied_index;
     for word in words {
-        let PeerRecord { node: id, raft_id, address } = record(word.trim_start_matches('-'), 1);
+        let PeerRecord { node: id, raft_id, address, key } =
+            record(word.trim_start_matches('-'), 1);
         if word.starts_with('-') {
             let tombstone = Tombstone {
                 raft_id,
@@ -40,7 +42,9 @@ fn view(applied_index: u64, words: &[&str], has_caught_up: bool, leader: Option<
         }
         let mut node = jaco_fixtures::node(id.as_str(), id.as_str(), raft_id);
         (node.facts.address, node.facts.api_address) = (address, format!("{id}:0"));
-        node.serials = vec![format!("{id}{id}")];
+        (node.serials, node.key) = (vec![format!("{id}{id}")], key);
+        // The node `o` runs an old version.
+        node.facts.version = if id.as_str() == "o" { "v0.5.0" } else { "v0.6.0" }.to_owned();
         state.nodes.insert(id, Arc::new(node));
     }
     View { me: "a".into(), state: Arc::new(state), has_caught_up, leader: leader.map(Into::into) }

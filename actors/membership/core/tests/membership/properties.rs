@@ -3,7 +3,7 @@
 use crate::{at, record, view};
 use jaco_kit_core::Core;
 use jaco_membership_core::messages::{MemberList, Standing};
-use jaco_membership_core::{Effect, Input, MembershipCore};
+use jaco_membership_core::{Certificate, Effect, Input, MembershipCore};
 use jaco_model::{NodeId, WallMs};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
@@ -50,7 +50,7 @@ proptest! {
             }
             for effect in core.step(now, input) {
                 match effect {
-                    Effect::QueryStanding(node, _) => drop(confirmed.remove(&node)),
+                    Effect::QueryStanding { node, .. } => drop(confirmed.remove(&node)),
                     Effect::Leave { .. } => prop_assert!(confirmed.len() >= 2, "{confirmed:?}"),
                     Effect::SetRoster(peers) => {
                         prop_assert!(peers.iter().all(|peer| peer.record.raft_id != 5));
@@ -68,7 +68,7 @@ proptest! {
             let inputs = vec![
                 Input::PortsOpened(Vec::new()),
                 Input::Observed(view(1, &LOG, true, Some("b"))),
-                Input::CertificateChanged(WallMs(DAY)..=WallMs(91 * DAY)),
+                Input::CertificateChanged(Certificate::unnamed(WallMs(DAY)..=WallMs(91 * DAY))),
             ];
             let effects = MembershipCore::new(raft_id).step_all(at(now), inputs);
             effects.iter().any(|effect| matches!(effect, Effect::Renew { .. }))

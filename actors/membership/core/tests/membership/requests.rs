@@ -2,6 +2,7 @@
 
 use crate::view;
 use jaco_membership_core::messages::{AdmitRequest, LEVEL_OFFSET, Standing};
+use jaco_membership_core::names::certificate_names;
 use jaco_membership_core::{Life, View, admission};
 use jaco_model::command::Command;
 use jaco_model::entity::{Leaving, Node, NodeStatus};
@@ -66,10 +67,34 @@ fn a_member_list_has_the_address_in_use() {
     assert_eq!(addresses(""), ["a:1", "b:1", "c:1"]);
 }
 
+#[test]
+fn a_certificate_gets_no_name_that_leads_to_another_member() {
+    let mut view = view(9, &MEMBERS, true, Some("a"));
+    change(&mut view, "b", |it| it.facts.api_address = "[2001:db8::2]:7000".to_owned());
+    change(&mut view, "b", |it| it.facts.address = "192.0.2.2:7001".to_owned());
+    change(&mut view, "c", |it| it.facts.api_address = "127.0.0.1:7000".to_owned());
+    let granted = |name: &str| {
+        certificate_names(&view.state, &"a".into(), &[name.to_owned()].into()).pop_first()
+    };
+    // The name of a removed member is free again, and every host has its own loopback.
+    for name in ["a", "d", "192.0.2.1", "2001:db8::1", "api.example.com", "127.0.0.1"] {
+        assert_eq!(granted(name).as_deref(), Some(name));
+    }
+    assert_eq!(granted("API.Example.com.").as_deref(), Some("api.example.com"));
+    let others = ["b", "B.", "192.0.2.2", "::ffff:192.0.2.2", "2001:DB8:0::2"];
+    let invalid = ["", "0.0.0.0", "*.example.com", "a b", "a..b", "ä", "node.c1.jaco.internal"];
+    for name in others.into_iter().chain(invalid) {
+        assert_eq!(granted(name), None, "{name}");
+    }
+    let many = (0..200).map(|n| format!("n{n}")).collect();
+    assert_eq!(certificate_names(&view.state, &"a".into(), &many).len(), 32);
+}
+
 fn joiner(name: &str, address: &str) -> AdmitRequest {
     AdmitRequest {
         secret: String::new(),
         csr: String::new(),
+        names: [].into(),
         name: name.to_owned(),
         address: address.to_owned(),
         api_address: String::new(),

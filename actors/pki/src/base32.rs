@@ -1,13 +1,13 @@
-//! Lowercase RFC 4648 base32 without padding, used in join tokens.
+//! Lowercase RFC 4648 base32 without padding, used in tokens.
 
 use data_encoding::BASE32_NOPAD;
 
-pub(super) fn encode(bytes: &[u8]) -> String {
+pub fn encode(bytes: &[u8]) -> String {
     BASE32_NOPAD.encode(bytes).to_ascii_lowercase()
 }
 
 /// Decodes exactly `N` bytes, and only from the text that [`encode`] returns for them.
-pub(super) fn decode<const N: usize>(text: &str) -> Option<[u8; N]> {
+pub fn decode<const N: usize>(text: &str) -> Option<[u8; N]> {
     let bytes = BASE32_NOPAD.decode(text.to_ascii_uppercase().as_bytes()).ok()?;
     (encode(&bytes) == text).then_some(bytes)?.try_into().ok()
 }

@@ -10,11 +10,12 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ED25519, PublicKeyData, SanType, SerialNumber,
     SubjectPublicKeyInfo, date_time_ymd,
 };
+use zeroize::Zeroizing;
 
+use crate::csr::{key_pair, public_key_info};
+use crate::encoding::{certificates_from_pem, parse};
 use crate::error::Error;
-use crate::pki::csr::public_key_info;
-use crate::pki::encoding::{certificates_from_pem, parse};
-use crate::pki::peer_id::{NODE_UNIT, PeerId, dns_name, is_dns_label, serial_text};
+use crate::peer_id::{NODE_UNIT, PeerId, dns_name, is_dns_label, serial_text};
 
 /// Validity period of a node certificate.
 pub const NODE_LIFETIME: Duration = Duration::from_secs(90 * DAY);
@@ -33,8 +34,8 @@ const SECONDS_MAX: u64 = 221_845_392_000;
 pub struct ClusterCa {
     /// The self-signed certificate.
     pub cert_pem: String,
-    /// The private key, PKCS #8; only ever stored sealed.
-    pub key_pem: String,
+    /// The private key, PKCS #8.
+    pub key_pem: Zeroizing<String>,
 }
 
 /// A certificate issued to a node.
@@ -68,7 +69,7 @@ impl ClusterCa {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&key).map_err(Error::make("root certificate"))?;
-        Ok(ClusterCa { cert_pem: certificate.pem(), key_pem: key.serialize_pem() })
+        Ok(ClusterCa { cert_pem: certificate.pem(), key_pem: key.serialize_pem().into() })
     }
 
     /// Loads a stored CA.
@@ -76,7 +77,7 @@ impl ClusterCa {
     /// # Errors
     /// If certificate or key are unreadable or do not belong together.
     pub fn from_pem(cert_pem: &str, key_pem: &str) -> Result<ClusterCa, Error> {
-        let ca = ClusterCa { cert_pem: cert_pem.into(), key_pem: key_pem.into() };
+        let ca = ClusterCa { cert_pem: cert_pem.into(), key_pem: key_pem.to_owned().into() };
         let key = ca.key()?;
         let der = certificates_from_pem(cert_pem)?.swap_remove(0);
         let certificate = parse(&der)?;
@@ -90,7 +91,7 @@ impl ClusterCa {
     }
 
     /// Issues a node certificate for the public key in a CSR. All other fields of the CSR are
-    /// ignored.
+    /// ignored. `names` are further hostnames and IP addresses, which the caller has validated.
     ///
     /// The certificate is valid from one hour before `now` until `ttl` after it.
     ///
@@ -102,6 +103,7 @@ impl ClusterCa {
         csr_der: &[u8],
         cluster: &ClusterId,
         node: &NodeId,
+        names: &[String],
         now: WallMs,
         ttl: Duration,
     ) -> Result<NodeCertificate, Error> {
@@ -118,6 +120,12 @@ impl ClusterCa {
             SanType::URI(ia5(PeerId::uri(cluster, node))?),
             SanType::DnsName(ia5(dns_name(cluster))?),
         ];
+        for name in names {
+            params.subject_alt_names.push(match name.parse() {
+                Ok(ip) => SanType::IpAddress(ip),
+                Err(_) => SanType::DnsName(ia5(name.clone())?),
+            });
+        }
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // A node uses the same certificate on both sides of mutual TLS.
@@ -133,7 +141,7 @@ impl ClusterCa {
     }
 
     fn key(&self) -> Result<KeyPair, Error> {
-        KeyPair::from_pem(&self.key_pem).map_err(|_| Error::Key { reason: "it is not PKCS #8" })
+        key_pair(&self.key_pem)
     }
 }
 

@@ -1,15 +1,18 @@
-//! Reads the node identity and the validity period from a certificate.
+//! Reads the node identity, the names and the validity period from a certificate.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use jaco_model::{ClusterId, NodeId, WallMs};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
 use x509_parser::x509::AttributeTypeAndValue;
 
+use crate::encoding::{certificates_from_pem, parse, sha256};
 use crate::error::Error;
-use crate::pki::encoding::{certificates_from_pem, parse};
 
 /// Organisational unit (OU) of node certificates.
-pub(super) const NODE_UNIT: &str = "node";
+pub(crate) const NODE_UNIT: &str = "node";
 
 /// The identity in a node certificate. Trust it only after the chain has been verified.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +21,8 @@ pub struct PeerId {
     pub node_id: NodeId,
     /// The serial number as 32 lowercase hex digits.
     pub serial: String,
+    /// The hex SHA-256 of the SubjectPublicKeyInfo.
+    pub key: String,
 }
 
 impl PeerId {
@@ -45,11 +50,12 @@ impl PeerId {
             node_id: NodeId::new(node),
             serial: serial_text(certificate.raw_serial())
                 .ok_or(Error::Certificate { reason: "its serial has more than 128 bits" })?,
+            key: hex::encode(sha256(certificate.public_key().raw)),
         })
     }
 
     /// Returns the URI subject alternative name of a node.
-    pub(super) fn uri(cluster: &ClusterId, node: &NodeId) -> String {
+    pub(crate) fn uri(cluster: &ClusterId, node: &NodeId) -> String {
         format!("jaco://{cluster}/node/{node}")
     }
 }
@@ -57,6 +63,28 @@ impl PeerId {
 /// Returns the server name that all node certificates of a cluster share.
 pub fn dns_name(cluster: &ClusterId) -> String {
     format!("node.{cluster}.jaco.internal")
+}
+
+/// Returns the `names` for which [`crate::ClusterCa::sign_node`] issued a certificate in PEM.
+///
+/// # Errors
+/// If the text has no node certificate.
+pub fn host_names(pem: &str) -> Result<BTreeSet<String>, Error> {
+    let first = certificates_from_pem(pem)?.swap_remove(0);
+    let shared = dns_name(&PeerId::from_der(&first)?.cluster_id);
+    let certificate = parse(&first)?;
+    let extension = certificate.subject_alternative_name().ok().flatten();
+    let names = extension.iter().flat_map(|it| &it.value.general_names);
+    let text = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) if name != shared => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            let ip = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            ip.ok().map(|ip| ip.to_string())
+        }
+        _ => None,
+    };
+    Ok(names.filter_map(text).collect())
 }
 
 /// Validity period of a certificate, inclusive, with a resolution of one second.
@@ -82,7 +110,7 @@ pub fn validity(pem: &str) -> Result<Validity, Error> {
 }
 
 /// Formats a serial number of up to 128 bits as 32 hex digits.
-pub(super) fn serial_text(bytes: &[u8]) -> Option<String> {
+pub(crate) fn serial_text(bytes: &[u8]) -> Option<String> {
     // DER strips leading zeros and may add one for the sign, so the length varies.
     let significant = bytes.iter().position(|byte| *byte != 0).map_or(&[][..], |at| &bytes[at..]);
     let missing = 16_usize.checked_sub(significant.len())?;
@@ -110,7 +138,7 @@ fn split_uri(uri: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns true if `name` is a lowercase DNS label, which is valid in every certificate field.
-pub(super) fn is_dns_label(name: &str) -> bool {
+pub(crate) fn is_dns_label(name: &str) -> bool {
     let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (1..=63).contains(&name.len())
         && name.bytes().all(legal)

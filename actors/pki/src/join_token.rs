@@ -5,9 +5,9 @@ use std::str::FromStr;
 
 use jaco_kit::Entropy;
 
+use crate::base32;
+use crate::encoding::sha256;
 use crate::error::Error;
-use crate::pki::base32;
-use crate::pki::encoding::sha256;
 
 const PREFIX: &str = "JACO1";
 

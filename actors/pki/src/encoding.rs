@@ -23,13 +23,14 @@ pub fn certificates_from_pem(pem: &str) -> Result<Vec<CertificateDer<'static>>, 
     Ok(found)
 }
 
-pub(crate) fn key_from_pem(pem: &str) -> Result<PrivateKeyDer<'static>, Error> {
+/// Parses the first private key in a PEM text.
+pub fn key_from_pem(pem: &str) -> Result<PrivateKeyDer<'static>, Error> {
     PrivateKeyDer::from_pem_slice(pem.as_bytes())
         .map_err(|_| Error::Key { reason: "it is not PEM" })
 }
 
 /// Parses a certificate of at most [`CERTIFICATE_MAX`] bytes. Rejects trailing bytes.
-pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
+pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     if der.len() > CERTIFICATE_MAX {
         return Err(Error::Certificate { reason: "it is too large" });
     }
@@ -54,6 +55,6 @@ pub(crate) fn spki_digest_of_der(der: &[u8]) -> Result<[u8; 32], Error> {
     Ok(sha256(parse(der)?.public_key().raw))
 }
 
-pub(super) fn sha256(bytes: &[u8]) -> [u8; 32] {
+pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
     Sha256::digest(bytes).into()
 }

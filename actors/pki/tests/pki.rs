@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use jaco_model::{ClusterId, NodeId, WallMs};
-use jaco_peers::pki::{
+use jaco_pki::{
     BadToken, ClusterCa, JoinToken, NODE_LIFETIME, NodeKey, PeerId, certificates_from_pem,
-    csr_key_digest, spki_digest, validity,
+    csr_key_digest, host_names, spki_digest, validity,
 };
 use proptest::prelude::*;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
@@ -27,8 +27,8 @@ fn ca() -> ClusterCa {
     ClusterCa::create(&cluster(), NOW).unwrap()
 }
 
-fn sign(ca: &ClusterCa, csr: &[u8]) -> Result<String, jaco_peers::Error> {
-    let signed = ca.sign_node(csr, &cluster(), &node(), NOW, NODE_LIFETIME)?;
+fn sign(ca: &ClusterCa, csr: &[u8]) -> Result<String, jaco_pki::Error> {
+    let signed = ca.sign_node(csr, &cluster(), &node(), &[], NOW, NODE_LIFETIME)?;
     Ok(signed.cert_pem)
 }
 
@@ -60,13 +60,26 @@ fn check_profile(pem: &str, ca: &ClusterCa) {
 fn certificates_have_the_profile_and_name_their_node() {
     let ca = ca();
     let key = NodeKey::create().unwrap();
-    let signed = ca.sign_node(&key.csr_der, &cluster(), &node(), NOW, NODE_LIFETIME).unwrap();
+    let signed = ca.sign_node(&key.csr_der, &cluster(), &node(), &[], NOW, NODE_LIFETIME).unwrap();
     check_profile(&signed.cert_pem, &ca);
     assert_eq!(validity(&signed.cert_pem).unwrap().not_after, signed.not_after);
     let der = certificates_from_pem(&signed.cert_pem).unwrap().swap_remove(0);
     assert_eq!(PeerId::from_der(&der).unwrap().serial, signed.serial);
-    let again = ca.sign_node(&key.csr_der, &cluster(), &node(), NOW, NODE_LIFETIME).unwrap();
+    let again = ca.sign_node(&key.csr_der, &cluster(), &node(), &[], NOW, NODE_LIFETIME).unwrap();
     assert_ne!(again.serial, signed.serial);
+}
+
+#[test]
+fn a_renewed_certificate_has_the_same_key_and_the_given_names() {
+    let (ca, first) = (ca(), NodeKey::create().unwrap());
+    let again = NodeKey::from_pem(&first.key_pem).unwrap();
+    let names = ["192.0.2.1", "2001:db8::1", "node-1"].map(String::from);
+    let signed = ca.sign_node(&again.csr_der, &cluster(), &node(), &names, NOW, NODE_LIFETIME);
+    let pem = signed.unwrap().cert_pem;
+    assert_eq!(host_names(&pem).unwrap(), names.into());
+    let id = PeerId::from_der(&certificates_from_pem(&pem).unwrap()[0]).unwrap();
+    assert_eq!(id.key, csr_key_digest(&first.csr_der).unwrap());
+    assert_eq!(host_names(&sign(&ca, &first.csr_der).unwrap()).unwrap(), [].into());
 }
 
 #[test]
@@ -124,7 +137,7 @@ fn other_kinds_of_keys_are_rejected() {
         let key = KeyPair::generate_for(algorithm).unwrap();
         let csr = CertificateParams::default().serialize_request(&key).unwrap();
         let refused = sign(&ca, csr.der());
-        assert!(matches!(refused, Err(jaco_peers::Error::Request { .. })), "{refused:?}");
+        assert!(matches!(refused, Err(jaco_pki::Error::Request { .. })), "{refused:?}");
     }
 }
 
@@ -134,15 +147,15 @@ fn names_and_times_that_do_not_fit_are_rejected() {
     let csr = NodeKey::create().unwrap().csr_der;
     for bad in ["", "a/node/b", "UPPER", "-a", "a b", "ä", &"x".repeat(64)] {
         let node = NodeId::from(bad);
-        let refused = ca.sign_node(&csr, &cluster(), &node, NOW, NODE_LIFETIME);
-        assert!(matches!(refused, Err(jaco_peers::Error::Name { .. })), "{bad}");
+        let refused = ca.sign_node(&csr, &cluster(), &node, &[], NOW, NODE_LIFETIME);
+        assert!(matches!(refused, Err(jaco_pki::Error::Name { .. })), "{bad}");
         assert!(ClusterCa::create(&ClusterId::from(bad), NOW).is_err(), "{bad}");
     }
     for now in [u64::MAX, u64::MAX / 1_000, 253_402_300_799_000] {
-        let refused = ca.sign_node(&csr, &cluster(), &node(), WallMs(now), NODE_LIFETIME);
-        assert!(matches!(refused, Err(jaco_peers::Error::Time(_))), "{now}");
+        let refused = ca.sign_node(&csr, &cluster(), &node(), &[], WallMs(now), NODE_LIFETIME);
+        assert!(matches!(refused, Err(jaco_pki::Error::Time(_))), "{now}");
     }
-    let early = ca.sign_node(&csr, &cluster(), &node(), WallMs(0), NODE_LIFETIME);
+    let early = ca.sign_node(&csr, &cluster(), &node(), &[], WallMs(0), NODE_LIFETIME);
     assert!(early.is_ok());
 }
 

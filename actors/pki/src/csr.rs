@@ -6,17 +6,18 @@ use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ED25519};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::oid_registry::OID_SIG_ED25519;
 use x509_parser::prelude::FromDer;
+use zeroize::Zeroizing;
 
+use crate::encoding::sha256;
 use crate::error::Error;
-use crate::pki::encoding::sha256;
 
 /// An Ed25519 CSR has about 150 bytes; the rest allows for ignored fields.
 const CSR_MAX: usize = 8 * 1024;
 
-/// A new Ed25519 key and its CSR.
+/// An Ed25519 key and its CSR.
 pub struct NodeKey {
     /// The private key, PKCS #8.
-    pub key_pem: String,
+    pub key_pem: Zeroizing<String>,
     /// The signed PKCS #10 request, with an empty subject.
     pub csr_der: Vec<u8>,
 }
@@ -24,11 +25,19 @@ pub struct NodeKey {
 impl NodeKey {
     /// Generates a key and a CSR.
     pub fn create() -> Result<NodeKey, Error> {
-        let key = KeyPair::generate_for(&PKCS_ED25519).map_err(Error::make("node key"))?;
+        NodeKey::of(&KeyPair::generate_for(&PKCS_ED25519).map_err(Error::make("node key"))?)
+    }
+
+    /// Creates a CSR for an existing key.
+    pub fn from_pem(key_pem: &str) -> Result<NodeKey, Error> {
+        NodeKey::of(&key_pair(key_pem)?)
+    }
+
+    fn of(key: &KeyPair) -> Result<NodeKey, Error> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
-        let request = params.serialize_request(&key).map_err(Error::make("request"))?;
-        Ok(NodeKey { key_pem: key.serialize_pem(), csr_der: request.der().to_vec() })
+        let request = params.serialize_request(key).map_err(Error::make("request"))?;
+        Ok(NodeKey { key_pem: key.serialize_pem().into(), csr_der: request.der().to_vec() })
     }
 }
 
@@ -38,7 +47,11 @@ impl fmt::Debug for NodeKey {
     }
 }
 
-/// Returns the hex SHA-256 of a CSR's public key, which identifies retries by the same node.
+pub(crate) fn key_pair(pem: &str) -> Result<KeyPair, Error> {
+    KeyPair::from_pem(pem).map_err(|_| Error::Key { reason: "it is not PKCS #8" })
+}
+
+/// Returns the hex SHA-256 of a CSR's public key, as in [`crate::PeerId::key`].
 ///
 /// # Errors
 /// If the CSR is invalid.
@@ -48,7 +61,7 @@ pub fn csr_key_digest(csr_der: &[u8]) -> Result<String, Error> {
 
 /// Verifies a CSR's proof of possession and returns its SubjectPublicKeyInfo. All other fields are
 /// ignored.
-pub(super) fn public_key_info(csr_der: &[u8]) -> Result<Vec<u8>, Error> {
+pub(crate) fn public_key_info(csr_der: &[u8]) -> Result<Vec<u8>, Error> {
     if csr_der.len() > CSR_MAX {
         return Err(Error::Request { reason: "it is too large" });
     }
