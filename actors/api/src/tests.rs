@@ -3,6 +3,7 @@
 mod deployments;
 mod every_endpoint;
 mod resources;
+mod uploads;
 
 use crate::context::Api;
 use crate::dispatch::Router;

@@ -26,6 +26,8 @@ struct World {
     /// The members that answer.
     stores: Mutex<BTreeMap<NodeId, Arc<Store>>>,
     tasks: Mutex<BTreeMap<NodeId, JoinHandle<()>>>,
+    /// The name of the first chunk of each upload.
+    first_chunks: Mutex<BTreeMap<ContentId, ContentId>>,
     transferred: AtomicUsize,
     streamed: AtomicUsize,
     /// The members reject streams, as those of 0.5 do.
@@ -132,6 +134,7 @@ impl World {
             state: watch::Sender::default(),
             stores: Mutex::default(),
             tasks: Mutex::default(),
+            first_chunks: Mutex::default(),
             transferred: AtomicUsize::new(0),
             streamed: AtomicUsize::new(0),
             is_old: AtomicBool::new(false),
@@ -207,6 +210,8 @@ impl World {
         let (store, owner) = (self.store(name), ChunkOwner::default());
         let ids = store.add_chunks(&owner, chunks(bytes)).await.unwrap();
         let id = store.join_chunks(&owner, ids).await.unwrap();
+        let first = store.disk().await.unwrap().index(&id).unwrap().remove(0);
+        self.first_chunks.lock().unwrap().insert(id.clone(), first);
         store.replicate(&id).await.unwrap();
         id
     }
@@ -219,8 +224,12 @@ impl World {
         self.apply(Command::ChangeResource { change }).unwrap();
     }
 
+    fn chunk_name(&self, id: &ContentId) -> String {
+        format!("chunks/{}", self.first_chunks.lock().unwrap()[id])
+    }
+
     fn chunk_path(&self, name: &str, id: &ContentId) -> PathBuf {
-        self.root.path().join(format!("{name}/content/chunks/{id}"))
+        self.root.path().join(name).join("content").join(self.chunk_name(id))
     }
 
     /// The answering members that have some content of one chunk.
@@ -262,7 +271,8 @@ async fn content_outlives_every_node_that_had_it_at_first() {
         !String::from_utf8_lossy(&std::fs::read(world.chunk_path("h", &id)).unwrap())
             .contains("hush")
     );
-    assert_ne!(id.as_str(), blake3::hash(b"hush hush").to_string());
+    let digest = jaco_archive::chunk_id(b"hush hush");
+    assert!(id != digest && !world.chunk_name(&id).contains(digest.as_str()));
 }
 
 #[tokio::test]
@@ -273,7 +283,7 @@ async fn the_keys_of_a_removed_node_open_nothing_any_more() {
     let opens = || {
         known
             .keys
-            .open(&format!("chunks/{id}"), &std::fs::read(world.chunk_path("b", &id)).unwrap())
+            .open(&world.chunk_name(&id), &std::fs::read(world.chunk_path("b", &id)).unwrap())
             .is_ok()
     };
     assert!(opens());
@@ -327,6 +337,28 @@ async fn an_insertion_sends_one_chunk_and_garbage_spares_the_shared_ones() {
     disk.collect_garbage(&live, Duration::ZERO).unwrap();
     assert!(disk.is_complete(&new) && !disk.is_complete(&old));
     assert_eq!(entries(&disk.root.join("chunks")).unwrap().len(), disk.index(&new).unwrap().len());
+}
+
+#[tokio::test]
+async fn a_chunk_is_missing_unless_some_node_has_it_intact_from_the_same_owner() {
+    let world = World::new(&["a", "b"]);
+    let (a, b) = (world.store("a"), world.store("b"));
+    let (own, other) = (ChunkOwner::default(), ChunkOwner("token".to_owned()));
+    let ids = Vec::from([b"one", b"two"].map(|it| jaco_archive::chunk_id(it)));
+    assert_eq!(a.add_chunks(&own, vec![b"one".to_vec()]).await.unwrap(), ids[..1]);
+    for store in [&a, &b] {
+        assert_eq!(store.missing_chunks(&own, ids.clone()).await.unwrap(), ids[1..]);
+        assert_eq!(store.missing_chunks(&other, ids.clone()).await.unwrap(), ids);
+    }
+    let content = b.join_chunks(&own, ids[..1].to_vec()).await.unwrap();
+    for id in [&ids[0], &content, &b.disk().await.unwrap().index(&content).unwrap()[0]] {
+        let joined = b.join_chunks(&other, vec![id.clone()]).await;
+        assert!(matches!(joined, Err(Error::Missing(it)) if it == *id));
+    }
+
+    assert_eq!(world.upload("a", b"one").await, content);
+    std::fs::write(world.chunk_path("a", &content), [0; 60]).unwrap();
+    assert_eq!(a.missing_chunks(&own, ids.clone()).await.unwrap(), ids);
 }
 
 #[tokio::test]

@@ -192,7 +192,7 @@ fn bytes_sent(hosts: &[Host]) -> Result<f64> {
     hosts.iter().map(of).sum()
 }
 
-fn random(megabytes: usize) -> Result<Vec<u8>> {
+pub(crate) fn random(megabytes: usize) -> Result<Vec<u8>> {
     let mut bytes = vec![0; megabytes * 1_000_000];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(bytes)

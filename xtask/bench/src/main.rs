@@ -10,6 +10,7 @@
     reason = "a command line tool's output is its product"
 )]
 
+mod access;
 mod first_release;
 mod images;
 mod ingress;
@@ -47,6 +48,7 @@ struct Bench {
 #[argh(subcommand)]
 enum Suite {
     SingleNode(single_node::SingleNode),
+    Access(access::Access),
     Images(images::Images),
     Ingress(ingress::Ingress),
     IngressHost(ingress::ProxyProcess),
@@ -60,6 +62,7 @@ fn main() -> ExitCode {
     let Bench { write, suite } = argh::from_env();
     let outcome = match suite {
         Suite::SingleNode(suite) => suite.run(write),
+        Suite::Access(suite) => suite.run(write),
         Suite::Images(suite) => suite.run(write),
         Suite::Ingress(suite) => suite.run(write),
         Suite::IngressHost(suite) => suite.run(),

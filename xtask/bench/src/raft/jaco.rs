@@ -98,7 +98,7 @@ impl Jaco {
     }
 
     /// Process ids of the daemons.
-    pub(super) fn pids(&self) -> Vec<u32> {
+    pub(crate) fn pids(&self) -> Vec<u32> {
         self.members.iter().filter_map(|member| member.daemon.pid()).collect()
     }
 
