@@ -46,7 +46,7 @@ with_input_flags! {
         /// reuse the volumes that docker compose created
         #[argh(switch)]
         adopt_volumes: bool,
-        /// create new volumes instead of reusing those of docker compose
+        /// start with empty volumes, not those of docker compose or a directory here
         #[argh(switch)]
         new_volumes: bool,
         /// resolve mounted paths anew, in this checkout; their data is not moved

@@ -46,7 +46,8 @@ fn checkout(owner: u32, mode: u32) -> Result<Stack> {
     let volumes = ["./conf:/conf:ro", "./data:/data"];
     let app = probe(json!({ "network_mode": "none", "volumes": volumes }));
     let stack = Stack::new("shop", json!({ "services": { "app": app } }))?;
-    let (directory, file) = (stack.dir().join("conf"), stack.dir().join("conf").join("a".repeat(120)));
+    let (directory, file) =
+        (stack.dir().join("conf"), stack.dir().join("conf").join("a".repeat(120)));
     fs::create_dir(&directory).and(fs::write(&file, "text"))?;
     fs::set_permissions(&file, Permissions::from_mode(mode))?;
     symlink("missing", directory.join("link"))?;

@@ -130,7 +130,7 @@ impl<'a> Layer<'a> {
                 let is_called = matches!(other, Self::Shell("content" | "images" | "inspect"));
                 // `plan` runs the scheduler on a copy of the state.
                 let is_used = matches!(other, Self::Kit | Self::Manifest | Self::Core("scheduler"))
-|| other == Self::Archive;
+                    || other == Self::Archive;
                 shared.contains(&other) || other == Self::Endpoints || is_called || is_used
             }
             Self::Wiring | Self::Simulator => other.is_pure(),

@@ -201,12 +201,12 @@ impl ProjectPaths<'_> {
             Treatment::Upload
         } else if let Some(treatment) = self.keep_upload(path, &uses, &writers) {
             treatment
-        } else if self.directory.is_some() && !self.lacks_label(&uses, &writers) {
-            Treatment::InPlace
-        } else if self.directory.is_some() {
+        } else if !self.can_bind(&uses) {
+            self.away_from_node(path, &uses, &writers)
+        } else if self.lacks_label(&uses, &writers) {
             shared_or_stale(path, &writers)
         } else {
-            self.away_from_node(path, &uses, &writers)
+            Treatment::InPlace
         };
         match treatment {
             Treatment::InPlace => pins.bind(path, &uses, &self.input.cluster),
@@ -214,6 +214,22 @@ impl ProjectPaths<'_> {
             _ => {}
         }
         treatment
+    }
+
+    /// Returns true if these mounts can be of the project directory on a node. A caller that is on
+    /// no node can add empty paths there, but none whose content only it has.
+    fn can_bind(&self, uses: &[&PathUse]) -> bool {
+        let cluster = &self.input.cluster;
+        let is_there = |path: &str| {
+            cluster.bound.contains_key(&path.to_owned())
+                || cluster.bound_files.contains(&self.uses.absolute(path))
+        };
+        let is_empty = |path| matches!(self.kind(path), PathKind::Missing | PathKind::EmptyDir);
+        let paths = || uses.iter().map(|it| it.project_path());
+        self.directory.is_some()
+            && (cluster.directory.is_some()
+                || paths().any(|path| path.is_none_or(is_there))
+                || paths().flatten().all(is_empty))
     }
 
     /// Returns true if an earlier apply turned the path into a volume.
