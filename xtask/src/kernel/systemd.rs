@@ -1,6 +1,6 @@
 //! A Debian guest with systemd, Docker and ufw, in which JACO is installed as a user would.
 //!
-//! The steps are in `systemd.sh`, which the guest runs at each of its two boots.
+//! The steps are in `systemd.sh`, which the guest runs at each boot.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -15,10 +15,14 @@ use super::packages::{System, output};
 /// The filter that selects this guest.
 pub(super) const RUN: &str = "systemd";
 
-const PACKAGES: &str = "systemd-sysv,dbus,kmod,iproute2,docker.io,apparmor,ufw,busybox-static";
+const PACKAGES: &str =
+    "systemd-sysv,dbus,kmod,iproute2,docker.io,apparmor,ufw,busybox-static,openssh-server,sudo";
+
+/// The boots of each new disk: an installation over SSH, and an upgrade of the first release.
+const DISKS: [&[&str]; 2] = [&["ssh"], &["install", "reboot"]];
 
 const UNIT: &str = "[Unit]
-After=docker.service ufw.service
+After=docker.service ufw.service ssh.service systemd-user-sessions.service
 SuccessAction=reboot
 FailureAction=reboot
 [Service]
@@ -26,27 +30,31 @@ ExecStart=/bin/bash /opt/test.sh
 StandardOutput=tty
 ";
 
-/// Boots the guest twice from one disk and returns true if all steps passed.
+/// Boots the guest from each disk and returns true if all steps passed.
 pub(super) fn test(cache: &Path, system: &System) -> Result<bool> {
     println!("==> make a disk with Debian and JACO");
     let base = debian(cache, system)?;
     let (root, disk) = (cache.join("staged"), cache.join("debian.ext4"));
-    output(Command::new("rm").arg("-rf").args([&root, &disk]))?;
+    output(Command::new("rm").arg("-rf").arg(&root))?;
     output(Command::new("cp").arg("-al").args([&base, &root]))?;
     populate_root(&root, system)?;
-    output(Command::new("mkfs.ext4").arg("-d").args([&root, &disk]).arg("4G"))?;
     let mut is_success = true;
-    for boot in ["install", "reboot"] {
-        let log = cache.join(format!("serial-{boot}.log"));
-        is_success &= guest::boot(&log, system, Root::Disk(&disk))?.print_results(&[boot]);
+    for boots in DISKS {
+        fs::write(root.join("opt/boots"), boots.join("\n") + "\n")?;
+        output(Command::new("rm").arg("-f").arg(&disk))?;
+        output(Command::new("mkfs.ext4").arg("-d").args([&root, &disk]).arg("4G"))?;
+        for boot in boots {
+            let log = cache.join(format!("serial-{boot}.log"));
+            is_success &= guest::boot(&log, system, Root::Disk(&disk))?.print_results(&[boot]);
+        }
     }
     Ok(is_success)
 }
 
-/// Installs Debian into a directory, once.
+/// Installs Debian into a directory, unless it is there with these packages.
 fn debian(cache: &Path, system: &System) -> Result<PathBuf> {
     let (root, marker) = (cache.join("debian"), cache.join("debian.complete"));
-    if !marker.is_file() {
+    if !fs::read_to_string(&marker).is_ok_and(|packages| packages == PACKAGES) {
         output(Command::new("rm").arg("-rf").arg(&root))?;
         let mut unpack = Command::new(system.file("usr/sbin/debootstrap")?);
         unpack.env("DEBOOTSTRAP_DIR", system.directory("usr/share/debootstrap"));
@@ -56,7 +64,7 @@ fn debian(cache: &Path, system: &System) -> Result<PathBuf> {
         let mut configure = Command::new("unshare");
         configure.args(["--net", "--mount", "--pid", "--fork", "chroot"]).arg(&root);
         output(configure.args(["/debootstrap/debootstrap", "--second-stage"]))?;
-        fs::write(marker, "")?;
+        fs::write(marker, PACKAGES)?;
     }
     Ok(root)
 }

@@ -1,4 +1,5 @@
-# The steps of the guest with systemd. The first boot has iptables-legacy, the second iptables-nft.
+# The steps of the guest with systemd. A disk starts with iptables-legacy, and has iptables-nft
+# after its reboot. /opt/boots lists the remaining boots of the disk.
 
 export HOME=/root SYSTEMD_PAGER=
 
@@ -24,14 +25,13 @@ the_host_has_a_network() {
     ip -n outside link set eth0 up
 }
 
-the_first_release_runs_a_service() {
-    mkdir -p /root/{image,shop,files/dir}
+# Imports the image, and writes a project that serves a page into the directory $1.
+make_shop() {
+    mkdir -p /root/image "$1"
     cp /bin/busybox /root/image
     echo served >/root/image/page
     tar -C /root/image -c . | docker import - box:1
-    /opt/jaco-old install
-    jaco cluster init
-    cat >/root/shop/compose.yaml <<END
+    cat >"$1/compose.yaml" <<END
 services:
   web:
     image: box:1
@@ -40,6 +40,63 @@ services:
     stop_signal: SIGKILL
     ports: ["8080:80"]
 END
+}
+
+# The laptop is another user in another network namespace, who cannot use the host's socket.
+on_laptop() { ip netns exec outside runuser -u laptop -- "$@"; }
+remote() { on_laptop timeout 500 /opt/jaco-new --request-timeout 60s "$@"; }
+installation() {
+    systemctl show --property MainPID --value jaco
+    stat --format '%n %y' /usr/local/bin/jaco /etc/jaco/* /etc/systemd/system/jaco.* /etc/group
+    container web
+}
+
+a_laptop_logs_in() {
+    echo '127.0.0.1 localhost guest' >/etc/hosts
+    useradd --create-home laptop
+    useradd --create-home admin
+    echo 'admin ALL=(ALL) NOPASSWD: ALL' >>/etc/sudoers
+    on_laptop mkdir /home/laptop/.ssh
+    on_laptop ssh-keygen -q -t ed25519 -N '' -f /home/laptop/.ssh/id_ed25519
+    install -D /home/laptop/.ssh/id_ed25519.pub /home/admin/.ssh/authorized_keys
+    echo "192.168.7.1 $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/home/laptop/.ssh/known_hosts
+    retry on_laptop ssh admin@192.168.7.1 sudo -n true
+}
+
+a_host_without_a_running_docker_is_untouched() {
+    systemctl stop docker.socket docker
+    local output=$(remote cluster init ssh://admin@192.168.7.1 2>&1)
+    systemctl start docker
+    grep docker_error <<<"$output"
+    test -z "$(find /etc /usr/local /var/lib /var/tmp -name 'jaco*')"
+    if id jaco; then false; fi
+}
+
+init_over_ssh_starts_the_unit() {
+    prints 'guest is now a member of cluster home' \
+        remote cluster init ssh://admin@192.168.7.1 --name home
+    if grep 'FAIL\|Error' /tmp/output; then false; fi
+    systemctl is-active jaco
+    systemctl is-enabled jaco
+}
+
+apply_over_ssh_runs_a_service() {
+    make_shop /home/laptop/shop
+    remote apply /home/laptop/shop
+    retry from_outside
+}
+
+a_second_run_changes_nothing() {
+    local before=$(installation)
+    remote cluster init ssh://admin@192.168.7.1 --name home
+    remote apply /home/laptop/shop
+    test "$(installation)" = "$before"
+}
+
+the_first_release_runs_a_service() {
+    make_shop /root/shop
+    /opt/jaco-old install
+    jaco cluster init
     timeout 180 jaco apply /root/shop
     retry from_outside
 }
@@ -62,6 +119,7 @@ doctor_names_the_ports_that_ufw_closes() {
 }
 
 a_service_with_files_starts() {
+    mkdir -p /root/files/dir
     echo mounted >/root/files/dir/file
     echo hidden >/root/files/token
     cat >/root/files/compose.yaml <<END
@@ -148,7 +206,13 @@ run() {
 }
 
 dmesg --console-level err
-if [[ ! -d /root/shop ]]; then
+boot=$(head -n 1 /opt/boots)
+sed -i 1d /opt/boots
+if [[ $boot == ssh ]]; then
+    run ssh the_host_has_a_network a_laptop_logs_in a_host_without_a_running_docker_is_untouched \
+        init_over_ssh_starts_the_unit apply_over_ssh_runs_a_service a_second_run_changes_nothing \
+        the_daemon_never_crashed
+elif [[ $boot == install ]]; then
     run install the_host_has_a_network the_first_release_runs_a_service \
         an_upgrade_keeps_the_container doctor_names_the_ports_that_ufw_closes \
         a_service_with_files_starts files_and_secrets_are_readable resolv_conf_is_as_under_docker \
