@@ -128,6 +128,12 @@ impl<'a> Host<'a> {
         if is_member && !self.program.is_installed() {
             self.confirm_update(report)?;
         }
+        // The final checks cannot repeat these, because the node then has its address and ports.
+        for check in report.checks.iter().filter(|it| ["address", "ports"].contains(&&*it.id)) {
+            if let Some(hint) = &check.hint {
+                self.say(&format!("warning: {}: {} ({hint})", check.id, check.message));
+            }
+        }
         self.say(&match self.program.is_installed() {
             true => format!("checking the installation of {version}"),
             false => format!("installing {version}"),

@@ -135,7 +135,7 @@ pub(crate) fn add_node(
         return Err(fault.with("hint", "jaco cluster init ssh://HOST").into());
     }
     let host = Host::connect(globals, options)?;
-    let report = host.check(&[])?;
+    let mut report = host.check(&[])?;
     admit(&report, &cluster)?;
     let mut peers = Vec::new();
     let mut token = None;
@@ -143,7 +143,7 @@ pub(crate) fn add_node(
         // The token comes first, because it proves the caller's right and names the join ports.
         let body = JoinTokenRequest { ttl_ms: Some(JOIN_TOKEN_TTL_MS) };
         peers = ports_to_reach(token.insert(client.call(IssueJoinToken { body })?), &cluster);
-        host.check(&peers)?;
+        report = host.check(&peers)?;
     }
     host.install(&report)?;
     if let Some(token) = &token {

@@ -1,7 +1,6 @@
 //! `jaco cluster init ssh://…` and `jaco node add ssh://…` on hosts with nothing but Docker and sshd.
 
 use std::fs;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Container, IMAGE, Run, Stack, jaco_binary, list, probe};
@@ -11,7 +10,7 @@ use serde_json::{Value, json};
 /// Lists a host's files with their metadata, and its daemon's process. Logs, the daemon's own data
 /// and the times of directories change without an installation.
 const INVENTORY: &str = r#"
-find /etc /home /root /usr/local /var/lib /run -xdev -path /var/lib/jaco/\* -prune -o \
+find /etc /home /root /usr/local /var/lib /run \( -name jaco-lab -o -path '/var/lib/jaco/*' \) -prune -o \
     -type d -printf '%p %m %U:%G\n' -o -printf '%p %m %U:%G %s %T@\n' | sort
 find /tmp /var/tmp -maxdepth 1 -name 'jaco.????????'
 systemctl show --property MainPID --value jaco
@@ -42,7 +41,7 @@ impl Site<'_> {
 }
 
 fn shell(host: &Host, script: &str) -> Result<String> {
-    let mut command: Command = host.command("sh");
+    let mut command = host.command("sh");
     command.env("PATH", "/usr/local/bin:/usr/sbin:/usr/bin").args(["-ec", script]);
     Ok(Run::of(&mut command)?.exits(0)?.stdout)
 }

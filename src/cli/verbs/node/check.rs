@@ -129,7 +129,7 @@ fn automatic_address(chosen: IpAddr, source: Option<IpAddr>, own: &[Ipv4Addr]) -
                 format!("would listen on {chosen}, but reaches the cluster from {source}");
             Check::fail("address", message, &choose(own))
         }
-        None if own.len() > 1 => {
+        None if own.iter().filter(|ip| ip.is_private()).count() > 1 => {
             Check::warn("address", format!("{chosen}, one of several"), &choose(own))
         }
         _ => Check::ok("address", chosen.to_string()),
@@ -195,8 +195,8 @@ mod tests {
         let grade = |source: Option<Ipv4Addr>, own: &[Ipv4Addr]| {
             automatic_address(private.into(), source.map(IpAddr::from), own).result
         };
-        assert_eq!(grade(None, &[private]), Grade::Ok);
-        assert_eq!(grade(None, &[private, public]), Grade::Warn);
+        assert_eq!(grade(None, &[private, public]), Grade::Ok);
+        assert_eq!(grade(None, &[private, Ipv4Addr::new(192, 168, 0, 2)]), Grade::Warn);
         assert_eq!(grade(Some(private), &[private, public]), Grade::Ok);
         assert_eq!(grade(Some(public), &[private, public]), Grade::Fail);
     }
