@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::{Failure, Outcome};
 use jaco_endpoints::CheckPorts;
 use jaco_kit::Clock;
+use jaco_model::ErrorCode;
 use jaco_model::view::{ClusterView, NodeView, PortCheckView};
 use std::time::Duration;
 
@@ -53,7 +54,7 @@ pub(super) fn until_passed(
     }
 }
 
-/// Runs all checks once. Causes come before their effects.
+/// Runs the checks once, except those that would only repeat a failure.
 fn run(
     host: &Host<'_>,
     report: &HostReport,
@@ -61,28 +62,25 @@ fn run(
     ports: &[String],
 ) -> Result<Vec<Check>, Failure> {
     let node = &report.node;
-    let cluster = host.cluster(report)?;
-    let mut ports = [ports, &peer_addresses(&cluster, node)].concat();
+    let inbound = client.map(|client| inbound(client, report)).unwrap_or_default();
+    // A node has no view of the cluster until the leader has connected to it.
+    let cluster = match inbound.iter().any(Check::has_failed) {
+        true => None,
+        false => match host.cluster(report) {
+            Err(failure) if failure.is(ErrorCode::NoLeader) => None,
+            result => Some(result?),
+        },
+    };
+    let mut ports = ports.to_vec();
+    ports.extend(cluster.iter().flat_map(|cluster| peer_addresses(cluster, node)));
     ports.sort();
     ports.dedup();
     let mut checks = host.report(&ports)?.checks;
-    if let Some(client) = client {
-        checks.extend(match client.call(CheckPorts { name: node.clone() }) {
-            Ok(results) => inbound(&results),
-            // The member lacks the call, or the cluster fails in a way that later checks show.
-            Err(failure) => {
-                let reason =
-                    failure.fault().map(|fault| fault.message.as_str()).unwrap_or_default();
-                vec![Check::warn(
-                    "inbound",
-                    format!("not checked: {reason}"),
-                    "upgrade the members",
-                )]
-            }
-        });
+    checks.extend(inbound);
+    checks.extend(cluster.iter().flat_map(|cluster| peers(cluster, node, report.mesh_port)));
+    if !checks.iter().any(Check::has_failed) {
+        checks.push(ready(&cluster.unwrap_or_default(), node));
     }
-    checks.extend(peers(&cluster, node, report.mesh_port));
-    checks.push(ready(&cluster, node));
     Ok(checks.into_iter().map(|check| check.on_host(node)).collect())
 }
 
@@ -96,8 +94,21 @@ pub(super) fn peer_addresses(cluster: &ClusterView, node: &str) -> Vec<String> {
     others(cluster, node).map(|it| it.address.clone()).filter(|it| !it.is_empty()).collect()
 }
 
-fn inbound(results: &[PortCheckView]) -> Vec<Check> {
-    let hint = format!("{OPEN_PORTS}; behind NAT, set advertise_addr in the host's jacod.yaml");
+/// Lets a member connect to the node's TCP ports.
+fn inbound(client: &Client, report: &HostReport) -> Vec<Check> {
+    let results = match client.call(CheckPorts { name: report.node.clone() }) {
+        Ok(results) => results,
+        // The member is older than this call, or fails in a way that the other checks show.
+        Err(failure) => {
+            let reason = failure.fault().map(|fault| fault.message.as_str()).unwrap_or_default();
+            let hint = "run this command again through a member of this version";
+            return vec![Check::warn("inbound", format!("not checked: {reason}"), hint)];
+        }
+    };
+    let hint = format!(
+        "{OPEN_PORTS}, and also {}/udp; behind NAT, set advertise_addr in the host's jacod.yaml",
+        report.mesh_port
+    );
     let check = |PortCheckView { from, address, error }: &PortCheckView| match error {
         None => Check::ok("inbound", format!("{from} connects to {address}")),
         Some(error) => {
