@@ -1,27 +1,44 @@
-//! Identifies the local user behind a connection to the API socket.
+//! The caller of a request: a local user, the holder of a token, or nobody known.
 
-use jaco_model::Identity;
+use jaco_model::access::{Rights, TokenScope};
+use jaco_model::entity::Token;
+use jaco_model::{Identity, TokenId};
 use std::any::Any;
 
-/// A local user behind the unix socket.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The caller of a request, and its rights.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The user id from the socket's peer credentials, with the name if `/etc/passwd` has one:
     /// `1000 (anna)`.
     pub os_user: Option<String>,
+    pub token: Option<TokenId>,
+    /// The name in the audit log.
+    pub identity: Identity,
+    pub rights: Rights,
 }
 
 impl Caller {
-    /// Reads the peer's credentials when a connection opens.
+    /// Returns a caller on the unix socket.
+    pub(crate) fn local() -> Caller {
+        Caller { os_user: None, token: None, identity: "local".into(), rights: Rights::local() }
+    }
+
+    /// Reads the peer's credentials when a connection to the unix socket opens.
     pub(crate) fn of_connection(connection: &dyn Any) -> Caller {
         let stream = connection.downcast_ref::<actix_web::rt::net::UnixStream>();
         let uid = stream.and_then(|s| s.peer_cred().ok()).map(|cred| cred.uid());
-        Caller { os_user: uid.map(describe_user) }
+        Caller { os_user: uid.map(describe_user), ..Caller::local() }
     }
 
-    /// The identity in the audit log.
-    pub(crate) fn identity() -> Identity {
-        Identity::from("local")
+    pub(crate) fn of_token(token: &Token) -> Caller {
+        let (identity, rights) = (token.identity.clone(), token.rights.clone());
+        Caller { os_user: None, token: Some(token.id()), identity, rights }
+    }
+
+    /// Returns a caller without a token on a TCP port, which grants these scopes to all.
+    pub(crate) fn anonymous(scopes: &[TokenScope]) -> Caller {
+        let rights = Rights { scopes: scopes.iter().cloned().collect(), privileged: false };
+        Caller { os_user: None, token: None, identity: "anonymous".into(), rights }
     }
 }
 

@@ -265,7 +265,15 @@ mod tests {
         }));
         let (request_id, identity) = (RequestId(1), Identity::from("anna"));
         let at = WallMs(1);
-        let envelope = Envelope { request_id, at, identity, os_user: None, receipt: None, command };
+        let envelope = Envelope {
+            request_id,
+            at,
+            identity,
+            os_user: None,
+            token: None,
+            receipt: None,
+            command,
+        };
         let mut state = State::default();
         state.cluster = Some(Arc::new(cluster));
         jaco_state::apply(&mut state, 1, &envelope).result.unwrap();

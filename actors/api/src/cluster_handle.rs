@@ -2,7 +2,6 @@
 
 use crate::admission::Admission;
 use crate::backend::{Backend, Membership};
-use crate::caller::Caller;
 use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult};
 use jaco_content::Store;
@@ -120,8 +119,9 @@ impl Cluster {
         Envelope {
             request_id: request.id,
             at: self.now(),
-            identity: Caller::identity(),
+            identity: request.caller.identity.clone(),
             os_user: request.caller.os_user.clone(),
+            token: request.caller.token.clone(),
             receipt: None,
             command,
         }

@@ -66,7 +66,7 @@ impl Cluster {
     /// is known beforehand. A rejected command leaves it unchanged.
     pub(crate) fn preview(&self, command: &Command) -> ApiResult<State> {
         let mut state = State::clone(&*self.state()?);
-        let (index, request) = (state.applied_index + 1, RequestContext::new(Caller::default())?);
+        let (index, request) = (state.applied_index + 1, RequestContext::new(Caller::local())?);
         jaco_state::apply(&mut state, index, &self.envelope(&request, command.clone()));
         Ok(state)
     }

@@ -26,7 +26,7 @@ impl RequestContext {
     }
 
     pub(crate) fn of(route: Route, http: &HttpRequest) -> Result<RequestContext, Fault> {
-        let caller = http.conn_data::<Caller>().cloned().unwrap_or_default();
+        let caller = http.conn_data::<Caller>().cloned().unwrap_or_else(Caller::local);
         let is_write = route.method != Method::Get && route.access != Access::Documents;
         let key = http.headers().get("Idempotency-Key").filter(|_| is_write);
         let Some(key) = key else { return RequestContext::new(caller) };

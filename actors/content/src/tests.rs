@@ -165,6 +165,7 @@ impl World {
             at: WallMs(1),
             identity: "system".into(),
             os_user: None,
+            token: None,
             receipt: None,
             command,
         };

@@ -66,6 +66,7 @@ pub fn create_cluster(
         at: now,
         identity: Identity::from("bootstrap"),
         os_user: None,
+        token: None,
         receipt: None,
         command,
     };

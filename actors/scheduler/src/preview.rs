@@ -92,6 +92,7 @@ impl DryRun {
             at: WallMs(timestamp.saturating_add(1)),
             identity: Identity::new("system"),
             os_user: None,
+            token: None,
             receipt: None,
             command,
         };

@@ -14,9 +14,11 @@ use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, Block, Certificate, ChallengeToken, ClusterNetwork,
     Credential, CredentialKey, Deployment, Instance, JoinToken, Keyring, Node, Object, ObjectKey,
     Quarantine, Replica, RevisionRecord, Rollout, Scope, ScopeRecord, Slot, SlotAddress,
-    StoredImage, Tombstone, Volume,
+    StoredImage, Token, Tombstone, Volume,
 };
-use jaco_model::{DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision};
+use jaco_model::{
+    DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, TokenId,
+};
 use std::sync::Arc;
 
 /// Implements [`Stored`] for each row, and lists the rows in `TABLES`.
@@ -86,6 +88,8 @@ entities! {
     ClusterNetwork: 38, "cluster_networks", 7, cluster_networks[String] = |it| it.name.clone();
     StoredImage: 39, "images", 7, images[String] = |it| it.digest.clone();
     Credential: 40, "credentials", 7, credentials[CredentialKey] = |it| it.key.clone();
+
+    Token: 41, "tokens", 8, tokens[TokenId] = |it| it.id();
 }
 
 impl Entity for ScopeRecord {}
@@ -282,6 +286,14 @@ impl Entity for JoinToken {
         visit(&mut self.issued_at);
         visit(&mut self.expires_at);
         self.used.iter_mut().for_each(|used| visit(&mut used.at));
+    }
+}
+
+impl Entity for Token {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.issued_at);
+        let times = [&mut self.expires_at, &mut self.revoked_at, &mut self.last_used_at];
+        times.into_iter().flatten().for_each(visit);
     }
 }
 

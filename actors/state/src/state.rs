@@ -10,12 +10,12 @@ use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, Block, Certificate, ChallengeToken,
     ClusterMeta, ClusterNetwork, Credential, CredentialKey, Deployment, Instance, JoinToken,
     Keyring, Node, Object, ObjectKey, Quarantine, Replica, RevisionRecord, Rollout, Scope,
-    ScopeRecord, Slot, SlotAddress, StoredImage, Tombstone, Volume,
+    ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone, Volume,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, ServiceName,
-    WallMs, level,
+    TokenId, WallMs, level,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub struct State {
     pub tombstones: OrdMap<u64, Arc<Tombstone>>,
     /// Join tokens by the hash of their secret.
     pub join_tokens: OrdMap<String, Arc<JoinToken>>,
+    /// Live tokens, and the latest revoked and expired ones.
+    pub tokens: OrdMap<TokenId, Arc<Token>>,
     /// Deployments, including those being deleted.
     pub deployments: OrdMap<DeploymentName, Arc<Deployment>>,
     /// Revisions within the history limit, plus older ones that an instance still runs.

@@ -9,13 +9,14 @@ use jaco_model::{ErrorCode, Fault, NodeId};
 /// The identity of a daemon's own commands.
 pub(crate) const SYSTEM: &str = "system";
 
-/// The identity of users on a node's unix socket, the only kind of user.
+/// The identity of users on a node's unix socket.
 const LOCAL: &str = "local";
 
 /// Checks that `from` may forward this command.
 pub(crate) fn check(from: &NodeId, envelope: &Envelope) -> Result<(), Fault> {
     let Description { name, proposer, .. } = envelope.command.describe();
-    let is_user = envelope.identity.as_str() == LOCAL;
+    // The state machine checks that the token is live and has this identity.
+    let is_user = envelope.token.is_some() || envelope.identity.as_str() == LOCAL;
     let is_daemon_of = |node: &NodeId| envelope.identity.as_str() == SYSTEM && node == from;
     let is_allowed = match proposer {
         Proposer::User => is_user,
@@ -44,6 +45,7 @@ mod tests {
             at,
             identity: Identity::from(identity),
             os_user: None,
+            token: None,
             receipt: None,
             command,
         }

@@ -1,7 +1,7 @@
 //! Encodes commands as log entries and decodes them.
 
 use jaco_model::command::{Command, Envelope, Receipt};
-use jaco_model::{Identity, RequestId, WallMs};
+use jaco_model::{Identity, RequestId, TokenId, WallMs};
 use jaco_wire::{EntryHeader, decode_entry, encode_entry};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -11,6 +11,8 @@ use std::borrow::Cow;
 struct Body<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     os_user: Option<Cow<'a, str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    token: Option<Cow<'a, TokenId>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     receipt: Option<Cow<'a, Receipt>>,
     command: Cow<'a, Command>,
@@ -41,6 +43,7 @@ pub(crate) fn encode_at(
     };
     let body = Body {
         os_user: envelope.os_user.as_deref().map(Cow::Borrowed),
+        token: envelope.token.as_ref().map(Cow::Borrowed),
         receipt: envelope.receipt.as_ref().map(Cow::Borrowed),
         command: Cow::Borrowed(&envelope.command),
     };
@@ -58,6 +61,7 @@ pub fn decode(bytes: &[u8]) -> Result<Envelope, jaco_wire::Error> {
         at: WallMs(header.at_ms),
         identity: Identity::new(header.identity),
         os_user: body.os_user.map(Cow::into_owned),
+        token: body.token.map(Cow::into_owned),
         receipt: body.receipt.map(Cow::into_owned),
         command: body.command.into_owned(),
     })
@@ -75,6 +79,7 @@ mod tests {
             at: WallMs(1_795_424_959_999),
             identity: Identity::from("local"),
             os_user: Some("1000 (anna)".to_owned()),
+            token: Some(TokenId::from("0f")),
             receipt: Some(Receipt { digest: "ab".to_owned(), response: "[]".to_owned() }),
             command: Command::Delete { deployment: DeploymentName::from("shop"), volumes: true },
         };

@@ -76,6 +76,7 @@ impl EffectRouter {
             at: WallMs(0),
             identity: Identity::from(authorize::SYSTEM),
             os_user: None,
+            token: None,
             receipt: None,
             command,
         };

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod bearer;
 mod endpoint;
 mod query;
 pub mod reply;
@@ -15,6 +16,7 @@ mod route;
 mod table;
 
 pub use access::{Access, Role};
+pub use bearer::BearerToken;
 pub use endpoint::{Endpoint, Visit};
 pub use query::*;
 pub use request::{Body, Chunk, Chunks, Request, bad_request};

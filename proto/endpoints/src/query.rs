@@ -29,6 +29,15 @@ pub struct DeleteQuery {
     pub volumes: bool,
 }
 
+/// Options of revoking a token.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RevokeQuery {
+    /// Also revoke the tokens and join tokens that it issued, directly or through others.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub issued: bool,
+}
+
 /// The condition of a wait, and its limit.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -14,6 +14,7 @@ pub use description::{Description, Proposer};
 pub use report::{InstanceReport, VolumeReport};
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 
+use crate::access::Rights;
 use crate::entity::{
     AuditType, ClusterCaPem, Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts,
     NodeStatus, Object, ObjectUser, Origin, RevisionStatus, Rollout, Scope, Slot,
@@ -21,8 +22,8 @@ use crate::entity::{
 use crate::level::{self, Feature};
 use crate::spec::DeploymentSpec;
 use crate::{
-    ClusterId, DeploymentName, Fault, Generation, Identity, InstanceId, NodeId, NodeName,
-    ReplicaId, RequestId, Revision, ServiceName, WallMs,
+    ClusterId, DeploymentName, Fault, Generation, Identity, InstanceId, Millis, NodeId, NodeName,
+    ReplicaId, RequestId, Revision, ServiceName, TokenId, WallMs,
 };
 use description::{leader, node, user};
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,9 @@ pub struct Envelope {
     /// Name and id of the local user, for commands over the unix socket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub os_user: Option<String>,
+    /// The sender's token. Without one, the command has all rights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<TokenId>,
     /// Identifies the API request behind the command. Stored from feature level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receipt: Option<Receipt>,
@@ -90,6 +94,16 @@ pub enum Command {
         secret_hash: String,
         expires_at: WallMs,
     },
+    /// Creates a token for the API.
+    IssueToken(Box<NewToken>),
+    /// Revokes the token with this name.
+    RevokeToken {
+        name: Identity,
+        /// Also revoke the tokens and join tokens that it issued, directly or through others.
+        issued: bool,
+    },
+    /// Records that the command's token was used today.
+    RecordTokenUse,
     /// Starts the removal of a member. The leader completes it with `ForgetNode`.
     RemoveNode { node: NodeId, leaving: Leaving },
 
@@ -227,6 +241,11 @@ impl Command {
             Command::Scale { .. } => user("scale"),
             Command::Restart { .. } => user("restart"),
             Command::IssueJoinToken { .. } => user("issue_join_token"),
+            Command::IssueToken(_) => user("issue_token").since(level::TOKENS, "a token"),
+            Command::RevokeToken { .. } => user("revoke_token").since(level::TOKENS, "a token"),
+            Command::RecordTokenUse => {
+                user("record_token_use").idempotent().since(level::TOKENS, "a token")
+            }
             Command::RemoveNode { .. } => user("remove_node"),
             Command::RaiseFeatureLevel { .. } => user("raise_feature_level"),
             Command::ManageNode { .. } => user("manage_node")
@@ -333,6 +352,17 @@ pub struct InitCluster {
     /// The address plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipam: Option<Ipam>,
+}
+
+/// Payload of [`Command::IssueToken`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewToken {
+    pub name: Identity,
+    /// SHA-256 of the secret, as hex.
+    pub secret_hash: String,
+    pub rights: Rights,
+    /// The lifetime, from the cluster time of the command.
+    pub ttl: Option<Millis>,
 }
 
 /// Payload of [`Command::JoinNode`].
@@ -455,6 +485,10 @@ pub enum Reply {
         node: NodeId,
         raft_id: u64,
     },
+    /// Reply to `IssueToken`.
+    TokenIssued { expires_at: Option<WallMs> },
+    /// Reply to `RevokeToken`: the live tokens and unused join tokens that the token had issued.
+    TokenRevoked { tokens: Vec<Identity>, join_tokens: u32 },
     /// Reply to `Restart`.
     Restarted {
         /// The instances that will be replaced or restarted.

@@ -14,6 +14,7 @@ mod node;
 mod resource;
 mod revision;
 mod rollout;
+mod token;
 
 pub use acme::{
     AccountFailure, AcmeAccount, AcmeDirectoryState, AcmeOrder, CaClockSkew, CaKind,
@@ -41,3 +42,4 @@ pub use revision::{
     Deployment, Documents, Origin, RevisionRecord, RevisionStatus, ScaleOverride, Volume,
 };
 pub use rollout::{Rollout, RolloutState};
+pub use token::Token;

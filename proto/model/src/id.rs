@@ -79,7 +79,10 @@ text_id!(
     /// The author of a change: a token's name, `local`, `bootstrap` or `system`.
     Identity
 );
-
+text_id!(
+    /// The first 32 hex digits of the hash of a token's secret.
+    TokenId
+);
 text_id!(
     /// The keyed digest of an item in the content store, as 64 hex digits.
     ContentId

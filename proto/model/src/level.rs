@@ -113,6 +113,9 @@ pub const SPARSE_SNAPSHOTS: u32 = 6;
 /// Enables [`crate::entity::Node::key`].
 pub const MEMBER_KEYS: u32 = 6;
 
+/// Enables [`crate::entity::Token`], and commands that carry a token.
+pub const TOKENS: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6)];
 

@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod client_address;
 pub mod command;
 pub mod entity;
@@ -28,6 +29,6 @@ pub mod view;
 pub use error::{ErrorCode, Fault};
 pub use id::{
     ClusterId, ContentId, DeploymentName, Generation, Identity, InstanceId, NodeId, NodeName,
-    ReplicaId, RequestId, Revision, ServiceName,
+    ReplicaId, RequestId, Revision, ServiceName, TokenId,
 };
 pub use time::{Millis, WallMs};

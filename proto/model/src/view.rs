@@ -15,6 +15,7 @@ mod image;
 mod node;
 mod resource;
 mod status;
+mod token;
 mod why;
 
 pub use certificate::CertificateView;
@@ -43,6 +44,9 @@ pub use status::{
     LogLine, NetworkView, PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView,
     RouteEntry, RouteRow, RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow,
     VolumeView,
+};
+pub use token::{
+    CaView, InitializedView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView,
 };
 pub use why::{WhyQuestion, WhyStep, WhyView};
 

@@ -70,6 +70,7 @@ impl World {
                 at,
                 identity: Identity::from("bootstrap"),
                 os_user: None,
+                token: None,
                 receipt: None,
                 command,
             };

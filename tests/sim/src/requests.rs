@@ -173,6 +173,7 @@ impl World {
             at: WallMs(now.wall.0),
             identity: Identity::from(if is_ours { "system" } else { "local" }),
             os_user: None,
+            token: None,
             receipt: None,
             command,
         };

@@ -203,6 +203,7 @@ impl Cluster {
             at: WallMs(self.now().wall.0),
             identity: Identity::new("local"),
             os_user: None,
+            token: None,
             receipt: None,
             command,
         };

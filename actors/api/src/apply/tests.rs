@@ -149,7 +149,7 @@ impl World {
                 _ => panic!("no such flag: {flag}"),
             }
         }
-        let request = RequestContext::new(Caller::default()).unwrap();
+        let request = RequestContext::new(Caller::local()).unwrap();
         match apply(&self.daemon.cluster(), request, wanted).await {
             Ok(view) => {
                 let change = if view.changed { "new" } else { "unchanged" };

@@ -37,15 +37,7 @@ pub(super) fn issue_join_token(
     expires_at: WallMs,
 ) -> Result<Reply, Fault> {
     prune_tokens(tx);
-    let is_digest = secret_hash.len() == DIGEST_DIGITS
-        && secret_hash.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b));
-    if !is_digest {
-        return Err(invalid(
-            "the hash of the secret must be 64 hex digits",
-            "secret_hash",
-            "format",
-        ));
-    }
+    check_secret_hash(secret_hash)?;
     if expires_at <= tx.now {
         return Err(invalid("the token would have expired already", "expires_at", "range"));
     }
@@ -57,11 +49,19 @@ pub(super) fn issue_join_token(
         let message = "too many join tokens are open; wait until some expire";
         return Err(Fault::new(ErrorCode::LimitExceeded, message).with("limit", TOKENS_MAX));
     }
-    let (issued_at, issuer) = (tx.now, tx.identity.clone());
+    let (issued_at, issuer, parent) = (tx.now, tx.identity.clone(), tx.token().cloned());
     let secret_hash = secret_hash.to_owned();
-    tx.state.put(JoinToken { secret_hash, issued_at, expires_at, issuer, used: None });
+    tx.state.put(JoinToken { secret_hash, issued_at, expires_at, issuer, parent, used: None });
     tx.audit(AuditType::TokenIssue, &[("kind", "join".to_owned())]);
     Ok(Reply::Done)
+}
+
+pub(super) fn check_secret_hash(hash: &str) -> Result<(), Fault> {
+    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    if hash.len() == DIGEST_DIGITS && hash.bytes().all(is_digit) {
+        return Ok(());
+    }
+    Err(invalid("the hash of the secret must be 64 hex digits", "secret_hash", "format"))
 }
 
 /// Removes expired tokens, and used tokens whose retry window has passed.

@@ -37,16 +37,18 @@ mod schedule;
 mod shared_networks;
 mod slot_address;
 mod spec_hash;
+mod token;
 mod volume;
 mod written_file;
 
 pub(crate) use acme::UNUSED_KEPT;
 
 use crate::State;
+use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{ClusterMeta, Deployment, Instance, InstanceState, Node};
 use jaco_model::event::Event;
-use jaco_model::{DeploymentName, ErrorCode, Fault, Generation, Identity, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Generation, Identity, TokenId, WallMs};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -62,15 +64,7 @@ pub struct Applied {
 /// results on every node.
 pub fn apply(state: &mut State, index: u64, envelope: &Envelope) -> Applied {
     let mut tx = Tx::begin(state, index, envelope);
-    let result = match idempotency::lookup(&mut tx, envelope) {
-        idempotency::DedupLookup::Untracked => run(&mut tx, &envelope.command),
-        idempotency::DedupLookup::Duplicate(result) => result,
-        idempotency::DedupLookup::New { digest } => {
-            let result = run(&mut tx, &envelope.command);
-            idempotency::store_result(&mut tx, envelope, digest, &result);
-            result
-        }
-    };
+    let result = token::authenticate(&mut tx).and_then(|()| run_once(&mut tx, envelope));
     let events = tx.into_events();
     if events.iter().any(|event| matches!(event, Event::NodeChanged(_) | Event::ClusterChanged)) {
         state.update_upgraded_since();
@@ -96,6 +90,19 @@ pub fn apply_members(state: &mut State, index: u64, voters: &[u64]) -> Vec<Event
     events
 }
 
+/// Runs the command, or returns its stored result.
+fn run_once(tx: &mut Tx<'_>, envelope: &Envelope) -> Result<Reply, Fault> {
+    match idempotency::lookup(tx, envelope) {
+        idempotency::DedupLookup::Untracked => run(tx, &envelope.command),
+        idempotency::DedupLookup::Duplicate(result) => result,
+        idempotency::DedupLookup::New { digest } => {
+            let result = run(tx, &envelope.command);
+            idempotency::store_result(tx, envelope, digest, &result);
+            result
+        }
+    }
+}
+
 fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
     match command {
         Command::InitCluster(init) => cluster::init_cluster(tx, init),
@@ -107,6 +114,9 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::IssueJoinToken { secret_hash, expires_at } => {
             membership::issue_join_token(tx, secret_hash, *expires_at)
         }
+        Command::IssueToken(new) => token::issue(tx, new),
+        Command::RevokeToken { name, issued } => token::revoke(tx, name, *issued),
+        Command::RecordTokenUse => Ok(token::record_use(tx)),
         Command::RemoveNode { node, leaving } => membership::remove(tx, node, *leaving),
         Command::ManageNode { node, action } => node_maintenance::manage(tx, node, action),
         Command::RemoveVolume { name, node } => volume::remove(tx, name, node.as_ref()),
@@ -148,6 +158,8 @@ struct Tx<'a> {
     now: WallMs,
     identity: &'a Identity,
     os_user: Option<&'a str>,
+    token: Option<&'a TokenId>,
+    rights: Rights,
     events: Vec<Event>,
     changed: BTreeSet<DeploymentName>,
 }
@@ -172,9 +184,20 @@ impl<'a> Tx<'a> {
             now,
             identity: &envelope.identity,
             os_user: envelope.os_user.as_deref(),
+            token: envelope.token.as_ref(),
+            // `token::authenticate` sets the rights of a token.
+            rights: if envelope.token.is_some() { Rights::default() } else { Rights::local() },
             events: Vec::new(),
             changed: BTreeSet::new(),
         }
+    }
+
+    fn token(&self) -> Option<&'a TokenId> {
+        self.token
+    }
+
+    fn rights(&self) -> &Rights {
+        &self.rights
     }
 
     /// Returns the events, followed by one `DeploymentChanged` per changed deployment.

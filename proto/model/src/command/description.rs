@@ -53,6 +53,11 @@ impl<'a> Description<'a> {
         Description { is_deduplicated: true, ..self }
     }
 
+    /// Stores no result, because repeating the command changes nothing.
+    pub(super) const fn idempotent(self) -> Self {
+        Description { is_deduplicated: false, ..self }
+    }
+
     /// Requires `level`. `name` is the subject of the error below that level.
     pub(super) const fn since(self, level: u32, name: &'static str) -> Self {
         self.needing(Some(Feature { level, name }))

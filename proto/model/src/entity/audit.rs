@@ -102,6 +102,7 @@ audit_types! {
     SecretRemove "secret_remove",
     SecretWrite "secret_write",
     TokenIssue "token_issue",
+    TokenRevoke "token_revoke",
     VolumeAdopt "volume_adopt",
     VolumeRemove "volume_remove",
 
@@ -123,7 +124,6 @@ audit_types! {
     RouteClaimed "route_claimed",
     RouteReleased "route_released",
     SnatExemptFailed "snat_exempt_failed",
-    TokenRevoke "token_revoke",
     UpgradeFailed "upgrade_failed",
     UpgradeSucceeded "upgrade_succeeded",
 }

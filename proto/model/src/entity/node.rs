@@ -2,7 +2,7 @@
 
 use super::{Ipam, MeshFacts, Slot};
 use crate::spec::{Constraint, ConstraintKey};
-use crate::{ClusterId, DeploymentName, Identity, Millis, NodeId, NodeName, WallMs};
+use crate::{ClusterId, DeploymentName, Identity, Millis, NodeId, NodeName, TokenId, WallMs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -90,6 +90,9 @@ pub struct JoinToken {
     /// Expiry in cluster time.
     pub expires_at: WallMs,
     pub issuer: Identity,
+    /// See [`super::Token::parent`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<TokenId>,
     pub used: Option<JoinTokenUse>,
 }
 
