@@ -53,6 +53,9 @@ const RETRY_EVERY: Duration = Duration::from_millis(250);
 /// A server that still has no leader at this retry may be cut off from the others.
 const RETRIES_WITHOUT_LEADER: u32 = 2;
 
+/// The time for a signal to pass from its handler to the runtime.
+const SIGNAL_DELAY: Duration = Duration::from_millis(50);
+
 impl Client {
     /// Creates a client, which connects when it is first used. All clients of `globals` share their
     /// connections.
@@ -93,10 +96,30 @@ impl Client {
         self.session.runtime().block_on(future)
     }
 
+    /// Runs `work` on the client's runtime. Returns `None` if the user presses Ctrl-C.
+    pub(crate) fn until_interrupted<T>(
+        &self,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Option<Result<T, Failure>> {
+        let work = async {
+            let outcome = work.await;
+            // Ctrl-C also ends `ssh`, and the lost connection may be noticed before the signal.
+            if outcome.as_ref().is_err_and(|failure| failure.is(ErrorCode::Unreachable)) {
+                tokio::time::sleep(SIGNAL_DELAY).await;
+            }
+            outcome
+        };
+        self.block_on(async {
+            tokio::select! {
+                biased;
+                () = self.interrupted() => None,
+                outcome = work => Some(outcome),
+            }
+        })
+    }
+
     /// Completes on Ctrl-C, including one that was pressed since the previous call.
-    ///
-    /// Ctrl-C also ends `ssh`, so a `select!` must poll this before its requests.
-    pub(crate) async fn interrupted(&self) {
+    async fn interrupted(&self) {
         poll_fn(|cx| {
             let mut interrupts = self.session.interrupts.borrow_mut();
             // Without a listener, Ctrl-C keeps its default action.

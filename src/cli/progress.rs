@@ -53,17 +53,9 @@ pub(crate) fn follow(
     client: &Client,
     wanted: &Wait,
 ) -> Result<WaitResult, Failure> {
-    client.block_on(async {
-        tokio::select! {
-            biased;
-            () = client.interrupted() => {
-                eprint_line(&format!(
-                    "The operation continues; follow it with: jaco wait {}", wanted.name
-                ));
-                Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
-            }
-            ended = read_across_restarts(globals, client, wanted) => ended,
-        }
+    client.until_interrupted(read_across_restarts(globals, client, wanted)).unwrap_or_else(|| {
+        eprint_line(&format!("The operation continues; follow it with: jaco wait {}", wanted.name));
+        Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
     })
 }
 

@@ -19,11 +19,5 @@ pub(crate) fn for_each_item<E: Endpoint<Reply: Streamed>>(
         }
         Ok(())
     };
-    client.block_on(async {
-        tokio::select! {
-            biased;
-            () = client.interrupted() => Err(Failure::Silent(ErrorCode::Canceled.exit_code())),
-            end = read => end,
-        }
-    })
+    client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
 }

@@ -163,12 +163,7 @@ impl Session {
             other => other?,
         }
         notice(globals, "Following the logs; Ctrl-C stops and removes the containers.");
-        client.block_on(async {
-            tokio::select! {
-                end = follow_logs(client, name) => end,
-                () = client.interrupted() => Ok(()),
-            }
-        })
+        client.until_interrupted(follow_logs(client, name)).unwrap_or(Ok(()))
     }
 
     fn clean_up(&self, globals: &Globals, client: &Client) -> Result<(), Failure> {
