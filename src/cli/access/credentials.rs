@@ -18,11 +18,17 @@ impl Token {
     /// Ignores surrounding white space. `origin` names the source in the error; the text is left out.
     pub(crate) fn parse(text: &str, origin: &str) -> Result<Token, Fault> {
         let text = text.trim();
-        let malformed = || Fault::new(ErrorCode::TokenInvalid, format!("{origin} holds no token"));
-        let ca = match text.strip_prefix(PREFIX).and_then(|it| it.split_once('-')) {
-            Some((digest, _)) => Some(digest.parse().map_err(|_| malformed())?),
-            None => None,
+        let malformed = || {
+            Fault::new(ErrorCode::TokenInvalid, format!("{origin} holds no token"))
+                .with("hint", "a token is JACOT-<52 characters>-<64 hex digits>; copy it again")
         };
+        let (ca, secret) = match text.strip_prefix(PREFIX).and_then(|it| it.split_once('-')) {
+            Some((digest, secret)) => {
+                (Some(CaDigest(jaco_pki::base32::decode(digest).ok_or_else(malformed)?)), secret)
+            }
+            None => (None, text),
+        };
+        hex::decode_to_slice(secret, &mut [0; 32]).map_err(|_| malformed())?;
         Ok(Token { text: SecretText::new(text), ca })
     }
 

@@ -34,7 +34,7 @@ pub(crate) async fn claimed_ca(address: &Address, limit: Duration) -> Result<CaD
     // No key has this digest, so the handshake fails and reports the actual one.
     let error = handshake(address, CaDigest([0; 32]), limit).await.err();
     let error = error.unwrap_or_else(|| ErrorKind::InvalidData.into());
-    mismatch(&error).ok_or_else(|| explain(address, &error))?.got.parse()
+    DigestMismatch::of(&error).ok_or_else(|| explain(address, &error))?.got.parse()
 }
 
 /// Returns the certificate of the CA with this digest, which a server sends in its chain.
@@ -78,7 +78,7 @@ async fn handshake(
 }
 
 fn explain(address: &Address, error: &io::Error) -> Fault {
-    let fault = if let Some(DigestMismatch { expected, got }) = mismatch(error) {
+    let fault = if let Some(DigestMismatch { expected, got }) = DigestMismatch::of(error) {
         let message = format!("{address} has another CA than expected; the token was not sent");
         Fault::new(ErrorCode::CaDigestMismatch, message)
             .with("expected", format!("sha256:{expected}"))
@@ -98,14 +98,4 @@ fn explain(address: &Address, error: &io::Error) -> Fault {
 fn pem(der: &[u8]) -> String {
     let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
     format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
-}
-
-fn mismatch(error: &io::Error) -> Option<DigestMismatch> {
-    use tokio_rustls::rustls::{CertificateError, Error, OtherError};
-    match error.get_ref()?.downcast_ref()? {
-        Error::InvalidCertificate(CertificateError::Other(OtherError(reason))) => {
-            reason.downcast_ref().cloned()
-        }
-        _ => None,
-    }
 }
