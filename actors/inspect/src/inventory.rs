@@ -28,6 +28,8 @@ pub struct InventoryRequest {
     pub pool_growth: Option<(Ipam, Ipam)>,
     /// Keys of volumes in a compose file, to be found under any project's name.
     pub compose_keys: BTreeSet<String>,
+    /// Names of volumes whose driver and options are to be judged.
+    pub judged_volumes: BTreeSet<String>,
 }
 
 /// A node's response to an [`InventoryRequest`].
@@ -47,6 +49,8 @@ pub struct Inventory {
     pub pool_conflict: Option<String>,
     /// The volumes with one of the requested compose keys.
     pub compose_volumes: Vec<ComposeVolume>,
+    /// The judged volumes that exist and need the privileged right.
+    pub privileged_volumes: BTreeSet<String>,
 }
 
 /// A volume of a docker compose project.
@@ -94,6 +98,11 @@ impl TakeInventory {
         for name in request.volumes {
             let in_use = engine()?.is_volume_in_use(&name).await.map_err(docker_error)?;
             found.volumes.extend(in_use.map(|in_use| (name, in_use)));
+        }
+        for name in request.judged_volumes {
+            if engine()?.is_volume_privileged(&name).await.map_err(docker_error)? {
+                found.privileged_volumes.insert(name);
+            }
         }
         if !request.compose_keys.is_empty() {
             let listed = engine()?.foreign_volumes().await.map_err(docker_error)?;

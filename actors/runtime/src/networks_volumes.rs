@@ -10,6 +10,7 @@ use bollard::query_parameters::{
     ListContainersOptionsBuilder, ListNetworksOptionsBuilder, ListVolumesOptionsBuilder,
     RemoveVolumeOptions,
 };
+use jaco_model::spec::privileged_volume_field;
 use jaco_runtime_core::{
     EngineFault, Label, NetworkPlan, Observation, ObservedNetwork, ObservedVolume, VolumePlan,
 };
@@ -110,6 +111,15 @@ impl Engine {
             .build();
         let users = self.query_client().list_containers(Some(options)).await;
         Ok(Some(!users.map_err(|error| fault("list", &error))?.is_empty()))
+    }
+
+    /// Returns true if the volume exists with a driver or options that need the privileged right.
+    pub async fn is_volume_privileged(&self, name: &str) -> Result<bool, EngineFault> {
+        match self.query_client().inspect_volume(name).await {
+            Ok(found) => Ok(privileged_volume_field(&found.driver, &options_of(&found)).is_some()),
+            Err(error) if is_not_found(&error) => Ok(false),
+            Err(error) => Err(fault("inspect volume", &error)),
+        }
     }
 
     /// Lists the volumes that no JACO cluster has created.

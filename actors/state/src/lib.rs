@@ -20,6 +20,7 @@ mod apply;
 mod injected_bugs;
 mod invariants;
 pub mod ownership;
+mod privilege;
 mod query;
 mod snapshot;
 
@@ -27,6 +28,7 @@ pub use apply::{Applied, apply, apply_members};
 pub use free_blocks::FreeBlocks;
 pub use injected_bugs::{InjectedBug, inject_bug};
 pub use invariants::Violation;
+pub use privilege::Candidate;
 pub use query::{
     AcmeBudget, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentRoute,
     DeploymentStatus, DeploymentStatusSummary, DesiredCertificate, LimitScope, LocalAddresses,

@@ -11,5 +11,5 @@ mod mounts;
 
 pub use claim::{Access, Claim, Overlap};
 pub use location::{FolderHolder, data_locations, folder_holders};
-pub(crate) use mounts::holds_data;
 pub use mounts::{DataMount, DataUser, SHARE_LABEL, Writer, is_nested};
+pub(crate) use mounts::{holds_data, is_specific_data};

@@ -55,6 +55,7 @@ pub(super) fn site<'a>(
         volumes: held.chain(current.iter().flat_map(|spec| spec.volumes.keys())).cloned().collect(),
         has_new_volumes: project.volumes == Some(VolumeChoice::New),
         is_remote_client: false,
+        adds_binds: true,
         rebinds: project.volumes == Some(VolumeChoice::Rebind),
     }
 }

@@ -129,7 +129,7 @@ pub enum Effect {
     Probe {
         /// Answered by `Probed`.
         op: OpId,
-        /// The replica's address: loopback in host mode, and empty while its namespace host is down.
+        /// The replica's address: loopback in host mode, and empty if it has none.
         address: String,
         check: ProbeCheck,
         timeout: Millis,

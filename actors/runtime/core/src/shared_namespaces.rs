@@ -161,11 +161,15 @@ impl Task {
 
     fn probe_target(&self) -> Option<ProbeTarget> {
         let (spec, addresses) = (&self.service.container, &self.container.as_ref()?.addresses);
-        let own = match &spec.network_mode {
+        let address = match &spec.network_mode {
             NetworkMode::Service(host) => return Some(ProbeTarget::Host(host.clone())),
-            NetworkMode::Networks => spec.networks.iter().find_map(|it| addresses.get(&it.network)),
-            NetworkMode::Host | NetworkMode::None => None,
+            NetworkMode::Networks => {
+                spec.networks.iter().find_map(|it| addresses.get(&it.network)).cloned()
+            }
+            NetworkMode::Host => Some("127.0.0.1".to_owned()),
+            // The node runs the probe, so loopback would be the host's and not the container's.
+            NetworkMode::None => None,
         };
-        Some(ProbeTarget::Address(own.map_or("127.0.0.1", String::as_str).to_owned()))
+        Some(ProbeTarget::Address(address.unwrap_or_default()))
     }
 }

@@ -18,7 +18,7 @@ pub(crate) async fn probe(
     timeout: Millis,
 ) -> Result<(), String> {
     if address.is_empty() {
-        return Err("the service whose network it shares is not running".to_owned());
+        return Err("it has no network, or shares that of a service that is not running".to_owned());
     }
     let run = async {
         match check {

@@ -87,6 +87,11 @@ pub(crate) fn holds_data(path: &str) -> bool {
         && (!is_in(&SYSTEM_PATHS) || is_in(&DATA_PATHS))
 }
 
+/// Returns true for a path that can hold data, and not that of many unrelated programs.
+pub(crate) fn is_specific_data(path: &str) -> bool {
+    holds_data(path) && !TOP_PATHS.contains(&path)
+}
+
 /// A container with writable mounts: a foreign one that runs, or one of this cluster in any state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -38,6 +38,8 @@ pub struct ClusterContext<'a> {
     pub has_new_volumes: bool,
     /// True on a client that is not on a node. Paths that it lacks may be bound on one.
     pub is_remote_client: bool,
+    /// False for a caller without the privileged right, whose new paths are not bound in place.
+    pub adds_binds: bool,
 }
 
 impl Default for ClusterContext<'_> {
@@ -55,6 +57,7 @@ impl Default for ClusterContext<'_> {
             rebinds: false,
             has_new_volumes: false,
             is_remote_client: false,
+            adds_binds: true,
         }
     }
 }

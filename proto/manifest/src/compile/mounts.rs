@@ -6,7 +6,7 @@ use super::schema::{Schema, closed, compose, honoured, no_effect};
 use super::service::VolumesFrom;
 use crate::Reason;
 use jaco_model::ServiceName;
-use jaco_model::spec::{Mount, MountKind};
+use jaco_model::spec::{Mount, MountKind, TMPFS_DEFAULTS, TMPFS_OPTIONS};
 use std::collections::BTreeMap;
 
 const MOUNT: Schema = compose(&[
@@ -31,29 +31,6 @@ const VOLUME: Schema = compose(&[honoured("labels"), honoured("nocopy"), honoure
 const TMPFS: Schema = compose(&[honoured("mode"), honoured("size")]);
 const IMAGE: Schema = compose(&[honoured("subpath")]);
 const EXTENSION: Schema = closed(&[honoured("seed")]);
-
-/// Options that the engine sets on every tmpfs.
-const TMPFS_DEFAULTS: [&str; 5] = ["defaults", "rw", "noexec", "nosuid", "nodev"];
-const TMPFS_OPTIONS: [&str; 18] = [
-    "ro",
-    "exec",
-    "suid",
-    "dev",
-    "uid",
-    "gid",
-    "nr_inodes",
-    "nr_blocks",
-    "mpol",
-    "noswap",
-    "sync",
-    "async",
-    "atime",
-    "noatime",
-    "nodiratime",
-    "relatime",
-    "norelatime",
-    "strictatime",
-];
 
 /// A decoded mount with the details needed to resolve it later.
 #[derive(Clone, Debug)]

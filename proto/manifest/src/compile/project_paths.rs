@@ -11,7 +11,7 @@
 //! was bound before, or is mounted by several services. A path that is data only because it is
 //! shared is uploaded if binding it would need a label that a service lacks.
 
-use super::admission::{ALLOW_LABEL, has_label, is_unprivileged_bind};
+use super::admission::{ALLOW_LABEL, has_label};
 use super::binds::fail;
 use super::context::{Context, Location, Spanned};
 use super::deployed_mounts::Deployed;
@@ -20,7 +20,7 @@ use super::path_uses::{PathUse, PathUses};
 use super::project_pins::Pins;
 use super::service::Draft;
 use super::{Input, PathKind, Upload, UploadSource};
-use jaco_model::spec::{BoundPath, FileMount, FileSource, MountKind, VolumeSpec};
+use jaco_model::spec::{BoundPath, FileMount, FileSource, MountKind, VolumeSpec, is_free_bind};
 use jaco_model::{ContentId, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -229,7 +229,7 @@ impl ProjectPaths<'_> {
         self.directory.is_some()
             && (cluster.directory.is_some()
                 || paths().any(|path| path.is_none_or(is_there))
-                || paths().flatten().all(is_empty))
+                || cluster.adds_binds && paths().flatten().all(is_empty))
     }
 
     /// Returns true if an earlier apply turned the path into a volume.
@@ -273,9 +273,8 @@ impl ProjectPaths<'_> {
     /// that one of its services lacks.
     fn lacks_label(&self, uses: &[&PathUse], writers: &[&PathUse]) -> bool {
         let is_denied = |it: &&PathUse| {
-            let is_free = |path| {
-                is_unprivileged_bind(&self.uses.absolute(path), !it.writes, &self.input.bind_paths)
-            };
+            let is_free =
+                |path| is_free_bind(&self.uses.absolute(path), !it.writes, &self.input.bind_paths);
             self.unprivileged.contains(&it.service)
                 && it.project_path().is_some_and(|path| !is_free(path))
         };

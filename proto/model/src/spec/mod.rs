@@ -9,6 +9,7 @@ mod dns_provider;
 mod file;
 mod health;
 mod network;
+mod privilege;
 mod route;
 mod secret;
 mod storage;
@@ -32,6 +33,7 @@ pub use network::{
     NetworkAttachment, NetworkMode, NetworkSpec, PortMode, PortOptions, PortPolicy, PortSpec,
     Protocol, ProxyVersion, Sharing,
 };
+pub use privilege::{TMPFS_DEFAULTS, TMPFS_OPTIONS, is_free_bind, privileged_volume_field};
 pub use route::{
     AccessLog, BasicAuth, Challenge, HeaderRules, HostHeader, LbPolicy, LoadBalancing, Maintenance,
     RateKey, RateLimit, Redirect, RouteOptions, RouteSpec, RouteTarget, RouteTimeouts, SameSite,

@@ -1,0 +1,66 @@
+//! Decides whether a new revision changes what a service runs, or where.
+
+use super::Candidate;
+use jaco_model::entity::RevisionRecord;
+use jaco_model::spec::{Constraint, ConstraintKey, DeploymentSpec, Placement, ServiceSpec};
+
+/// The result of [`of`] if only the image's digest differs.
+pub(super) const IMAGE: &str = "update the image of";
+
+/// Returns the verb for the change of `service`, or `None` if it runs as in `current`.
+pub(super) fn of(
+    current: Option<&RevisionRecord>,
+    new: Candidate<'_>,
+    service: &ServiceSpec,
+) -> Option<&'static str> {
+    #[rustfmt::skip]
+    let DeploymentSpec {
+        networks, volumes, services: _,
+        // Routes and certificates reach containers and remote servers, never a node's own files.
+        name: _, history: _, routes: _, acme_email: _, acme_dns: _, secrets: _,
+    } = new.spec;
+    #[rustfmt::skip]
+    let ServiceSpec {
+        // Templates put `labels` into the container.
+        name, container, probe, ports, labels, placement,
+        // These decide only when and how often it runs, as `scale` and `restart` do.
+        mode: _, start_limit: _, drain_timeout: _, update: _, rollback: _, restart: _,
+        depends_on: _, on_node_loss: _, singleton: _, partition_grace: _, rebalance: _,
+    } = service;
+    let Some((current, old)) = current.and_then(|it| Some((it, it.spec.services.get(name)?)))
+    else {
+        return Some("add");
+    };
+    let mut attached = container.networks.iter().map(|it| &it.network);
+    let is_same = (container, probe, ports, labels)
+        == (&old.container, &old.probe, &old.ports, &old.labels)
+        && attached.all(|key| networks.get(key) == current.spec.networks.get(key))
+        && service.mounted_volumes().all(|key| volumes.get(key) == current.spec.volumes.get(key))
+        // Otherwise an absolute path could be renamed to a project path, and then be kept.
+        && placement.bound_paths == old.placement.bound_paths;
+    if !is_same {
+        return Some("change");
+    }
+    if !stays_within(placement, &old.placement) {
+        return Some("move");
+    }
+    new.images.filter(|images| images.get(name) != current.images.get(name)).map(|_| IMAGE)
+}
+
+/// Returns true if `new` admits no node that `old` excludes.
+pub(super) fn stays_within(new: &Placement, old: &Placement) -> bool {
+    let is_kept = |old: &Constraint| {
+        let mut all = new.constraints.iter();
+        all.any(|it| (&it.key, it.equal, &it.value) == (&old.key, old.equal, &old.value))
+    };
+    let mut pins =
+        old.constraints.iter().filter(|it| it.equal && it.key == ConstraintKey::Hostname);
+    let keeps_hosts = old.hosts.is_empty()
+        || !new.hosts.is_empty() && new.hosts.iter().all(|it| old.hosts.contains(it));
+    // An apply excludes the nodes that lack a path only as long as they do.
+    let mut lasting = old.constraints.iter().filter(|it| it.equal || it.data.is_empty());
+    match pins.next() {
+        Some(first) => is_kept(first) && pins.all(is_kept),
+        None => keeps_hosts && lasting.all(is_kept),
+    }
+}
