@@ -10,6 +10,7 @@ use jaco_api::{Admission, Backend, BoxFuture, Cluster, LogStream, NodeConfig, Pe
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogQuery, TakeInventory};
 use jaco_kit::{Clock, Supervisor};
+use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::Instance;
 use jaco_model::view::{
@@ -65,6 +66,7 @@ pub(crate) fn cluster(
         states: channels.state.subscribe(),
         content: store,
         images: images.clone(),
+        uploads: Arc::default(),
         clock,
         config: Arc::new(NodeConfig {
             version: VersionView { server_version: Some(version.version.clone()), ..version },
@@ -166,11 +168,17 @@ impl Backend for DaemonBackend {
     fn resolve_image(
         &self,
         deployment: DeploymentName,
+        rights: &Rights,
         lookup: Lookup,
         caller: Arc<ProjectFiles>,
     ) -> BoxFuture<Result<ResolvedImage, Fault>> {
-        let images = self.images.clone();
-        Box::pin(async move { images.resolve(&deployment, lookup, &caller).await })
+        let (images, deploys_all) = (self.images.clone(), rights.deploys_all());
+        Box::pin(async move {
+            match deploys_all {
+                true => images.resolve(&deployment, lookup, &caller).await,
+                false => images.resolve_confined(&deployment, lookup, &caller).await,
+            }
+        })
     }
 
     fn inventory(

@@ -21,6 +21,7 @@ mod project;
 #[cfg(test)]
 mod tests;
 
+use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
 use crate::deployments::applied;
 use crate::files;
@@ -63,9 +64,13 @@ pub(crate) async fn apply(
 }
 
 /// Returns the effect that an apply would have. It changes nothing.
-pub(crate) async fn plan(cluster: &Cluster, wanted: PlanRequest) -> ApiResult<PlanView> {
+pub(crate) async fn plan(
+    cluster: &Cluster,
+    caller: &Caller,
+    wanted: PlanRequest,
+) -> ApiResult<PlanView> {
     let Prepared { state, mut command, mut warnings, writers, .. } =
-        prepare(cluster, wanted.documents, wanted.resolve_image).await?;
+        prepare(cluster, caller, wanted.documents, wanted.resolve_image).await?;
     // A plan warns about written files and goes on, so that the change can be previewed.
     warnings.extend(files::warnings(&state, &command.spec, false));
     command.discard_writes = true;
@@ -99,7 +104,7 @@ async fn stage(
     let choice = wanted.documents.project.as_ref().and_then(|project| project.volumes);
     cluster.require_majority().await?;
     let Prepared { state, mut command, pins, mut warnings, bound_files, writers } =
-        prepare(cluster, wanted.documents, wanted.resolve_image).await?;
+        prepare(cluster, &request.caller, wanted.documents, wanted.resolve_image).await?;
     warnings.extend(writers.admit(wanted.share_data)?);
     command.discard_writes = wanted.discard_writes && state.feature_level() >= level::WRITTEN_FILES;
     warnings.extend(files::warnings(&state, &command.spec, command.discard_writes));
@@ -154,7 +159,11 @@ async fn share_images(
                 store(ResourceChange::StoreCredential(new)).await?;
             }
         }
-        match cluster.images.keep_available(&found, service, &pins.caller).await {
+        let kept = match request.caller.rights.deploys_all() {
+            true => cluster.images.keep_available(&found, service, &pins.caller).await,
+            false => cluster.images.keep_confined(&spec.name, &found, service, &pins.caller).await,
+        };
+        match kept {
             Ok(None) => continue,
             Ok(Some(image)) => store(ResourceChange::StoreImage(image)).await?,
             Err(fault) => warnings.push(pins.tolerate(&service.name, &found.pin, fault)?),

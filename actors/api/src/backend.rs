@@ -3,6 +3,7 @@
 use futures_util::Stream;
 use jaco_images::{Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogQuery};
+use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::Instance;
 use jaco_model::view::{
@@ -82,10 +83,12 @@ pub trait Backend: Send + Sync + 'static {
     /// Proposes a command and returns once it is durable and applied.
     fn propose(&self, envelope: Envelope) -> BoxFuture<Result<Reply, Fault>>;
 
-    /// Resolves the image of a service through this node's engine.
+    /// Resolves the image of a service through this node's engine, among those that a caller with
+    /// `rights` may use.
     fn resolve_image(
         &self,
         deployment: DeploymentName,
+        rights: &Rights,
         lookup: Lookup,
         caller: Arc<ProjectFiles>,
     ) -> BoxFuture<Result<ResolvedImage, Fault>>;

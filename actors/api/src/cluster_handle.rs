@@ -4,6 +4,7 @@ use crate::admission::Admission;
 use crate::backend::{Backend, Membership};
 use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult};
+use crate::upload_ledger::UploadLedger;
 use jaco_content::Store;
 use jaco_images::Images;
 use jaco_kit::Clock;
@@ -24,6 +25,7 @@ pub struct Cluster {
     pub states: watch::Receiver<Arc<State>>,
     pub content: Arc<Store>,
     pub images: Arc<Images>,
+    pub uploads: Arc<UploadLedger>,
     pub clock: Clock,
     pub config: Arc<NodeConfig>,
 }

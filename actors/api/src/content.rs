@@ -4,6 +4,7 @@ use crate::apply::kept_files;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
+use crate::upload_ledger::confined_token;
 use jaco_content::ChunkOwner;
 use jaco_endpoints::{
     AddChunk, AddChunks, AddContent, Chunks, CompareFiles, FindMissingChunks, bad_request,
@@ -25,6 +26,8 @@ impl Handle for FindMissingChunks {
 impl Handle for AddChunks {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<ContentId>> {
         api.require_member()?;
+        let sizes: Vec<_> = self.body.0.iter().map(Vec::len).collect();
+        api.admit_chunks(&request.caller, &sizes).await?;
         Ok(api.content.add_chunks(&owner(&request), self.body.0).await?)
     }
 }
@@ -39,18 +42,22 @@ impl Handle for AddChunk {
 impl Handle for AddContent {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ContentView> {
         api.require_member()?;
+        api.admit_content(&request.caller, self.body.chunks.len()).await?;
         let id = api.content.join_chunks(&owner(&request), self.body.chunks).await?;
+        api.record_upload(&request.caller, &id);
         Ok(ContentView { id })
     }
 }
 
 impl Handle for CompareFiles {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<String>> {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<String>> {
         let (state, name) = (api.state()?, DeploymentName::new(&self.name));
+        api.check_content(&state, &request.caller, self.body.content.values().collect())?;
         Ok(kept_files::find(&api, &state, &name, &self.body).await.into_keys().collect())
     }
 }
 
-fn owner(_: &RequestContext) -> ChunkOwner {
-    ChunkOwner::default()
+/// A confined token has chunks of its own.
+fn owner(request: &RequestContext) -> ChunkOwner {
+    confined_token(&request.caller).map(|id| ChunkOwner(id.to_string())).unwrap_or_default()
 }

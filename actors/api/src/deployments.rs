@@ -30,8 +30,8 @@ impl Handle for Apply {
 }
 
 impl Handle for Plan {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<PlanView> {
-        crate::apply::plan(&api, self.body).await
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<PlanView> {
+        crate::apply::plan(&api, &request.caller, self.body).await
     }
 }
 

@@ -54,6 +54,7 @@ mod target;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod upload_ledger;
 mod volumes;
 mod wait;
 mod why;
@@ -64,3 +65,4 @@ pub use caller::Caller;
 pub use cluster_handle::{Cluster, NodeConfig};
 pub use join_api::{JoinService, serve_join_api};
 pub use server::{Error, serve, serve_metrics};
+pub use upload_ledger::UploadLedger;

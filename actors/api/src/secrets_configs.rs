@@ -154,7 +154,10 @@ async fn store(
     content: &ContentId,
     change: ResourceChange,
 ) -> ApiResult<ObjectView> {
-    let prepare = async { accept(api, content).await.map(|()| (change.into(), ())) };
+    let prepare = async {
+        api.check_content(&*api.state()?, &request.caller, vec![content])?;
+        accept(api, content).await.map(|()| (change.into(), ()))
+    };
     match api.write(request, prepare).await? {
         (Reply::Stored { object, users }, ()) => Ok(view(&object, &users)),
         // Below feature level 6, the reply is empty.

@@ -8,6 +8,7 @@ use jaco_fixtures as fixtures;
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogQuery};
 use jaco_kit::Clock;
+use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{ImagePin, Instance, Node};
 use jaco_model::view::{
@@ -71,6 +72,7 @@ impl TestDaemon {
             states: link.state.subscribe(),
             images: Arc::new(Images::new(link.clone(), content.clone(), Arc::default())),
             content,
+            uploads: Arc::default(),
             clock: Clock::new(),
             config: Arc::new(NodeConfig::default()),
         }
@@ -155,6 +157,7 @@ impl Backend for TestDaemon {
     fn resolve_image(
         &self,
         _: DeploymentName,
+        _: &Rights,
         Lookup { reference, .. }: Lookup,
         _: Arc<ProjectFiles>,
     ) -> BoxFuture<Result<ResolvedImage, Fault>> {

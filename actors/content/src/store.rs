@@ -11,7 +11,7 @@ use jaco_model::{ContentId, Fault, NodeId};
 use jaco_peers::rpc::Rpc;
 use jaco_state::State;
 use std::fmt;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::{Mutex, watch};
@@ -78,6 +78,21 @@ impl Store {
         let runtime = tokio::runtime::Handle::current();
         self.on_disk(move |disk| disk.add(std::iter::from_fn(|| runtime.block_on(bytes.next()))))
             .await
+    }
+
+    /// Stores what `filter` makes of some content, on this node.
+    pub async fn rewrite(
+        &self,
+        id: ContentId,
+        filter: fn(&mut dyn Read, &mut dyn Write) -> io::Result<()>,
+    ) -> Result<ContentId> {
+        self.fetch(&id).await?;
+        let (reader, mut writer) = io::pipe()?;
+        let filtered = self.on_disk(move |disk| Ok(filter(&mut disk.reader(&id)?, &mut writer)?));
+        let stored = self.on_disk(move |disk| disk.add(jaco_archive::chunks(reader)));
+        // A failed store also fails the filter, by closing the pipe.
+        let (filtered, stored) = futures_util::future::join(filtered, stored).await;
+        stored.and_then(|id| filtered.map(|()| id))
     }
 
     /// Shortens the time for which this node keeps content that the state does not refer to.

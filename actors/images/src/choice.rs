@@ -74,6 +74,18 @@ fn is_before(image: &EngineImage, other: &str, named_at: WallMs) -> bool {
     image.id != other && image.tagged_at.is_some_and(|at| at < named_at)
 }
 
+/// Returns [`Candidates::stored`]. The build of a confined token has no name, and counts only for the
+/// service that runs it.
+pub(crate) fn stored<'a>(state: &'a State, lookup: &Lookup) -> Option<&'a StoredImage> {
+    let running = lookup.current.as_ref().and_then(|pin| state.images.get(&pin.digest));
+    let unnamed = running.map(AsRef::as_ref).filter(|it: &&StoredImage| it.deployment.is_some());
+    state
+        .image_by_reference(&lookup.reference)
+        .into_iter()
+        .chain(unnamed)
+        .max_by_key(|it| it.stored_at)
+}
+
 /// Returns [`Candidates::running`].
 pub(crate) fn running<'a>(state: &State, lookup: &'a Lookup) -> Option<(&'a ImagePin, WallMs)> {
     let pin =

@@ -6,12 +6,15 @@
 
 mod calls;
 mod choice;
+mod confined;
 mod logins;
+mod nameless;
 mod peers;
 mod policy;
 mod resolve;
 mod stored;
 
+pub use confined::with_build_digests;
 pub use jaco_runtime::{Lookup, ResolvedImage};
 
 use jaco_content::{Cluster, Store};

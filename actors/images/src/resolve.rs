@@ -26,7 +26,7 @@ impl Images {
     ) -> Result<ResolvedImage, Fault> {
         let (state, reference) = (self.state(), &lookup.reference.clone());
         let own = self.engine()?.local_image(reference).await.map_err(failed(reference))?;
-        let (callers, stored) = (caller.images.get(reference), state.image_by_reference(reference));
+        let (callers, stored) = (caller.images.get(reference), choice::stored(&state, &lookup));
         let running = choice::running(&state, &lookup);
         let candidates = Candidates { reference, callers, nodes: own.as_ref(), stored, running };
         let logins = self.logins_for(deployment, reference, &caller.logins).await;
@@ -51,7 +51,7 @@ impl Images {
         found.or_else(|fault| fall_back(reference, fault, stored))
     }
 
-    async fn look_up(
+    pub(crate) async fn look_up(
         &self,
         lookup: &Lookup,
         copy: Option<&EngineImage>,
@@ -66,7 +66,7 @@ impl Images {
         Ok(ResolvedImage { login: found.login.filter(|_| !is_public), ..found })
     }
 
-    async fn look_up_cached(
+    pub(crate) async fn look_up_cached(
         &self,
         lookup: Lookup,
         copy: Option<&EngineImage>,

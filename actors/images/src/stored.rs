@@ -70,7 +70,8 @@ impl Images {
             && self.store.exists(&stored.content).await
         {
             let references = names(pin);
-            return Ok((!references.is_subset(&stored.references))
+            // A confined token's image stays without a name, whoever applies it.
+            return Ok((stored.deployment.is_none() && !references.is_subset(&stored.references))
                 .then(|| StoredImage { references, ..stored.as_ref().clone() }));
         }
         let callers = caller.images.get(&pin.reference).filter(|it| it.id == pin.digest);
@@ -137,7 +138,7 @@ impl Images {
         Ok(content)
     }
 
-    async fn record(
+    pub(crate) async fn record(
         &self,
         pin: &ImagePin,
         image: &EngineImage,
@@ -182,7 +183,7 @@ fn load_failed(fault: &PullFault) -> Fault {
         .with("hint", "`docker save` writes one that it can")
 }
 
-fn missing_image(reference: &str) -> Fault {
+pub(crate) fn missing_image(reference: &str) -> Fault {
     let fault = Fault::new(
         ErrorCode::NotFound,
         format!("the engine of this node has no image {reference}"),

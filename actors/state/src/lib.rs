@@ -41,6 +41,7 @@ pub use query::{
 };
 pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
 pub use query::{LostData, Preference};
+pub use query::{ReachItem, beyond_reach};
 pub use record::{AuditLine, Counter, RequestRecord};
 pub use snapshot::{Section, SnapshotError};
 pub use state::{ServiceKey, State};

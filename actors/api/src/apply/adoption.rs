@@ -3,10 +3,11 @@
 
 use super::existing_data::Found;
 use jaco_inspect::ComposeVolume;
+use jaco_model::access::Rights;
 use jaco_model::spec::{DeploymentSpec, VolumeSpec};
 use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, name};
-use jaco_state::{LostData, State, host_of};
+use jaco_state::{LostData, ReachItem, State, beyond_reach, host_of};
 use std::collections::BTreeMap;
 
 /// Carries earlier adoptions over. Returns the new volumes, each with the names under which its
@@ -48,6 +49,22 @@ pub(super) fn new_volumes(
         }
     }
     candidates
+}
+
+/// Refuses `--adopt-volumes` to a confined token, unless an earlier apply has adopted all there is.
+/// The result of the search would tell it the names of other volumes.
+pub(super) fn check_permitted(
+    state: &State,
+    rights: &Rights,
+    spec: &DeploymentSpec,
+    candidates: &BTreeMap<String, Vec<String>>,
+    choice: Option<VolumeChoice>,
+) -> Result<(), Fault> {
+    let searches = choice == Some(VolumeChoice::Adopt) && !candidates.is_empty();
+    if rights.deploys_all() || !searches && !is_unmatched(state, spec, choice) {
+        return Ok(());
+    }
+    Err(beyond_reach(&spec.name, &[ReachItem::new("volumes taken by", "--adopt-volumes")]))
 }
 
 /// Takes over the candidates that exist, or fails if the caller has to choose first.

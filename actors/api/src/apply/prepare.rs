@@ -6,15 +6,17 @@ use super::pins::{self, Pins};
 use super::project::{self, Home};
 use super::{adoption, compute, existing_data, kept_files, platform};
 use crate::backend::Membership;
+use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
 use crate::files;
 use crate::response::ApiResult;
 use jaco_inspect::{Inventory, InventoryRequest};
+use jaco_model::access::Rights;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::entity::{Node, NodeStatus, Origin};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::view::{DocumentsRequest, ProjectFiles, ResolveImage, Warning};
-use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,11 +35,13 @@ pub(super) struct Prepared {
 /// Compiles the documents for this cluster, finds their data, and pins their files and images.
 pub(super) async fn prepare(
     cluster: &Cluster,
+    caller: &Caller,
     documents: DocumentsRequest,
     resolve: ResolveImage,
 ) -> ApiResult<Prepared> {
     let project = Arc::new(documents.project.clone().unwrap_or_default());
     let (state, home) = locate(cluster, &DeploymentName::new(&documents.name), &project).await?;
+    cluster.check_content(&state, caller, project.content.values().collect())?;
     let input = (state.clone(), home.clone(), cluster.config.clone(), cluster.now());
     let compiled = compute(move || {
         let (state, home, config, now) = input;
@@ -45,8 +49,8 @@ pub(super) async fn prepare(
     });
     let Compiled { mut spec, documents, privileged, mut warnings, built } = compiled.await??;
     kept_files::keep(cluster, &state, &mut spec, &project).await;
-    let home = home.as_ref();
-    let unsearched = adopt_data(cluster, &state, &mut spec, &project, home).await?;
+    let (home, rights) = (home.as_ref(), &caller.rights);
+    let unsearched = adopt_data(cluster, &state, rights, &mut spec, &project, home).await?;
 
     let mut request = data_owner::request(&state, &spec);
     request.paths.extend(project::paths_to_check(&state, &spec, &project, home));
@@ -57,18 +61,9 @@ pub(super) async fn prepare(
     warnings.extend(unsearched);
     let writers = Writers::find(&state, &spec, &project.directory, &found)?;
 
-    let mut answers = Vec::new();
-    for (service, lookup) in pins::lookups(&state, &spec, resolve) {
-        let image =
-            cluster.backend.resolve_image(spec.name.clone(), lookup.clone(), project.clone());
-        let image = image.await.map_err(|fault| match built.contains(service) {
-            true => fault.with("service", service).with("hint", "`jaco apply --build` builds it"),
-            false => fault.with("service", service),
-        })?;
-        answers.push((lookup, image));
-    }
     let bound_files = project::newly_bound_files(&spec, &project, home);
-    let pins = Pins::new(&state, &spec, resolve, answers, project);
+    let pins = pin_images(cluster, &state, rights, &spec, project, resolve).await;
+    let pins = pins.map_err(|fault| with_build_hint(fault, &built))?;
     platform::check(&state, &spec, &pins.by_service(), &pins.caller)?;
     warnings.extend(pins.warnings().chain(super::compile::client_address_warnings(&state, &spec)));
     warnings.extend(jaco_state::budget_warnings(&state, &spec, cluster.now()));
@@ -82,6 +77,43 @@ pub(super) async fn prepare(
         privileged,
     };
     Ok(Prepared { state, command, pins, bound_files, warnings, writers })
+}
+
+async fn pin_images(
+    cluster: &Cluster,
+    state: &State,
+    rights: &Rights,
+    spec: &DeploymentSpec,
+    project: Arc<ProjectFiles>,
+    resolve: ResolveImage,
+) -> Result<Pins, Fault> {
+    let mut answers = Vec::new();
+    for (service, lookup) in pins::lookups(state, spec, resolve) {
+        let image = cluster.backend.resolve_image(
+            spec.name.clone(),
+            rights,
+            lookup.clone(),
+            project.clone(),
+        );
+        answers.push((lookup, image.await.map_err(|fault| fault.with("service", service))?));
+    }
+    let project = match rights.deploys_all() {
+        true => project,
+        false => Arc::new(jaco_images::with_build_digests(state, &spec.name, &project)),
+    };
+    let pins = Pins::new(state, spec, resolve, answers, project);
+    // A build is checked by the state machine, once it is stored.
+    let mut pulled = pins.by_service();
+    pulled.retain(|_, pin| !pin.local);
+    state.check_pins(rights, &spec.name, &pulled)?;
+    Ok(pins)
+}
+
+fn with_build_hint(fault: Fault, built: &BTreeSet<ServiceName>) -> Fault {
+    match fault.detail("service").is_some_and(|it| built.contains(&ServiceName::new(it))) {
+        true => fault.with("hint", "`jaco apply --build` builds it"),
+        false => fault,
+    }
 }
 
 /// Returns the state to decide on, and this node if it has the project directory.
@@ -108,9 +140,12 @@ async fn locate(
 
 /// Adjusts the volumes and placement in `spec` to the data on the hosts. Returns a warning for each
 /// node that was not searched.
+///
+/// The reach is checked before any node is asked, and again with the volumes that were adopted.
 async fn adopt_data(
     cluster: &Cluster,
     state: &State,
+    rights: &Rights,
     spec: &mut DeploymentSpec,
     project: &ProjectFiles,
     home: Option<&Home>,
@@ -118,12 +153,15 @@ async fn adopt_data(
     let mut warnings = Vec::new();
     if state.feature_level() >= level::COMPOSE {
         let candidates = adoption::new_volumes(state, spec, project);
+        state.check_reach(rights, spec)?;
+        adoption::check_permitted(state, rights, spec, &candidates, project.volumes)?;
         let request = existing_data::request(state, spec, &candidates);
         if request != InventoryRequest::default() {
             let mut found;
             (found, warnings) = search(cluster, state, &request).await;
             existing_data::complete(&mut found, project, home);
             adoption::adopt_volumes(spec, &candidates, &found, project.volumes)?;
+            state.check_reach(rights, spec)?;
             existing_data::exclude_lacking_nodes(state, spec, &found);
         }
     }

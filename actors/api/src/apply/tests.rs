@@ -162,7 +162,7 @@ impl World {
     async fn plan(&self) -> Vec<String> {
         let wanted = PlanRequest { documents: self.documents.clone(), ..Default::default() };
         let before = self.daemon.state().applied_index;
-        let view = plan(&self.daemon.cluster(), wanted).await.unwrap();
+        let view = plan(&self.daemon.cluster(), &Caller::local(), wanted).await.unwrap();
         assert_eq!(self.daemon.state().applied_index, before, "a plan writes nothing");
         let changes = view.changes.iter().map(|it| format!("{} {}", it.action, it.replica));
         with_warnings(changes.collect(), &view.warnings)
@@ -256,7 +256,7 @@ async fn a_plan_of_an_unchanged_project_has_no_new_revision_at_either_level() {
     for level in ["level 5", "level 6"] {
         world.run(level).await;
         let wanted = PlanRequest { documents: world.documents.clone(), ..Default::default() };
-        let view = plan(&world.daemon.cluster(), wanted).await.unwrap();
+        let view = plan(&world.daemon.cluster(), &Caller::local(), wanted).await.unwrap();
         assert_eq!((view.from_revision, view.to_revision), (1, 1), "{level}");
     }
 }

@@ -147,7 +147,8 @@ impl Engine {
         Ok(ResolvedImage { warning: Some(warning), ..own.into() })
     }
 
-    async fn query_registry(
+    /// Asks the registry for a reference, whatever the engine has.
+    pub async fn query_registry(
         &self,
         reference: &str,
         lookup: &Lookup,

@@ -70,6 +70,9 @@ fn validate(tx: &Tx<'_>, request: &ApplyDeployment) -> Result<Option<Arc<Deploym
             return Err(invalid(format!("service \"{key}\" has no image"), "image", "required"));
         }
     }
+    // Before the conflicts, whose errors name other deployments.
+    tx.state.check_reach(tx.rights(), &request.spec)?;
+    tx.state.check_pins(tx.rights(), name, &request.images)?;
     check_hosts(tx, &request.spec)?;
     conflicts::check(tx.state, &request.spec)?;
     shared_networks::check(tx.state, &request.spec)?;
@@ -133,6 +136,7 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
         let (previous, restored) = (deployment.previous, Some(failed));
         return Ok(Reply::Revised { revision: failed, previous, changed: false, restored });
     }
+    tx.state.check_restored_reach(tx.rights(), &target)?;
     // Another deployment may have taken a name or port since the target revision was current.
     // Apply's checks of hosts and volumes are not repeated. They ask for an edit of the manifest.
     // A stored revision cannot be edited, so they would block the recovery from a failed rollout.

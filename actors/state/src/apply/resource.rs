@@ -36,23 +36,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<Reply, 
             }
             return stored(tx, key);
         }
-        ResourceChange::RemoveObject { key, force } => {
-            tx.state.object(key)?;
-            // Old revisions count as users too, because a rollback can restore them.
-            let users =
-                tx.state.revisions.values().filter(|it| !force && tx.state.uses(&it.spec, key));
-            check_unused(key.kind.as_str(), &key.name, users.map(|it| &it.spec.name).collect())
-                .map_err(|fault| {
-                    fault
-                        .with("hint", "with --force, kept revisions go on with the value they have")
-                })?;
-            tx.state.take::<Object>(key);
-            let event = match key.kind {
-                ObjectKind::Secret => AuditType::SecretRemove,
-                ObjectKind::Config => AuditType::ConfigRemove,
-            };
-            tx.audit(event, &facts(key));
-        }
+        ResourceChange::RemoveObject { key, force } => remove(tx, key, *force)?,
         ResourceChange::CreateNetwork(network) => {
             check_new(
                 "network",
@@ -72,7 +56,10 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<Reply, 
             tx.state.take::<ClusterNetwork>(name);
             network_changed(tx, AuditType::NetworkRemove, name);
         }
-        ResourceChange::StoreImage(stored) => image::store(tx, stored.clone()),
+        ResourceChange::StoreImage(stored) => {
+            tx.state.check_stored_image(tx.rights(), stored)?;
+            image::store(tx, stored.clone());
+        }
         ResourceChange::RemoveImageName(reference) => image::remove_name(tx, reference),
         ResourceChange::RemoveImages(digests) => {
             digests
@@ -114,6 +101,29 @@ fn create(
         earlier: BTreeMap::new(),
     };
     write(tx, object);
+}
+
+fn remove(tx: &mut Tx<'_>, key: &ObjectKey, force: bool) -> Result<(), Fault> {
+    tx.state.object(key)?;
+    // For a confined token, this would add to the deployment's reach: a cluster object of that name
+    // would take its place, and be mounted at its next rotation.
+    let may_force = tx.rights().deploys_all() || tx.state.current_users(key).next().is_none();
+    let hint = match may_force {
+        true => "with --force, kept revisions go on with the value they have",
+        false => "apply a revision without it first",
+    };
+    // Old revisions count as users too, because a rollback can restore them.
+    let users = tx.state.revisions.values();
+    let users = users.filter(|it| !(force && may_force) && tx.state.uses(&it.spec, key));
+    check_unused(key.kind.as_str(), &key.name, users.map(|it| &it.spec.name).collect())
+        .map_err(|fault| fault.with("hint", hint))?;
+    tx.state.take::<Object>(key);
+    let event = match key.kind {
+        ObjectKind::Secret => AuditType::SecretRemove,
+        ObjectKind::Config => AuditType::ConfigRemove,
+    };
+    tx.audit(event, &facts(key));
+    Ok(())
 }
 
 fn stored(tx: &Tx<'_>, key: &ObjectKey) -> Result<Reply, Fault> {

@@ -14,6 +14,7 @@ mod members;
 mod ownership;
 mod pool_growth;
 mod properties;
+mod reach;
 mod resources;
 mod script;
 mod shared_networks;

@@ -1,0 +1,127 @@
+//! The reach of a deployment: what its current revision names outside itself. A confined token, one
+//! that deploys only some deployments, may keep or drop each item but add none.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `spec` | which fields of a spec name something outside |
+//! | `neighbours` | which names, paths and routes are another deployment's |
+//! | `images` | which images and registry credentials a deployment has |
+
+mod images;
+mod neighbours;
+mod spec;
+
+use crate::State;
+use jaco_model::access::Rights;
+use jaco_model::entity::RevisionRecord;
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision};
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// Items that an error lists. A port range alone can add thousands.
+const LISTED_MAX: usize = 20;
+
+/// One thing outside a deployment, such as a volume or a domain.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReachItem {
+    kind: &'static str,
+    name: String,
+    /// Settings whose change makes it another item. They may be secret, and are never shown.
+    settings: String,
+}
+
+impl ReachItem {
+    pub fn new(kind: &'static str, name: impl ToString) -> ReachItem {
+        ReachItem { kind, name: name.to_string(), settings: String::new() }
+    }
+
+    fn with(self, settings: &dyn fmt::Debug) -> ReachItem {
+        ReachItem { settings: format!("{settings:?}"), ..self }
+    }
+}
+
+impl fmt::Display for ReachItem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind, self.name)
+    }
+}
+
+/// Returns the error for a confined token that would add items to the reach of a deployment.
+pub fn beyond_reach(deployment: &DeploymentName, added: &[ReachItem]) -> Fault {
+    let mut listed: Vec<_> = added.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+    if added.len() > LISTED_MAX {
+        listed.push(format!("and {} more", added.len() - LISTED_MAX));
+    }
+    let listed = listed.join(", ");
+    let message = format!("a token for \"{deployment}\" may not add to its reach: {listed}");
+    let hint = "make this change once with the scope `deploy` or `admin`, or on a node; the token \
+                can then keep it";
+    Fault::new(ErrorCode::Forbidden, message)
+        .with("reason", "reach")
+        .with("deployment", deployment)
+        .with("additions", listed)
+        .with("hint", hint)
+}
+
+fn refuse_any(deployment: &DeploymentName, added: BTreeSet<ReachItem>) -> Result<(), Fault> {
+    match added.is_empty() {
+        true => Ok(()),
+        false => Err(beyond_reach(deployment, &Vec::from_iter(added))),
+    }
+}
+
+impl State {
+    /// Returns what `spec` names outside its deployment.
+    pub fn reach(&self, spec: &DeploymentSpec) -> BTreeSet<ReachItem> {
+        spec::reach(self, spec)
+    }
+
+    /// Fails if a caller with `rights` is confined and `spec` adds to the reach of its deployment.
+    pub fn check_reach(&self, rights: &Rights, spec: &DeploymentSpec) -> Result<(), Fault> {
+        if rights.deploys_all() {
+            return Ok(());
+        }
+        refuse_any(&spec.name, self.added_reach(spec))
+    }
+
+    /// Like [`State::check_reach`], for a rollback to `target`.
+    pub(crate) fn check_restored_reach(
+        &self,
+        rights: &Rights,
+        target: &RevisionRecord,
+    ) -> Result<(), Fault> {
+        if rights.deploys_all() {
+            return Ok(());
+        }
+        let (name, mut added) = (&target.spec.name, self.added_reach(&target.spec));
+        // No registry is asked, so a repository needs a credential if there is one for it.
+        let pulled = target.images.values().filter(|pin| !pin.local);
+        added.extend(pulled.filter_map(|pin| self.withheld_credential(name, &pin.reference)));
+        refuse_any(name, added)
+    }
+
+    fn added_reach(&self, spec: &DeploymentSpec) -> BTreeSet<ReachItem> {
+        let held = self.current(&spec.name).map(|it| self.reach(&it.spec)).unwrap_or_default();
+        &self.reach(spec) - &held
+    }
+
+    /// Returns the content of a deployment's own files, secrets, configs and images. That of cluster
+    /// secrets and of credentials is not its own, even while it uses them.
+    pub fn own_content<'a>(&'a self, name: &'a DeploymentName) -> BTreeSet<&'a ContentId> {
+        let files = self.kept_records(name).flat_map(|it| it.spec.files());
+        let files = files.filter(|it| it.source.external().is_none()).map(|it| &it.content);
+        let objects = self.objects.values().filter(|it| it.key.deployment.as_ref() == Some(name));
+        let images = self.images.values().filter(|it| self.has_image(name, &it.digest));
+        files.chain(objects.map(|it| &it.content)).chain(images.map(|it| &it.content)).collect()
+    }
+
+    /// Returns the retained revisions of a deployment, newest first.
+    fn kept_records(
+        &self,
+        name: &DeploymentName,
+    ) -> impl Iterator<Item = &RevisionRecord> + use<'_> {
+        let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
+        self.revisions.range(all).rev().map(|(_, record)| &**record)
+    }
+}

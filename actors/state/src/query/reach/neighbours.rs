@@ -1,0 +1,107 @@
+//! The names, host paths and routes of the other deployments.
+
+use crate::State;
+use jaco_model::DeploymentName;
+use jaco_model::entity::Scope;
+use jaco_model::name::normalise_path;
+use jaco_model::spec::{DeploymentSpec, Mount, ServiceSpec, bound_device};
+use std::collections::BTreeSet;
+
+/// The deployments other than one, including deleted ones that have left data.
+pub(super) struct Neighbours<'a> {
+    state: &'a State,
+    own: &'a DeploymentName,
+    /// The current revisions.
+    specs: Vec<&'a DeploymentSpec>,
+    names: BTreeSet<&'a DeploymentName>,
+    paths: BTreeSet<String>,
+}
+
+impl<'a> Neighbours<'a> {
+    pub(super) fn of(state: &'a State, own: &'a DeploymentName) -> Neighbours<'a> {
+        let others = || state.deployments.keys().filter(|it| *it != own);
+        let specs: Vec<_> = others().filter_map(|it| Some(&*state.current(it)?.spec)).collect();
+        let with_volumes = state.volumes.values().map(|it| &it.deployment);
+        let names = others().chain(with_volumes).collect();
+        let written = state.nodes.values().flat_map(|it| &it.folders);
+        let written = written.filter(|it| it.deployment != *own).map(|it| it.path.as_str());
+        let paths = specs.iter().flat_map(|it| host_paths(it)).chain(written).map(normalise_path);
+        // A monitoring agent binds the whole host, but has no data there.
+        let paths = paths.filter(|it| it != "/").collect();
+        Neighbours { state, own, specs, names, paths }
+    }
+
+    /// Returns true if a name that starts with the deployment's also starts with a longer one:
+    /// `shop` with `web_data` gives the same name as `shop_web` with `data`.
+    pub(super) fn has_prefix_of(&self, name: &str) -> bool {
+        let longer = self.names.iter().filter(|it| it.as_str().len() > self.own.as_str().len());
+        let mut rests = longer.filter_map(|it| name.strip_prefix(it.as_str()));
+        rests.any(|rest| rest.starts_with(['_', '-']))
+    }
+
+    /// Returns true if a volume with a default name is, or could become, another deployment's.
+    pub(super) fn may_own_volume(&self, name: &str, per_replica: bool) -> bool {
+        let stem = if per_replica { format!("{name}_") } else { name.to_owned() };
+        let mut theirs = self.state.volumes.values().filter(|it| it.deployment != *self.own);
+        self.has_prefix_of(stem.trim_start_matches("jaco_"))
+            || theirs.any(|it| it.name == name || per_replica && it.name.starts_with(&stem))
+    }
+
+    /// Returns true if another deployment binds or has written `path`, a parent or a child of it.
+    pub(super) fn use_path(&self, path: &str) -> bool {
+        let ours = fixed_prefix(path);
+        let mut theirs = self.paths.iter().map(|it| fixed_prefix(it));
+        theirs.any(|theirs| theirs.starts_with(&ours) || ours.starts_with(&theirs))
+    }
+
+    pub(super) fn route(&self, domain: &str) -> bool {
+        self.specs.iter().flat_map(|it| &it.routes).any(|it| it.domain == domain)
+    }
+
+    /// Returns true if a container of another deployment in `scope` resolves `name` to a container
+    /// of a third one, in any of its networks.
+    pub(super) fn resolve(&self, scope: &Scope, name: &str) -> bool {
+        let services = || {
+            let of = |spec: &&'a DeploymentSpec| {
+                let spec = *spec;
+                spec.services.values().map(move |it| (spec, it, spec.scopes_of(it)))
+            };
+            self.specs.iter().flat_map(of)
+        };
+        let clients = services().filter(|(_, _, scopes)| scopes.contains(scope));
+        let visible: BTreeSet<_> = clients.flat_map(|(_, _, scopes)| scopes).collect();
+        services().any(|(spec, service, scopes)| {
+            // A client's own deployment comes first, so its private names cannot be shadowed.
+            let is_shared = |it: &Scope| {
+                it.deployment != spec.name
+                    || spec.networks.get(it.key()).is_some_and(|it| !it.shared.is_nobody())
+            };
+            scopes.iter().any(|it| visible.contains(it) && is_shared(it))
+                && answers_to(spec, service, &name.to_lowercase())
+        })
+    }
+}
+
+fn answers_to(spec: &DeploymentSpec, service: &ServiceSpec, name: &str) -> bool {
+    let aliases = service.container.networks.iter().flat_map(|it| &it.aliases);
+    let mut names = aliases.map(String::as_str).chain([service.name.as_str()]);
+    names.any(|it| it.eq_ignore_ascii_case(name))
+        || name.starts_with(&format!("{}-{}-", spec.name, service.name))
+}
+
+fn host_paths(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
+    let mounts = spec.services.values().flat_map(|it| &it.container.mounts);
+    let devices = spec.volumes.values().filter_map(|volume| {
+        let option = |key| volume.driver_opts.get(key).map(String::as_str);
+        bound_device(option("o"), option("device"))
+    });
+    mounts.filter_map(Mount::bind_source).chain(devices)
+}
+
+/// Returns the text with which everything below a path starts, whatever its templates expand to.
+fn fixed_prefix(path: &str) -> String {
+    match path.split_once("{{") {
+        Some((prefix, _)) => prefix.to_owned(),
+        None => format!("{}/", path.trim_end_matches('/')),
+    }
+}

@@ -1,0 +1,385 @@
+//! Tests of the reach check, on the commands of a token for `shop`.
+
+use crate::fixture::{self, Harness};
+use jaco_fixtures as fixtures;
+use jaco_model::access::Rights;
+use jaco_model::command::{ApplyDeployment, Command, NewToken, ResourceChange, Rollback, Step};
+use jaco_model::entity::{Credential, CredentialKey, ImagePin, ObjectKey, StoredImage};
+use jaco_model::spec::{
+    Challenge, ContainerSpec, DeploymentSpec, DnsMethod, DnsProvider, FileMount, FileSource, Mount,
+    MountKind, NetworkAttachment, NetworkSpec, ObjectKind, ObjectRef, RouteSpec, ServiceSpec,
+    Sharing, TlsMode, VolumeSpec,
+};
+use jaco_model::{ErrorCode, Fault, Revision, WallMs, level};
+use proptest::prelude::*;
+use std::collections::BTreeSet;
+
+/// A change to `shop`, with the item that it adds to the reach, if any.
+type Feature = (Option<&'static str>, fn(&mut DeploymentSpec));
+
+const FEATURES: [Feature; 24] = [
+    (None, |it| volume(it, "data", |_| {})),
+    (None, |it| _ = it.networks.insert("back".into(), NetworkSpec::default())),
+    (None, |it| _ = it.services.insert("db".into(), fixture::service("db", 1))),
+    (None, |it| web(it).ports.push(fixtures::port(9000, None))),
+    (None, |it| container(it).files.push(secret("own", "own-1"))),
+    (None, |it| container(it).files.push(fixtures::project_file("conf", "upload"))),
+    (None, |it| container(it).networks[0].aliases.push("api.example.com".into())),
+    (None, |it| container(it).mounts.push(read_only("/etc/localtime"))),
+    (Some("volume theirs"), |it| {
+        volume(it, "a", |it| (it.name, it.external) = ("theirs".into(), true));
+    }),
+    (Some("volume named"), |it| volume(it, "b", |it| it.name = "named".into())),
+    (Some("volume jaco_shop_c"), |it| volume(it, "c", |it| it.adopted_from = vec!["n1".into()])),
+    (Some("volume jaco_shop_old_data"), |it| volume(it, "old_data", |_| {})),
+    (Some("volume jaco_shop_old-web-0_ab"), |it| volume(it, "old-web-0_ab", |_| {})),
+    (Some("volume jaco_shop_old"), |it| volume(it, "old", |it| it.per_replica = true)),
+    (Some("network shop/old_back"), |it| {
+        it.networks.insert("old_back".into(), NetworkSpec::default());
+    }),
+    (Some("network jaco/edge"), |it| _ = it.networks.insert("edge".into(), external("jaco/edge"))),
+    (Some("replica name shop-test-db"), |it| {
+        it.services.insert("test-db".into(), fixture::service("test-db", 1));
+    }),
+    (Some("secret shared"), |it| container(it).files.push(secret("shared", "shared-1"))),
+    (Some("published port 8080/tcp"), |it| web(it).ports.push(fixtures::port(80, Some(8080)))),
+    (Some("domain a.example.com"), |it| it.routes.push(route("a.example.com", ""))),
+    (Some("DNS provider hook"), |it| webhook(it, "https://example.com/a")),
+    (Some("image mount blog:1"), |it| {
+        let kind = MountKind::Image { image: "blog:1".into(), subpath: None };
+        container(it).mounts.push(Mount { kind, target: "/image".into(), read_only: true });
+    }),
+    (Some("host path /srv/blog/data"), |it| container(it).mounts.push(read_only("/srv/blog/data"))),
+    (Some("host path /srv/{{.Task.Slot}}"), |it| {
+        container(it).mounts.push(read_only("/srv/{{.Task.Slot}}"));
+    }),
+];
+
+fn web(spec: &mut DeploymentSpec) -> &mut ServiceSpec {
+    spec.services.get_mut("web").unwrap()
+}
+
+fn container(spec: &mut DeploymentSpec) -> &mut ContainerSpec {
+    &mut web(spec).container
+}
+
+fn volume(spec: &mut DeploymentSpec, key: &str, change: fn(&mut VolumeSpec)) {
+    let name = format!("jaco_{}_{key}", spec.name);
+    let mut volume = VolumeSpec { name, driver: "local".into(), ..VolumeSpec::default() };
+    change(&mut volume);
+    spec.volumes.insert(key.to_owned(), volume);
+}
+
+fn read_only(path: &str) -> Mount {
+    Mount { read_only: true, ..fixtures::bind(path) }
+}
+
+fn external(name: &str) -> NetworkSpec {
+    NetworkSpec { external: Some(name.to_owned()), ..NetworkSpec::default() }
+}
+
+fn join(spec: &mut DeploymentSpec, key: &str, network: NetworkSpec, alias: &str) {
+    spec.networks.insert(key.to_owned(), network);
+    let (network, aliases) = (key.to_owned(), vec![alias.to_owned()]);
+    container(spec).networks.push(NetworkAttachment { network, aliases, ..Default::default() });
+}
+
+fn route(domain: &str, path: &str) -> RouteSpec {
+    fixtures::route(domain, path, TlsMode::Off)
+}
+
+fn webhook(spec: &mut DeploymentSpec, url: &str) {
+    let method = DnsMethod::Webhook { url: url.to_owned(), headers_secret: None };
+    spec.acme_dns.insert("hook".to_owned(), DnsProvider::new(method));
+}
+
+fn secret(name: &str, content: &str) -> FileMount {
+    let (kind, name) = (ObjectKind::Secret, name.to_owned());
+    let target = format!("/run/secrets/{name}");
+    let object = ObjectRef { kind, name, external: true, uid: 0, gid: 0, mode: 0o444 };
+    FileMount {
+        source: FileSource::Object(object),
+        content: content.into(),
+        target,
+        read_only: true,
+    }
+}
+
+fn key(name: &str, deployment: Option<&str>) -> ObjectKey {
+    let (name, deployment) = (name.to_owned(), deployment.map(Into::into));
+    ObjectKey { kind: ObjectKind::Secret, name, deployment }
+}
+
+fn create(key: ObjectKey, content: &str) -> Command {
+    ResourceChange::CreateObject { key, content: content.into(), labels: [].into() }.into()
+}
+
+fn request(name: &str, change: impl FnOnce(&mut DeploymentSpec)) -> ApplyDeployment {
+    let mut spec = fixture::apply_request(name, vec![fixture::service("web", 1)]).spec;
+    change(&mut spec);
+    fixtures::apply_request(spec)
+}
+
+fn apply(name: &str, change: impl FnOnce(&mut DeploymentSpec)) -> Command {
+    Command::Apply(Box::new(request(name, change)))
+}
+
+fn pinned(name: &str, pin: ImagePin) -> Command {
+    let images = [("web".into(), pin)].into();
+    Command::Apply(Box::new(ApplyDeployment { images, ..request(name, |_| {}) }))
+}
+
+fn build(reference: &str, id: &str) -> ImagePin {
+    ImagePin { local: true, ..ImagePin::registry(reference, id) }
+}
+
+fn rollback(to: u64) -> Command {
+    Command::Rollback(Rollback {
+        deployment: "shop".into(),
+        to: Some(Revision(to)),
+        cause: None,
+        discard_writes: false,
+        expected_revision: None,
+    })
+}
+
+/// A cluster with neighbours of `shop`, and a token for it that has the privileged right.
+struct World(Harness);
+
+impl World {
+    fn new() -> World {
+        let mut world = World(Harness::initialised());
+        let rights = Rights { scopes: ["deploy:shop".parse().unwrap()].into(), privileged: true };
+        let (name, secret_hash) = ("ci".into(), "ab".repeat(32));
+        world.local(Command::raise_level(level::NEWEST));
+        world.local(Command::IssueToken(Box::new(NewToken { name, secret_hash, rights, ttl: None })));
+        let binds = ["/srv/blog", "/etc/localtime", "/"].map(read_only);
+        world.local(apply("blog", |it| container(it).mounts.extend(binds)));
+        world.local(apply("shop_old", |_| {}));
+        world.local(apply("shop-test", |_| {}));
+        world.local(create(key("shared", None), "shared-1"));
+        world.local(create(key("own", Some("shop")), "own-1"));
+        world
+    }
+
+    fn local(&mut self, command: Command) {
+        self.0.run(command).unwrap();
+    }
+
+    fn token(&mut self, command: Command) -> Result<(), Fault> {
+        let (index, state) = (self.0.state.applied_index + 1, &mut self.0.state);
+        let mut envelope = fixture::envelope(u64::MAX - index, self.0.clock, command);
+        envelope.token = state.tokens.keys().next().cloned();
+        jaco_state::apply(state, index, &envelope).result.map(drop)
+    }
+
+    /// Returns the additions for which the token's command is refused; none if it is accepted.
+    fn additions(&mut self, command: Command) -> String {
+        let before = self.0.state.revisions.clone();
+        let Err(fault) = self.token(command) else { return String::new() };
+        assert_eq!(
+            (fault.code, &self.0.state.revisions),
+            (ErrorCode::Forbidden, &before),
+            "{fault}"
+        );
+        fault.detail("additions").unwrap().to_owned()
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+
+    /// Each step is the socket's or the token's, and applies features or restores an earlier revision.
+    #[test]
+    fn a_token_is_refused_exactly_what_the_current_revision_lacks(
+        steps in prop::collection::vec((any::<bool>(), 0..6_usize, any::<[u32; 3]>()), 1..9),
+    ) {
+        let (mut world, mut revisions) = (World::new(), Vec::<u32>::new());
+        let features = |set: u32| FEATURES.iter().enumerate().filter(move |(i, _)| set >> i & 1 == 1);
+        for (is_local, kind, [a, b, c]) in steps {
+            let current = revisions.last().copied().unwrap_or(0);
+            let restored = (kind == 0 && !revisions.is_empty()).then(|| a as usize % revisions.len());
+            // A random set is seldom a subset of the current one.
+            let wanted = match (restored, kind) {
+                (Some(index), _) => revisions[index],
+                (None, 1 | 2) => a & (current | 0xff),
+                (None, _) => a & b & c | current & b,
+            };
+            let command = match restored {
+                Some(index) => rollback(index as u64 + 1),
+                None => apply("shop", |spec| features(wanted).for_each(|(_, it)| it.1(spec))),
+            };
+            if is_local {
+                world.local(command);
+            } else {
+                let expected: BTreeSet<_> = features(wanted & !current).filter_map(|(_, it)| it.0).collect();
+                let refused = world.additions(command);
+                prop_assert_eq!(refused.split_terminator(", ").collect::<BTreeSet<_>>(), expected);
+            }
+            let number = world.0.state.current(&"shop".into()).map_or(0, |it| it.number.0);
+            revisions.resize(number as usize, wanted);
+        }
+    }
+}
+
+#[test]
+fn each_item_is_refused_until_it_has_been_applied_once() {
+    for (item, feature) in FEATURES {
+        let mut world = World::new();
+        assert_eq!(world.additions(apply("shop", feature)), item.unwrap_or_default());
+        world.local(apply("shop", feature));
+        assert_eq!(world.additions(apply("shop", feature)), "");
+    }
+}
+
+#[test]
+fn a_change_to_a_kept_item_is_an_addition() {
+    let mut world = World::new();
+    let held = |spec: &mut DeploymentSpec| {
+        webhook(spec, "https://example.com/a");
+        volume(spec, "a", |it| (it.name, it.external) = ("theirs".into(), true));
+        spec.routes.push(route("a.example.com", ""));
+    };
+    world.local(apply("shop", held));
+    let changes: [(&str, fn(&mut DeploymentSpec)); 5] = [
+        ("DNS provider hook", |it| webhook(it, "https://example.com/secret")),
+        ("volume theirs", |it| volume(it, "a", |it| it.name = "theirs".into())),
+        ("DNS provider zone", |it| it.routes[0].challenge = Challenge::Dns("zone".into())),
+        ("domain a.example.com shared with blog", |it| {
+            it.routes[0].shared_with = ["blog".into()].into()
+        }),
+        ("", |it| it.routes.push(route("a.example.com", "/api"))),
+    ];
+    for (item, change) in changes {
+        assert_eq!(world.additions(apply("shop", |it| (held(it), change(it)).0)), item);
+    }
+}
+
+#[test]
+fn a_shared_domain_gets_no_new_path() {
+    let mut world = World::new();
+    let shared = RouteSpec { shared_with: ["shop".into()].into(), ..route("example.com", "") };
+    world.local(apply("blog", |it| it.routes.push(shared)));
+    world.local(apply("shop", |it| it.routes.push(route("example.com", "/shop"))));
+    let login = apply("shop", |it| it.routes.push(route("example.com", "/login")));
+    assert_eq!(world.additions(login), "route example.com/login");
+}
+
+#[test]
+fn a_shared_network_gets_no_name_of_another_service_or_of_a_public_host() {
+    let mut world = World::new();
+    let open = || NetworkSpec { shared: Sharing::Everybody, ..NetworkSpec::default() };
+    world.local(apply("shop", |it| join(it, "front", open(), "store")));
+    world.local(apply("blog", |it| join(it, "front", open(), "posts")));
+    world.local(apply("proxy", |it| {
+        join(it, "a", external("shop/front"), "door");
+        join(it, "b", external("blog/front"), "door");
+    }));
+    for (alias, item) in [
+        ("Posts", "DNS name Posts in shop/front"),
+        ("door", "DNS name door in shop/front"),
+        ("blog-web-0", "DNS name blog-web-0 in shop/front"),
+        ("example.com", "DNS name example.com in shop/front"),
+        ("cart", ""),
+    ] {
+        assert_eq!(world.additions(apply("shop", |it| join(it, "front", open(), alias))), item);
+    }
+}
+
+#[test]
+fn a_secret_that_shadows_the_clusters_does_not_lead_to_it() {
+    let mount = |content| apply("shop", |it| container(it).files.push(secret("shared", content)));
+    let own = || key("shared", Some("shop"));
+    let remove = || ResourceChange::RemoveObject { key: own(), force: true }.into();
+    let mut world = World::new();
+    world.local(mount("shared-1"));
+    world.token(create(own(), "mine")).unwrap();
+    assert_eq!(world.additions(mount("mine")), "");
+    assert_eq!(world.additions(rollback(1)), "secret shared");
+    assert_eq!(world.token(remove()).unwrap_err().code, ErrorCode::InUse);
+    world.local(remove());
+    assert_eq!(world.additions(mount("shared-1")), "secret shared");
+}
+
+#[test]
+fn only_the_deployments_own_files_and_objects_are_its_content() {
+    let mut world = World::new();
+    let files = [secret("shared", "shared-1"), fixtures::project_file("conf", "upload")];
+    world.local(apply("shop", |it| container(it).files.extend(files)));
+    let shop = "shop".into();
+    let own = world.0.state.own_content(&shop);
+    assert_eq!(Vec::from_iter(own.iter().map(|it| it.as_str())), ["own-1", "upload"]);
+}
+
+#[test]
+fn an_image_of_another_deployment_is_refused_under_any_name() {
+    let mut world = World::new();
+    world.local(pinned("blog", build("blog", "built")));
+    world.local(pinned("wiki", ImagePin::registry("example.com/wiki", "pulled")));
+    let with_variant =
+        ImagePin { variants: [("arm64".into(), "built".into())].into(), ..build("app", "old") };
+    world.local(pinned("shop", build("app", "old")));
+    for (pin, item) in [
+        (build("app", "built"), "image app"),
+        (build("app", "only-in-an-engine"), "image app"),
+        (with_variant, "image app"),
+        (ImagePin::registry("example.net/app", "built"), "image example.net/app"),
+        (ImagePin::registry("example.net/app", "pulled"), "image example.net/app"),
+        (ImagePin::registry("example.com/wiki:2", "pulled"), ""),
+        (build("app", "old"), ""),
+    ] {
+        assert_eq!(world.additions(pinned("shop", pin)), item);
+    }
+}
+
+#[test]
+fn a_token_stores_only_unnamed_images_of_its_own() {
+    let mut world = World::new();
+    let image = |digest: &str, deployment: Option<&str>| StoredImage {
+        digest: digest.to_owned(),
+        local: true,
+        references: [].into(),
+        content: "archive".into(),
+        size: 1,
+        arch: "amd64".to_owned(),
+        pushed: false,
+        stored_at: WallMs(0),
+        deployment: deployment.map(Into::into),
+    };
+    let store = |image| Command::from(ResourceChange::StoreImage(image));
+    world.local(store(image("theirs", None)));
+    let named =
+        StoredImage { references: ["blog".to_owned()].into(), ..image("new", Some("shop")) };
+    for refused in
+        [named, image("new", None), image("new", Some("blog")), image("theirs", Some("shop"))]
+    {
+        assert_eq!(world.token(store(refused)).unwrap_err().code, ErrorCode::Forbidden);
+    }
+    world.token(store(image("new", Some("shop")))).unwrap();
+    assert_eq!(world.additions(pinned("shop", build("app", "new"))), "");
+    assert_eq!(world.additions(pinned("shop", build("app", "theirs"))), "image app");
+}
+
+#[test]
+fn a_rollback_does_not_regain_a_stored_credential() {
+    let mut world = World::new();
+    let key = CredentialKey { deployment: None, registry: "example.com".to_owned() };
+    let (username, content) = ("ann".to_owned(), "password".into());
+    let credential = Credential { key, username, content, updated_at: WallMs(0) };
+    world.local(ResourceChange::StoreCredential(credential).into());
+    world.local(pinned("shop", ImagePin::registry("example.com/app:1", "v1")));
+    world.local(pinned("shop", ImagePin::registry("example.com/app:2", "v2")));
+    assert_eq!(world.additions(rollback(1)), "");
+    world.local(pinned("shop", build("example.com/app:3", "v3")));
+    assert_eq!(world.additions(rollback(1)), "stored credential for example.com/app");
+}
+
+#[test]
+fn a_deleted_deployment_starts_without_reach() {
+    let mut world = World::new();
+    let routed = || apply("shop", |it| it.routes.push(route("example.com", "")));
+    world.local(routed());
+    world.token(Command::Delete { deployment: "shop".into(), volumes: false }).unwrap();
+    world.local(fixture::schedule(vec![Step::Purge { deployment: "shop".into() }]));
+    assert_eq!(world.additions(routed()), "domain example.com");
+}
