@@ -63,7 +63,7 @@ pub(crate) fn cluster(
     let resolvers = Resolvers::configured_or_system(forwarders(&config.dns.forwarders));
     Cluster {
         membership: channels.membership.subscribe(),
-        states: channels.state.subscribe(),
+        states: channels.state.subscribe().into(),
         content: store,
         images: images.clone(),
         uploads: Arc::default(),

@@ -3,7 +3,7 @@
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
-use crate::stream::{Watched, next_state};
+use crate::stream::Watched;
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::{AuditQuery, ListAudit};
 use jaco_model::entity::{AuditEvent, AuditType};
@@ -23,9 +23,9 @@ impl Handle for ListAudit {
         let start = (api.states.clone(), self.query, None);
         let batches = stream::unfold(start, |(mut states, query, after)| async move {
             if after.is_some() {
-                next_state(&mut states).await?;
+                states.settled().await?;
             }
-            let state = states.borrow_and_update().clone();
+            let state = states.take_current();
             let events = events(&state, &query, after.unwrap_or(0));
             Some((stream::iter(events), (states, query, Some(state.applied_index))))
         });

@@ -2,7 +2,7 @@
 
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::entity::Token;
-use jaco_model::{Identity, TokenId};
+use jaco_model::{Fault, Identity, TokenId};
 use std::any::Any;
 
 /// The caller of a request, and its rights.
@@ -39,6 +39,16 @@ impl Caller {
     pub(crate) fn anonymous(scopes: &[TokenScope]) -> Caller {
         let rights = Rights { scopes: scopes.iter().cloned().collect(), privileged: false };
         Caller { os_user: None, token: None, identity: "anonymous".into(), rights }
+    }
+
+    /// Returns true for a caller on the unix socket.
+    pub(crate) fn is_local(&self) -> bool {
+        self.token.is_none() && self.rights.is_admin()
+    }
+
+    /// Fails unless the caller's scopes allow everything that `scope` does.
+    pub(crate) fn require(&self, scope: &TokenScope) -> Result<(), Fault> {
+        jaco_state::require_scope(&self.rights, &self.identity, scope)
     }
 }
 

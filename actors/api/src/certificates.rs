@@ -19,15 +19,15 @@ use std::sync::Arc;
 
 impl Handle for ListCertificates {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<CertificateView>> {
-        let state = api.state()?;
-        Ok(rows(&state, None, &api.certificate_cache, api.now()))
+        api.require_member()?;
+        Ok(visible_rows(&api, None))
     }
 }
 
 impl Handle for GetCertificate {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<CertificateView> {
-        let (state, domain) = (api.state()?, self.domain);
-        let rows = rows(&state, None, &api.certificate_cache, api.now());
+        api.require_member()?;
+        let (rows, domain) = (visible_rows(&api, None), self.domain);
         if let Some(row) = rows.iter().find(|row| row.domain == domain) {
             return Ok(row.clone());
         }
@@ -37,8 +37,18 @@ impl Handle for GetCertificate {
     }
 }
 
+/// Like [`rows`], for the domains that the caller may read. They are computed from the whole state,
+/// because the certificate of a domain can belong to another deployment.
+pub(crate) fn visible_rows(api: &Api, of: Option<&DeploymentName>) -> Vec<CertificateView> {
+    let is_shown = |name: &String| api.states.shows(&name.as_str().into());
+    let mut rows = rows(&api.states.unfiltered(), of, &api.certificate_cache, api.now());
+    rows.iter_mut().for_each(|row| row.deployments.retain(is_shown));
+    rows.retain(|row| !row.deployments.is_empty());
+    rows
+}
+
 /// Lists the certificates that routes need, sorted by domain and optionally for one deployment.
-pub(crate) fn rows(
+fn rows(
     state: &State,
     of: Option<&DeploymentName>,
     cache: &CertificateCache,

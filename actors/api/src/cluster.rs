@@ -15,8 +15,12 @@ use jaco_state::State;
 use std::sync::Arc;
 
 impl Handle for GetCluster {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ClusterView> {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ClusterView> {
         let membership = api.membership.borrow().clone();
+        if request.caller.rights.scopes.is_empty() {
+            let initialized = membership != Membership::Uninitialized;
+            return Ok(ClusterView { initialized, ..ClusterView::default() });
+        }
         let leader = match membership {
             Membership::Uninitialized => return Ok(ClusterView::default()),
             Membership::CatchingUp => return Err(catching_up()),
@@ -59,7 +63,7 @@ impl Handle for RaiseLevel {
 }
 
 async fn cluster_view(api: &Api, leader: Option<&NodeId>) -> ClusterView {
-    let state = api.states.borrow().clone();
+    let state = api.states.current();
     let contacts = &api.backend.peer_reachability();
     let key_error = api.content.key_error().await.map(Into::into);
     let voting = || state.nodes.values().filter(|node| node.voter);

@@ -4,10 +4,12 @@ use crate::admission::Admission;
 use crate::backend::{Backend, Membership};
 use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult};
+use crate::states::States;
 use crate::upload_ledger::UploadLedger;
 use jaco_content::Store;
 use jaco_images::Images;
 use jaco_kit::Clock;
+use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope};
 use jaco_model::view::VersionView;
 use jaco_model::{ErrorCode, Fault, WallMs};
@@ -22,7 +24,7 @@ pub struct Cluster {
     pub backend: Arc<dyn Backend>,
     pub membership: watch::Receiver<Membership>,
     /// The replicated state, which is incomplete unless this daemon is a member.
-    pub states: watch::Receiver<Arc<State>>,
+    pub states: States,
     pub content: Arc<Store>,
     pub images: Arc<Images>,
     pub uploads: Arc<UploadLedger>,
@@ -46,10 +48,21 @@ impl Cluster {
         WallMs(self.clock.wall().0)
     }
 
-    /// Returns the local copy of the replicated state. Fails unless this daemon is a member.
+    /// Returns a handle whose states hold only what `rights` may read.
+    pub(crate) fn visible_to(&self, rights: Rights) -> Cluster {
+        Cluster { states: self.states.visible_to(rights), ..self.clone() }
+    }
+
+    /// Returns a handle on the whole state, for decisions that depend on other deployments.
+    pub(crate) fn unfiltered(&self) -> Cluster {
+        self.visible_to(Rights::local())
+    }
+
+    /// Returns the part of the local state that the caller may read. Fails unless this daemon is a
+    /// member.
     pub(crate) fn state(&self) -> ApiResult<Arc<State>> {
         self.require_member()?;
-        Ok(self.states.borrow().clone())
+        Ok(self.states.current())
     }
 
     /// Like [`Cluster::state`], but with `consistent` the state includes every write acknowledged
@@ -72,7 +85,7 @@ impl Cluster {
         if leader.is_some_and(|leader| !suspects.contains(&leader)) {
             return None;
         }
-        let state = self.states.borrow().clone();
+        let state = self.states.unfiltered();
         Some(match state.reaches_majority(&suspects) {
             true => Fault::new(ErrorCode::NoLeader, "this node has no contact with a leader"),
             false => state.quorum_lost(&suspects),

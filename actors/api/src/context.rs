@@ -6,10 +6,12 @@ use crate::idempotency::LastMembershipChange;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, Respond};
 use jaco_endpoints::Endpoint;
+use jaco_model::access::Rights;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// The handler of an endpoint. It runs only for a caller who may call that endpoint.
+/// The handler of an endpoint. It runs only for a caller who may make that call, and the states
+/// of its `api` hold only what that caller may read.
 pub(crate) trait Handle: Endpoint<Reply: Respond> {
     async fn handle(
         self,
@@ -19,19 +21,21 @@ pub(crate) trait Handle: Endpoint<Reply: Respond> {
 }
 
 /// The cluster, and the values that the server keeps between requests.
+#[derive(Clone)]
 pub(crate) struct Api {
     cluster: Cluster,
-    pub(crate) certificate_cache: CertificateCache,
-    pub(crate) last_membership_change: LastMembershipChange,
+    pub(crate) certificate_cache: Arc<CertificateCache>,
+    pub(crate) last_membership_change: Arc<LastMembershipChange>,
 }
 
 impl Api {
     pub(crate) fn new(cluster: Cluster) -> Api {
-        Api {
-            cluster,
-            certificate_cache: CertificateCache::default(),
-            last_membership_change: LastMembershipChange::default(),
-        }
+        Api { cluster, certificate_cache: Arc::default(), last_membership_change: Arc::default() }
+    }
+
+    /// Returns the API as a caller with `rights` sees it.
+    pub(crate) fn for_caller(&self, rights: Rights) -> Api {
+        Api { cluster: self.cluster.visible_to(rights), ..self.clone() }
     }
 }
 

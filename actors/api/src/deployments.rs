@@ -25,13 +25,13 @@ use std::sync::Arc;
 
 impl Handle for Apply {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
-        crate::apply::apply(&api, request, self.body).await
+        crate::apply::apply(&api.unfiltered(), request, self.body).await
     }
 }
 
 impl Handle for Plan {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<PlanView> {
-        crate::apply::plan(&api, &request.caller, self.body).await
+        crate::apply::plan(&api.unfiltered(), &request.caller, self.body).await
     }
 }
 

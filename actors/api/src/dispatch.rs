@@ -1,15 +1,17 @@
 //! The way from a route to its handler: check access, decode, handle, encode.
 //!
 //! [`Api`] is not among actix's application data. Only [`dispatch`] holds it, and passes it on
-//! after the access check.
+//! after the access check, with its states reduced to what the caller may read.
 
+use crate::authorize::{check_class, check_subject, confine_error};
+use crate::caller::Caller;
 use crate::context::{Api, Handle};
 use crate::request::{RequestContext, read_body};
 use crate::response::{ApiResult, Respond};
 use actix_web::web::{self, Payload, ServiceConfig};
 use actix_web::{HttpRequest, HttpResponse};
-use jaco_endpoints::{Method, Request, Role, Route, Visit};
-use jaco_model::{ErrorCode, Fault};
+use jaco_endpoints::{Method, Request, Route, Visit};
+use jaco_model::Fault;
 use std::sync::Arc;
 
 /// Maximum size of a request body, in bytes.
@@ -19,8 +21,8 @@ pub(crate) const BODY_MAX: usize = 16 * 1024 * 1024;
 pub(crate) struct Router<'a> {
     pub(crate) config: &'a mut ServiceConfig,
     pub(crate) api: Arc<Api>,
-    /// The role of all callers on this socket.
-    pub(crate) role: Role,
+    /// The caller on connections that do not identify one.
+    pub(crate) caller: Caller,
 }
 
 impl<E: Handle> Visit<E> for Router<'_> {
@@ -30,35 +32,37 @@ impl<E: Handle> Visit<E> for Router<'_> {
             Method::Post => web::post(),
             Method::Delete => web::delete(),
         };
-        let (api, role) = (self.api.clone(), self.role);
-        let handler = move |http, payload| dispatch::<E>(api.clone(), role, http, payload);
+        let (api, caller) = (self.api.clone(), self.caller.clone());
+        let handler =
+            move |http, payload| dispatch::<E>(api.clone(), caller.clone(), http, payload);
         self.config.route(E::ROUTE.path, method.to(handler));
     }
 }
 
 async fn dispatch<E: Handle>(
     api: Arc<Api>,
-    role: Role,
+    caller: Caller,
     http: HttpRequest,
     payload: Payload,
 ) -> ApiResult<HttpResponse> {
-    let (request, context) = accept(E::ROUTE, role, &http, payload).await?;
-    let output = E::decode(request)?.handle(api, context).await?;
+    let (request, context) = accept(E::ROUTE, caller, &http, payload).await?;
+    let (call, rights) = (E::decode(request)?, context.caller.rights.clone());
+    let api = Arc::new(api.for_caller(rights.clone()));
+    check_subject(&context.caller, E::ROUTE.access, call.subject(), &api.states)?;
+    let output = call.handle(api, context).await.map_err(|it| confine_error(&rights, it))?;
     Ok(E::Reply::respond(output, E::ROUTE, &http))
 }
 
-/// Enforces the access rule, then reads the request. It is not generic, to keep the binary small.
+/// Checks the endpoint's class, then reads the request. It is not generic, to keep the binary small.
 async fn accept(
     route: Route,
-    role: Role,
+    caller: Caller,
     http: &HttpRequest,
     payload: Payload,
 ) -> Result<(Request, RequestContext), Fault> {
-    if !role.may_call(route.access) {
-        let message = format!("this caller may not call {} {}", route.method.as_str(), route.path);
-        return Err(Fault::new(ErrorCode::Forbidden, message));
-    }
-    let context = RequestContext::of(route, http)?;
+    let caller = http.conn_data::<Caller>().cloned().unwrap_or(caller);
+    check_class(&caller, route)?;
+    let context = RequestContext::of(caller, route, http)?;
     let body = match route.method {
         Method::Post => read_body(payload, BODY_MAX).await?,
         Method::Get | Method::Delete => Vec::new(),

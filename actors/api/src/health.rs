@@ -4,9 +4,8 @@ use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use actix_web::web::Bytes;
-use jaco_endpoints::{GetHealth, GetMetrics, GetOpenApi, GetVersion, OPENAPI};
+use jaco_endpoints::{GetHealth, GetOpenApi, GetVersion, OPENAPI};
 use jaco_model::view::VersionView;
-use jaco_model::{ErrorCode, Fault};
 use std::sync::Arc;
 
 /// The body of a successful health check.
@@ -27,15 +26,5 @@ impl Handle for GetVersion {
 impl Handle for GetOpenApi {
     async fn handle(self, _: Arc<Api>, _: RequestContext) -> ApiResult<Bytes> {
         Ok(OPENAPI.into())
-    }
-}
-
-impl Handle for GetMetrics {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Bytes> {
-        let text = api.backend.metrics().ok_or_else(|| {
-            Fault::new(ErrorCode::NotFound, "metrics are switched off (`metrics.enabled`)")
-                .with("kind", "call")
-        })?;
-        Ok(text.into())
     }
 }

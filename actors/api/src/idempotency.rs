@@ -65,7 +65,7 @@ impl Cluster {
     /// Returns the state as `command` would leave it, so that a response which describes the result
     /// is known beforehand. A rejected command leaves it unchanged.
     pub(crate) fn preview(&self, command: &Command) -> ApiResult<State> {
-        let mut state = State::clone(&*self.state()?);
+        let mut state = State::clone(&*self.unfiltered().state()?);
         let (index, request) = (state.applied_index + 1, RequestContext::new(Caller::local())?);
         jaco_state::apply(&mut state, index, &self.envelope(&request, command.clone()));
         Ok(state)

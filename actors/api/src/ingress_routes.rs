@@ -3,6 +3,7 @@
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
+use crate::states::States;
 use jaco_endpoints::{GetRoute, ListRoutes};
 use jaco_model::DeploymentName;
 use jaco_model::entity::{Desired, Instance};
@@ -33,12 +34,21 @@ impl Handle for GetRoute {
             let domains = known.iter().map(|(_, route)| route.domain.as_str());
             return Err(not_found("route", &domain, message).suggesting(&domain, domains).into());
         }
-        let owner = domain_owner(&all).map(|(spec, _)| spec.name.to_string()).unwrap_or_default();
+        let owner = owner(&api.states, &domain).unwrap_or_default();
         // The longest path is tried first.
         all.sort_by(|(_, a), (_, b)| (b.path.len(), &a.path).cmp(&(a.path.len(), &b.path)));
         let routes = all.iter().map(|(spec, route)| entry(&state, spec, route, &owner)).collect();
         Ok(RouteView { domain, routes })
     }
+}
+
+/// Returns the owner of a domain, if the caller may read that deployment.
+fn owner(states: &States, domain: &str) -> Option<String> {
+    let state = states.unfiltered();
+    let mut routes = routed(&state, None);
+    routes.retain(|(_, route)| route.domain == domain);
+    let (spec, _) = domain_owner(&routes)?;
+    states.shows(&spec.name).then(|| spec.name.to_string())
 }
 
 /// All routes, or those of a deployment, by domain and path.

@@ -4,6 +4,7 @@ use crate::backend::LogStream;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field, not_found};
+use crate::states::States;
 use crate::stream::LineStream;
 use crate::target::Target;
 use futures_util::stream::{self, SelectAll, StreamExt};
@@ -15,7 +16,6 @@ use jaco_model::{ErrorCode, Fault, InstanceId, WallMs};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 impl Handle for GetLogs {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<LogItem>> {
@@ -102,10 +102,7 @@ impl MergedLogs {
 
     /// Streams lines until the client disconnects, or until a limit of streams is reached: the
     /// refused log would be missing for as long as the others are followed.
-    fn follow(
-        self,
-        states: watch::Receiver<Arc<State>>,
-    ) -> impl futures_util::Stream<Item = Result<LogLine, Fault>> {
+    fn follow(self, states: States) -> impl futures_util::Stream<Item = Result<LogLine, Fault>> {
         stream::unfold(Some((self, states)), |following| async move {
             let (mut merged, mut states) = following?;
             loop {
@@ -123,13 +120,10 @@ impl MergedLogs {
                         return Some((line, goes_on.then_some((merged, states))));
                     }
                     changed = states.changed() => {
-                        if changed.is_err() {
-                            return None;
-                        }
+                        changed?;
                         // A replica that joins late is read from its start, not from its tail.
                         merged.query.tail = None;
-                        let state = states.borrow_and_update().clone();
-                        merged.add_instances(&state, false);
+                        merged.add_instances(&states.take_current(), false);
                     }
                 }
             }

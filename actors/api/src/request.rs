@@ -25,8 +25,11 @@ impl RequestContext {
         Ok(RequestContext { caller, id: random_id()?, digest: None })
     }
 
-    pub(crate) fn of(route: Route, http: &HttpRequest) -> Result<RequestContext, Fault> {
-        let caller = http.conn_data::<Caller>().cloned().unwrap_or_else(Caller::local);
+    pub(crate) fn of(
+        caller: Caller,
+        route: Route,
+        http: &HttpRequest,
+    ) -> Result<RequestContext, Fault> {
         let is_write = route.method != Method::Get && route.access != Access::Documents;
         let key = http.headers().get("Idempotency-Key").filter(|_| is_write);
         let Some(key) = key else { return RequestContext::new(caller) };

@@ -26,6 +26,10 @@ impl ApiError {
         let errors = if faults.len() > 1 { faults } else { Vec::new() };
         ApiError { body: ErrorBody { error, errors } }
     }
+
+    pub(crate) fn faults_mut(&mut self) -> impl Iterator<Item = &mut Fault> {
+        [&mut self.body.error].into_iter().chain(&mut self.body.errors)
+    }
 }
 
 impl From<Fault> for ApiError {

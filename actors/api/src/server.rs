@@ -8,7 +8,8 @@ use crate::hangup::ClientSocket;
 use crate::response::unknown_endpoint;
 use actix_web::dev::{Extensions, Server};
 use actix_web::{App, HttpServer, web};
-use jaco_endpoints::{GetHealth, GetMetrics, Role, Visit, visit_all};
+use jaco_endpoints::{GetHealth, GetMetrics, Visit, visit_all};
+use jaco_model::access::TokenScope;
 use std::any::Any;
 use std::net::TcpListener;
 use std::os::unix::net::UnixListener;
@@ -29,7 +30,7 @@ pub fn serve(cluster: Cluster, listener: UnixListener) -> Result<Server, Error> 
     let server = HttpServer::new(move || {
         App::new()
             .configure(|config| {
-                visit_all(&mut Router { config, api: api.clone(), role: Role::Local })
+                visit_all(&mut Router { config, api: api.clone(), caller: Caller::local() })
             })
             .default_service(web::to(unknown_endpoint))
     })
@@ -57,7 +58,8 @@ pub fn serve_metrics(cluster: Cluster, listener: TcpListener) -> Result<Server, 
     let api = Arc::new(Api::new(cluster));
     let server = HttpServer::new(move || {
         let routes = |config: &mut web::ServiceConfig| {
-            let mut router = Router { config, api: api.clone(), role: Role::Reader };
+            let caller = Caller::anonymous(&[TokenScope::Read]);
+            let mut router = Router { config, api: api.clone(), caller };
             Visit::<GetHealth>::visit(&mut router);
             Visit::<GetMetrics>::visit(&mut router);
         };

@@ -3,7 +3,7 @@
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
-use crate::stream::{POLL_EVERY, Watched, next_state_within};
+use crate::stream::{POLL_EVERY, Watched};
 use crate::target::Target;
 use crate::{certificates, ingress_routes, replicas};
 use futures_util::{StreamExt, stream};
@@ -31,12 +31,12 @@ impl Handle for GetStatus {
             let (target, api) = (target.clone(), api.clone());
             async move {
                 loop {
-                    let state = states.borrow_and_update().clone();
+                    let state = states.take_current();
                     let view = status_view(state, target.as_ref(), all, &api);
                     if last.as_ref() != Some(&view) {
                         return Some((view.clone(), (states, Some(view))));
                     }
-                    next_state_within(&mut states, POLL_EVERY).await?;
+                    states.settled_within(POLL_EVERY).await?;
                 }
             }
         });
@@ -56,7 +56,7 @@ fn status_view(state: Arc<State>, target: Option<&Target>, all: bool, api: &Api)
         replicas: replicas::rows(state, target, all),
         routes: ingress_routes::rows(state, of.as_ref()),
         written_files: crate::files::written(state, of.as_ref()),
-        certs: certificates::rows(state, of.as_ref(), &api.certificate_cache, api.now()),
+        certs: certificates::visible_rows(api, of.as_ref()),
         warnings: stale.into_iter().collect(),
     }
 }

@@ -6,12 +6,9 @@ use actix_web::{HttpRequest, HttpResponse};
 use futures_util::StreamExt;
 use futures_util::stream::LocalBoxStream;
 use jaco_endpoints::reply::NDJSON;
-use jaco_state::State;
 use serde::Serialize;
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// The lines of a streamed reply.
 pub(crate) type LineStream<L> = LocalBoxStream<'static, L>;
@@ -36,21 +33,5 @@ pub(crate) fn ndjson<L: Serialize + 'static>(
     HttpResponse::Ok().content_type(NDJSON).streaming(lines.take_until(hangup(http)))
 }
 
-/// Waits for a state change, then debounces so that a burst counts once. Returns `None` at
-/// shutdown.
-pub(crate) async fn next_state(states: &mut watch::Receiver<Arc<State>>) -> Option<()> {
-    states.changed().await.ok()?;
-    tokio::time::sleep(Duration::from_millis(200)).await;
-    Some(())
-}
-
 /// Interval at which a stream looks at what is not in the state, such as the loss of the leader.
 pub(crate) const POLL_EVERY: Duration = Duration::from_secs(1);
-
-/// Like [`next_state`], but waits for at most `limit`.
-pub(crate) async fn next_state_within(
-    states: &mut watch::Receiver<Arc<State>>,
-    limit: Duration,
-) -> Option<()> {
-    tokio::time::timeout(limit, next_state(states)).await.unwrap_or(Some(()))
-}

@@ -69,7 +69,7 @@ impl TestDaemon {
         Cluster {
             backend: self.clone(),
             membership: link.membership.subscribe(),
-            states: link.state.subscribe(),
+            states: link.state.subscribe().into(),
             images: Arc::new(Images::new(link.clone(), content.clone(), Arc::default())),
             content,
             uploads: Arc::default(),

@@ -5,6 +5,7 @@ mod every_endpoint;
 mod resources;
 mod uploads;
 
+use crate::caller::Caller;
 use crate::context::Api;
 use crate::dispatch::Router;
 use crate::response::unknown_endpoint;
@@ -14,9 +15,11 @@ use actix_web::dev::ServiceResponse;
 use actix_web::test::{self, TestRequest};
 use actix_web::{App, web};
 use jaco_endpoints::reply::{Streamed, Whole};
-use jaco_endpoints::{Apply, Endpoint, Request, Role, visit_all};
+use jaco_endpoints::{Apply, Endpoint, Request, visit_all};
+use jaco_model::access::Rights;
+use jaco_model::command::{Command, NewToken};
 use jaco_model::view::{AppliedView, ApplyRequest, DocumentsRequest, ErrorBody};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, Identity};
 use serde::de::DeserializeOwned;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -26,14 +29,32 @@ use std::sync::Arc;
 struct Server {
     daemon: Arc<TestDaemon>,
     api: Arc<Api>,
-    role: Role,
+    caller: Caller,
     /// The idempotency key of the following requests.
     key: Option<&'static str>,
 }
 
 impl Server {
     fn of(daemon: Arc<TestDaemon>) -> Server {
-        Server { api: Arc::new(Api::new(daemon.cluster())), daemon, role: Role::Local, key: None }
+        let api = Arc::new(Api::new(daemon.cluster()));
+        Server { api, daemon, caller: Caller::local(), key: None }
+    }
+
+    /// Returns the same daemon for a token with these comma-separated scopes.
+    fn with_token(&self, scopes: &str) -> Server {
+        let name = Identity::new(format!("ci-{}", self.daemon.state().tokens.len()));
+        let secret_hash = blake3::hash(name.as_str().as_bytes()).to_string();
+        let scopes = scopes.split(',').map(|it| it.parse().unwrap()).collect();
+        let rights = Rights { scopes, privileged: false };
+        let new = NewToken { name: name.clone(), secret_hash, rights, ttl: None };
+        self.daemon.commit(Command::IssueToken(Box::new(new))).unwrap();
+        let state = self.daemon.state();
+        let token = state.tokens.values().find(|it| it.identity == name).unwrap();
+        self.with_caller(Caller::of_token(token))
+    }
+
+    fn with_caller(&self, caller: Caller) -> Server {
+        Server { daemon: self.daemon.clone(), api: self.api.clone(), caller, key: None }
     }
 
     /// Returns a cluster of the nodes `a` and `b` with the deployment `shop`.
@@ -79,8 +100,8 @@ impl Server {
         if let Some(key) = self.key {
             http = http.insert_header(("Idempotency-Key", key));
         }
-        let (api, role) = (self.api.clone(), self.role);
-        let app = App::new().configure(|config| visit_all(&mut Router { config, api, role }));
+        let (api, caller) = (self.api.clone(), self.caller.clone());
+        let app = App::new().configure(|config| visit_all(&mut Router { config, api, caller }));
         let app = test::init_service(app.default_service(web::to(unknown_endpoint))).await;
         let response = test::call_service(&app, http.set_payload(request.body).to_request()).await;
         let status = response.status();

@@ -5,7 +5,8 @@ use crate::deployments::status_name;
 use crate::progress::service_progress;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
-use crate::stream::{LineStream, POLL_EVERY, next_state_within};
+use crate::states::States;
+use crate::stream::{LineStream, POLL_EVERY};
 use crate::target::{find_deployment, find_service};
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::{Wait, WaitQuery};
@@ -16,7 +17,6 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_state::{Goal, State};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 
 impl Handle for Wait {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<Progress>> {
@@ -61,14 +61,11 @@ enum Check {
 
 impl Watcher {
     /// Yields a line whenever the progress changes. The last line has the result.
-    fn lines(
-        self,
-        states: watch::Receiver<Arc<State>>,
-    ) -> impl futures_util::Stream<Item = Progress> {
+    fn lines(self, states: States) -> impl futures_util::Stream<Item = Progress> {
         stream::unfold(Some((self, states, None)), |following| async move {
             let (mut watcher, mut states, mut last) = following?;
             loop {
-                let state = states.borrow_and_update().clone();
+                let state = states.take_current();
                 match watcher.check(state).await {
                     Check::End(progress) => return Some((progress, None)),
                     Check::Step(progress) if last.as_ref() != Some(&progress) => {
@@ -78,7 +75,7 @@ impl Watcher {
                     Check::Step(_) => {}
                 }
                 let limit = watcher.time_left().map_or(POLL_EVERY, |left| left.min(POLL_EVERY));
-                next_state_within(&mut states, limit).await?;
+                states.settled_within(limit).await?;
             }
         })
     }
@@ -100,7 +97,7 @@ impl Watcher {
             return self.api.shown(state);
         }
         match self.api.backend.read().await {
-            Ok(_) => (self.api.states.borrow().clone(), None),
+            Ok(_) => (self.api.states.current(), None),
             Err(fault) => {
                 let (state, stale) = self.api.shown(state);
                 (state, stale.or(Some(fault)))

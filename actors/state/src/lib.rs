@@ -24,7 +24,7 @@ mod privilege;
 mod query;
 mod snapshot;
 
-pub use apply::{Applied, apply, apply_members};
+pub use apply::{Applied, apply, apply_members, require_scope};
 pub use free_blocks::FreeBlocks;
 pub use injected_bugs::{InjectedBug, inject_bug};
 pub use invariants::Violation;

@@ -1,6 +1,6 @@
 //! The [`Endpoint`] trait, and the macro that implements it for each row of the table.
 
-use crate::{Request, Route};
+use crate::{Request, Route, Subject};
 use jaco_model::Fault;
 
 /// An operation of the API. A value holds the arguments of one call.
@@ -15,6 +15,9 @@ pub trait Endpoint: Sized + 'static {
     type Body;
     /// One of the kinds in [`crate::reply`].
     type Reply;
+
+    /// Returns the object on which the caller needs the access of [`Self::ROUTE`].
+    fn subject(&self) -> Subject<'_>;
 
     fn encode(&self) -> Request;
 
@@ -33,7 +36,7 @@ macro_rules! endpoints {
         $(#[doc = $doc:literal])+
         $name:ident {
             $(path: $parameter:ident $(,)?)? $(query: $query:ident $(,)?)? $(body: $body:ident)?
-        } -> $reply:ty = $route:expr;
+        } -> $reply:ty = $route:expr $(, on $subject:ident $(($($field:ident).+))?)?;
     )+) => {
         $(
             $(#[doc = $doc])+
@@ -42,6 +45,11 @@ macro_rules! endpoints {
                 $(pub $parameter: String,)? $(pub query: $query,)? $(pub body: $body,)?
             }
 
+            const _: () = assert!(
+                !$route.access.is_per_deployment() || !stringify!($($subject)?).is_empty(),
+                concat!(stringify!($name), " must declare its subject with `on`"),
+            );
+
             impl Endpoint for $name {
                 const ROUTE: Route = $route;
                 const DESCRIPTION: &str = concat!($($doc),+);
@@ -49,6 +57,10 @@ macro_rules! endpoints {
                 type Query = $crate::endpoint::or_unit!($($query)?);
                 type Body = $crate::endpoint::or_unit!($($body)?);
                 type Reply = $reply;
+
+                fn subject(&self) -> Subject<'_> {
+                    $crate::endpoint::or_cluster!($(Subject::$subject $((&self.$($field).+))?)?)
+                }
 
                 fn encode(&self) -> Request {
                     Request {
@@ -85,4 +97,13 @@ macro_rules! or_unit {
     };
 }
 
-pub(crate) use {endpoints, or_unit};
+macro_rules! or_cluster {
+    () => {
+        Subject::Cluster
+    };
+    ($declared:expr) => {
+        $declared
+    };
+}
+
+pub(crate) use {endpoints, or_cluster, or_unit};

@@ -15,7 +15,7 @@ mod request;
 mod route;
 mod table;
 
-pub use access::{Access, Role};
+pub use access::{Access, Subject};
 pub use bearer::BearerToken;
 pub use endpoint::{Endpoint, Visit};
 pub use query::*;

@@ -1,9 +1,11 @@
-//! The table of endpoints. A row has the arguments, the reply, the route and the access rule.
+//! The table of endpoints. A row has the arguments, the reply, the route, the access class and,
+//! after `on`, the [`Subject`] on which the caller needs that access.
 //!
 //! The server tries the routes in order and runs a regular expression for each pattern, so the most
 //! frequent requests come first.
 
 use crate::Access::{Admin, Documents, Host, Operate, Public, Read, Share};
+use crate::Subject;
 use crate::endpoint::{Endpoint, Visit, endpoints};
 use crate::query::*;
 use crate::reply::{Json, JsonOrLines, Lines, Raw};
@@ -17,32 +19,34 @@ endpoints! {
     // Deployments
 
     /// Lists the deployments.
-    ListDeployments {} -> Json<Vec<DeploymentSummary>> = get("/v1/deployments", Read);
+    ListDeployments {} -> Json<Vec<DeploymentSummary>> = get("/v1/deployments", Read), on Visible;
     /// Applies resolved documents as a new revision.
-    Apply { body: ApplyRequest } -> Json<AppliedView> = post("/v1/deployments", Operate).slow();
+    Apply { body: ApplyRequest } -> Json<AppliedView>
+        = post("/v1/deployments", Operate).slow(), on Deployment(body.documents.name);
     /// Previews an apply.
-    Plan { body: PlanRequest } -> Json<PlanView> = post("/v1/plan", Documents);
+    Plan { body: PlanRequest } -> Json<PlanView>
+        = post("/v1/plan", Documents), on Deployment(body.documents.name);
     /// Shows one revision of a deployment, with its documents.
     GetDeployment { path: name, query: DeploymentQuery } -> Json<DeploymentView>
-        = get("/v1/deployments/{name}", Documents);
+        = get("/v1/deployments/{name}", Documents), on Deployment(name);
     /// Names the uploads for which an apply would keep the current files, although their ids differ.
     CompareFiles { path: name, body: ProjectFiles } -> Json<Vec<String>>
-        = post("/v1/deployments/{name}/compare", Documents).slow();
+        = post("/v1/deployments/{name}/compare", Documents).slow(), on Deployment(name);
     /// Starts removing a deployment.
     DeleteDeployment { path: name, query: DeleteQuery } -> Json<DeletedView>
-        = delete("/v1/deployments/{name}", Operate).accepted();
+        = delete("/v1/deployments/{name}", Operate).accepted(), on Deployment(name);
     /// Lists the retained revisions, newest first.
     GetHistory { path: name } -> Json<Vec<RevisionView>>
-        = get("/v1/deployments/{name}/history", Read);
+        = get("/v1/deployments/{name}/history", Read), on Deployment(name);
     /// Restores an earlier revision as a new one.
     Rollback { path: name, body: RollbackRequest } -> Json<AppliedView>
-        = post("/v1/deployments/{name}/rollback", Operate);
+        = post("/v1/deployments/{name}/rollback", Operate), on Deployment(name);
     /// Overrides the replica counts of the files.
     Scale { path: name, body: ScaleRequest } -> Json<ScaledView>
-        = post("/v1/deployments/{name}/scale", Operate);
+        = post("/v1/deployments/{name}/scale", Operate), on Deployment(name);
     /// Streams the progress of a change. The last line has the result.
     Wait { path: name, query: WaitQuery } -> Lines<Progress>
-        = get("/v1/deployments/{name}/wait", Read);
+        = get("/v1/deployments/{name}/wait", Read), on Deployment(name);
 
     // The daemon
 
@@ -50,7 +54,7 @@ endpoints! {
     GetHealth {} -> Raw = get("/healthz", Public).media_type("text/plain");
     /// Returns this node's metrics in the Prometheus text format.
     GetMetrics {} -> Raw
-        = get("/metrics", Read).media_type("text/plain; version=0.0.4; charset=utf-8");
+        = get("/metrics", Read).media_type("text/plain; version=0.0.4; charset=utf-8"), on Visible;
     /// Returns the OpenAPI document.
     GetOpenApi {} -> Raw = get("/v1/openapi.json", Public);
     /// Shows the version of the daemon.
@@ -59,7 +63,8 @@ endpoints! {
     // The cluster
 
     /// Shows the cluster, its leader and its members. Also works on a node without a cluster.
-    GetCluster {} -> Json<ClusterView> = get("/v1/cluster", Read);
+    /// A caller without a token gets only `initialized`.
+    GetCluster {} -> Json<ClusterView> = get("/v1/cluster", Public);
     /// Makes this node the first member of a new cluster.
     InitCluster { body: InitRequest } -> Json<InitView> = post("/v1/cluster/init", Host);
     /// Joins the cluster of a peer, with a join token.
@@ -81,25 +86,27 @@ endpoints! {
 
     /// Shows deployments, replicas, routes and certificates.
     GetStatus { query: StatusQuery } -> JsonOrLines<StatusView, StatusView>
-        = get("/v1/status", Read);
+        = get("/v1/status", Read), on Visible;
     /// Lists replicas.
-    ListReplicas { query: ReplicasQuery } -> Json<Vec<ReplicaRow>> = get("/v1/replicas", Read);
+    ListReplicas { query: ReplicasQuery } -> Json<Vec<ReplicaRow>>
+        = get("/v1/replicas", Read), on Visible;
     /// Shows a replica or one of its instances, with its history.
-    GetReplica { path: id } -> Json<ReplicaDetail> = get("/v1/replicas/{id}", Read);
+    GetReplica { path: id } -> Json<ReplicaDetail> = get("/v1/replicas/{id}", Read), on Visible;
     /// Replaces or restarts the containers of a deployment, service or replica.
-    Restart { body: RestartRequest } -> Json<RestartedView> = post("/v1/restart", Operate);
+    Restart { body: RestartRequest } -> Json<RestartedView>
+        = post("/v1/restart", Operate), on Target(body.target);
     /// Streams log lines, merged over replicas.
-    GetLogs { query: LogsQuery } -> Lines<LogItem> = get("/v1/logs", Read);
+    GetLogs { query: LogsQuery } -> Lines<LogItem> = get("/v1/logs", Read), on Visible;
     /// Explains why the actual state differs from the desired one.
-    Why { query: WhyQuestion } -> Json<WhyView> = get("/v1/why", Read);
+    Why { query: WhyQuestion } -> Json<WhyView> = get("/v1/why", Read), on Visible;
     /// Lists audit events, oldest first.
     ListAudit { query: AuditQuery } -> JsonOrLines<Vec<AuditEvent>, AuditEvent>
-        = get("/v1/audit", Read);
+        = get("/v1/audit", Read), on Visible;
 
     // Nodes
 
     /// Lists the nodes.
-    ListNodes {} -> Json<NodesView> = get("/v1/nodes", Read);
+    ListNodes {} -> Json<NodesView> = get("/v1/nodes", Read), on Visible;
     /// Connects from the responding node to the API port and the peer port of a node.
     CheckPorts { path: name } -> Json<Vec<PortCheckView>> = get("/v1/nodes/{name}/ports", Admin);
     /// Creates a join token for one node.
@@ -122,7 +129,7 @@ endpoints! {
     // Volumes and networks
 
     /// Lists the named volumes and the nodes that hold them.
-    ListVolumes {} -> Json<Vec<VolumeView>> = get("/v1/volumes", Read);
+    ListVolumes {} -> Json<Vec<VolumeView>> = get("/v1/volumes", Read), on Visible;
     /// Starts removing a volume that nothing uses.
     RemoveVolume { path: name, query: VolumeQuery } -> Json<RemovedVolumeView>
         = delete("/v1/volumes/{name}", Admin).accepted();
@@ -130,9 +137,10 @@ endpoints! {
     AdoptVolume { path: name, body: AdoptVolumeRequest } -> Json<VolumeView>
         = post("/v1/volumes/{name}/adopt", Admin);
     /// Lists the networks in use on each node.
-    ListNetworks {} -> Json<Vec<NetworkView>> = get("/v1/networks", Read);
+    ListNetworks {} -> Json<Vec<NetworkView>> = get("/v1/networks", Read), on Visible;
     /// Lists the networks that every deployment may join.
-    ListClusterNetworks {} -> Json<Vec<ClusterNetworkView>> = get("/v1/cluster/networks", Read);
+    ListClusterNetworks {} -> Json<Vec<ClusterNetworkView>>
+        = get("/v1/cluster/networks", Read), on Visible;
     /// Creates a network that every deployment may join.
     CreateClusterNetwork { body: ClusterNetwork } -> Json<ClusterNetworkView>
         = post("/v1/cluster/networks", Share);
@@ -143,29 +151,31 @@ endpoints! {
     // Ingress
 
     /// Lists the routes.
-    ListRoutes { query: RoutesQuery } -> Json<Vec<RouteRow>> = get("/v1/routes", Read);
+    ListRoutes { query: RoutesQuery } -> Json<Vec<RouteRow>> = get("/v1/routes", Read), on Visible;
     /// Shows the routes of a domain, with their replicas.
-    GetRoute { path: domain } -> Json<RouteView> = get("/v1/routes/{domain}", Read);
+    GetRoute { path: domain } -> Json<RouteView> = get("/v1/routes/{domain}", Read), on Visible;
     /// Lists the certificates by domain.
-    ListCertificates {} -> Json<Vec<CertificateView>> = get("/v1/certificates", Read);
+    ListCertificates {} -> Json<Vec<CertificateView>> = get("/v1/certificates", Read), on Visible;
     /// Shows the certificate of a domain.
     GetCertificate { path: domain } -> Json<CertificateView>
-        = get("/v1/certificates/{domain}", Read);
+        = get("/v1/certificates/{domain}", Read), on Visible;
 
     // Uploads, images and registries
 
     /// Stores the body as one chunk of an upload.
-    AddChunk { body: Chunk } -> Json<ContentView> = post("/v1/content/chunks", Documents);
+    AddChunk { body: Chunk } -> Json<ContentView>
+        = post("/v1/content/chunks", Documents), on Upload;
     /// Stores several chunks of uploads, and returns their ids.
-    AddChunks { body: Chunks } -> Json<Vec<ContentId>> = post("/v1/content/batches", Documents).slow();
+    AddChunks { body: Chunks } -> Json<Vec<ContentId>>
+        = post("/v1/content/batches", Documents).slow(), on Upload;
     /// Returns those of some chunks that the caller has to upload.
     FindMissingChunks { body: ContentRequest } -> Json<Vec<ContentId>>
-        = post("/v1/content/missing", Documents).slow();
+        = post("/v1/content/missing", Documents).slow(), on Upload;
     /// Completes an upload from its chunks.
     AddContent { body: ContentRequest } -> Json<ContentView>
-        = post("/v1/content", Documents).slow();
+        = post("/v1/content", Documents).slow(), on Upload;
     /// Lists the images that the cluster stores.
-    ListImages {} -> Json<Vec<ImageView>> = get("/v1/images", Read).slow();
+    ListImages {} -> Json<Vec<ImageView>> = get("/v1/images", Read).slow(), on Visible;
     /// Stores an image of the node's engine, or those of an uploaded archive.
     PushImage { body: PushRequest } -> Json<Vec<ImageView>> = post("/v1/images", Share).slow();
     /// Removes the stored images that no retained revision uses.
@@ -184,34 +194,37 @@ endpoints! {
     // Secrets and configs
 
     /// Lists secrets, without their values.
-    ListSecrets { query: ObjectQuery } -> Json<Vec<ObjectView>> = get("/v1/secrets", Read);
+    ListSecrets { query: ObjectQuery } -> Json<Vec<ObjectView>>
+        = get("/v1/secrets", Read), on Visible;
     /// Shows a secret, without its value.
     GetSecret { path: name, query: ObjectQuery } -> Json<ObjectView>
-        = get("/v1/secrets/{name}", Read);
+        = get("/v1/secrets/{name}", Read), on Visible;
     /// Creates a secret from an upload.
     CreateSecret { path: name, query: ObjectQuery, body: ObjectRequest } -> Json<ObjectView>
-        = post("/v1/secrets/{name}", Operate);
+        = post("/v1/secrets/{name}", Operate), on Object(query.deployment);
     /// Gives a secret a new value from an upload.
     RotateSecret { path: name, query: ObjectQuery, body: ObjectRequest } -> Json<ObjectView>
-        = post("/v1/secrets/{name}/rotate", Operate);
+        = post("/v1/secrets/{name}/rotate", Operate), on Object(query.deployment);
     /// Removes a secret.
     RemoveSecret { path: name, query: ObjectQuery } -> Json<RemovedView>
-        = delete("/v1/secrets/{name}", Operate);
+        = delete("/v1/secrets/{name}", Operate), on Object(query.deployment);
     /// Lists configs, without their values.
-    ListConfigs { query: ObjectQuery } -> Json<Vec<ObjectView>> = get("/v1/configs", Read);
+    ListConfigs { query: ObjectQuery } -> Json<Vec<ObjectView>>
+        = get("/v1/configs", Read), on Visible;
     /// Shows a config, without its value.
     GetConfig { path: name, query: ObjectQuery } -> Json<ObjectView>
-        = get("/v1/configs/{name}", Read);
+        = get("/v1/configs/{name}", Read), on Visible;
     /// Returns the value of a config.
     GetConfigValue { path: name, query: ObjectQuery } -> Raw
-        = get("/v1/configs/{name}/value", Documents).media_type("application/octet-stream");
+        = get("/v1/configs/{name}/value", Documents).media_type("application/octet-stream"),
+        on Object(query.deployment);
     /// Creates a config from an upload.
     CreateConfig { path: name, query: ObjectQuery, body: ObjectRequest } -> Json<ObjectView>
-        = post("/v1/configs/{name}", Operate);
+        = post("/v1/configs/{name}", Operate), on Object(query.deployment);
     /// Gives a config a new value from an upload.
     RotateConfig { path: name, query: ObjectQuery, body: ObjectRequest } -> Json<ObjectView>
-        = post("/v1/configs/{name}/rotate", Operate);
+        = post("/v1/configs/{name}/rotate", Operate), on Object(query.deployment);
     /// Removes a config.
     RemoveConfig { path: name, query: ObjectQuery } -> Json<RemovedView>
-        = delete("/v1/configs/{name}", Operate);
+        = delete("/v1/configs/{name}", Operate), on Object(query.deployment);
 }

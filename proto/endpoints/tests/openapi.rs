@@ -7,7 +7,8 @@
 mod interface;
 
 use jaco_endpoints::reply::{Json, JsonOrLines, Lines, NDJSON, Raw};
-use jaco_endpoints::{Chunk, Chunks, Endpoint, Method, OPENAPI, Visit, visit_all};
+use jaco_endpoints::{Access, Chunk, Chunks, Endpoint, Method, OPENAPI, Visit, visit_all};
+use jaco_model::access::TokenScope::{Admin, Deploy, DeployOne, Read};
 use jaco_model::view::ErrorBody;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
@@ -95,6 +96,14 @@ fn document() -> Value {
         "paths": document.paths,
         "components": {
             "schemas": schemas,
+            "securitySchemes": { "token": {
+                "type": "http",
+                "scheme": "bearer",
+                "description": "A token from `jaco token issue`, over TLS. An operation lists the \
+                    scopes of which one is needed. `deploy:<name>` covers only that deployment, \
+                    and secrets and configs of the cluster need `admin`. No token has `socket`. \
+                    The unix socket needs no token.",
+            } },
             "responses": { "Error": {
                 "description": "An error. Its code determines the HTTP status.",
                 "content": error,
@@ -140,6 +149,7 @@ where
             "operationId": type_name::<E>().rsplit("::").next(),
             "summary": E::DESCRIPTION.trim(),
             "x-access": format!("{:?}", route.access).to_lowercase(),
+            "security": security(route.access),
             "parameters": parameters,
             "responses": {
                 route.status.to_string(): { "description": "Success.", "content": content },
@@ -180,6 +190,17 @@ impl Document {
         let media_type = if is_raw { "application/octet-stream" } else { "application/json" };
         let schema = self.requests.subschema_for::<B>();
         Some(json!({ "required": true, "content": { media_type: { "schema": schema } } }))
+    }
+}
+
+/// Lists the alternatives that admit a caller. The empty one needs no token.
+fn security(access: Access) -> Vec<Value> {
+    let scopes = [Read, DeployOne("<name>".into()), Deploy, Admin];
+    let admitted = scopes.iter().filter(|scope| access.admits(scope));
+    match access {
+        Access::Public => vec![json!({}), json!({ "token": [] })],
+        Access::Host => vec![json!({ "token": ["socket"] })],
+        _ => admitted.map(|scope| json!({ "token": [scope] })).collect(),
     }
 }
 

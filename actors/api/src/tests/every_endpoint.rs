@@ -1,11 +1,11 @@
-//! Rules that hold for all endpoints: routing, access and the handling of bad requests.
+//! Rules that hold for all endpoints: routing and the handling of bad requests.
 
 use super::Server;
 use crate::dispatch::BODY_MAX;
 use crate::testing::TestDaemon;
 use jaco_endpoints::{
-    Access, AddChunk, Chunk, Chunks, Endpoint, GetCluster, GetOpenApi, GetStatus, InitCluster,
-    ListNodes, Method, OPENAPI, RaiseLevel, Request, Role, Route, Visit, visit_all,
+    AddChunk, Chunk, Chunks, Endpoint, GetCluster, GetOpenApi, GetStatus, InitCluster, ListNodes,
+    Method, OPENAPI, RaiseLevel, Request, Route, Visit, visit_all,
 };
 use jaco_model::ErrorCode;
 use std::any::TypeId;
@@ -42,19 +42,6 @@ async fn every_endpoint_answers_with_its_declared_status_or_a_known_error() {
             }
         }
     }
-}
-
-#[actix_web::test]
-async fn a_reader_is_refused_all_but_reads_and_changes_nothing() {
-    let server = Server { role: Role::Reader, ..Server::with_shop().await };
-    let before = server.daemon.state().applied_index;
-    for (request, ..) in samples() {
-        let route = request.route;
-        let is_refused =
-            server.send(request).await.is_err_and(|it| it.code == ErrorCode::Forbidden);
-        assert_eq!(is_refused, !matches!(route.access, Access::Public | Access::Read), "{route:?}");
-    }
-    assert_eq!(server.daemon.state().applied_index, before);
 }
 
 #[actix_web::test]

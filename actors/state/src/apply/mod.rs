@@ -13,6 +13,7 @@
 mod acme;
 mod address;
 mod audit;
+mod authorize;
 mod clock;
 mod cluster;
 mod conflicts;
@@ -42,6 +43,7 @@ mod volume;
 mod written_file;
 
 pub(crate) use acme::UNUSED_KEPT;
+pub use authorize::require_scope;
 
 use crate::State;
 use jaco_model::access::Rights;
@@ -104,6 +106,7 @@ fn run_once(tx: &mut Tx<'_>, envelope: &Envelope) -> Result<Reply, Fault> {
 }
 
 fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
+    authorize::check(tx, command)?;
     match command {
         Command::InitCluster(init) => cluster::init_cluster(tx, init),
         Command::Apply(request) => deploy::apply(tx, request),
@@ -248,8 +251,8 @@ impl<'a> Tx<'a> {
         let message = format!("there is no deployment \"{name}\"");
         let fault =
             Fault::new(ErrorCode::DeploymentNotFound, message).with("deployment", name.as_str());
-        let known = self.state.deployments.keys().map(DeploymentName::as_str);
-        fault.suggesting(name.as_str(), known)
+        let known = self.state.deployments.keys().filter(|it| self.rights().reads(it));
+        fault.suggesting(name.as_str(), known.map(DeploymentName::as_str))
     }
 }
 

@@ -25,6 +25,7 @@ mod route;
 mod slot_address;
 mod template;
 mod ticket_secret;
+mod visible;
 mod wildcard;
 mod written_file;
 

@@ -152,7 +152,12 @@ impl World {
         let rights = Rights { scopes: ["deploy:shop".parse().unwrap()].into(), privileged: true };
         let (name, secret_hash) = ("ci".into(), "ab".repeat(32));
         world.local(Command::raise_level(level::NEWEST));
-        world.local(Command::IssueToken(Box::new(NewToken { name, secret_hash, rights, ttl: None })));
+        world.local(Command::IssueToken(Box::new(NewToken {
+            name,
+            secret_hash,
+            rights,
+            ttl: None,
+        })));
         let binds = ["/srv/blog", "/etc/localtime", "/"].map(read_only);
         world.local(apply("blog", |it| container(it).mounts.extend(binds)));
         world.local(apply("shop_old", |_| {}));

@@ -1,0 +1,98 @@
+//! Checks that the scopes of a command's token cover the command.
+//!
+//! The receiving node has checked the request already. The state machine checks again, against the
+//! state at the time of the command. Reach and the privileged right are checked by the handlers.
+
+use super::Tx;
+use jaco_model::access::Rights;
+use jaco_model::access::TokenScope::{self, Admin, Deploy, DeployOne, Read};
+use jaco_model::command::{Command, ResourceChange, RestartTarget};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Identity};
+
+/// Fails with `forbidden` unless `rights` allow everything that `scope` does.
+pub fn require_scope(rights: &Rights, who: &Identity, scope: &TokenScope) -> Result<(), Fault> {
+    let is_included = match scope {
+        Read => rights.reads_all(),
+        DeployOne(name) => rights.deploys(name),
+        Deploy => rights.deploys_all(),
+        Admin => rights.is_admin(),
+    };
+    if is_included {
+        return Ok(());
+    }
+    let message = format!("token \"{who}\" lacks the scope {scope}");
+    Err(Fault::new(ErrorCode::Forbidden, message).with("required", scope).with("identity", who))
+}
+
+pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
+    let required = match command {
+        Command::RecordTokenUse => return Ok(()),
+        Command::RevokeToken { name, .. } if name == tx.identity => return Ok(()),
+
+        Command::Apply(apply) => DeployOne(apply.spec.name.clone()),
+        Command::Rollback(rollback) => DeployOne(rollback.deployment.clone()),
+        Command::Delete { deployment, .. }
+        | Command::Scale { deployment, .. }
+        | Command::Restart {
+            target:
+                RestartTarget::Deployment { deployment } | RestartTarget::Service { deployment, .. },
+            ..
+        } => DeployOne(deployment.clone()),
+        Command::Restart { target: RestartTarget::Replica { replica }, .. } => {
+            owner_or(tx.state.replicas.get(replica).map(|it| &it.deployment), Deploy)
+        }
+        // `apply --new-volumes` gives up the data of removed nodes, which destroys nothing.
+        Command::RemoveVolume { node: Some(node), .. } if !tx.state.nodes.contains_key(node) => {
+            Deploy
+        }
+        Command::ChangeResource { change } => scope_of_change(change),
+
+        Command::RemoveVolume { .. }
+        | Command::AdoptVolume { .. }
+        | Command::IssueToken(_)
+        | Command::RevokeToken { .. }
+        | Command::IssueJoinToken { .. }
+        | Command::RemoveNode { .. }
+        | Command::ManageNode { .. }
+        | Command::RaiseFeatureLevel { .. }
+        | Command::ChangeSettings { .. }
+        // The leader and the nodes propose the others, without a token.
+        | Command::InitCluster(_)
+        | Command::JoinNode(_)
+        | Command::RejoinNode { .. }
+        | Command::RecordCertificate { .. }
+        | Command::EstablishTrust(_)
+        | Command::EstablishAddresses(_)
+        | Command::ForgetNode { .. }
+        | Command::SetLiveness { .. }
+        | Command::Schedule { .. }
+        | Command::Acme(_)
+        | Command::SetClockBack { .. }
+        | Command::ChangeKeyring { .. }
+        | Command::Witness { .. }
+        | Command::ReportNode { .. }
+        | Command::Report { .. } => Admin,
+    };
+    require_scope(tx.rights(), tx.identity, &required)
+}
+
+fn scope_of_change(change: &ResourceChange) -> TokenScope {
+    match change {
+        ResourceChange::CreateObject { key, .. }
+        | ResourceChange::RotateObject { key, .. }
+        | ResourceChange::RemoveObject { key, .. } => owner_or(key.deployment.as_ref(), Admin),
+        // An apply stores the caller's login and images for its deployment.
+        ResourceChange::StoreCredential(it) => owner_or(it.key.deployment.as_ref(), Admin),
+        ResourceChange::StoreImage(image) => owner_or(image.deployment.as_ref(), Deploy),
+        ResourceChange::CreateNetwork(_) | ResourceChange::RemoveNetwork(_) => Deploy,
+        // This completes the load of an archive without images.
+        ResourceChange::RemoveImages(digests) if digests.is_empty() => Deploy,
+        ResourceChange::RemoveImages(_)
+        | ResourceChange::RemoveImageName(_)
+        | ResourceChange::RemoveCredential(_) => Admin,
+    }
+}
+
+fn owner_or(owner: Option<&DeploymentName>, unowned: TokenScope) -> TokenScope {
+    owner.cloned().map_or(unowned, DeployOne)
+}

@@ -1,0 +1,125 @@
+//! The part of the state that a token may read.
+//!
+//! The view starts empty, so a new type of entity is hidden until it is added here.
+
+use crate::store::Entity;
+use crate::{AuditLine, State};
+use jaco_model::DeploymentName;
+use jaco_model::access::Rights;
+use jaco_model::entity::{
+    AcmeOrder, AuditEvent, Block, Certificate, ClusterNetwork, Deployment, Instance, Node, Object,
+    Replica, RevisionRecord, Rollout, Scope, ScopeRecord, SlotAddress, StoredImage, Tombstone,
+    Volume,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+impl State {
+    /// Returns the state as the holder of `rights` may see it. The result serves queries only: its
+    /// hash is wrong, and it must not be used for a decision that concerns other deployments.
+    pub fn visible_to(self: &Arc<State>, rights: &Rights) -> Arc<State> {
+        if rights.deploys_all() {
+            return self.clone();
+        }
+        let mut view = if rights.reads_all() { State::clone(self) } else { self.part_of(rights) };
+        view.hide_labels(rights);
+        Arc::new(view)
+    }
+
+    /// Returns the nodes, the deployments that `rights` name, and what those use.
+    fn part_of(&self, rights: &Rights) -> State {
+        let mut view = State {
+            applied_index: self.applied_index,
+            cluster: self.cluster.clone(),
+            acme_directories: self.acme_directories.clone(),
+            // A retry is recognised by its random id, and no query lists these.
+            requests: self.requests.clone(),
+            upgraded_since: self.upgraded_since,
+            ..State::default()
+        };
+        let is_own = |name: &DeploymentName| rights.reads(name);
+        view.copy_nodes(self, is_own);
+        view.copy(self, |it: &Deployment| is_own(&it.name));
+        view.copy(self, |it: &RevisionRecord| is_own(&it.spec.name));
+        view.copy(self, |it: &Replica| is_own(&it.deployment));
+        view.copy(self, |it: &Instance| is_own(&it.deployment));
+        view.copy(self, |it: &Rollout| is_own(&it.deployment));
+        view.copy(self, |it: &Volume| is_own(&it.deployment));
+        view.copy(self, |it: &SlotAddress| is_own(&it.deployment));
+        view.copy_used(self, is_own);
+        view.free_blocks = self.free_blocks.clone();
+        view
+    }
+
+    fn copy_nodes(&mut self, whole: &State, is_own: impl Fn(&DeploymentName) -> bool) {
+        for (id, node) in &whole.nodes {
+            let mut node = Node::clone(node);
+            node.folders.retain(|it| is_own(&it.deployment));
+            self.nodes.insert(id.clone(), Arc::new(node));
+        }
+        for (id, tombstone) in &whole.tombstones {
+            let mut tombstone = Tombstone::clone(tombstone);
+            tombstone.folders.retain(|it| is_own(&it.deployment));
+            self.tombstones.insert(*id, Arc::new(tombstone));
+        }
+    }
+
+    /// Adds the networks, certificates, secrets, images and audit events of the view's revisions.
+    fn copy_used(&mut self, whole: &State, is_own: impl Fn(&DeploymentName) -> bool) {
+        let own = self.clone();
+        let specs = || own.revisions.values().map(|record| &record.spec);
+        let joined: BTreeSet<Scope> =
+            specs().flat_map(|spec| spec.networks.keys().map(|key| spec.scope_of(key))).collect();
+        let is_joined = |scope: &Scope| is_own(&scope.deployment) || joined.contains(scope);
+        self.copy(whole, |it: &ScopeRecord| is_joined(&it.scope));
+        self.copy(whole, |it: &Block| is_joined(&it.scope));
+        let is_used = |it: &ClusterNetwork| is_joined(&Scope::of_cluster(&it.name));
+        self.copy(whole, is_used);
+
+        // A domain of an earlier revision may belong to another deployment by now.
+        let current = own.deployments.keys().filter_map(|name| own.current(name));
+        let routes = current.flat_map(|record| &record.spec.routes);
+        let domains: BTreeSet<&str> = routes.map(|route| route.domain.as_str()).collect();
+        self.copy(whole, |it: &Certificate| domains.contains(it.domain.as_str()));
+        self.copy(whole, |it: &AcmeOrder| domains.contains(it.domain.as_str()));
+
+        let is_used = |it: &Object| match &it.key.deployment {
+            Some(name) => is_own(name),
+            None => specs().any(|spec| whole.uses(spec, &it.key)),
+        };
+        self.copy(whole, is_used);
+        self.copy(whole, |it: &StoredImage| !own.image_users(&it.digest).is_empty());
+
+        let is_about_own = |AuditEvent { payload, .. }: &AuditEvent| match payload.get("deployment")
+        {
+            Some(name) => is_own(&name.as_str().into()),
+            None => {
+                payload.get("replica").is_some_and(|id| own.replicas.contains_key(id.as_str()))
+                    || payload.get("domain").is_some_and(|it| domains.contains(it.as_str()))
+            }
+        };
+        self.copy(whole, |it: &AuditLine| is_about_own(&it.event));
+    }
+
+    /// Adds the selected entities of one type, with their indexes.
+    fn copy<E: Entity>(&mut self, whole: &State, is_selected: impl Fn(&E) -> bool) {
+        for (key, entity) in E::map(whole).iter().filter(|(_, it)| is_selected(it)) {
+            entity.index(self);
+            E::map_mut(self).insert(key.clone(), entity.clone());
+        }
+    }
+
+    /// Removes the labels of secrets, configs and networks that the holder does not deploy.
+    fn hide_labels(&mut self, rights: &Rights) {
+        for (key, object) in self.objects.clone() {
+            if !key.deployment.as_ref().is_some_and(|name| rights.deploys(name)) {
+                let labels = BTreeMap::new();
+                self.objects.insert(key, Arc::new(Object { labels, ..Object::clone(&object) }));
+            }
+        }
+        for (name, network) in self.cluster_networks.clone() {
+            let network = ClusterNetwork { labels: BTreeMap::new(), ..(*network).clone() };
+            self.cluster_networks.insert(name, Arc::new(network));
+        }
+    }
+}
