@@ -9,7 +9,7 @@ fn main() -> ExitCode {
     let name = args.next().unwrap_or_default();
     let args: Vec<String> = args.collect();
     match name.rsplit('/').next() {
-        Some("jacod") => jaco_daemon::main(&args),
+        Some("jacod") => jaco_cli::jacod(&args),
         _ => jaco_cli::main(&args),
     }
 }

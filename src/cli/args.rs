@@ -103,13 +103,18 @@ impl<'a> Rewriter<'a> {
                 self.word(arg)?;
             }
         }
-        let names: Vec<&str> = self.commands[1..].iter().map(|command| command.name).collect();
-        self.globals.access.command = Command(names.join(" "));
+        self.globals.access.command = Command(self.command_name());
         if !self.arguments.is_empty() {
             self.words.push("--".to_owned());
             self.words.append(&mut self.arguments);
         }
         Ok(self.words)
+    }
+
+    /// Returns the subcommands parsed so far, such as `node join`.
+    fn command_name(&self) -> String {
+        let names: Vec<&str> = self.commands[1..].iter().map(|command| command.name).collect();
+        names.join(" ")
     }
 
     /// Returns the innermost subcommand parsed so far.
@@ -124,7 +129,10 @@ impl<'a> Rewriter<'a> {
             return Ok(());
         };
         match command.commands.iter().find(|sub| sub.name == word) {
-            Some(sub) => self.commands.push(&sub.command),
+            Some(sub) => {
+                self.commands.push(&sub.command);
+                crate::host::require(&self.command_name())?;
+            }
             None if word == "help" => {}
             // Some commands, such as `config`, take either a subcommand or a path.
             None if !command.positionals.is_empty() => {

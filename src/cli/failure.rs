@@ -19,6 +19,17 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// Returns the failure of a command that the client form lacks.
+    pub(crate) fn needs_linux(command: &str) -> Failure {
+        let message = format!("`{command}` needs Linux, and this jaco is only a client");
+        let hint =
+            "run it on a node, or set one up with `jaco cluster init ssh://HOST --file JACO`";
+        Fault::new(ErrorCode::Unsupported, message)
+            .with("feature", "host")
+            .with("hint", hint)
+            .into()
+    }
+
     /// Creates an error for invalid arguments.
     pub(crate) fn usage(message: impl Into<String>) -> Failure {
         Fault::new(ErrorCode::Usage, message).into()

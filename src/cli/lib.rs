@@ -1,4 +1,6 @@
 //! The `jaco` command line. Each verb has one file in `verbs` and uses only the HTTP API.
+//!
+//! The exceptions are in `host`, which the client form lacks (ADR 0047).
 
 #![forbid(unsafe_code)]
 
@@ -13,9 +15,11 @@ mod docker_credentials;
 mod failed_revision;
 mod failure;
 mod globals;
+#[cfg_attr(not(all(feature = "host", target_os = "linux")), path = "host/absent.rs")]
+mod host;
 mod input_flags;
-mod install;
 #[cfg(test)]
+#[cfg(all(feature = "host", target_os = "linux"))]
 #[path = "../../tests/interface/mod.rs"]
 mod interface;
 mod manifest;
@@ -32,6 +36,8 @@ mod transfer;
 mod unified_diff;
 mod upload;
 mod verbs;
+
+pub use host::jacod;
 
 pub(crate) use failure::{Failure, Outcome};
 pub(crate) use globals::{Format, Globals, OPTIONS, SWITCHES};

@@ -211,7 +211,7 @@ fn compile(loaded: &Loaded, rules: &Rules, contents: &Contents) -> Outcome {
     let resolve = |path: &str| {
         let written =
             jaco_model::name::normalise_path(&loaded.compose_dir.join(path).to_string_lossy());
-        let real = jaco_api::real_path(Path::new(&written)).display().to_string();
+        let real = jaco_kit::real_path(Path::new(&written)).display().to_string();
         if real != written {
             contents.links.borrow_mut().insert(path.to_owned(), real.clone());
         }

@@ -8,6 +8,7 @@ mod boot;
 mod calls;
 pub mod config;
 mod content;
+mod hardening;
 mod host_lock;
 mod hub;
 mod logging;
@@ -56,6 +57,7 @@ pub fn main(args: &[String]) -> ExitCode {
         }
         // The daemon starts these helper processes itself, so that they survive its restarts.
         [word, rest @ ..] if word == "mesh-helper" => {
+            hardening::protect_memory();
             match jaco_netmesh::helper::run(rest.iter().map(Into::into)) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => {
@@ -65,6 +67,7 @@ pub fn main(args: &[String]) -> ExitCode {
             }
         }
         [word, directory, docker_host] if word == Watchdog::VERB => {
+            hardening::protect_memory();
             actix::System::new().block_on(Watchdog::new(Path::new(directory), docker_host).run());
             ExitCode::SUCCESS
         }

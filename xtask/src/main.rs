@@ -13,6 +13,7 @@
 mod api;
 mod bench;
 mod ci;
+mod client;
 mod demo;
 mod dist;
 mod elf;
@@ -44,6 +45,7 @@ struct Args {
 enum Task {
     Bench(bench::Bench),
     Ci(ci::Ci),
+    Client(client::Client),
     Demo(demo::Demo),
     Dist(dist::Dist),
     Lab(lab::Lab),
@@ -64,6 +66,7 @@ fn main() -> ExitCode {
     finish(match argh::from_env::<Args>().task {
         Task::Bench(bench::Bench {}) => bench::run(args),
         Task::Ci(task) => task.run(),
+        Task::Client(task) => task.run(),
         Task::Demo(task) => task.run(),
         Task::Dist(task) => task.run(),
         Task::Lab(task) => task.run(),

@@ -70,6 +70,12 @@ impl Test {
         let env = compiler.map(|compiler| ("RUSTC_WORKSPACE_WRAPPER", compiler));
         let (probe, jaco) = install_and_build(env.as_slice())?;
         phases.end("install tools and build");
+        if self.filters.is_empty() && !self.engines {
+            crate::client::test(env.as_slice())?;
+            // Puts the full form back in the place that both share. Nothing is compiled.
+            build_jaco_and_tests(env.as_slice())?;
+            phases.end("client form");
+        }
         let has_nextest = has_nextest()?;
         let tests: &[&str] = if self.engines { &ENGINES } else { &["--workspace"] };
         let mut runner = runner(has_nextest, tests, &self.filters)?;

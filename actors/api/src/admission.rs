@@ -19,7 +19,8 @@ impl Admission {
     /// Rejects mounts of the daemon's own paths, following this host's symlinks. This only guards
     /// against mistakes: an administrator can still mount a parent directory.
     pub(crate) fn check_mounts(&self, spec: &DeploymentSpec) -> Result<(), Fault> {
-        let own: Vec<PathBuf> = self.own_paths.iter().map(|path| resolved(path)).collect();
+        let own: Vec<PathBuf> =
+            self.own_paths.iter().map(|path| jaco_kit::real_path(path)).collect();
         for service in spec.services.values() {
             let mut sources =
                 service.container.mounts.iter().filter_map(|mount| match &mount.kind {
@@ -34,7 +35,7 @@ impl Admission {
                 });
             let is_own = |source: &&String| {
                 source.starts_with('/')
-                    && own.iter().any(|own| resolved(Path::new(source)).starts_with(own))
+                    && own.iter().any(|own| jaco_kit::real_path(Path::new(source)).starts_with(own))
             };
             if let Some(source) = sources.find(is_own) {
                 let message = format!(
@@ -48,12 +49,4 @@ impl Admission {
         }
         Ok(())
     }
-}
-
-/// Resolves symlinks in the longest prefix of `path` that exists.
-pub fn resolved(path: &Path) -> PathBuf {
-    let real = |above: &Path| {
-        Some(std::fs::canonicalize(above).ok()?.join(path.strip_prefix(above).ok()?))
-    };
-    path.ancestors().find_map(real).unwrap_or_else(|| path.to_owned())
 }

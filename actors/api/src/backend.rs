@@ -64,7 +64,7 @@ pub trait Backend: Send + Sync + 'static {
     fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>>;
 
     /// Returns a join token and the command that makes it valid. Its secret depends only on `seed`
-    /// and the cluster's CA.
+    /// and a key that lasts as long as this process.
     fn join_token(
         &self,
         seed: RequestId,

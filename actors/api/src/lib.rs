@@ -62,7 +62,7 @@ mod volumes;
 mod wait;
 mod why;
 
-pub use admission::{Admission, resolved as real_path};
+pub use admission::Admission;
 pub use backend::{Backend, BoxFuture, LogStream, Membership, PeerReachability};
 pub use caller::Caller;
 pub use cluster_handle::{Cluster, NodeConfig};

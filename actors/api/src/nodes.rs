@@ -10,11 +10,11 @@ use jaco_endpoints::{
 };
 use jaco_model::command::{Command, NodeAction};
 use jaco_model::entity::{Capacity, Drain, Leaving, Node};
-use jaco_model::level;
 use jaco_model::view::{
     CapacityView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
     PortCheckView, RemovedNodeView,
 };
+use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,12 +67,23 @@ impl Handle for IssueJoinToken {
         let prepare = async {
             let seed = random_id()?;
             let (view, command) = api.backend.join_token(seed, ttl).await?;
-            Ok((command, (seed, view.expires_at)))
+            let hash = secret_hash(&command);
+            Ok((command, (seed, view.expires_at, hash)))
         };
-        let (_, (seed, expires_at)) = api.write(&request, prepare).await?;
-        let (view, _) = api.backend.join_token(seed, ttl).await?;
+        let (_, (seed, expires_at, first_hash)) = api.write(&request, prepare).await?;
+        let (view, command) = api.backend.join_token(seed, ttl).await?;
+        if secret_hash(&command) != first_hash {
+            let message = "the token was issued by another daemon, or before a restart of this one";
+            let fault = Fault::new(ErrorCode::Conflict, message).with("operation", "token");
+            return Err(fault.with("hint", "issue a new token").into());
+        }
         Ok(JoinTokenView { expires_at, ..view })
     }
+}
+
+fn secret_hash(command: &Command) -> Option<String> {
+    let Command::IssueJoinToken { secret_hash, .. } = command else { return None };
+    Some(secret_hash.clone())
 }
 
 impl Handle for RemoveNode {

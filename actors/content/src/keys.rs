@@ -13,6 +13,7 @@ use jaco_kit::Entropy;
 use jaco_model::{ClusterId, ContentId};
 use std::io;
 use std::path::Path;
+use zeroize::{Zeroize, Zeroizing};
 
 type Key = [u8; 32];
 
@@ -34,8 +35,9 @@ pub(crate) struct SealKey {
 impl SealKey {
     /// Reads the key's file. The error has the kind `InvalidData` if the file holds no key.
     pub(crate) fn read(path: &Path) -> io::Result<SealKey> {
-        let seed = Key::try_from(std::fs::read(path)?).map_err(|_| io::ErrorKind::InvalidData)?;
-        let (private, public) = X25519HkdfSha256::derive_keypair(&seed);
+        let bytes = Zeroizing::new(std::fs::read(path)?);
+        let seed = <&Key>::try_from(bytes.as_slice()).map_err(|_| io::ErrorKind::InvalidData)?;
+        let (private, public) = X25519HkdfSha256::derive_keypair(seed);
         Ok(SealKey { private, public: hex::encode(public.to_bytes()) })
     }
 
@@ -48,7 +50,7 @@ impl SealKey {
             }
             found => return found,
         }
-        write_durably(path, &Entropy.bytes::<32>()?)?;
+        write_durably(path, &*Zeroizing::new(Entropy.bytes::<32>()?))?;
         SealKey::read(path)
     }
 
@@ -65,6 +67,7 @@ impl SealKey {
             ciphertext,
             cluster.as_str().as_bytes(),
         )
+        .map(Zeroizing::new)
         .ok()?;
         let (naming, sealing) = plain.as_chunks().0.split_first()?;
         Some(DataKeys { cluster: cluster.clone(), naming: *naming, sealing: sealing.to_vec() })
@@ -79,6 +82,13 @@ pub(crate) struct DataKeys {
     naming: Key,
     /// Oldest first. The last one seals.
     sealing: Vec<Key>,
+}
+
+impl Drop for DataKeys {
+    fn drop(&mut self) {
+        self.naming.zeroize();
+        self.sealing.zeroize();
+    }
 }
 
 /// The reason why decryption failed.
@@ -97,15 +107,16 @@ impl DataKeys {
         Ok(DataKeys { cluster: cluster.clone(), naming: Entropy.bytes()?, sealing })
     }
 
-    pub(crate) fn rotated(mut self) -> io::Result<DataKeys> {
-        self.sealing.push(Entropy.bytes()?);
-        Ok(self)
+    pub(crate) fn rotated(self) -> io::Result<DataKeys> {
+        // Growing the vector would leave a copy of the keys in freed memory.
+        let sealing = [&self.sealing[..], &[Entropy.bytes()?]].concat();
+        Ok(DataKeys { cluster: self.cluster.clone(), naming: self.naming, sealing })
     }
 
     /// Encrypts all keys to a node's public key (HPKE base mode, RFC 9180). `None` for a bad key.
     pub(crate) fn wrap(&self, public_key: &str) -> Option<String> {
         let public_key = Deserializable::from_bytes(&hex::decode(public_key).ok()?).ok()?;
-        let plain = [&self.naming, self.sealing.as_flattened()].concat();
+        let plain = Zeroizing::new([&self.naming, self.sealing.as_flattened()].concat());
         let (encapsulated, ciphertext) =
             hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256, _>(
                 &OpModeS::Base,

@@ -1,5 +1,5 @@
 //! The tree of supervisors and its children, which are shells, tasks and threads; and process-wide
-//! utilities: clock, randomness, atomic file writes and the TLS certificate verifier.
+//! utilities: clock, randomness, real paths, atomic file writes and the TLS certificate verifier.
 //!
 //! A [`Shell`] reads the clock, steps its core, performs the effects in order and arms one timer.
 //! Retries, timeouts and all decisions on domain data belong in the core.
@@ -12,6 +12,7 @@ mod clock;
 mod entropy;
 mod error_chain;
 mod mailbox;
+mod real_path;
 mod recorder;
 mod shell;
 mod supervisor;
@@ -24,6 +25,7 @@ pub use clock::Clock;
 pub use entropy::{Entropy, host_id};
 pub use error_chain::error_chain;
 pub use mailbox::Mailbox;
+pub use real_path::real_path;
 pub use shell::{DriverFailed, EffectDriver, Shell};
 pub use supervisor::Supervisor;
 pub use tls::{ClientCertPolicy, PolicyVerifier, ServerCertPolicy, unverified_tls};

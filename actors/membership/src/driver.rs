@@ -1,11 +1,11 @@
 //! [`Driver`]: performs the effects of the membership core.
 
 use crate::calls::{ListMembers, Renew, RenewWithNames, StandingRequest};
-use crate::error::internal;
+use crate::error::{internal, random_error};
 use crate::peer_port::{describe, roster_entry};
 use crate::{Addresses, Host, PeerPort};
 use jaco_endpoints::STANDING_PATH;
-use jaco_kit::{Mailbox, task};
+use jaco_kit::{Entropy, Mailbox, task};
 use jaco_membership_core::messages::Standing;
 use jaco_membership_core::{Certificate, Effect, Fence, Input, Lookup, Notice};
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -15,15 +15,24 @@ use jaco_peers::{NodeFiles, Pins, join_call};
 use std::cell::OnceCell;
 use std::rc::Rc;
 use tokio::sync::watch;
+use zeroize::Zeroizing;
 
 /// The membership I/O of a running member. Clones share it, on one thread.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Driver {
     pub(crate) host: Rc<Host>,
     pub(crate) rpc: Rpc,
     mailbox: Mailbox<Input>,
     removed: watch::Sender<bool>,
     port: Rc<OnceCell<PeerPort>>,
+    join_token_key: Rc<OnceCell<Zeroizing<[u8; 32]>>>,
+}
+
+/// Omits the key of join tokens.
+impl std::fmt::Debug for Driver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Driver").field("port", &self.port).finish_non_exhaustive()
+    }
 }
 
 impl Driver {
@@ -34,7 +43,14 @@ impl Driver {
         mailbox: Mailbox<Input>,
         removed: watch::Sender<bool>,
     ) -> Self {
-        Driver { host: Rc::new(host), rpc, mailbox, removed, port: Rc::default() }
+        Driver {
+            host: Rc::new(host),
+            rpc,
+            mailbox,
+            removed,
+            port: Rc::default(),
+            join_token_key: Rc::default(),
+        }
     }
 
     /// Starts discovery and renewal on an open port. A member does that at most once.
@@ -47,6 +63,13 @@ impl Driver {
     /// Returns the addresses in use, or `None` while the ports are closed.
     pub fn addresses(&self) -> Option<&Addresses> {
         self.port.get().map(|port| &port.addresses)
+    }
+
+    /// Returns the key from which join tokens derive. It is never stored, because their seeds are in
+    /// the log, of which a removed host may have kept a copy.
+    pub(crate) fn join_token_key(&self) -> Result<&[u8; 32], Fault> {
+        let new = Zeroizing::new(Entropy.bytes().map_err(random_error)?);
+        Ok(self.join_token_key.get_or_init(|| new))
     }
 
     /// Stops this node from serving after its next start, until it has rejoined.

@@ -1,4 +1,4 @@
-//! The uses of the cluster CA's key in a running cluster: node certificates and join tokens.
+//! The uses of the cluster CA in a running cluster: node certificates and join tokens.
 
 use crate::calls::RenewWithNames;
 use crate::cluster::{Cluster, propose_as_leader};
@@ -64,8 +64,8 @@ pub async fn create_cluster_ca(cluster: &impl Cluster) -> Result<NodeFiles, Faul
     Ok(NodeFiles { roots: cluster_ca.cert_pem, certificate, key: key.key_pem })
 }
 
-/// Derives a join token from `seed` and the CA's key, so that any member can repeat it for a retry.
-/// Returns it with the command that makes it valid. `now` is cluster time.
+/// Derives a join token from `seed`, so that this daemon can repeat it for a retry. Returns it with
+/// the command that makes it valid. `now` is cluster time.
 pub fn join_token(
     cluster: &impl Cluster,
     seed: RequestId,
@@ -80,9 +80,8 @@ pub fn join_token(
     };
     let digest = pki::spki_digest(&cluster_ca.cert_pem).map_err(internal)?;
     let mut token = JoinToken { digest, secret: [0; 16] };
-    let mut secret = blake3::Hasher::new_derive_key("jaco join token 1");
-    secret.update(cluster_ca.key_pem.as_bytes()).update(&seed.0.to_be_bytes());
-    secret.finalize_xof().fill(&mut token.secret);
+    let mut secret = blake3::Hasher::new_keyed(cluster.driver().join_token_key()?);
+    secret.update(&seed.0.to_be_bytes()).finalize_xof().fill(&mut token.secret);
     let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
     let expires_at = WallMs(now.0.saturating_add(ttl_ms));
     let others = state.nodes.values().map(|node| node.facts.api_address.clone());

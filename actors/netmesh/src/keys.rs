@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
 
 /// The key file below a data directory.
 pub(crate) fn key_path(data_dir: &Path) -> PathBuf {
@@ -28,7 +29,7 @@ impl KeyPair {
     /// Reads the key of a data directory.
     pub(crate) fn read(data_dir: &Path) -> Result<KeyPair, Error> {
         let path = key_path(data_dir);
-        let mut text = String::new();
+        let mut text = Zeroizing::new(String::with_capacity(512));
         let file = File::open(&path).map_err(Error::io("open the mesh key"))?;
         // A key is much shorter; the limit avoids reading a large file.
         file.take(256).read_to_string(&mut text).map_err(Error::io("read the mesh key"))?;
@@ -54,7 +55,7 @@ impl KeyPair {
         let bytes = jaco_kit::Entropy.bytes().map_err(Error::io("generate a mesh key"))?;
         let pair = KeyPair::new(StaticSecret::from(bytes));
         // Private keys use the same base64 form as public keys.
-        let text = format!("{}\n", PublicKey(pair.secret.to_bytes()));
+        let text = Zeroizing::new(format!("{}\n", PublicKey(pair.secret.to_bytes())));
         jaco_kit::write_atomic(&path, text.as_bytes()).map_err(Error::io("save the mesh key"))?;
         Ok(pair)
     }

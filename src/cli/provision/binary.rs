@@ -4,13 +4,11 @@ use super::session::{Held, Session, reason};
 use super::system::{INSTALLED, System};
 use crate::Failure;
 use crate::contexts::io_fault;
+use crate::host::HAS_DAEMON;
 use crate::ssh::printable;
 use jaco_model::{ErrorCode, Fault};
 use sha2::{Digest, Sha256};
 use std::path::Path;
-
-/// True if this binary can run a node.
-const HAS_DAEMON: bool = cfg!(target_os = "linux");
 
 /// The remedy for a binary that is too old.
 pub(super) const USE_NEWER: &str = "update this jaco, or pass a newer one with --file";

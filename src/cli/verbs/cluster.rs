@@ -97,10 +97,13 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Cluster) -> Outcome 
 }
 
 fn initialize(globals: &Globals, client: &Client, init: Init) -> Outcome {
+    if !crate::host::HAS_DAEMON {
+        return Err(crate::Failure::needs_linux("jaco cluster init"));
+    }
     let view = client.call(InitCluster { body: InitRequest { name: init.name } })?;
     show(globals, &view, || initialized(&view));
     if !init.no_systemd_enable {
-        crate::install::enable(globals);
+        crate::host::enable(globals);
     }
     Ok(())
 }

@@ -1,19 +1,15 @@
 //! `jaco doctor`: checks the daemon, the cluster, this host and the configuration.
 
 mod children;
-mod firewall;
-pub(super) mod host;
 
 use crate::check::{self, Check};
 use crate::client::Client;
-use crate::output::{Table, notice, print, show};
-use crate::{Failure, Format, Globals, Outcome};
+use crate::output::{notice, show};
+use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
-use jaco_daemon::config::{self, Effective};
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
 use jaco_model::view::{CertificateView, ClusterView, NodeView};
 use serde::Serialize;
-use std::path::Path;
 use std::time::Duration;
 
 /// check this host; with --config check the daemon's configuration and print every value
@@ -36,18 +32,9 @@ pub(super) struct Report {
     checks: Vec<Check>,
 }
 
-/// JSON output of `doctor --config`.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(serde::Deserialize))]
-#[cfg_attr(test, serde(bound(deserialize = "'de: 'static")))]
-pub(super) struct Settings {
-    ok: bool,
-    settings: Vec<Effective>,
-}
-
 pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     if verb.config {
-        return configuration(globals, verb.path.as_deref());
+        return host::check_configuration(globals, verb.path.as_deref());
     }
     if verb.path.is_some() {
         return Err(Failure::usage("doctor takes a PATH only with --config"));
@@ -66,15 +53,6 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
     let report = Report { ok: !checks.iter().any(Check::has_failed), checks };
     show(globals, &report, || check::table(&report.checks));
     if report.ok { Ok(()) } else { Err(Failure::Silent(1)) }
-}
-
-/// Warns if this host's firewall blocks ports that JACO needs.
-pub(super) fn warn_about_firewall(globals: &Globals) {
-    let loaded = config::load(None, &jaco_daemon::variables()).ok();
-    if let Some(check) = loaded.and_then(|loaded| firewall::check(&loaded.config)) {
-        let hint = check.hint.unwrap_or_default();
-        notice(globals, &format!("warning: {} ({hint})", check.message));
-    }
 }
 
 /// Checks the daemon, its cluster and the engines through the API.
@@ -241,32 +219,6 @@ fn remedy(condition: &str) -> &'static str {
         "pool_conflict" => "remove the route or address that the daemon's log names",
         _ => "see the daemon's log",
     }
-}
-
-/// `doctor --config`: prints every value with its origin.
-fn configuration(globals: &Globals, path: Option<&str>) -> Outcome {
-    let loaded = match config::load(path.map(Path::new), &jaco_daemon::variables()) {
-        Ok(loaded) => loaded,
-        Err(faults) => {
-            let faults = faults.into_iter().map(|fault| {
-                jaco_model::Fault::new(jaco_model::ErrorCode::ValidationFailed, fault)
-            });
-            return Err(Failure::manifest(faults.collect()));
-        }
-    };
-    for warning in &loaded.warnings {
-        notice(globals, &format!("warning: {warning}"));
-    }
-    if globals.output != Format::Table {
-        show(globals, &Settings { ok: true, settings: loaded.effective }, String::new);
-        return Ok(());
-    }
-    let table = Table::of(&loaded.effective)
-        .column("KEY", |it| it.key)
-        .column("VALUE", |it| &it.value)
-        .column("ORIGIN", |it| &it.origin);
-    print(&table.text());
-    Ok(())
 }
 
 #[cfg(test)]

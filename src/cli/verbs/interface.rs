@@ -3,7 +3,7 @@
 mod fill;
 
 use super::{Jaco, audit, context, doctor, node, plan, validate, wait};
-use crate::install::{Installed, Removed};
+use crate::host::install::{Installed, Removed};
 use crate::interface::{breaking_changes, check};
 use crate::{OPTIONS, SWITCHES};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, Optionality};
@@ -178,10 +178,10 @@ fn list_resources_and_hosts(list: &mut List) {
     list.printed("cluster init ssh://", Fill::make::<crate::provision::Summary>);
     list.printed("node add", Fill::make::<crate::provision::Summary>);
     list.read("node check", Fill::make::<crate::provision::HostReport>);
-    list.printed("node join", Fill::make::<node::Joined>);
+    list.printed("node join", Fill::make::<node::join::Joined>);
     list.read("node remove", Fill::make::<RemovedNodeView>);
     list.printed("doctor", Fill::make::<doctor::Report>);
-    list.printed("doctor --config", Fill::make::<doctor::Settings>);
+    list.printed("doctor --config", Fill::make::<crate::host::Settings>);
     list.printed("install", Fill::make::<Installed>);
     list.printed("uninstall", Fill::make::<Removed>);
     for verb in ["add", "use", "show"] {

@@ -1,12 +1,11 @@
 //! The list of subcommands (verbs) and their dispatch.
 
-mod apply;
+pub(crate) mod apply;
 mod audit;
 mod cluster;
 mod completion;
 mod config;
 mod context;
-mod daemon;
 mod delete;
 mod dial_stdio;
 mod diff;
@@ -14,8 +13,8 @@ mod doctor;
 mod get;
 mod history;
 mod image;
-mod install;
 #[cfg(test)]
+#[cfg(all(feature = "host", target_os = "linux"))]
 mod interface;
 mod logs;
 mod network;
@@ -29,14 +28,13 @@ mod scale;
 mod secret;
 mod secrets_configs;
 mod status;
-mod up;
 mod validate;
 mod version;
 mod volume;
 mod wait;
 mod why;
 
-use super::{Globals, Outcome};
+use super::{Globals, Outcome, host};
 use crate::client::Client;
 use argh::{ArgsInfo, FromArgs};
 
@@ -77,11 +75,11 @@ enum Verb {
     Config(config::Config),
     Context(context::ContextVerb),
     Doctor(doctor::Doctor),
-    Up(up::Up),
-    Daemon(daemon::Daemon),
+    Up(host::Up),
+    Daemon(host::Daemon),
     DialStdio(dial_stdio::DialStdio),
-    Install(install::Install),
-    Uninstall(install::Uninstall),
+    Install(host::Install),
+    Uninstall(host::Uninstall),
     Completion(completion::Completion),
     Version(version::Version),
 }
@@ -116,11 +114,11 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Config(verb) => config::run(globals, &verb),
         Verb::Context(verb) => context::run(globals, verb),
         Verb::Doctor(verb) => doctor::run(globals, &verb),
-        Verb::Up(verb) => up::run(globals, verb),
-        Verb::Daemon(verb) => daemon::run(&verb),
+        Verb::Up(verb) => host::up(globals, &verb),
+        Verb::Daemon(verb) => host::daemon(globals, &verb),
         Verb::DialStdio(dial_stdio::DialStdio {}) => dial_stdio::run(globals),
-        Verb::Install(verb) => install::install(globals, &verb),
-        Verb::Uninstall(verb) => install::uninstall(globals, &verb),
+        Verb::Install(verb) => host::install(globals, &verb),
+        Verb::Uninstall(verb) => host::uninstall(globals, &verb),
         Verb::Completion(verb) => completion::run(globals, &verb),
         Verb::Version(verb) => version::run(globals, &verb),
     }

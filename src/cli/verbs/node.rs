@@ -1,17 +1,13 @@
 //! `jaco node`: dispatches the node subcommands.
 
 mod add;
-mod check;
-mod join;
+pub(super) mod join;
 mod list;
 mod maintenance;
 mod remove;
 
-#[cfg(test)]
-pub(super) use join::Joined;
-
 use crate::client::Client;
-use crate::{Globals, Outcome};
+use crate::{Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
 
 /// add, remove, inspect and maintain nodes
@@ -26,7 +22,7 @@ pub(crate) struct Node {
 #[argh(subcommand)]
 enum Verb {
     Add(add::Add),
-    Check(check::CheckHost),
+    Check(host::CheckHost),
     Cordon(maintenance::Cordon),
     Drain(maintenance::Drain),
     Inspect(maintenance::Inspect),
@@ -53,7 +49,7 @@ struct Ls {}
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Node) -> Outcome {
     match verb.verb {
         Verb::Add(verb) => add::run(globals, client, verb),
-        Verb::Check(verb) => check::run(globals, &verb),
+        Verb::Check(verb) => host::check_host(globals, &verb),
         Verb::Cordon(verb) => maintenance::cordon(globals, client, &verb),
         Verb::Drain(verb) => maintenance::drain(globals, client, &verb),
         Verb::Inspect(verb) => maintenance::inspect(globals, client, &verb),

@@ -20,6 +20,7 @@ mod kill_node;
 pub mod leak_watch;
 pub mod network_matrix;
 mod node;
+pub mod node_identity;
 mod pause;
 mod random;
 pub mod reachability;

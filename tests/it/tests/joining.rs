@@ -5,7 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use jaco_it::{Cluster, ReplicaWatch, Run, Stack, checked, list, pause, row_of, with_cluster};
+use jaco_it::{
+    Cluster, ReplicaWatch, Run, Stack, checked, list, node_identity, pause, row_of, with_cluster,
+};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -27,6 +29,7 @@ fn invalid_joins_are_rejected_with_their_error_codes() -> Result<()> {
         // Node 1 forms a separate cluster; nodes 2 and 3 stay uninitialized.
         c.node(1).init("other")?;
         another_clusters_join_api_never_gets_the_secret(c)?;
+        node_identity::check(&[c.node(0), c.node(2)])?;
         invalid_tokens_are_rejected(c)?;
         node_1_starts_over(c)?;
         (0..RACES).try_for_each(|_| one_token_lets_one_in(c))

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::image_builds::build;
-use jaco_it::{Cluster, Run, Stack, checked, jaco_binary, resident, with_cluster_of};
+use jaco_it::{
+    Cluster, Run, Stack, checked, jaco_binary, node_identity, resident, with_cluster_of,
+};
 use jaco_lab::{Release, until};
 use serde_json::{Value, json};
 
@@ -85,6 +87,7 @@ fn upgrade(release: Release) -> Result<()> {
         })?;
         c.healthy(&ALL)?;
         trial.nothing_changes(c)?;
+        node_identity::check(&ALL.map(|node| c.node(node)))?;
         let now = json_fields(c, &new)?;
         ensure!(fields.is_subset(&now), "gone: {:#?}", fields.difference(&now));
         no_way_back(c, &old, &new)?;

@@ -27,6 +27,8 @@ enum Layer<'a> {
     Config,
     /// The form of uploads, which the command line shares with the content store.
     Archive,
+    /// Certificates and the pinned CA, which the command line shares with the transport.
+    Pki,
     KitCore,
     Kit,
     State,
@@ -44,6 +46,9 @@ enum Layer<'a> {
     Bench,
     /// The writer of docs/benchmarks.md.
     Report,
+    Version,
+    Daemon,
+    Cli,
     Root,
 }
 
@@ -54,7 +59,11 @@ impl<'a> Layer<'a> {
     fn of(directory: &'a str) -> Option<Self> {
         let parts: Vec<&str> = directory.split('/').filter(|part| !part.is_empty()).collect();
         Some(match parts.as_slice() {
-            [] | ["src", _] => Self::Root,
+            [] => Self::Root,
+            ["src", "cli"] => Self::Cli,
+            ["src", "daemon"] => Self::Daemon,
+            ["src", "version"] => Self::Version,
+            ["actors", "pki"] => Self::Pki,
             ["proto", "codegen"] => Self::Codegen,
             ["proto", "config"] => Self::Config,
             ["proto", "model"] => Self::Model,
@@ -86,10 +95,17 @@ impl<'a> Layer<'a> {
         match self {
             Self::Model | Self::Wire | Self::Manifest | Self::KitCore | Self::State => true,
             Self::Endpoints | Self::Core(_) | Self::Wiring => true,
-            Self::Config | Self::Kit | Self::Shell(_) | Self::Api | Self::Root => false,
+            Self::Config | Self::Kit | Self::Shell(_) | Self::Api | Self::Pki => false,
+            Self::Version | Self::Daemon | Self::Cli | Self::Root => false,
             Self::Archive | Self::Simulator | Self::It | Self::Lab | Self::Probe => false,
             Self::Xtask | Self::Bench | Self::Report | Self::Codegen | Self::Fixtures => false,
         }
+    }
+
+    /// Returns true for the crates from which the daemon and the command line are built.
+    fn is_product(self) -> bool {
+        let is_shared = matches!(self, Self::Config | Self::Archive | Self::Pki | Self::Version);
+        self.is_pure() || is_shared || matches!(self, Self::Kit | Self::Shell(_) | Self::Api)
     }
 
     fn may_import(self, other: Self) -> bool {
@@ -100,7 +116,8 @@ impl<'a> Layer<'a> {
             Self::Codegen | Self::Report => false,
             Self::Fixtures => matches!(other, Self::Model | Self::State | Self::Manifest),
             Self::Wire | Self::Endpoints | Self::Manifest | Self::State => other == Self::Model,
-            Self::Archive => other == Self::Model,
+            Self::Archive | Self::Version => other == Self::Model,
+            Self::Pki => matches!(other, Self::Model | Self::Kit),
             Self::Config => matches!(other, Self::Model | Self::Manifest),
             Self::Kit => matches!(other, Self::Model | Self::KitCore),
             Self::Core(_) => shared.contains(&other),
@@ -123,7 +140,13 @@ impl<'a> Layer<'a> {
                 let joined =
                     name == "images" && matches!(other, Self::Shell("content" | "runtime"));
                 let packs = name == "content" && other == Self::Archive;
-                let own = other == Self::Core(name) || packs || carried || calls_nodes || joined;
+                let verifies = name == "peers" && other == Self::Pki;
+                let own = other == Self::Core(name)
+                    || verifies
+                    || packs
+                    || carried
+                    || calls_nodes
+                    || joined;
                 own || shared.contains(&other) || matches!(other, Self::Kit | Self::Wire)
             }
             Self::Api => {
@@ -143,7 +166,10 @@ impl<'a> Layer<'a> {
                 let common = matches!(other, Self::Kit | Self::Lab | Self::Report);
                 other.is_pure() || common || measured.contains(&other)
             }
-            Self::Root => !matches!(other, Self::Codegen | Self::Fixtures),
+            Self::Daemon => other.is_product(),
+            // `cargo xtask client` has the narrower rule for the client form.
+            Self::Cli => other.is_product() || other == Self::Daemon,
+            Self::Root => other == Self::Cli,
         }
     }
 }

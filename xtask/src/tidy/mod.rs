@@ -33,6 +33,7 @@ pub(crate) fn check() -> Result<()> {
     let root = root()?;
     let workspace = layers::Workspace::from_metadata(&metadata()?, root)?;
     let mut violations = workspace.violations();
+    violations.extend(crate::client::violations()?);
     violations.extend(check_manifests(root, &workspace)?);
     for path in rust_files(root)? {
         let text = read(&path)?;

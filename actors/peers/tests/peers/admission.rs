@@ -21,12 +21,12 @@ use crate::support::{
     Ca, Files, Node, TIMEOUT, cluster, cluster_id, eventually, message, node_id, share_roster,
 };
 
-const DAY: u64 = 86_400_000;
+pub(crate) const DAY: u64 = 86_400_000;
 
 /// A malformed frame, which makes the server close a connection that passed the handshake.
-const MALFORMED_FRAME: &[u8] = &[0, 0, 0, 1, 0];
+pub(crate) const MALFORMED_FRAME: &[u8] = &[0, 0, 0, 1, 0];
 
-fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     Clock::new().wall().0
 }
 
@@ -46,14 +46,18 @@ fn server(ca: &Ca, serials: &[&str]) -> Node {
 }
 
 /// Returns the configuration of a client that presents `files`.
-fn client(files: &Files, server: &Node) -> ClientConfig {
+pub(crate) fn client(files: &Files, server: &Node) -> ClientConfig {
     let roster = Roster::new(vec![server.entry()]);
     let config = peer_client_config(&files.identity(), &roster, &node_id(1)).unwrap();
     Arc::unwrap_or_clone(config)
 }
 
 /// Connects, writes and reads to the end. Returns the bytes received or the TLS alert.
-async fn exchange(config: ClientConfig, server: &Node, bytes: &[u8]) -> Result<Vec<u8>, String> {
+pub(crate) async fn exchange(
+    config: ClientConfig,
+    server: &Node,
+    bytes: &[u8],
+) -> Result<Vec<u8>, String> {
     let socket = TcpStream::connect(server.peers.local_addr()).await.unwrap();
     let name = ServerName::try_from(dns_name(&cluster_id())).unwrap();
     let connected = TlsConnector::from(Arc::new(config)).connect(name, socket).await;
@@ -68,7 +72,7 @@ async fn exchange(config: ClientConfig, server: &Node, bytes: &[u8]) -> Result<V
 }
 
 /// Expects the handshake to fail with `alert`.
-async fn expect_rejection(config: ClientConfig, server: &Node, alert: &str) {
+pub(crate) async fn expect_rejection(config: ClientConfig, server: &Node, alert: &str) {
     expect_alert(config, server, alert).await;
     let peers = &server.peers;
     eventually("the count", || (peers.counters().refused_handshakes == 1).then_some(())).await;

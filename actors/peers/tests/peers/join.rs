@@ -107,6 +107,19 @@ async fn a_member_gets_the_secret_and_answers() {
 }
 
 #[tokio::test]
+async fn a_server_without_the_pinned_key_gets_no_byte() {
+    let ca = Ca::new();
+    let files = ca.issue(1);
+    let pins = Pins { ca: token(&ca).digest, key: Some(files.identity().id().key) };
+    assert!(join_call(&member(&files).await, &pins, "/", Vec::new()).await.is_ok());
+    let forger = api_server_config(&ca.forge(&files).identity()).unwrap();
+    let (address, recorded) = recorder(forger).await;
+    let refused = join_call(&address, &pins, "/", Vec::new()).await;
+    assert!(matches!(refused, Err(JoinError::Handshake { .. })), "{refused:?}");
+    assert_eq!(recorded.lock().unwrap().len(), 0);
+}
+
+#[tokio::test]
 async fn a_man_in_the_middle_with_another_root_gets_no_byte() {
     let (ca, other) = (Ca::new(), Ca::new());
     let proxy = api_server_config(&other.issue(1).identity()).unwrap();

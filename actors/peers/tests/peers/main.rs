@@ -5,6 +5,7 @@
 mod admission;
 mod hostile;
 mod join;
+mod keys;
 mod rpc;
 mod streams;
 mod support;

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use jaco_kit::Clock;
 use jaco_model::{ClusterId, NodeId, WallMs};
-use jaco_peers::pki::{ClusterCa, NODE_LIFETIME, NodeKey};
+use jaco_peers::pki::{ClusterCa, NODE_LIFETIME, NodeKey, dns_name};
 use jaco_peers::rpc::Handlers;
 use jaco_peers::tls::{Identity, RosterEntry};
 use jaco_peers::transport::{
@@ -75,7 +75,33 @@ impl Ca {
     }
 
     pub(crate) fn issue_for(&self, cluster: &ClusterId, number: u64, now: WallMs) -> Files {
-        let key = NodeKey::create().unwrap();
+        self.sign(NodeKey::create().unwrap(), cluster, number, now)
+    }
+
+    /// Another certificate for the same key.
+    pub(crate) fn renew(&self, old: &Files, now: WallMs) -> Files {
+        let number = u64::from_str_radix(old.identity().id().node_id.as_str(), 16).unwrap();
+        self.sign(NodeKey::from_pem(&old.key).unwrap(), &cluster_id(), number, now)
+    }
+
+    /// A certificate with the id and serial of `victim` and a new key, as any holder of the CA key
+    /// can sign it.
+    pub(crate) fn forge(&self, victim: &Files) -> Files {
+        let id = victim.identity().id();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+        let mut params = rcgen::CertificateParams::new([dns_name(&id.cluster_id)]).unwrap();
+        let uri = format!("jaco://{}/node/{}", id.cluster_id, id.node_id);
+        params.subject_alt_names.push(rcgen::SanType::URI(uri.try_into().unwrap()));
+        params.distinguished_name.push(rcgen::DnType::OrganizationName, id.cluster_id.as_str());
+        params.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, "node");
+        params.serial_number = Some(hex::decode(&id.serial).unwrap().into());
+        let signer = rcgen::KeyPair::from_pem(&self.0.key_pem).unwrap();
+        let issuer = rcgen::Issuer::from_ca_cert_pem(&self.0.cert_pem, signer).unwrap();
+        let certificate = params.signed_by(&key, &issuer).unwrap().pem();
+        Files { certificate, key: key.serialize_pem().into(), ..victim.clone() }
+    }
+
+    fn sign(&self, key: NodeKey, cluster: &ClusterId, number: u64, now: WallMs) -> Files {
         let node = node_id(number);
         let signed =
             self.0.sign_node(&key.csr_der, cluster, &node, &[], now, NODE_LIFETIME).unwrap();

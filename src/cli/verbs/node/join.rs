@@ -2,9 +2,9 @@
 
 use super::list::members;
 use crate::client::Client;
+use crate::host::warn_about_firewall;
 use crate::output::{eprint_line, notice, show};
 use crate::progress::parse_timeout;
-use crate::verbs::doctor::warn_about_firewall;
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{JoinCluster, RejoinCluster};
@@ -92,7 +92,7 @@ pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
     let view = client.call(JoinCluster { body: JoinRequest { peer: verb.peer, token } })?;
     // Enable the unit first: the node is already a member, even if the wait is interrupted.
     if !verb.no_systemd_enable {
-        crate::install::enable(globals);
+        crate::host::enable(globals);
     }
     finish(globals, view, limit)
 }

@@ -4,7 +4,7 @@
 //! Deployments are deleted only when the last member is purged.
 
 use crate::client::Client;
-use crate::install;
+use crate::host::install;
 use crate::{Failure, Globals};
 use jaco_daemon::config::Config;
 use jaco_endpoints::{GetCluster, ListDeployments, ListVolumes};

@@ -1,6 +1,10 @@
 //! Checks of this host that need no daemon: Docker, disk, clock, kernel, network.
 
-use super::Check;
+mod firewall;
+
+use crate::Globals;
+use crate::check::Check;
+use crate::output::notice;
 use crate::time;
 use jaco_daemon::config::{self, Loaded};
 use jaco_runtime::Engine;
@@ -8,16 +12,16 @@ use std::path::Path;
 use std::process::Command;
 
 /// Runs all host checks and labels them with the hostname.
-pub(super) fn checks() -> Vec<Check> {
+pub(crate) fn checks() -> Vec<Check> {
     checks_with(config::load(None, &jaco_daemon::variables()).as_ref().map_err(Vec::as_slice))
 }
 
 /// Like [`checks`], for a given configuration or its errors.
-pub(in crate::verbs) fn checks_with(loaded: Result<&Loaded, &[String]>) -> Vec<Check> {
+pub(super) fn checks_with(loaded: Result<&Loaded, &[String]>) -> Vec<Check> {
     let mut checks = match loaded {
         Ok(Loaded { config, warnings, .. }) => {
             let always = [settings(warnings), docker(&config.docker_host), disk(&config.data_dir)];
-            always.into_iter().chain(super::firewall::check(config)).collect()
+            always.into_iter().chain(firewall::check(config)).collect()
         }
         Err(faults) => vec![Check::fail("config", faults.join("; "), "see jaco doctor --config")],
     };
@@ -26,12 +30,21 @@ pub(in crate::verbs) fn checks_with(loaded: Result<&Loaded, &[String]>) -> Vec<C
     checks.into_iter().map(on_this_host).collect()
 }
 
+/// Warns if this host's firewall blocks ports that JACO needs.
+pub(crate) fn warn_about_firewall(globals: &Globals) {
+    let loaded = config::load(None, &jaco_daemon::variables()).ok();
+    if let Some(check) = loaded.and_then(|loaded| firewall::check(&loaded.config)) {
+        let hint = check.hint.unwrap_or_default();
+        notice(globals, &format!("warning: {} ({hint})", check.message));
+    }
+}
+
 fn on_this_host(check: Check) -> Check {
     check.on_host(&rustix::system::uname().nodename().to_string_lossy())
 }
 
 /// Warns if the systemd unit is not enabled.
-pub(super) fn boot() -> Option<Check> {
+pub(crate) fn boot() -> Option<Check> {
     let output = Command::new("systemctl").args(["is-enabled", "jaco.service"]).output().ok()?;
     let check = Check::warn("boot", "jacod does not start at boot", "systemctl enable jaco");
     output.stdout.starts_with(b"disabled").then(|| on_this_host(check))

@@ -51,12 +51,12 @@ pub(crate) struct Up {
 /// Maximum wait for the removal of the containers on exit.
 const STOP_TIMEOUT: Millis = Millis::secs(300);
 
-pub(crate) fn run(globals: &Globals, verb: Up) -> Outcome {
+pub(crate) fn run(globals: &Globals, verb: &Up) -> Outcome {
     let checked =
         load_valid(globals, &InputFlags { path: verb.path.clone(), ..InputFlags::default() })?;
     let client = Client::new(globals)?;
-    super::apply::confirm_routes(globals, &client, &checked)?;
-    let dir = state_dir(&verb, &checked.loaded.compose_dir)?;
+    crate::verbs::apply::confirm_routes(globals, &client, &checked)?;
+    let dir = state_dir(verb, &checked.loaded.compose_dir)?;
     let built =
         if verb.build { build::all(globals, &client, &checked)? } else { build::Built::default() };
     let session = Session { verb, dir, checked, built };
@@ -77,15 +77,15 @@ fn has_member(client: &Client) -> Result<bool, Failure> {
 }
 
 /// One run of `jaco up`, from the apply to the cleanup.
-struct Session {
-    verb: Up,
+struct Session<'a> {
+    verb: &'a Up,
     /// The state directory.
     dir: PathBuf,
     checked: Checked,
     built: build::Built,
 }
 
-impl Session {
+impl Session<'_> {
     /// Runs the project on an embedded daemon.
     fn run_embedded(&self, globals: &Globals) -> Outcome {
         if self.verb.fresh {
@@ -148,7 +148,8 @@ impl Session {
             origin: origin::of(&self.checked.loaded.compose_dir),
             ..ApplyRequest::default()
         };
-        let (applied, headline) = super::apply::send(globals, client, &self.checked, request)?;
+        let (applied, headline) =
+            crate::verbs::apply::send(globals, client, &self.checked, request)?;
         notice(globals, &headline);
         Ok(applied)
     }

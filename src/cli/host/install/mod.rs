@@ -24,10 +24,10 @@ use std::path::{Path, PathBuf};
 
 /// The files embedded from `dist/`.
 mod dist {
-    pub(super) const SERVICE: &str = include_str!("../../../dist/systemd/jaco.service");
-    pub(super) const SOCKET: &str = include_str!("../../../dist/systemd/jaco.socket");
-    pub(super) const SYSUSERS: &str = include_str!("../../../dist/sysusers.d/jaco.conf");
-    pub(super) const CONFIG: &str = include_str!("../../../dist/jacod.yaml");
+    pub(super) const SERVICE: &str = include_str!("../../../../dist/systemd/jaco.service");
+    pub(super) const SOCKET: &str = include_str!("../../../../dist/systemd/jaco.socket");
+    pub(super) const SYSUSERS: &str = include_str!("../../../../dist/sysusers.d/jaco.conf");
+    pub(super) const CONFIG: &str = include_str!("../../../../dist/jacod.yaml");
 }
 
 /// The default directory of the binary, as written in the units.

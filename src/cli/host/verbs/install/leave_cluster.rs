@@ -3,7 +3,7 @@
 use super::Uninstall;
 use super::purge_plan::{Kind, POLL_INTERVAL, PurgePlan};
 use crate::client::Client;
-use crate::install;
+use crate::host::install;
 use crate::output::notice;
 use crate::progress::{reach, wait_for};
 use crate::{Failure, Globals};

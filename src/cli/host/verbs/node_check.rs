@@ -1,14 +1,14 @@
 //! `jaco node check`: checks that this host can be a node. It changes nothing, and needs no
 //! installation.
 
+use super::install::failure;
 use crate::check::{self, Check};
 use crate::client::Client;
-use crate::install::{self, Target};
+use crate::host::checks::checks_with;
+use crate::host::install::{self, Target};
 use crate::output::show;
 use crate::provision::{HostReport, OPEN_PORTS};
 use crate::server::Server;
-use crate::verbs::doctor::host;
-use crate::verbs::install::failure;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use futures_util::future::join_all;
@@ -32,7 +32,7 @@ pub(crate) struct CheckHost {
     set: Vec<String>,
 }
 
-pub(super) fn run(globals: &Globals, verb: &CheckHost) -> Outcome {
+pub(crate) fn run(globals: &Globals, verb: &CheckHost) -> Outcome {
     install::require_root().map_err(failure)?;
     let configure = |settings| install::configure(&Target::system(), settings).map_err(failure);
     let (_, loaded) = configure(&verb.set)?;
@@ -51,7 +51,7 @@ pub(super) fn run(globals: &Globals, verb: &CheckHost) -> Outcome {
         mesh_port: config.wg_port,
         ..HostReport::default()
     };
-    let mut checks = host::checks_with(Ok(&loaded));
+    let mut checks = checks_with(Ok(&loaded));
     checks.push(name(&report.node));
     if report.cluster_id.is_some() {
         checks.extend(changed_keys(&configure(&[])?.1, &loaded));

@@ -1,10 +1,10 @@
 //! `jaco install` and `jaco uninstall`: flags, confirmation and output. The changes to the host are
-//! made by `crate::install`.
+//! made by `crate::host::install`.
 
 mod leave_cluster;
 mod purge_plan;
 
-use crate::install::{self, Error, Purge, Target};
+use crate::host::install::{self, Error, Purge, Target};
 use crate::output::{eprint_line, notice, show};
 use crate::prompt::{ask_to_remove, has_terminal};
 use crate::{Failure, Globals, Outcome};

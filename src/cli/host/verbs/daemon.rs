@@ -1,6 +1,6 @@
 //! `jaco daemon`: runs the daemon, like `jacod`.
 
-use crate::{Failure, Outcome};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ pub(crate) struct Daemon {
     config: Option<PathBuf>,
 }
 
-pub(crate) fn run(verb: &Daemon) -> Outcome {
+pub(crate) fn run(_: &Globals, verb: &Daemon) -> Outcome {
     match jaco_daemon::start(verb.config.as_deref()) {
         0 => Ok(()),
         code => Err(Failure::Silent(code)),

@@ -1,0 +1,86 @@
+//! Tests of a roster that lists keys, against certificates that the cluster's own CA has signed.
+
+use jaco_model::WallMs;
+use jaco_peers::tls::RosterEntry;
+
+use crate::admission::{DAY, MALFORMED_FRAME, client, exchange, expect_rejection, now};
+use crate::support::{Ca, Files, Node, eventually, node_id};
+
+fn listed(node: &Node) -> RosterEntry {
+    RosterEntry { key: Some(node.identity.id().key), ..node.entry() }
+}
+
+/// The node under test, whose roster has its own key, and node 2 with the serial of `member`.
+fn server(ca: &Ca, member: &Files, key: Option<String>, is_current: bool) -> Node {
+    let node = Node::start(1, ca.issue(1));
+    let (address, serials) = ("127.0.0.1:1".into(), vec![member.serial.clone()]);
+    let other = RosterEntry { node: node_id(2), raft_id: 2, address, key, serials, is_current };
+    node.peers.set_roster(vec![listed(&node), other]);
+    node
+}
+
+#[tokio::test]
+async fn only_the_listed_key_is_accepted_even_by_a_stale_roster() {
+    let (ca, long_ago) = (Ca::new(), WallMs(now() - 91 * DAY));
+    let member = ca.issue(2);
+    let key = || Some(member.identity().id().key);
+    let foreign = Files { root: member.root.clone(), ..Ca::new().renew(&member, WallMs(now())) };
+    for is_current in [true, false] {
+        // A renewal needs no entry in the roster, so a lost reply or a crash locks nobody out.
+        for own in [member.clone(), ca.renew(&member, WallMs(now())), ca.renew(&member, long_ago)] {
+            let node = server(&ca, &member, key(), is_current);
+            exchange(client(&own, &node), &node, MALFORMED_FRAME).await.unwrap();
+        }
+        for (other, alert) in [
+            (ca.forge(&member), "CertificateUnknown"),
+            (ca.issue_at(2, long_ago), "CertificateUnknown"),
+            (ca.issue(3), "CertificateUnknown"),
+            (foreign.clone(), "DecryptError"),
+        ] {
+            let node = server(&ca, &member, key(), is_current);
+            expect_rejection(client(&other, &node), &node, alert).await;
+        }
+        // Among members with keys, a serial alone admits nobody.
+        let node = server(&ca, &member, None, is_current);
+        expect_rejection(client(&member, &node), &node, "CertificateUnknown").await;
+    }
+}
+
+#[tokio::test]
+async fn listing_the_keys_ends_a_forgers_connections_in_both_directions() {
+    let ca = Ca::new();
+    let victim = ca.issue(2);
+    let (node, forger) = (Node::start(1, ca.issue(1)), Node::start(2, ca.forge(&victim)));
+    for end in [&node, &forger] {
+        end.peers.set_roster(vec![node.entry(), forger.entry()]);
+    }
+    // Serials alone do not tell the forger from the member.
+    wait_for_calls(&node, &forger, true).await;
+    let real = RosterEntry { key: Some(victim.identity().id().key), ..forger.entry() };
+    node.peers.set_roster(vec![listed(&node), real]);
+    wait_for_calls(&node, &forger, false).await;
+    let peers = &node.peers;
+    eventually("a rejection", || (peers.counters().refused_handshakes > 0).then_some(())).await;
+}
+
+#[tokio::test]
+async fn the_connections_of_a_removed_member_end() {
+    let ca = Ca::new();
+    let (node, removed) = (Node::start(1, ca.issue(1)), Node::start(2, ca.issue(2)));
+    for end in [&node, &removed] {
+        end.peers.set_roster(vec![listed(&node), listed(&removed)]);
+    }
+    wait_for_calls(&node, &removed, true).await;
+    node.peers.set_roster(vec![listed(&node)]);
+    wait_for_calls(&node, &removed, false).await;
+}
+
+/// Waits until calls between nodes 1 and 2 succeed, or fail, in both directions.
+async fn wait_for_calls(first: &Node, second: &Node, succeed: bool) {
+    let settled = async {
+        while first.ping(2).await.is_ok() != succeed || second.ping(1).await.is_ok() != succeed {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(crate::support::TIMEOUT, settled).await.expect("the calls settle");
+}

@@ -1,0 +1,72 @@
+//! Tests of the client form, which `cargo xtask client` builds. The full form has none here.
+
+#![cfg(not(all(feature = "host", target_os = "linux")))]
+#![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
+
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixListener;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+/// Runs the binary under `name` in `home`. Returns its exit code and all its output.
+fn run(home: &Path, name: &str, args: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
+    command.arg0(name).args(args.split_whitespace()).current_dir(home).env_clear();
+    let output = command.env("HOME", home).env("JACO_SOCKET", "jaco.sock").output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn host_verbs_say_that_they_need_linux() {
+    let home = tempfile::tempdir().unwrap();
+    for (name, args) in [
+        ("jacod", ""),
+        ("jaco", "install --no-start"),
+        ("jaco", "uninstall --purge"),
+        ("jaco", "up"),
+        ("jaco", "daemon"),
+        ("jaco", "cluster init"),
+        ("jaco", "node check"),
+        ("jaco", "node join"),
+        ("jaco", "node rejoin"),
+        ("jaco", "doctor --config"),
+        ("jaco", "doctor"),
+    ] {
+        let (code, output) = run(home.path(), name, args);
+        let says_so = output.contains("needs Linux") || output.contains("need Linux");
+        assert!(code == Some(1) && says_so, "{name} {args}: {code:?} {output}");
+    }
+    assert_eq!(home.path().read_dir().unwrap().count(), 0);
+}
+
+#[test]
+fn a_manifest_is_validated() {
+    let home = tempfile::tempdir().unwrap();
+    let validate = |service: &str| {
+        let manifest = format!("name: shop\nservices:\n  web: {service}\n");
+        std::fs::write(home.path().join("compose.yaml"), manifest).unwrap();
+        run(home.path(), "jaco", "validate")
+    };
+    let (code, output) = validate("{image: nginx}");
+    assert_eq!(code, Some(0), "{output}");
+    let (code, output) = validate("{image: nginx, prots: []}");
+    assert!(code != Some(0) && output.contains("prots"), "{output}");
+}
+
+#[test]
+fn the_api_is_called() {
+    let home = tempfile::tempdir().unwrap();
+    let listener = UnixListener::bind(home.path().join("jaco.sock")).unwrap();
+    let server = std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 11\r\n\r\n{\"level\":6}").unwrap();
+        // Stay connected until the client has read the response.
+        (head, stream)
+    });
+    let (code, output) = run(home.path(), "jaco", "cluster feature raise");
+    assert_eq!((code, output.as_str()), (Some(0), "Feature level: 6\n"));
+    assert!(server.join().unwrap().0[0].starts_with("POST /v1/cluster/"));
+}
