@@ -1,15 +1,16 @@
 //! Chooses the servers of a command and its credentials, from flags, variables and contexts.
 
+mod ca_digest;
 mod command;
-mod credentials;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use ca_digest::CaDigest;
 pub(crate) use command::Command;
-pub(crate) use credentials::{CaDigest, Token};
 
 use crate::contexts::{Context, Contexts, io_fault};
 use crate::server::Server;
+use jaco_endpoints::BearerToken;
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
 use std::path::{Path, PathBuf};
@@ -46,7 +47,7 @@ pub(crate) struct Target {
     /// The name of the context that has supplied the servers.
     pub(crate) context: Option<String>,
     pub(crate) cluster_id: Option<String>,
-    pub(crate) token: Option<Token>,
+    pub(crate) token: Option<BearerToken>,
     pub(crate) ca: Option<CaDigest>,
     /// The user has set a token, and may expect it to limit the command.
     pub(crate) is_token_set: bool,
@@ -93,7 +94,7 @@ impl Settings {
             ("token file", &self.token_file),
             ("CA file", &self.ca_cert),
         ];
-        let found = others.iter().find(|(_, value)| value.as_deref().is_some_and(Token::resembles));
+        let found = others.iter().find(|(_, value)| value.as_deref().is_some_and(resembles_token));
         found.map_or(Ok(()), |(name, _)| {
             Err(usage(format!("a token was given as the {name}"), "pass it in JACO_TOKEN"))
         })
@@ -177,8 +178,8 @@ impl Access {
             self.variables.reject_misplaced_token()?;
             target.token = self.token(context)?;
             target.is_token_set = target.token.is_some();
-            target.ca = match target.token.as_ref().and_then(Token::ca) {
-                Some(ca) => Some(ca),
+            target.ca = match target.token.as_ref().and_then(|token| token.ca_digest) {
+                Some(digest) => Some(CaDigest(digest)),
                 None => self.ca(context)?,
             };
         } else if self.flags.has_token() {
@@ -188,9 +189,9 @@ impl Access {
         Ok(target)
     }
 
-    fn token(&self, context: Option<&Context>) -> Result<Option<Token>, Fault> {
+    fn token(&self, context: Option<&Context>) -> Result<Option<BearerToken>, Fault> {
         if let Some(path) = &self.flags.token_file {
-            return Token::parse(&read(path)?, path).map(Some);
+            return parse_token(&read(path)?, path).map(Some);
         }
         let sources = [
             (self.flags.token.as_ref(), "--token"),
@@ -198,7 +199,7 @@ impl Access {
             (context.and_then(|it| it.token.as_ref()), "the context"),
         ];
         let parsed =
-            |(text, origin): (Option<&SecretText>, _)| Some(Token::parse(text?.reveal(), origin));
+            |(text, origin): (Option<&SecretText>, _)| Some(parse_token(text?.reveal(), origin));
         sources.into_iter().find_map(parsed).transpose()
     }
 
@@ -214,6 +215,16 @@ impl Access {
             None => Ok(CaDigest::of_file(NODE_CA).ok()),
         }
     }
+}
+
+/// Parses a token. The error names `origin` and leaves out the text.
+pub(crate) fn parse_token(text: &str, origin: &str) -> Result<BearerToken, Fault> {
+    text.parse().map_err(|fault: Fault| fault.with("source", origin))
+}
+
+/// Returns true if `text` starts like a token.
+pub(crate) fn resembles_token(text: &str) -> bool {
+    text.trim_start().starts_with("JACOT-")
 }
 
 fn read(path: &str) -> Result<String, Fault> {

@@ -1,6 +1,6 @@
 //! [`Server`]: the address of a daemon, as flags, variables and contexts spell it.
 
-use crate::access::Token;
+use crate::access::resembles_token;
 use crate::ssh::Destination;
 use jaco_model::{ErrorCode, Fault};
 use std::fmt;
@@ -51,7 +51,7 @@ impl FromStr for Server {
     fn from_str(text: &str) -> Result<Server, Fault> {
         match text.split_once("://") {
             // It would reach a name server, and the error message.
-            _ if Token::resembles(text) => Err(invalid("…", "it is a token")),
+            _ if resembles_token(text) => Err(invalid("…", "it is a token")),
             Some(("ssh", _)) => text.parse().map(Server::Ssh),
             Some(("unix", _)) => Err(invalid(text, "a socket is selected with --socket")),
             Some(_) => Err(invalid(text, "ssh:// is the only scheme, and TLS needs none")),

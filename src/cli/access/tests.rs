@@ -30,7 +30,7 @@ fn access(line: &str) -> Access {
 fn chosen(line: &str, load: fn() -> Result<Contexts, Fault>) -> String {
     match access(line).target(load) {
         Ok(Target { servers, token, .. }) => {
-            let token = token.map(|token| format!("#{:.1}", token.text().reveal()));
+            let token = token.map(|token| format!("#{:.1}", token.reveal()));
             servers.iter().map(Server::to_string).chain(token).collect::<Vec<_>>().join(" ")
         }
         Err(fault) => fault.code.to_string(),
@@ -87,4 +87,17 @@ fn a_damaged_or_misplaced_token_is_refused_and_not_shown() {
         let fault = access(line).target(contexts).unwrap_err();
         assert!(!format!("{fault:?}").contains("hunter2"), "{fault:?}");
     }
+}
+
+#[test]
+fn the_ca_of_the_token_beats_that_of_the_context_which_beats_the_file() {
+    let pinned = || {
+        let mut all = contexts()?;
+        all.contexts[0].ca_digest = Some(CaDigest([0x11; 32]).to_string());
+        Ok(all)
+    };
+    let ca = |line| access(line).target(pinned).map(|it| it.ca).map_err(|fault| fault.code);
+    assert_eq!(ca("JACO_TOKEN=JACOT-#4-#3 ps"), Ok(Some(CaDigest([0x44; 32]))));
+    assert_eq!(ca("--ca-cert=/dev/null ps"), Ok(Some(CaDigest([0x11; 32]))));
+    assert_eq!(ca("--ca-cert=/dev/null --server=p1 ps"), Err(ErrorCode::CertInvalid));
 }

@@ -108,7 +108,7 @@ impl Pool {
             Server::Tls(address) => {
                 headers = format!("Host: {address}\r\n");
                 if let Some(token) = token {
-                    headers += &format!("Authorization: Bearer {}\r\n", token.text().reveal());
+                    headers += &format!("Authorization: {}\r\n", token.authorization());
                 }
                 Box::new(tls::connect(address, *ca, connect_limit).await?)
             }

@@ -3,8 +3,6 @@
 
 use crate::access::CaDigest;
 use crate::server::Address;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use jaco_model::{ErrorCode, Fault};
 use jaco_pki::{DigestMismatch, pinned_client_config};
 use rustix::net::sockopt;
@@ -37,20 +35,13 @@ pub(crate) async fn claimed_ca(address: &Address, limit: Duration) -> Result<CaD
     DigestMismatch::of(&error).ok_or_else(|| explain(address, &error))?.got.parse()
 }
 
-/// Returns the certificate of the CA with this digest, which a server sends in its chain.
-pub(crate) async fn ca_pem(address: &Address, ca: CaDigest, limit: Duration) -> Option<String> {
-    let stream = handshake(address, ca, limit).await.ok()?;
-    let mut chain = stream.get_ref().1.peer_certificates()?.iter().map(|der| pem(der));
-    chain.find(|pem| CaDigest::of_pem(pem, "") == Ok(ca))
-}
-
 /// Returns the error for a server whose CA the client has no source for.
 pub(crate) fn unknown_ca(address: &Address) -> Fault {
     let hint = format!(
         "use a token that starts with JACOT-, or run `jaco context add NAME --server {address} \
          --ca-digest sha256:…` with the digest from `jaco ca show`"
     );
-    Fault::new(ErrorCode::CertInvalid, format!("cannot verify {address}: its CA is not known"))
+    Fault::new(ErrorCode::TlsUntrusted, format!("cannot verify {address}: its CA is not known"))
         .with("server", address)
         .with("hint", hint)
 }
@@ -85,17 +76,11 @@ fn explain(address: &Address, error: &io::Error) -> Fault {
             .with("got", format!("sha256:{got}"))
             .with("hint", "check that the server, the token and the CA are of one cluster")
     } else if error.kind() == ErrorKind::InvalidData {
-        Fault::new(ErrorCode::CertInvalid, format!("cannot verify {address}: {error}"))
+        Fault::new(ErrorCode::TlsUntrusted, format!("cannot verify {address}: {error}"))
             .with("hint", "check the port and this machine's clock; for SSH, write ssh://HOST")
     } else {
         Fault::new(ErrorCode::Unreachable, format!("cannot connect to {address}: {error}"))
             .with("hint", "the node must be in a cluster and listen there (api.listen); or use SSH")
     };
     fault.with("server", address)
-}
-
-/// Encodes a certificate as in RFC 7468.
-fn pem(der: &[u8]) -> String {
-    let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
-    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
 }

@@ -1,7 +1,7 @@
 //! `jaco context add`: tests servers and credentials, then saves them under a name.
 
 use super::ContextView;
-use crate::access::{Access, CaDigest, Target, Token};
+use crate::access::{Access, CaDigest, Target, parse_token};
 use crate::client::{Client, tls};
 use crate::contexts::{self, Context, Contexts};
 use crate::output::show;
@@ -9,7 +9,8 @@ use crate::prompt::{has_terminal, read_hidden};
 use crate::server::{Address, Server};
 use crate::{Failure, Globals, Outcome, eprint_line, notice};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::GetCluster;
+use jaco_endpoints::{BearerToken, GetCluster};
+use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
 use std::io::{self, IsTerminal};
 
@@ -95,7 +96,7 @@ fn test_tls(globals: &Globals, verb: &Add, servers: &[Server], context: &mut Con
     if verb.token_stdin || target.token.is_none() {
         target.token = Some(read_token(&globals.access, verb)?);
     }
-    let named = target.token.as_ref().and_then(Token::ca);
+    let named = target.token.as_ref().and_then(|token| token.ca_digest).map(CaDigest);
     if given.zip(named).is_some_and(|(given, named)| given != named) {
         let message = "the token belongs to another CA than the one given; it was not sent";
         return Err(Fault::new(ErrorCode::CaDigestMismatch, message).into());
@@ -105,18 +106,15 @@ fn test_tls(globals: &Globals, verb: &Add, servers: &[Server], context: &mut Con
         None => ask_for_ca(globals, addresses[0])?,
     };
     target.ca = Some(ca);
-    context.token = target.token.as_ref().map(|token| token.text().clone());
+    context.token = target.token.as_ref().map(|token| SecretText::new(token.reveal()));
     context.ca_digest = Some(ca.to_string());
 
     let client = Client::new(&globals.with_target(target))?;
     context.cluster_id = client.call(GetCluster {})?.cluster_id;
-    if let Some(address) = client.server().tls_address() {
-        context.ca_pem = client.block_on(tls::ca_pem(address, ca, globals.request_timeout));
-    }
     Ok(())
 }
 
-fn read_token(access: &Access, verb: &Add) -> Result<Token, Failure> {
+fn read_token(access: &Access, verb: &Add) -> Result<BearerToken, Failure> {
     let text = match (verb.token_stdin, io::stdin().is_terminal()) {
         (true, _) if access.flags.has_token() => {
             return Err(Failure::usage("give only one of --token-stdin, --token-file and --token"));
@@ -128,7 +126,7 @@ fn read_token(access: &Access, verb: &Add) -> Result<Token, Failure> {
         }
     };
     let text = text.map_err(|error| Failure::usage(format!("cannot read the token: {error}")))?;
-    Ok(Token::parse(&text, "standard input")?)
+    Ok(parse_token(&text, "standard input")?)
 }
 
 /// Shows the CA that the server claims, and has the user type the one that the cluster has.
