@@ -8,8 +8,9 @@ use jaco_model::view::EngineImage;
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::io;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// The longest wait for an engine that an apply may not need at all.
@@ -60,26 +61,11 @@ impl Docker<'_> {
         references.iter().filter_map(find).collect()
     }
 
-    /// Uploads the archive of an image.
-    pub(crate) fn upload(&self, name: &str) -> Result<ContentId, Failure> {
-        let failed = |reason: &dyn std::fmt::Display| {
-            Failure::from(
-                Fault::new(ErrorCode::DockerError, format!("docker save {name}: {reason}"))
-                    .with("op", "save"),
-            )
-        };
-        let mut command = self.command("save");
-        let child = command.arg(name).stdout(Stdio::piped()).spawn();
-        let mut child = child.map_err(|error| failed(&not_started(error)))?;
-        let archive = child.stdout.take().expect("it is piped");
-        let sent = transfer::one(self.client, Box::new(archive));
-        if sent.is_err() {
-            // It may prepare the archive for minutes before it notices the closed pipe.
-            let _ = child.kill();
-        }
-        let status = child.wait().map_err(|error| failed(&error))?;
-        let content = sent?.map_err(|error| failed(&error))?;
-        if status.success() { Ok(content) } else { Err(failed(&status)) }
+    /// Starts `docker save`.
+    pub(crate) fn save(&self, name: &str) -> Result<Save, Failure> {
+        let child = self.command("save").arg(name).stdout(Stdio::piped()).spawn();
+        let child = child.map_err(|error| save_failed(name, &not_started(error)))?;
+        Ok(Save { name: name.to_owned(), child })
     }
 
     fn command(&self, verb: &str) -> Command {
@@ -90,6 +76,35 @@ impl Docker<'_> {
             .stdin(Stdio::null());
         command
     }
+}
+
+/// A running `docker save`. Dropping it ends the process.
+pub(crate) struct Save {
+    name: String,
+    child: Child,
+}
+
+impl Save {
+    /// Uploads the archive.
+    pub(crate) fn upload(mut self, client: &Client) -> Result<ContentId, Failure> {
+        let archive = self.child.stdout.take().expect("it is piped");
+        let failed = |reason: &dyn Display| save_failed(&self.name, reason);
+        let content = transfer::one(client, Box::new(archive))?.map_err(|error| failed(&error))?;
+        let status = self.child.wait().map_err(|error| failed(&error))?;
+        if status.success() { Ok(content) } else { Err(failed(&status)) }
+    }
+}
+
+impl Drop for Save {
+    fn drop(&mut self) {
+        // Nothing is left to do if it has ended.
+        let _ = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
+
+fn save_failed(name: &str, reason: &dyn Display) -> Failure {
+    let message = format!("docker save {name}: {reason}");
+    Fault::new(ErrorCode::DockerError, message).with("op", "save").into()
 }
 
 /// Rewords the error of a system without the `docker` command.

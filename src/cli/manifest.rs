@@ -86,6 +86,8 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
     let documents = DocumentsRequest {
         project: (rules.level >= level::COMPOSE).then(|| ProjectFiles {
             links: if rules.accepts_links { links.into_inner() } else { BTreeMap::new() },
+            // A remote command means the same through each server, even if one is this host.
+            host_id: if rules.is_remote { String::new() } else { jaco_kit::host_id() },
             ..project(&loaded, &outcome, paths.into_inner())
         }),
         name: loaded.name.name.to_string(),
@@ -114,7 +116,6 @@ fn project(
     );
     ProjectFiles {
         directory: loaded.compose_dir.display().to_string(),
-        host_id: jaco_kit::host_id(),
         compose_name: loaded.variables.get("COMPOSE_PROJECT_NAME").cloned().unwrap_or_default(),
         paths,
         ..ProjectFiles::default()
@@ -307,7 +308,7 @@ pub(crate) struct Rules {
     level: u32,
     /// False for a daemon that would reject [`ProjectFiles::links`] as an unknown field.
     accepts_links: bool,
-    /// True if the daemon is not on this machine.
+    /// True over SSH and TLS, where a project does not count as being on a node.
     is_remote: bool,
 }
 

@@ -15,8 +15,9 @@ use std::io::{self, Read};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-/// The most bytes of a batch. Besides those in flight, one is being read and one being encoded.
-const BATCH_BYTES: usize = 6 << 20;
+/// The most bytes of a batch. The process takes about nine times as much, because the allocator
+/// keeps the memory of chunks apart from that of encoded requests.
+const BATCH_BYTES: usize = 4 << 20;
 /// Batches in flight. Each takes a connection, and SSH sends 2 MB per connection and round trip.
 const AT_ONCE: usize = 3;
 

@@ -116,7 +116,8 @@ pub(crate) fn send(
             return Err(failure);
         };
         notice(globals, &format!("Sending {name} ({} MB)", image.size / 1_000_000));
-        project.content.insert(image.id.clone(), Docker { client, host: None }.upload(&image.id)?);
+        let archive = Docker { client, host: None }.save(&image.id)?.upload(client)?;
+        project.content.insert(image.id.clone(), archive);
     };
     warn_from_server(globals, &checked.outcome.problems, &applied.warnings);
     if applied.changed && !applied.uploads.is_empty() {

@@ -119,6 +119,8 @@ fn push_one(
 ) -> Result<Vec<ImageView>, Failure> {
     let (client, reference) = (docker.client, reference.to_owned());
     let store = |body| client.call(PushImage { body });
+    // The engine prepares the archive while the connection opens. A remote node rarely has the image.
+    let early = id.filter(|_| client.is_remote()).map(|id| docker.save(id)).transpose()?;
     // Nothing is uploaded if the node's own engine has the image.
     if id.is_some() || docker.host.is_none() {
         let may_be_here = id.is_some() || client.is_remote();
@@ -129,10 +131,11 @@ fn push_one(
     }
     store(match id {
         Some(id) if transfer::takes_batches(client)? => {
-            PushRequest::Unnamed { reference, content: docker.upload(id)? }
+            let content = early.map_or_else(|| docker.save(id), Ok)?.upload(client)?;
+            PushRequest::Unnamed { reference, content }
         }
         // Without an id, `docker save` reports the problem with the engine or the name.
-        _ => PushRequest::Archive(docker.upload(&reference)?),
+        _ => PushRequest::Archive(docker.save(&reference)?.upload(client)?),
     })
 }
 
