@@ -9,10 +9,14 @@
 # hostname up to the first dot.
 #node_name: node-1
 
-# Listen addresses of the join API and the peer transport. 0.0.0.0 selects one private address of
+# Listen addresses of the API and the peer transport. 0.0.0.0 selects one private address of
 # this host; without a private address, neither port opens until both keys are set.
 #listen_addr: 0.0.0.0:7000
 #cluster_addr: 0.0.0.0:7001
+
+# More addresses for the API over TLS, such as [0.0.0.0:7000] for a pipeline on the Internet.
+#api:
+#  listen: []
 
 # Host (without port) at which other nodes reach this node, if it differs from the listen address.
 #advertise_addr: ""

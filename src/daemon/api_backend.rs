@@ -1,7 +1,7 @@
 //! The daemon's implementation of the API's [`Backend`] trait. It runs on the API threads and
 //! passes requests to the main thread.
 
-use crate::config::{self, Config};
+use crate::config;
 use crate::content::Content;
 use crate::hub::{StatusChannels, overloaded};
 use crate::network_setup::forwarders;
@@ -10,6 +10,7 @@ use jaco_api::{Admission, Backend, BoxFuture, Cluster, LogStream, NodeConfig, Pe
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogQuery, TakeInventory};
 use jaco_kit::{Clock, Supervisor};
+use jaco_membership::Host;
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::Instance;
@@ -54,10 +55,11 @@ pub(crate) fn cluster(
     requests: mpsc::Sender<Request>,
     channels: StatusChannels,
     Content { store, images }: Content,
-    clock: Clock,
-    config: &Config,
+    host: &Host,
     file: Option<PathBuf>,
 ) -> Cluster {
+    let (config, clock) = (&host.config, host.clock);
+    let public_api = host.extra_api_addresses().into_iter().find(|at| !at.ip().is_loopback());
     let version = jaco_version::view();
     let secrets = config.run_dir().join("secrets");
     let resolvers = Resolvers::configured_or_system(forwarders(&config.dns.forwarders));
@@ -70,6 +72,7 @@ pub(crate) fn cluster(
         clock,
         config: Arc::new(NodeConfig {
             version: VersionView { server_version: Some(version.version.clone()), ..version },
+            public_api: public_api.map(|at| at.to_string()),
             admission: Admission {
                 bind_paths: config.admission.bind_paths.clone(),
                 requires_label: config.admission.require_label,
@@ -139,6 +142,12 @@ impl Backend for DaemonBackend {
 
     fn read(&self) -> BoxFuture<Result<u64, Fault>> {
         send_request(&self.requests, Request::Read)
+    }
+
+    fn cluster_time(&self) -> WallMs {
+        let Some(last) = *self.channels.time.borrow() else { return WallMs(self.clock.wall().0) };
+        let elapsed = self.clock.mono().since(last.mono).as_millis();
+        WallMs(last.wall.0.saturating_add(elapsed.try_into().unwrap_or(u64::MAX)))
     }
 
     fn peer_reachability(&self) -> PeerReachability {

@@ -3,9 +3,9 @@
 use crate::config::Config;
 use actix_web::dev::{Server, ServerHandle};
 use jaco_kit::{Branch, task};
-use std::fs::Permissions;
+use std::fs::{DirBuilder, Permissions};
 use std::io;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
@@ -16,6 +16,11 @@ pub(crate) enum Error {
     InUse(String),
     #[error("{0} exists and is not a socket")]
     NotASocket(String),
+    #[error(
+        "every user could replace the API socket, because {0} is writable for all; change its \
+         mode, or set unix_socket to a path in another directory"
+    )]
+    Replaceable(String),
     #[error("cannot listen on {path}")]
     Bind {
         path: String,
@@ -35,10 +40,11 @@ pub(crate) fn listen(
     let listener = match inherited {
         Some(listener) => listener,
         None => {
-            remove_stale(path)?;
             if let Some(parent) = path.parent() {
-                std::fs::create_dir_all(parent).map_err(failed)?;
+                DirBuilder::new().recursive(true).mode(0o755).create(parent).map_err(failed)?;
+                check_directory(parent)?;
             }
+            remove_stale(path)?;
             let listener = UnixListener::bind(path).map_err(failed)?;
             restrict(path, &config.socket_group).map_err(failed)?;
             listener
@@ -46,6 +52,21 @@ pub(crate) fn listen(
     };
     listener.set_nonblocking(true).map_err(failed)?;
     Ok(listener)
+}
+
+/// Fails if any user could put another socket in place of the daemon's: in a directory that all may
+/// write to without the sticky bit, or behind a link that any user could have made.
+fn check_directory(directory: &Path) -> Result<(), Error> {
+    const WRITABLE_FOR_ALL: u32 = 0o002;
+    const STICKY: u32 = 0o1000;
+    let mode = |path: &Path| path.metadata().map_or(0, |meta| meta.permissions().mode());
+    let links = directory.ancestors().filter(|path| path.is_symlink());
+    let holder = links.filter_map(Path::parent).find(|it| mode(it) & WRITABLE_FOR_ALL != 0);
+    let is_open = mode(directory) & (WRITABLE_FOR_ALL | STICKY) == WRITABLE_FOR_ALL;
+    match holder.or(is_open.then_some(directory)) {
+        Some(open) => Err(Error::Replaceable(open.display().to_string())),
+        None => Ok(()),
+    }
 }
 
 /// Removes a stale socket. Fails if the socket is live or the path is another kind of file.
@@ -113,6 +134,27 @@ mod tests {
         remove_stale(&path).unwrap();
         let _live = UnixListener::bind(&path).unwrap();
         assert!(matches!(remove_stale(&path), Err(Error::InUse(_))));
+    }
+
+    #[test]
+    fn a_directory_that_any_user_can_change_or_redirect_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let (real, link) = (dir.path().join("real"), dir.path().join("link"));
+        std::fs::create_dir(&real).unwrap();
+        std::os::unix::fs::symlink(&real, &link).unwrap();
+        for (above, own, path, is_safe) in [
+            (0o755, 0o770, &real, true),
+            (0o755, 0o777, &real, false),
+            (0o755, 0o1777, &real, true),
+            (0o755, 0o755, &link, true),
+            (0o755, 0o777, &link, false),
+            (0o1777, 0o755, &real, true),
+            (0o1777, 0o755, &link, false),
+        ] {
+            std::fs::set_permissions(dir.path(), Permissions::from_mode(above)).unwrap();
+            std::fs::set_permissions(&real, Permissions::from_mode(own)).unwrap();
+            assert_eq!(check_directory(path).is_ok(), is_safe, "{above:o} {own:o} {path:?}");
+        }
     }
 
     #[test]

@@ -51,6 +51,7 @@ pub(crate) struct StartOptions<'a> {
     pub(crate) channels: &'a StatusChannels,
     pub(crate) engine: &'a Arc<OnceLock<DriverHandle>>,
     pub(crate) content: &'a super::content::Content,
+    pub(crate) api: &'a jaco_api::Cluster,
     /// The main thread's queue of peer requests.
     pub(crate) requests: &'a super::hub::HubHandle,
 }
@@ -76,7 +77,7 @@ impl RunningMember {
         let handler = Arc::new(self.deps.clone());
         let port = PeerPort::open(host, &self.marker, files, addresses.clone(), handler);
         let port = port.map_err(peer_server::Error::from)?;
-        self.peer_server = Some(PeerServer::start(&port, addresses, &self.deps)?);
+        self.peer_server = Some(PeerServer::start(&port, addresses, &host.config, &self.deps)?);
         self.hub.connect(&port);
         self.hub.driver().attach(port);
         Ok(())
@@ -135,12 +136,12 @@ pub(crate) fn start(
         ),
     };
     let hub = Hub::new(parts, mailboxes.clone());
-    let deps =
-        PeerServerDeps { raft: mailboxes.raft.clone(), hub: options.requests.clone(), handlers };
+    let (raft_mailbox, api) = (mailboxes.raft.clone(), options.api.clone());
+    let deps = PeerServerDeps { raft: raft_mailbox, hub: options.requests.clone(), handlers, api };
     let mut running = RunningMember { hub: hub.clone(), peer_server: None, deps, marker };
     if let Some(addresses) = &addresses {
         running.open_ports(local, addresses)?;
-        if local.node_dir().preferred_address().is_none() {
+        if addresses.are_advertised() && local.node_dir().preferred_address().is_none() {
             local.node_dir().prefer_address(addresses.peer.ip());
         }
     }
@@ -164,7 +165,7 @@ fn start_samplers(hub: &Hub, config: &Config, cluster: ClusterId, addresses: Opt
     let (sampler, interval_ms) = (hub.clone(), config.sample_interval_ms());
     let sample = move || sampler.clone().sample_load(cluster.clone(), interval_ms);
     actix::spawn(task::restarting(Branch::Node, "load-sampler", sample));
-    let Some(addresses) = addresses else { return };
+    let Some(addresses) = addresses.filter(Addresses::are_advertised) else { return };
     let (hub, endpoint, port) = (hub.clone(), config.wireguard.endpoint.clone(), config.wg_port);
     let watch = move || hub.clone().watch_addresses(addresses.clone(), endpoint.clone(), port);
     actix::spawn(task::restarting(Branch::Node, "address-watch", watch));

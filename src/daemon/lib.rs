@@ -3,6 +3,7 @@
 #![deny(unsafe_code)]
 
 mod api_backend;
+mod api_listeners;
 mod api_socket;
 mod boot;
 mod calls;

@@ -79,7 +79,10 @@ impl NetworkSetup<'_> {
             block_metadata: isolation.block_metadata,
             ..jaco_firewall_core::Options::default()
         };
-        options.control_ports.extend([self.config.wg_port]);
+        let Config { listen_addr, cluster_addr, api, wg_port, .. } = self.config;
+        let port = |address: &String| address.rsplit_once(':')?.1.parse::<u16>().ok();
+        options.control_ports.extend([listen_addr, cluster_addr].into_iter().filter_map(port));
+        options.control_ports.extend(api.listen.iter().map(SocketAddr::port).chain([*wg_port]));
         options
     }
 

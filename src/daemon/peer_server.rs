@@ -1,5 +1,7 @@
-//! Starts the peer transport and the join API, and hands their messages to the rest of the daemon.
+//! Starts the peer transport and the TLS port, and hands their messages to the rest of the daemon.
 
+use crate::api_listeners;
+use crate::config::Config;
 use crate::hub::{Hub, HubHandle, overloaded};
 use jaco_api::{BoxFuture, JoinService};
 use jaco_kit::Mailbox;
@@ -11,7 +13,6 @@ use jaco_peers::tls::api_server_config;
 use jaco_peers::transport::{ByteStream, CallResult, Handler, Peers};
 use jaco_raft_core::Input;
 use jaco_raft_core::eraftpb::Message;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -29,6 +30,7 @@ pub(crate) struct PeerServerDeps {
     pub(crate) raft: Mailbox<Input>,
     pub(crate) hub: HubHandle,
     pub(crate) handlers: Arc<Handlers>,
+    pub(crate) api: jaco_api::Cluster,
 }
 
 impl Handler for PeerServerDeps {
@@ -111,44 +113,48 @@ pub(crate) enum Error {
     /// A certificate or socket error of the transport.
     #[error("cannot start the transport between members")]
     Peers(#[from] jaco_peers::Error),
-    /// The join API's port cannot be opened.
+    /// A socket of `listen_addr` or `api.listen` cannot be opened.
     #[error("cannot listen on {address}")]
     Listen {
         address: std::net::SocketAddr,
         #[source]
         source: std::io::Error,
     },
-    #[error("cannot serve the join API")]
+    #[error("cannot serve the API over TLS")]
     Serve(#[from] jaco_api::Error),
 }
 
-/// The running peer transport and join API.
+/// The running peer transport and TLS port.
 pub(crate) struct PeerServer {
     peers: Peers,
-    join_api: actix_web::dev::ServerHandle,
+    tls_server: actix_web::dev::ServerHandle,
 }
 
 impl PeerServer {
-    /// Opens the join API beside the peer port.
+    /// Opens the TLS port beside the peer port.
     pub(crate) fn start(
         port: &PeerPort,
         addresses: &Addresses,
+        config: &Config,
         deps: &PeerServerDeps,
     ) -> Result<PeerServer, Error> {
         let permits = Arc::new(Semaphore::new(ADMISSIONS_MAX));
         let join_api = JoinHandler { hub: deps.hub.clone(), permits };
-        let listen = |source| Error::Listen { address: addresses.api, source };
-        let listener = TcpListener::bind(addresses.api).map_err(listen)?;
-        listener.set_nonblocking(true).map_err(listen)?;
-        let tls = api_server_config(&port.identity)?.as_ref().clone();
-        let server = jaco_api::serve_join_api(Arc::new(join_api), listener, tls)?;
-        let join_api = super::api_socket::spawn_server("join-api", server);
-        Ok(PeerServer { peers: port.peers.clone(), join_api })
+        let wanted = config.api.listen.iter().copied().chain([addresses.api]).collect();
+        let bind = |address| {
+            api_listeners::bind(address).map_err(|source| Error::Listen { address, source })
+        };
+        let listeners = api_listeners::distinct(&wanted).into_iter().map(bind);
+        let listeners = listeners.collect::<Result<_, _>>()?;
+        let tls = api_server_config(&port.identity)?;
+        let server = jaco_api::serve_tls(deps.api.clone(), Arc::new(join_api), listeners, tls)?;
+        let tls_server = super::api_socket::spawn_server("join-api", server);
+        Ok(PeerServer { peers: port.peers.clone(), tls_server })
     }
 
     /// Closes both ports.
     pub(crate) async fn stop(self) {
-        self.join_api.stop(true).await;
+        self.tls_server.stop(true).await;
         // `shutdown` blocks until the transport's thread has ended.
         let peers = self.peers;
         let _ = tokio::task::spawn_blocking(move || peers.shutdown()).await;

@@ -90,6 +90,7 @@ struct Daemon {
     channels: StatusChannels,
     engine: Arc<OnceLock<DriverHandle>>,
     content: super::content::Content,
+    api: jaco_api::Cluster,
     /// The queue of requests from the API threads and from local tasks.
     requests: mpsc::Sender<Request>,
     peer_requests: HubHandle,
@@ -117,16 +118,15 @@ async fn serve(
     let take_back = move || jaco_inspect::take_back_data(cluster.clone());
     actix::spawn(task::restarting(Branch::Node, "returned-data", take_back));
     let (stop, ready) = (options.stop.take(), options.ready.take());
+    let (version, opens_ports) = (jaco_version::VERSION, options.opens_ports);
+    let host = Host { config, version, opens_ports, clock: supervisor.clock() };
     let cluster = super::api_backend::cluster(
         requests.clone(),
         channels.clone(),
         content.clone(),
-        supervisor.clock(),
-        &config,
+        &host,
         options.file.clone(),
     );
-    let (version, opens_ports) = (jaco_version::VERSION, options.opens_ports);
-    let host = Host { config, version, opens_ports, clock: supervisor.clock() };
     let settings = host.node_dir().settings();
     let mut daemon = Daemon {
         host,
@@ -135,6 +135,7 @@ async fn serve(
         channels,
         engine,
         content,
+        api: cluster.clone(),
         requests,
         peer_requests,
         life: Life::Uninitialized,

@@ -10,7 +10,7 @@ use jaco_model::view::{
     ChildView, InitView, JoinRequest, JoinTokenView, JoinView, LogLine, ProjectFiles, SettingsView,
     WhyQuestion, WhyView,
 };
-use jaco_model::{DeploymentName, Fault, NodeId, RequestId};
+use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -74,6 +74,9 @@ pub trait Backend: Send + Sync + 'static {
     /// Waits until the local state includes every write acknowledged before the call, which makes
     /// the next read linearizable. Returns the log index.
     fn read(&self) -> BoxFuture<Result<u64, Fault>>;
+
+    /// Returns cluster time, which a wrong clock on this host does not affect.
+    fn cluster_time(&self) -> WallMs;
 
     fn peer_reachability(&self) -> PeerReachability;
 

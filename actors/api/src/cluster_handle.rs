@@ -36,6 +36,8 @@ pub struct Cluster {
 #[derive(Debug, Default)]
 pub struct NodeConfig {
     pub version: VersionView,
+    /// An address of `api.listen` that clients can use.
+    pub public_api: Option<String>,
     pub admission: Admission,
     /// Names of the configured DNS-01 providers.
     pub dns_providers: Vec<String>,

@@ -3,6 +3,7 @@
 //! [`Api`] is not among actix's application data. Only [`dispatch`] holds it, and passes it on
 //! after the access check, with its states reduced to what the caller may read.
 
+use crate::authenticate::{authenticate, token_ended};
 use crate::authorize::{check_class, check_subject, confine_error};
 use crate::caller::Caller;
 use crate::context::{Api, Handle};
@@ -53,18 +54,27 @@ async fn dispatch<E: Handle>(
     Ok(E::Reply::respond(output, E::ROUTE, &http))
 }
 
-/// Checks the endpoint's class, then reads the request. It is not generic, to keep the binary small.
+/// Finds the caller and checks the endpoint's class, then reads the request. It is not generic, to
+/// keep the binary small.
 async fn accept(
     route: Route,
     caller: Caller,
     http: &HttpRequest,
     payload: Payload,
 ) -> Result<(Request, RequestContext), Fault> {
-    let caller = http.conn_data::<Caller>().cloned().unwrap_or(caller);
+    let caller = match authenticate(route, http).await? {
+        Some(caller) => caller,
+        None => http.conn_data::<Caller>().cloned().unwrap_or(caller),
+    };
     check_class(&caller, route)?;
     let context = RequestContext::of(caller, route, http)?;
     let body = match route.method {
-        Method::Post => read_body(payload, BODY_MAX).await?,
+        // A body that is held back must not carry a request past the end of its token.
+        Method::Post => tokio::select! {
+            biased;
+            fault = token_ended(http) => return Err(fault),
+            body = read_body(payload, BODY_MAX) => body?,
+        },
         Method::Get | Method::Delete => Vec::new(),
     };
     // Loading fails only if the path has no parameter.

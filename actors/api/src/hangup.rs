@@ -5,7 +5,7 @@
 //! that would also cut off clients that only half-close, and interrupt commands in progress.
 
 use actix_web::HttpRequest;
-use actix_web::rt::net::UnixStream;
+use actix_web::rt::net::{TcpStream, UnixStream};
 use std::any::Any;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -14,27 +14,39 @@ use tokio::io::Interest;
 
 /// A duplicate of a connection's socket.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientSocket(Rc<OwnedFd>);
+pub(crate) struct ClientSocket {
+    socket: Rc<OwnedFd>,
+    /// The direction whose end shows that the client is gone. TCP reports a closed connection like
+    /// a half-closed one.
+    direction: Interest,
+}
 
 impl ClientSocket {
     /// Duplicates the socket when a connection opens.
     pub(crate) fn of_connection(connection: &dyn Any) -> Option<ClientSocket> {
-        let socket = connection.downcast_ref::<UnixStream>()?.as_fd().try_clone_to_owned().ok()?;
-        Some(ClientSocket(Rc::new(socket)))
+        let (socket, direction) = match connection.downcast_ref::<UnixStream>() {
+            Some(unix) => (unix.as_fd(), Interest::WRITABLE),
+            None => (connection.downcast_ref::<TcpStream>()?.as_fd(), Interest::READABLE),
+        };
+        Some(ClientSocket { socket: Rc::new(socket.try_clone_to_owned().ok()?), direction })
     }
 
     async fn wait_until_closed(&self) -> io::Result<()> {
-        let socket = UnixStream::from_std(self.0.try_clone()?.into())?;
-        while !socket.ready(Interest::WRITABLE).await?.is_write_closed() {
+        // Only readiness is used, which is the same for all stream sockets.
+        let socket = UnixStream::from_std(self.socket.try_clone()?.into())?;
+        loop {
+            let ready = socket.ready(self.direction).await?;
+            if ready.is_read_closed() || ready.is_write_closed() {
+                return Ok(());
+            }
             // Clears the readiness, so that the next wait lasts until the socket changes.
-            let _ = socket
-                .try_io(Interest::WRITABLE, || Err::<(), _>(io::ErrorKind::WouldBlock.into()));
+            let _ =
+                socket.try_io(self.direction, || Err::<(), _>(io::ErrorKind::WouldBlock.into()));
         }
-        Ok(())
     }
 }
 
-/// Completes when the client has closed both directions.
+/// Completes when the client is gone.
 pub(crate) fn hangup(http: &HttpRequest) -> impl Future<Output = ()> + use<> {
     let socket = http.conn_data::<ClientSocket>().cloned();
     async move {

@@ -9,7 +9,7 @@ use jaco_model::view::VersionView;
 use std::sync::Arc;
 
 /// The body of a successful health check.
-pub(crate) const HEALTHY: &str = "ok\n";
+const HEALTHY: &str = "ok\n";
 
 impl Handle for GetHealth {
     async fn handle(self, _: Arc<Api>, _: RequestContext) -> ApiResult<Bytes> {

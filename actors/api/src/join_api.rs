@@ -1,27 +1,20 @@
-//! The join API: a TCP port, served over TLS with the node's certificate.
+//! The join API: the routes of the TLS port that need no API token.
 //!
 //! New nodes join through it, authenticated by the join token in the request body. Existing nodes
 //! use it to find out whether they were removed.
 
 use crate::backend::BoxFuture;
-use crate::health::HEALTHY;
 use crate::request::read_body;
-use crate::response::{ApiResult, unknown_endpoint};
-use crate::server::Error;
-use actix_web::dev::Server;
-use actix_web::web::{self, Data, Payload};
-use actix_web::{App, HttpResponse, HttpServer};
-use jaco_endpoints::{ADMIT_PATH, Endpoint, GetHealth, STANDING_PATH, bad_request};
+use crate::response::ApiResult;
+use actix_web::HttpResponse;
+use actix_web::web::{self, Data, Payload, ServiceConfig};
+use jaco_endpoints::{ADMIT_PATH, STANDING_PATH, bad_request};
 use jaco_model::Fault;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Largest body, in bytes: a certificate request and a few facts.
 const BODY_MAX: usize = 16 * 1024;
-
-/// Maximum number of concurrent connections, including idle ones.
-const CONNECTIONS_MAX: usize = 1_024;
 
 /// Handles requests to the join API. Requests and responses are JSON that this crate does not
 /// parse.
@@ -34,31 +27,11 @@ pub trait JoinService: Send + Sync + 'static {
     fn membership_status(&self, request: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>>;
 }
 
-/// Serves the join API on a socket that is already bound.
-pub fn serve_join_api(
-    service: Arc<dyn JoinService>,
-    listener: TcpListener,
-    tls: rustls::ServerConfig,
-) -> Result<Server, Error> {
-    let service: Data<dyn JoinService> = Data::from(service);
-    let server = HttpServer::new(move || {
-        App::new()
-            .app_data(service.clone())
-            .route(GetHealth::ROUTE.path, web::get().to(|| async { HEALTHY }))
-            .route(ADMIT_PATH, web::post().to(admit))
-            .route(STANDING_PATH, web::post().to(standing))
-            .default_service(web::to(unknown_endpoint))
-    })
-    .workers(1)
-    .max_connections(CONNECTIONS_MAX)
-    .shutdown_timeout(2)
-    .client_request_timeout(Duration::from_secs(5))
-    .tls_handshake_timeout(Duration::from_secs(5))
-    .keep_alive(Duration::from_secs(5))
-    .disable_signals()
-    .listen_rustls_0_23(listener, tls)
-    .map_err(Error::Listen)?;
-    Ok(server.run())
+pub(crate) fn add_routes(config: &mut ServiceConfig, service: Arc<dyn JoinService>) {
+    config
+        .app_data(Data::from(service))
+        .route(ADMIT_PATH, web::post().to(admit))
+        .route(STANDING_PATH, web::post().to(standing));
 }
 
 /// Timeout for reading a request body.

@@ -2,8 +2,8 @@
 //!
 //! Handlers read the replicated state or propose a command. They reach the rest of the daemon only
 //! through [`Cluster`] and its [`Backend`], so their tests need neither raft nor Docker. The API
-//! listens on a unix socket, whose callers count as local administrators. Only the join API and the
-//! metrics are served over TCP.
+//! listens on a unix socket, whose callers count as local administrators, and on a TLS port, whose
+//! callers need a token.
 //!
 //! The endpoints are declared in `jaco_endpoints`. `dispatch` takes a request to its handler, and
 //! the handlers are in one file per resource. The types that they share are in `context`,
@@ -14,6 +14,7 @@
 mod admission;
 mod apply;
 mod audit;
+mod authenticate;
 mod authorize;
 mod backend;
 mod caller;
@@ -57,6 +58,9 @@ mod target;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod tls_connection;
+mod tls_server;
+mod tokens;
 mod upload_ledger;
 mod volumes;
 mod wait;
@@ -66,7 +70,8 @@ pub use admission::Admission;
 pub use backend::{Backend, BoxFuture, LogStream, Membership, PeerReachability};
 pub use caller::Caller;
 pub use cluster_handle::{Cluster, NodeConfig};
-pub use join_api::{JoinService, serve_join_api};
+pub use join_api::JoinService;
 pub use server::{Error, serve, serve_metrics};
 pub use states::States;
+pub use tls_server::serve_tls;
 pub use upload_ledger::UploadLedger;

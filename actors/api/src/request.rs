@@ -34,7 +34,23 @@ impl RequestContext {
         let key = http.headers().get("Idempotency-Key").filter(|_| is_write);
         let Some(key) = key else { return RequestContext::new(caller) };
         let digest = digest_of(&(http.method().as_str(), http.path(), http.query_string()));
-        Ok(RequestContext { caller, id: parse_key(key)?, digest: Some(digest) })
+        let token = caller.token.clone();
+        let request = RequestContext { caller, id: parse_key(key)?, digest: Some(digest) };
+        // Each token has its own keys, so that it cannot get or block the reply to another caller.
+        Ok(match token {
+            Some(token) => request.with_hashed_id(token.as_str()),
+            None => request,
+        })
+    }
+
+    /// Replaces the id by a hash of it and `context`, from which it cannot be recovered.
+    #[must_use]
+    pub(crate) fn with_hashed_id(self, context: &str) -> RequestContext {
+        let mut hasher = blake3::Hasher::new_derive_key("jaco request id 1");
+        let mut id = [0; 16];
+        hasher.update(&self.id.0.to_be_bytes()).update(context.as_bytes());
+        hasher.finalize_xof().fill(&mut id);
+        RequestContext { id: RequestId(u128::from_be_bytes(id)), ..self }
     }
 
     /// Adds the parsed body to the digest, which covers method, path and query. The digest is stored

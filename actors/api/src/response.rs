@@ -61,6 +61,9 @@ impl ResponseError for ApiError {
         if let Some(seconds) = self.body.error.detail("retry_after") {
             response.insert_header(("Retry-After", seconds));
         }
+        if self.status_code() == StatusCode::UNAUTHORIZED {
+            response.insert_header(("WWW-Authenticate", "Bearer")).force_close();
+        }
         response.json(&self.body)
     }
 }

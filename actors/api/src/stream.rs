@@ -1,11 +1,13 @@
 //! Streaming responses, with one JSON object per line (NDJSON).
 
+use crate::authenticate::token_ended;
 use crate::hangup::hangup;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::StreamExt;
-use futures_util::stream::LocalBoxStream;
+use futures_util::stream::{self, LocalBoxStream};
 use jaco_endpoints::reply::NDJSON;
+use jaco_model::view::ErrorBody;
 use serde::Serialize;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -19,18 +21,35 @@ pub(crate) enum Watched<T, L> {
     Stream(LineStream<L>),
 }
 
-/// Streams `values` until they end or the client hangs up. Values that fail to serialise are
-/// skipped; the API's types never fail.
+/// Streams `values` until they end or the client hangs up. If the caller's token ends first, the
+/// last line is an [`ErrorBody`].
 pub(crate) fn ndjson<L: Serialize + 'static>(
     values: LineStream<L>,
     http: &HttpRequest,
 ) -> HttpResponse {
-    let lines = values.filter_map(|value| async move {
-        let mut line = serde_json::to_vec(&value).ok()?;
-        line.push(b'\n');
-        Some(Ok::<_, Infallible>(Bytes::from(line)))
+    respond(values.map(|value| line(&value)).boxed_local(), http)
+}
+
+/// The part of [`ndjson`] that is not generic, to keep the binary small.
+fn respond(lines: LineStream<Bytes>, http: &HttpRequest) -> HttpResponse {
+    let open = Some((lines, Box::pin(token_ended(http))));
+    let lines = stream::unfold(open, |open| async {
+        let (mut lines, mut ended) = open?;
+        let next = tokio::select! {
+            biased;
+            error = &mut ended => return Some((line(&ErrorBody { error, errors: Vec::new() }), None)),
+            next = lines.next() => next?,
+        };
+        Some((next, Some((lines, ended))))
     });
-    HttpResponse::Ok().content_type(NDJSON).streaming(lines.take_until(hangup(http)))
+    let lines = lines.map(Ok::<_, Infallible>).take_until(hangup(http));
+    HttpResponse::Ok().content_type(NDJSON).streaming(lines)
+}
+
+fn line(value: &impl Serialize) -> Bytes {
+    let mut line = serde_json::to_vec(value).expect("the keys of every map in a reply are strings");
+    line.push(b'\n');
+    line.into()
 }
 
 /// Interval at which a stream looks at what is not in the state, such as the loss of the leader.

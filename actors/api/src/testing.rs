@@ -15,11 +15,12 @@ use jaco_model::view::{
     InitView, JoinRequest, JoinTokenView, JoinView, ProjectFiles, SettingsView, WhyQuestion,
     WhyView,
 };
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::rpc::{Handlers, Rpc};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::future::ready;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -30,6 +31,8 @@ pub(crate) struct TestDaemon {
     directory: tempfile::TempDir,
     /// The volumes, paths and writers of each node. A node without an entry has none.
     pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
+    /// The number of consistent reads.
+    pub(crate) reads: AtomicUsize,
 }
 
 impl TestDaemon {
@@ -43,6 +46,7 @@ impl TestDaemon {
             },
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
+            reads: AtomicUsize::default(),
         })
     }
 
@@ -101,7 +105,11 @@ impl TestDaemon {
     /// Makes this daemon another member, which leads.
     pub(crate) fn act_as(&self, name: &str) {
         let (node, leader) = (name.into(), Some(name.into()));
-        self.link.membership.send_replace(Membership::Member { node, leader });
+        self.set_membership(Membership::Member { node, leader });
+    }
+
+    pub(crate) fn set_membership(&self, membership: Membership) {
+        self.link.membership.send_replace(membership);
     }
 }
 
@@ -139,7 +147,12 @@ impl Backend for TestDaemon {
     }
 
     fn read(&self) -> BoxFuture<Result<u64, Fault>> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
         Box::pin(ready(Ok(self.state().applied_index)))
+    }
+
+    fn cluster_time(&self) -> WallMs {
+        WallMs(Clock::new().wall().0).max(self.state().cluster_time())
     }
 
     fn peer_reachability(&self) -> PeerReachability {

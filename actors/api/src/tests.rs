@@ -3,6 +3,7 @@
 mod deployments;
 mod every_endpoint;
 mod resources;
+mod tokens;
 mod uploads;
 
 use crate::caller::Caller;

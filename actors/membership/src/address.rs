@@ -26,6 +26,21 @@ pub struct Addresses {
 }
 
 impl Addresses {
+    /// The addresses of a node that no peer can reach: free ports on loopback.
+    pub(crate) const UNADVERTISED: Addresses = {
+        let any_port = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+        Addresses {
+            api: any_port,
+            peer: any_port,
+            public_api: String::new(),
+            public_peer: String::new(),
+        }
+    };
+
+    pub fn are_advertised(&self) -> bool {
+        !self.public_peer.is_empty()
+    }
+
     /// Returns true if both listen addresses are still assigned to this host.
     pub(crate) fn are_assigned(&self) -> bool {
         let here: Vec<IpAddr> = interfaces().into_iter().map(|(_, ip)| ip).collect();
@@ -121,6 +136,17 @@ pub async fn connect(address: &str) -> Result<IpAddr, String> {
 /// Returns the addresses of this host that other hosts might reach.
 pub fn host_addresses() -> Vec<Ipv4Addr> {
     external(&interfaces()).map(|(_, ip)| ip).collect()
+}
+
+/// Returns `at`, or for a wildcard the addresses of its family that other hosts might reach.
+pub(crate) fn expand_wildcard(at: SocketAddr) -> Vec<SocketAddr> {
+    let is_routable = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if !ip.is_loopback() && !ip.is_unicast_link_local());
+    let ips: Vec<IpAddr> = match at.ip() {
+        ip if !ip.is_unspecified() => vec![ip],
+        IpAddr::V4(_) => host_addresses().into_iter().map(IpAddr::V4).collect(),
+        IpAddr::V6(_) => interfaces().into_iter().map(|(_, ip)| ip).filter(is_routable).collect(),
+    };
+    ips.into_iter().map(|ip| SocketAddr::new(ip, at.port())).collect()
 }
 
 fn listen_address(

@@ -9,6 +9,7 @@ use jaco_model::view::JoinView;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeName, WallMs};
 use jaco_raft::Marker;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 /// The machine and the daemon, whether or not they are a member.
 #[derive(Clone, Debug)]
@@ -28,9 +29,13 @@ impl Host {
 
     /// Resolves the listen addresses. Logs the error and returns `None` if that fails.
     pub fn addresses(&self) -> Option<Addresses> {
-        self.resolve()
-            .inspect_err(|error| tracing::warn!(%error, "cluster ports are not opened"))
-            .ok()
+        let found = self.resolve();
+        // The API needs a certificate, which is renewed through the peer transport.
+        let serves_only_api =
+            matches!(found, Err(address::Error::NoPrivate)) && !self.config.api.listen.is_empty();
+        let found =
+            found.inspect_err(|error| tracing::warn!(%error, "cluster ports are not opened"));
+        found.ok().or(serves_only_api.then_some(Addresses::UNADVERTISED))
     }
 
     pub(crate) fn resolve(&self) -> Result<Addresses, address::Error> {
@@ -45,12 +50,18 @@ impl Host {
         if let Ok(Addresses { api, public_api, .. }) = self.resolve() {
             names.extend([api.ip().to_string(), host_of(&public_api).to_owned()]);
         }
+        names.extend(self.extra_api_addresses().iter().map(|at| at.ip().to_string()));
         names
+    }
+
+    /// Returns the addresses at which clients reach the sockets of `api.listen`.
+    pub fn extra_api_addresses(&self) -> Vec<SocketAddr> {
+        self.config.api.listen.iter().flat_map(|at| address::expand_wildcard(*at)).collect()
     }
 
     /// Returns the addresses for a join or rejoin.
     pub(crate) fn require_addresses(&self) -> Result<Addresses, Fault> {
-        self.addresses().ok_or_else(|| {
+        self.addresses().filter(Addresses::are_advertised).ok_or_else(|| {
             Fault::new(ErrorCode::Unsupported, "this host has no private address to listen on")
                 .with("feature", "join")
                 .with("hint", "set listen_addr and cluster_addr in jacod.yaml")

@@ -74,7 +74,9 @@ pub fn join_token(
 ) -> Result<(JoinTokenView, Command), Fault> {
     let state = cluster.view().state;
     let (_, _, cluster_ca) = cluster_ca(&state)?;
-    let Some(peer) = cluster.driver().addresses().map(|own| own.public_api.clone()) else {
+    let driver = cluster.driver();
+    let own = driver.addresses().filter(|own| own.are_advertised());
+    let Some(peer) = own.map(|own| own.public_api.clone()) else {
         let message = "this node has no API port that others can reach; set listen_addr";
         return Err(Fault::new(ErrorCode::Unsupported, message).with("feature", "join"));
     };

@@ -18,8 +18,9 @@ pub struct Config {
     pub unix_socket: PathBuf,
     /// Group that may use the socket; if empty, the socket keeps the daemon's own group.
     pub socket_group: String,
-    /// Listen address of the join API.
+    /// Listen address of the TLS port, which serves the API and joins.
     pub listen_addr: String,
+    pub api: Api,
     /// Listen address of the peer transport.
     pub cluster_addr: String,
     /// Host advertised to peers; if empty, the listen addresses are advertised.
@@ -149,6 +150,13 @@ pub struct Ingress {
     pub idle_timeout: u64,
     /// Grace period for open requests and connections at shutdown, in milliseconds.
     pub stop_timeout: u64,
+}
+
+/// Settings of the API over TLS.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Api {
+    /// Listen addresses besides `listen_addr`. Peers are not told about them.
+    pub listen: Vec<SocketAddr>,
 }
 
 /// Prometheus metrics settings.

@@ -95,6 +95,7 @@ const USED: &[Key] = &[
     key("admission.bind_paths", Kind::BindPaths, "/srv,/mnt,/media"),
     key("admission.require_label", Kind::Bool, "false"),
     key("advertise_addr", Kind::Text, ""),
+    key("api.listen", Kind::Listeners, ""),
     key("auto_feature_level", Kind::Bool, "true"),
     key("block_prefix", Kind::Int(22, 28), "26"),
     key("cluster_addr", Kind::HostPort, "0.0.0.0:7001"),

@@ -122,8 +122,19 @@ impl Body for Chunks {
     }
 }
 
-/// Returns the error for a `part` of a request that cannot be parsed.
+/// Returns the error for a `part` of a request that cannot be parsed. An unknown field is taken for
+/// one of a newer version.
 pub fn bad_request(part: &str, error: &dyn Display) -> Fault {
+    let error = error.to_string();
+    if let Some((field, _)) =
+        error.strip_prefix("unknown field `").and_then(|it| it.split_once('`'))
+    {
+        let message =
+            format!("this daemon does not know the field `{field}` in the request {part}");
+        return Fault::new(ErrorCode::VersionSkew, message)
+            .with("field", field)
+            .with("hint", "upgrade the daemon, or leave out the option that needs the field");
+    }
     Fault::new(ErrorCode::ParseFailed, format!("the request {part} is not valid: {error}"))
 }
 

@@ -4,7 +4,7 @@
 //! The server tries the routes in order and runs a regular expression for each pattern, so the most
 //! frequent requests come first.
 
-use crate::Access::{Admin, Documents, Host, Operate, Public, Read, Share};
+use crate::Access::{Admin, Authenticated, Documents, Host, Operate, Public, Read, Share};
 use crate::Subject;
 use crate::endpoint::{Endpoint, Visit, endpoints};
 use crate::query::*;
@@ -125,6 +125,20 @@ endpoints! {
     /// Changes the labels of a node.
     LabelNode { path: name, body: LabelNodeRequest } -> Json<NodeView>
         = post("/v1/nodes/{name}/labels", Admin);
+
+    // Tokens
+
+    /// Shows the identity and the rights of the caller.
+    Whoami {} -> Json<WhoamiView> = get("/v1/whoami", Authenticated);
+    /// Shows the root certificate of the cluster.
+    GetCa {} -> Json<CaView> = get("/v1/ca", Authenticated);
+    /// Lists the tokens, without their secrets.
+    ListTokens {} -> Json<Vec<TokenView>> = get("/v1/tokens", Admin);
+    /// Creates a token. Its secret is in this reply only.
+    IssueToken { body: TokenRequest } -> Json<IssuedTokenView> = post("/v1/tokens", Admin);
+    /// Revokes a token, and ends its open streams.
+    RevokeToken { path: name, query: RevokeQuery } -> Json<RevokedTokenView>
+        = delete("/v1/tokens/{name}", Authenticated), on Token(name);
 
     // Volumes and networks
 

@@ -45,9 +45,7 @@ pub use status::{
     RouteEntry, RouteRow, RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow,
     VolumeView,
 };
-pub use token::{
-    CaView, InitializedView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView,
-};
+pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
 pub use why::{WhyQuestion, WhyStep, WhyView};
 
 use crate::Fault;

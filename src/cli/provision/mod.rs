@@ -24,10 +24,11 @@ pub(crate) use host::HostReport;
 use crate::check::{self, Check};
 use crate::client::Client;
 use crate::contexts::Contexts;
+use crate::verbs::Initialized;
 use crate::{Failure, Globals, Outcome};
 use host::Host;
 use jaco_endpoints::{GetCluster, IssueJoinToken};
-use jaco_model::view::{ClusterView, InitView, JoinTokenRequest, JoinTokenView};
+use jaco_model::view::{ClusterView, JoinTokenRequest, JoinTokenView};
 use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -88,7 +89,7 @@ pub(crate) fn init_cluster(
     options: &Options,
     name: Option<&str>,
     flags: &[&str],
-) -> Result<(Option<InitView>, Summary, Outcome), Failure> {
+) -> Result<(Option<Initialized>, Summary, Outcome), Failure> {
     Contexts::load()?;
     let host = Host::connect(globals, options)?;
     let report = host.check(&[])?;
@@ -98,7 +99,7 @@ pub(crate) fn init_cluster(
         return Err(in_another_cluster(&report).into());
     }
     host.install(&report)?;
-    let mut created: Option<InitView> = None;
+    let mut created: Option<Initialized> = None;
     if report.cluster_id.is_none() {
         host.say("creating the cluster");
         let name = name.map(|name| format!("--name={name}"));
@@ -109,7 +110,7 @@ pub(crate) fn init_cluster(
     let mut summary = Summary { node: report.node.clone(), ..Summary::default() };
     summary.added = created.is_some();
     (summary.cluster_id, summary.name) = match &created {
-        Some(view) => (view.cluster_id.clone(), view.name.clone()),
+        Some(Initialized { cluster, .. }) => (cluster.cluster_id.clone(), cluster.name.clone()),
         None => identity(&host.cluster(&report)?),
     };
     let outcome = context::make_current(&summary, host.destination()).and_then(|context| {

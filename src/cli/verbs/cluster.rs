@@ -1,15 +1,20 @@
 //! `jaco cluster`: initialisation, status and feature level.
 
+mod init;
 mod init_over_ssh;
 mod reset_keys;
 mod settings;
+
+pub(crate) use init::Initialized;
+#[cfg(test)]
+pub(super) use init::TlsAccess;
 
 use crate::client::Client;
 use crate::output::{show, upper};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{GetCluster, InitCluster, RaiseLevel};
-use jaco_model::view::{ClusterView, InitRequest, InitView, NodeView};
+use jaco_endpoints::{GetCluster, RaiseLevel};
+use jaco_model::view::{ClusterView, NodeView};
 use settings::{Get, Set};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -62,6 +67,9 @@ struct Init {
     /// name of the cluster (default: this node's name)
     #[argh(option)]
     name: Option<String>,
+    /// do not issue the admin token `bootstrap`
+    #[argh(switch)]
+    no_token: bool,
     /// do not enable the service at boot
     #[argh(switch)]
     no_systemd_enable: bool,
@@ -87,34 +95,13 @@ struct Status {}
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Cluster) -> Outcome {
     match verb.verb {
         Verb::Init(init) if init.is_over_ssh() => init_over_ssh::run(globals, init),
-        Verb::Init(init) => initialize(globals, client, init),
+        Verb::Init(init) => init::run(globals, client, init),
         Verb::Status(Status {}) => status(globals, client),
         Verb::Get(get) => settings::get(globals, client, get),
         Verb::Set(set) => settings::set(globals, client, set),
         Verb::Feature(Feature { verb: FeatureVerb::Raise(Raise {}) }) => raise(globals, client),
         Verb::ResetKeys(verb) => reset_keys::run(globals, client, &verb),
     }
-}
-
-fn initialize(globals: &Globals, client: &Client, init: Init) -> Outcome {
-    if !crate::host::HAS_DAEMON {
-        return Err(crate::Failure::needs_linux("jaco cluster init"));
-    }
-    let view = client.call(InitCluster { body: InitRequest { name: init.name } })?;
-    show(globals, &view, || initialized(&view));
-    if !init.no_systemd_enable {
-        crate::host::enable(globals);
-    }
-    Ok(())
-}
-
-fn initialized(view: &InitView) -> String {
-    let InitView { cluster_id, name, node, pool, pool_reason } = view;
-    let reason = pool_reason.iter().map(|why| format!(" ({why})")).collect::<String>();
-    let pool = pool.map(|pool| format!("  addresses:  {pool}{reason}\n")).unwrap_or_default();
-    format!(
-        "Cluster initialized.\n  cluster_id: {cluster_id}\n  name:       {name}\n  node:       {node}\n{pool}"
-    )
 }
 
 fn status(globals: &Globals, client: &Client) -> Outcome {

@@ -141,6 +141,12 @@ fn list_commands(list: &mut List) {
     list.read("logs", Fill::make::<LogLine>);
     list.printed("audit", Fill::make::<Vec<audit::Row>>);
     list.read("cluster init", Fill::make::<InitView>);
+    list.read("cluster init", Fill::make::<super::cluster::TlsAccess>);
+    list.read("ca show", Fill::make::<CaView>);
+    list.read("token issue", Fill::make::<IssuedTokenView>);
+    list.read("token list", Fill::make::<Vec<TokenView>>);
+    list.read("token revoke", Fill::make::<RevokedTokenView>);
+    list.read("whoami", Fill::make::<WhoamiView>);
     list.read("cluster status", Fill::make::<ClusterView>);
     list.read("cluster get", Fill::make::<SettingsView>);
     list.read("cluster set", Fill::make::<SettingsView>);

@@ -2,6 +2,7 @@
 
 pub(crate) mod apply;
 mod audit;
+mod ca;
 mod cluster;
 mod completion;
 mod config;
@@ -28,11 +29,15 @@ mod scale;
 mod secret;
 mod secrets_configs;
 mod status;
+mod token;
 mod validate;
 mod version;
 mod volume;
 mod wait;
+mod whoami;
 mod why;
+
+pub(crate) use cluster::Initialized;
 
 use super::{Globals, Outcome, host};
 use crate::client::Client;
@@ -74,6 +79,9 @@ enum Verb {
     Secret(secret::Secret),
     Config(config::Config),
     Context(context::ContextVerb),
+    Token(token::Token),
+    Whoami(whoami::Whoami),
+    Ca(ca::Ca),
     Doctor(doctor::Doctor),
     Up(host::Up),
     Daemon(host::Daemon),
@@ -113,6 +121,9 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Secret(verb) => secret::run(globals, &verb),
         Verb::Config(verb) => config::run(globals, &verb),
         Verb::Context(verb) => context::run(globals, verb),
+        Verb::Token(verb) => token::run(globals, &client()?, verb),
+        Verb::Whoami(whoami::Whoami {}) => whoami::run(globals, &client()?),
+        Verb::Ca(verb) => ca::run(globals, &client()?, &verb),
         Verb::Doctor(verb) => doctor::run(globals, &verb),
         Verb::Up(verb) => host::up(globals, &verb),
         Verb::Daemon(verb) => host::daemon(globals, &verb),

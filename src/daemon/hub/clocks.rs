@@ -5,11 +5,12 @@ use jaco_kit::task;
 use jaco_kit_core::Now;
 
 impl Hub {
-    /// Reads this host's clocks and reports them to the wiring.
+    /// Reads this host's clocks and reports them to the wiring. Publishes cluster time.
     pub(crate) fn now(&self) -> Now {
         let mut inner = self.inner.borrow_mut();
         let (now, is_synchronised) = (inner.clock.now(), inner.kernel_clock.is_synchronised());
         inner.member.observe_local_clock(now, is_synchronised);
+        inner.channels.time.send_replace(Some(inner.member.cluster_now(now)));
         now
     }
 

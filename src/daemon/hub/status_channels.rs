@@ -4,6 +4,7 @@ use jaco_api::Membership;
 use jaco_ingress::{PortStatsReader, StatsReader};
 use jaco_ingress_core::{ListenError, ListenKey};
 use jaco_kit::Supervisor;
+use jaco_kit_core::Now;
 use jaco_model::NodeId;
 use jaco_netmesh_core::MeshView;
 use jaco_peers::rpc::Rpc;
@@ -22,6 +23,8 @@ pub(crate) struct StatusChannels {
     pub(crate) state: watch::Sender<Arc<State>>,
     /// This daemon's membership, with the leader.
     pub(crate) membership: watch::Sender<Membership>,
+    /// The latest reading of cluster time, with the monotonic time at which it was taken.
+    pub(crate) time: watch::Sender<Option<Now>>,
     /// Peers that routing should avoid.
     pub(crate) suspects: watch::Sender<BTreeSet<NodeId>>,
     /// The state of this node's mesh.
@@ -56,6 +59,7 @@ impl Default for StatusChannels {
             state,
             rpc: Rpc::new(move |node| jaco_state::host_of(&states.borrow(), node)),
             membership: watch::Sender::new(Membership::Uninitialized),
+            time: watch::Sender::new(None),
             suspects: watch::Sender::new(BTreeSet::new()),
             mesh: watch::Sender::new(MeshView::default()),
             closed: watch::Sender::new(BTreeMap::new()),

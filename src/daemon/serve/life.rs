@@ -66,6 +66,7 @@ impl Daemon {
             channels: &self.channels,
             engine: &self.engine,
             content: &self.content,
+            api: &self.api,
             requests: &self.peer_requests,
         };
         let started = boot::start(&options, storage, std::mem::take(&mut self.inherited));

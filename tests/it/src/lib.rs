@@ -28,7 +28,8 @@ mod run;
 mod stack;
 pub mod startup_watch;
 mod stock_images;
-pub mod topology;
+pub mod token;
+mod topology;
 mod traffic;
 mod writers;
 

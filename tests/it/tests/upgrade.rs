@@ -81,6 +81,8 @@ fn upgrade(release: Release) -> Result<()> {
 
         ALL.iter().try_for_each(|node| restart(c, *node, &new))?;
         c.healthy(&ALL)?;
+        let early = c.node(1).fails(1, &["token", "issue", "--name", "ci"])?;
+        ensure!(early.to_string().contains("cluster feature raise"), "{early}");
         // Raising the feature level fails until every member has reported the new version.
         until("a higher level", TIMEOUT, || {
             Ok(c.node(0).api().post("/v1/cluster/features", &Value::Null).ok())
@@ -88,6 +90,9 @@ fn upgrade(release: Release) -> Result<()> {
         c.healthy(&ALL)?;
         trial.nothing_changes(c)?;
         node_identity::check(&ALL.map(|node| c.node(node)))?;
+        ensure!(c.node(0).ok(&["token", "list"])? == Value::Array(Vec::new()));
+        let token = c.node(1).issue_token("ci", &["--scope", "read"])?;
+        c.node(2).with_token(&token, &["ps"])?.exits(0)?;
         let now = json_fields(c, &new)?;
         ensure!(fields.is_subset(&now), "gone: {:#?}", fields.difference(&now));
         no_way_back(c, &old, &new)?;

@@ -45,7 +45,7 @@ async fn every_endpoint_answers_with_its_declared_status_or_a_known_error() {
 }
 
 #[actix_web::test]
-async fn a_bad_query_or_body_is_a_parse_error() {
+async fn an_unknown_field_is_named_as_version_skew() {
     let server = Server::with_shop().await;
     for (request, has_query, has_json) in samples() {
         let bad_query = Request { query: "nope=1".to_owned(), ..request.clone() };
@@ -55,7 +55,7 @@ async fn a_bad_query_or_body_is_a_parse_error() {
         {
             let route = request.route;
             let fault = server.send(request).await.unwrap_err();
-            assert_eq!(fault.code, ErrorCode::ParseFailed, "{route:?}");
+            assert_eq!(fault.code, ErrorCode::VersionSkew, "{route:?}");
             assert!(fault.message.contains("`nope`"), "{route:?}: {fault}");
         }
     }

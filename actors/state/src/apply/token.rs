@@ -17,7 +17,7 @@ const ENDED_KEPT: usize = 200;
 const SCOPES_MAX: usize = 64;
 const TTL_MAX: Millis = Millis::secs(100 * 365 * 86_400);
 /// The identities that do not belong to a token.
-const RESERVED_NAMES: [&str; 2] = ["local", "system"];
+const RESERVED_NAMES: [&str; 3] = ["anonymous", "local", "system"];
 
 /// Fails unless the command's token, if it has one, is live. Sets the rights of the command.
 pub(super) fn authenticate(tx: &mut Tx<'_>) -> Result<(), Fault> {

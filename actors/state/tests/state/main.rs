@@ -20,4 +20,5 @@ mod script;
 mod shared_networks;
 mod slot_addresses;
 mod snapshot;
+mod tokens;
 mod written_files;

@@ -97,10 +97,3 @@ pub struct CaView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
 }
-
-/// Response to `GET /v1/cluster/initialized`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct InitializedView {
-    /// The node belongs to a cluster.
-    pub initialized: bool,
-}

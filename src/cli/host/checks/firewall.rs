@@ -31,6 +31,7 @@ fn ports(config: &Config) -> Vec<Port> {
     let tcp = |address: &String| Some((address.rsplit_once(':')?.1.parse().ok()?, "tcp"));
     let mut ports: Vec<Port> =
         [&config.listen_addr, &config.cluster_addr].into_iter().filter_map(tcp).collect();
+    ports.extend(config.api.listen.iter().map(|address| (address.port(), "tcp")));
     ports.push((config.wg_port, "udp"));
     let table = jaco_firewall::read_table().ok().flatten().unwrap_or_default();
     for (set, protocol) in [(PUBLISHED_TCP, "tcp"), (PUBLISHED_UDP, "udp")] {

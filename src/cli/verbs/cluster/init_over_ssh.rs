@@ -1,6 +1,6 @@
 //! `jaco cluster init ssh://…`: flags and output. The work is done by `crate::provision`.
 
-use super::{Init, initialized};
+use super::{Init, Initialized};
 use crate::output::show;
 use crate::provision::{self, Options};
 use crate::{Failure, Globals, Outcome};
@@ -19,18 +19,22 @@ impl Init {
 }
 
 pub(super) fn run(globals: &Globals, verb: Init) -> Outcome {
-    let Init { host, name, no_systemd_enable, file, address, set, timeout } = verb;
+    let Init { host, name, no_token, no_systemd_enable, file, address, set, timeout } = verb;
     let host = host.ok_or_else(|| {
         Failure::usage("--file, --address, --set and --timeout need a host: ssh://[user@]host")
     })?;
     let options = Options { host, file, address, set, timeout, no_systemd_enable };
-    let (created, summary, outcome) =
-        provision::init_cluster(globals, &options, name.as_deref(), &[])?;
+    let (created, summary, outcome) = provision::init_cluster(
+        globals,
+        &options,
+        name.as_deref(),
+        no_token.then_some("--no-token").as_slice(),
+    )?;
     // The document is that of a local `cluster init`, with more fields.
     let parts = [json!(created), json!(summary)].into_iter();
     let fields = parts.filter_map(|part| part.as_object().cloned()).flatten();
     show(globals, &Value::Object(fields.collect()), || {
-        created.as_ref().map(initialized).unwrap_or_default() + &summary.text()
+        created.as_ref().map(Initialized::text).unwrap_or_default() + &summary.text()
     });
     outcome
 }

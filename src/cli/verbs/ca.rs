@@ -1,0 +1,40 @@
+//! `jaco ca`: shows the root certificate of the cluster.
+
+use crate::client::Client;
+use crate::output::show;
+use crate::{Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::GetCa;
+
+/// inspect the cluster's certificate authority
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "ca")]
+pub(crate) struct Ca {
+    #[argh(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum Verb {
+    Show(Show),
+}
+
+/// show the digest and the expiry of the root certificate
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "show")]
+struct Show {
+    /// print only the certificate, as PEM
+    #[argh(switch)]
+    pem: bool,
+}
+
+pub(crate) fn run(globals: &Globals, client: &Client, ca: &Ca) -> Outcome {
+    let Verb::Show(Show { pem }) = ca.verb;
+    let view = client.call(GetCa {})?;
+    show(globals, &view, || match pem {
+        true => view.ca_pem.clone(),
+        false => format!("Digest:  {}\nExpires: {}\n", view.ca_digest, view.expires_at),
+    });
+    Ok(())
+}

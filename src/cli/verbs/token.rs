@@ -1,0 +1,134 @@
+//! `jaco token`: issues, lists and revokes the tokens of the API.
+
+use crate::client::Client;
+use crate::output::{Table, notice, show};
+use crate::time::parse_duration_flag;
+use crate::{Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{IssueToken, ListTokens, RevokeQuery, RevokeToken};
+use jaco_model::view::{RevokedTokenView, TokenRequest};
+
+/// manage the tokens for access over TLS
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "token")]
+pub(crate) struct Token {
+    #[argh(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum Verb {
+    Issue(Issue),
+    List(List),
+    Ls(Ls),
+    Revoke(Revoke),
+}
+
+/// create a token and print it once
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "issue")]
+struct Issue {
+    /// name of the token in the audit log
+    #[argh(option)]
+    name: String,
+    /// read, deploy:NAME, deploy or admin; may be repeated (default: admin)
+    #[argh(option)]
+    scope: Vec<String>,
+    /// allow services that can reach the host
+    #[argh(switch)]
+    allow_privileged: bool,
+    /// lifetime, such as 12h or 90d (default: unlimited)
+    #[argh(option)]
+    expires: Option<String>,
+}
+
+/// list the tokens, without their secrets
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "list")]
+struct List {}
+
+/// alias of list
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "ls")]
+struct Ls {}
+
+/// revoke a token and end its open streams
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "revoke")]
+struct Revoke {
+    /// name of the token
+    #[argh(positional, arg_name = "NAME")]
+    name: String,
+    /// also revoke the tokens and join tokens that it issued, directly or through others
+    #[argh(switch)]
+    issued: bool,
+}
+
+pub(crate) fn run(globals: &Globals, client: &Client, token: Token) -> Outcome {
+    match token.verb {
+        Verb::Issue(verb) => issue(globals, client, verb),
+        Verb::List(List {}) | Verb::Ls(Ls {}) => list(globals, client),
+        Verb::Revoke(Revoke { name, issued }) => {
+            let view = client.call(RevokeToken { name, query: RevokeQuery { issued } })?;
+            show(globals, &view, || revoked(&view));
+            Ok(())
+        }
+    }
+}
+
+fn issue(globals: &Globals, client: &Client, verb: Issue) -> Outcome {
+    let ttl = verb.expires.map(|text| parse_duration_flag("--expires", &text)).transpose()?;
+    let has_default_scope = verb.scope.is_empty();
+    let body = TokenRequest {
+        name: verb.name,
+        scopes: if has_default_scope { vec!["admin".to_owned()] } else { verb.scope },
+        allows_privileged: verb.allow_privileged,
+        ttl_ms: ttl.map(|ttl| ttl.0),
+    };
+    let view = client.call(IssueToken { body })?;
+    show(globals, &view, || {
+        format!("Token for {} (save this; not recoverable): {}\n", view.identity, view.token)
+    });
+    if has_default_scope {
+        let advice = "This token has the scope admin, which equals root on every node. \
+                      A pipeline needs only --scope deploy:NAME.";
+        notice(globals, advice);
+    }
+    Ok(())
+}
+
+fn list(globals: &Globals, client: &Client) -> Outcome {
+    let tokens = client.call(ListTokens {})?;
+    let day = |at: &String| at.split('T').next().unwrap_or_default().to_owned();
+    let table = Table::of(&tokens)
+        .column("IDENTITY", |it| &it.identity)
+        .column("ISSUED", |it| &it.issued_at)
+        .column("REVOKED", |it| it.revoked_at.as_deref().unwrap_or("-"))
+        .column("SCOPES", |it| it.scopes.join(","))
+        .column("PRIVILEGED", |it| if it.allows_privileged { "yes" } else { "no" })
+        .column("EXPIRES", |it| it.expires_at.as_deref().unwrap_or("-"))
+        .column("LAST_USED", |it| it.last_used_at.as_ref().map_or("-".to_owned(), day))
+        .column("ISSUED_BY", |it| &it.issued_by);
+    show(globals, &tokens, || table.text());
+    Ok(())
+}
+
+fn revoked(view: &RevokedTokenView) -> String {
+    let mut issued = view.issued_tokens.clone();
+    match view.issued_join_tokens {
+        0 => {}
+        1 => issued.push("1 join token".to_owned()),
+        count => issued.push(format!("{count} join tokens")),
+    }
+    let (name, list) = (&view.identity, issued.join(", "));
+    let rest = match (issued.is_empty(), view.issued_revoked) {
+        (true, _) => String::new(),
+        (false, true) => format!("Revoked what it issued: {list}\n"),
+        (false, false) => format!(
+            "Issued by it and still valid: {list}\n\
+             Revoke them with: jaco token revoke {name} --issued\n"
+        ),
+    };
+    format!("Revoked token for {name}\n{rest}")
+}
