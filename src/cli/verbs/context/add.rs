@@ -9,7 +9,7 @@ use crate::prompt::{has_terminal, read_hidden};
 use crate::server::{Address, Server};
 use crate::{Failure, Globals, Outcome, eprint_line, notice};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{BearerToken, GetCluster};
+use jaco_endpoints::{BearerToken, GetCa, GetCluster, Whoami};
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
 use std::io::{self, IsTerminal};
@@ -110,7 +110,9 @@ fn test_tls(globals: &Globals, verb: &Add, servers: &[Server], context: &mut Con
     context.ca_digest = Some(ca.to_string());
 
     let client = Client::new(&globals.with_target(target))?;
+    context.identity = Some(client.call(Whoami {})?.identity);
     context.cluster_id = client.call(GetCluster {})?.cluster_id;
+    context.ca_pem = Some(client.call(GetCa {})?.ca_pem);
     Ok(())
 }
 
