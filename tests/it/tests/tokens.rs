@@ -51,6 +51,44 @@ fn tokens_work_and_end_on_every_node() -> Result<()> {
     })
 }
 
+#[test]
+fn a_host_with_only_a_public_address_listens_only_if_asked() -> Result<()> {
+    const PUBLIC: &str = "203.0.113.5";
+    with_cluster("public", 1, 0, |c| {
+        let host = c.node(0).host().clone();
+        let run = |line: &str| Run::of(host.command("sh").args(["-ec", line]))?.exits(0);
+        run(&format!(
+            "link=$(ip -o address show to {} | cut -d' ' -f2)
+             ip address flush dev $link; ip address add {PUBLIC}/24 dev $link",
+            host.address()
+        ))?;
+        let created = c.node(0).ok(&["cluster", "init", "--no-systemd-enable"])?;
+        let token = created["operator_token"].as_str().context("no token")?;
+        let listening = || Ok::<_, anyhow::Error>(run("ss -Hltn")?.stdout);
+        ensure!(created["server"].is_null() && !listening()?.contains(":700"), "{}", listening()?);
+
+        let daemon = c.node_mut(0).daemon();
+        daemon.stop()?;
+        daemon.set_env("JACO_API_LISTEN", "0.0.0.0:7000");
+        daemon.start_again()?;
+        let node = c.node(0);
+        node.wait_until_ready()?;
+        let ca = node.with_token(token, &["--server", PUBLIC, "ca", "show"])?.exits(0)?.json()?;
+        ensure!(
+            ca["server"] == format!("{PUBLIC}:7000") && ca["ca_digest"] == created["ca_digest"]
+        );
+        ensure!(!listening()?.contains(":7001"), "{}", listening()?);
+        ensure!(node.fails(1, &["node", "issue-join-token"])?["code"] == "unsupported");
+        // The certificate is renewed, because it lacks the new address.
+        let mut curl = host.command("curl");
+        curl.args(["-fsS", "--noproxy", "*", "--cacert"])
+            .arg(node.daemon_dir().join("node/ca.crt"));
+        curl.arg(format!("https://{PUBLIC}:7000/healthz"));
+        until("a certificate for the address", TIMEOUT, || Ok(Run::of(&mut curl)?.exits(0).ok()))
+            .map(drop)
+    })
+}
+
 fn code(run: &Run) -> Result<Value> {
     Ok(run.clone().exits(1)?.error()?["code"].clone())
 }
@@ -60,7 +98,7 @@ fn deploy_as(node: &Node, token: &str) -> Result<String> {
     let stack = Stack::new("shop", json!({ "services": { "web": probe(json!({})) } }))?;
     // A token for one deployment takes no image from a node's engine, and labs have no registry.
     node.ok(&["apply", &stack.path()])?;
-    let scaled = node.with_token(token, &["-v", "scale", "shop", "web=2"])?.exits(0)?;
+    let scaled = node.with_token(token, &["-v", "scale", "shop/web=2"])?.exits(0)?;
     let audit = node.ok(&["audit", "--type", "scale"])?;
     ensure!(audit[0]["identity"] == "ci", "{audit:#}");
     let history = node.ok(&["history", "shop"])?;
