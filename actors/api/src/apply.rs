@@ -28,12 +28,13 @@ use crate::files;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use adoption::GivenUp;
+use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, ResourceChange};
 use jaco_model::spec::{DeploymentSpec, FailureAction};
 use jaco_model::view::{AppliedView, ApplyRequest, PlanRequest, PlanView, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, level};
 use jaco_scheduler::Preview;
-use jaco_state::State;
+use jaco_state::{State, require_scope};
 use pins::Pins;
 use prepare::{Prepared, prepare};
 use std::collections::BTreeSet;
@@ -106,6 +107,13 @@ async fn stage(
     let Prepared { state, mut command, pins, mut warnings, bound_files, writers } =
         prepare(cluster, &request.caller, wanted.documents, wanted.resolve_image).await?;
     warnings.extend(writers.admit(wanted.share_data)?);
+    let mut losses = Vec::new();
+    let given_up = adoption::given_up(&state, &command.spec.name, choice, &mut losses);
+    if !given_up.is_empty() {
+        // The commands for it follow the revision, and must not be refused then.
+        require_scope(&request.caller.rights, &request.caller.identity, &TokenScope::Deploy)
+            .map_err(|it| it.with("hint", "the flag gives up data of a removed node"))?;
+    }
     command.discard_writes = wanted.discard_writes && state.feature_level() >= level::WRITTEN_FILES;
     warnings.extend(files::warnings(&state, &command.spec, command.discard_writes));
     for service in command.spec.services.values_mut().filter(|_| wanted.no_rollback) {
@@ -135,7 +143,7 @@ async fn stage(
     if !bound_files.is_empty() {
         cluster.content.add_bound_files(name.clone(), bound_files).await?;
     }
-    let given_up = adoption::given_up(&state, name, choice, &mut warnings);
+    warnings.extend(losses);
     Ok((Command::Apply(Box::new(command)), (warnings, given_up)))
 }
 

@@ -12,7 +12,7 @@ fn single_node() -> Server {
     Server::of(TestDaemon::member_of(&["a"]))
 }
 
-async fn upload(server: &Server, value: &[u8]) -> ObjectRequest {
+pub(super) async fn upload(server: &Server, value: &[u8]) -> ObjectRequest {
     let chunk = server.call(AddChunk { body: Chunk(value.to_vec()) }).await.unwrap();
     let body = ContentRequest { chunks: vec![chunk.id] };
     let content = server.call(AddContent { body }).await.unwrap().id;

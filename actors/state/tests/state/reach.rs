@@ -1,5 +1,6 @@
 //! Tests of the reach check, on the commands of a token for `shop`.
 
+use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness};
 use jaco_fixtures as fixtures;
 use jaco_model::access::Rights;
@@ -151,7 +152,7 @@ impl World {
         let mut world = World(Harness::initialised());
         let rights = Rights { scopes: ["deploy:shop".parse().unwrap()].into(), privileged: true };
         let (name, secret_hash) = ("ci".into(), "ab".repeat(32));
-        world.local(Command::raise_level(level::NEWEST));
+        raise_level(&mut world.0, level::TOKENS);
         world.local(Command::IssueToken(Box::new(NewToken {
             name,
             secret_hash,

@@ -43,7 +43,7 @@ impl<'a> Neighbours<'a> {
     pub(super) fn may_own_volume(&self, name: &str, per_replica: bool) -> bool {
         let stem = if per_replica { format!("{name}_") } else { name.to_owned() };
         let mut theirs = self.state.volumes.values().filter(|it| it.deployment != *self.own);
-        self.has_prefix_of(stem.trim_start_matches("jaco_"))
+        stem.strip_prefix("jaco_").is_some_and(|it| self.has_prefix_of(it))
             || theirs.any(|it| it.name == name || per_replica && it.name.starts_with(&stem))
     }
 
