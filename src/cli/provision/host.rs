@@ -56,7 +56,9 @@ pub(super) struct Host<'a> {
 impl<'a> Host<'a> {
     /// Logs in, checks the system, and provides the binary without installing it.
     pub(super) fn connect(globals: &'a Globals, options: &'a Options) -> Result<Self, Failure> {
-        let destination: Destination = options.host.parse()?;
+        let destination = options.host.parse::<Destination>();
+        let destination =
+            destination.map_err(|it| it.with("hint", "write ssh://[user@]host[:port]"))?;
         let timeout = parse_timeout(options.timeout.as_deref().unwrap_or("2m"))?;
         let file = options.file.as_deref().map(Binary::read).transpose()?;
         let name = destination.host.clone();

@@ -75,7 +75,7 @@ impl Summary {
         let is = if *added { "is now" } else { "was already" };
         text += &format!("{node} {is} a member of cluster {name}.\n");
         if !context.is_empty() {
-            text += &format!("Context: {context}\n");
+            text += &format!("It is saved in the context {context}.\n");
         }
         text
     }

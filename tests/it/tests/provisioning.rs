@@ -1,6 +1,8 @@
 //! `jaco cluster init ssh://…` and `jaco node add ssh://…` on hosts with nothing but Docker and sshd.
 
 use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Container, IMAGE, Run, Stack, jaco_binary, list, probe};
@@ -17,6 +19,7 @@ systemctl show --property MainPID --value jaco
 "#;
 
 struct Site<'a> {
+    jaco: PathBuf,
     laptop: Laptop,
     servers: &'a [Host],
 }
@@ -24,7 +27,7 @@ struct Site<'a> {
 impl Site<'_> {
     /// Runs `jaco -o json` on the laptop.
     fn jaco(&self, line: &str) -> Result<Run> {
-        Run::of(self.laptop.command(jaco_binary()?).args(["-o", "json"]).args(line.split(' ')))
+        Run::of(self.laptop.command(&self.jaco).args(["-o", "json"]).args(line.split(' ')))
     }
 
     fn ok(&self, line: &str) -> Result<Value> {
@@ -201,7 +204,11 @@ fn three_commands_make_a_cluster_of_bare_hosts() -> Result<()> {
     let (laptop, servers) = lab.hosts().split_last().context("no hosts")?;
     servers.iter().try_for_each(Host::make_bare)?;
     lab.import_probe_everywhere(&probe_binary()?, IMAGE)?;
-    let site = Site { laptop: Laptop::new(laptop, &servers.iter().collect::<Vec<_>>())?, servers };
+    // The binary is copied and hashed many times, and symbols are half of it.
+    let jaco = laptop.data_dir().join("stripped");
+    Run::of(Command::new("strip").arg("-o").arg(&jaco).arg(jaco_binary()?))?.exits(0)?;
+    let laptop = Laptop::new(laptop, &servers.iter().collect::<Vec<_>>())?;
+    let site = Site { jaco, laptop, servers };
     let steps = [
         the_first_host_needs_one_login,
         a_host_that_fails_a_check_is_untouched,

@@ -20,7 +20,8 @@ pub(crate) fn configure(target: &Target, settings: &[String]) -> Result<(String,
         }
     }
     let loaded = config::load_text(&text, CONFIG_FILE);
-    Ok((text, loaded.map_err(|faults| Error::Config(faults.join("; ")))?))
+    let cause = if settings.is_empty() { "" } else { "with --set, " };
+    Ok((text, loaded.map_err(|faults| Error::Config(format!("{cause}{}", faults.join("; "))))?))
 }
 
 /// Replaces a key at the top level of `text`, or appends it. A dotted key is valid there, and

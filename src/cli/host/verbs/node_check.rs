@@ -92,6 +92,11 @@ fn network(client: &Client, config: &Config, peers: &[String], report: &HostRepo
     let Config { listen_addr, cluster_addr, advertise_addr, .. } = config;
     let own = host_addresses();
     match resolve_addresses(listen_addr, cluster_addr, advertise_addr, preferred) {
+        Ok(at) if [at.api, at.peer].iter().any(|it| !is_own(it.ip())) => {
+            let message =
+                format!("cannot listen on {listen_addr} and {cluster_addr}: no such address");
+            checks.push(Check::fail("address", message, &choose(&own)));
+        }
         Ok(at) => {
             let is_automatic = *cluster_addr != at.peer.to_string() && advertise_addr.is_empty();
             checks.push(match is_automatic && !is_member {
@@ -107,6 +112,10 @@ fn network(client: &Client, config: &Config, peers: &[String], report: &HostRepo
         Err(error) => checks.push(Check::fail("address", error.to_string(), &choose(&own))),
     }
     checks
+}
+
+fn is_own(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_ok()
 }
 
 fn reached(peers: &[String], results: &[Result<IpAddr, String>]) -> Vec<Check> {
@@ -152,10 +161,7 @@ fn free_ports(config: &Config, at: &Addresses) -> Vec<Check> {
     ];
     let failed = required.into_iter().filter_map(|(key, address, error)| {
         let error = error?;
-        let hint = match error.kind() {
-            ErrorKind::AddrNotAvailable => choose(&host_addresses()),
-            _ => format!("`ss -lntup` shows the process; stop it, or change {key} with --set"),
-        };
+        let hint = format!("`ss -lntup` shows the process; stop it, or change {key} with --set");
         Some(Check::fail("ports", format!("cannot listen on {address}: {error}"), &hint))
     });
     let mut checks: Vec<Check> = failed.collect();
