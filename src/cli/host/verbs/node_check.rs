@@ -105,7 +105,7 @@ fn network(client: &Client, config: &Config, peers: &[String], report: &HostRepo
             });
             match (is_member, &report.daemon_version) {
                 (false, _) => checks.extend(free_ports(config, &at)),
-                (true, Some(_)) => checks.push(listening(client, &at)),
+                (true, Some(_)) => checks.push(listening(&at)),
                 (true, None) => {}
             }
         }
@@ -174,20 +174,24 @@ fn free_ports(config: &Config, at: &Addresses) -> Vec<Check> {
     }
     let ingress = config.ingress.http_addr.iter().chain(&config.ingress.https_addr);
     let ingress = ingress.filter(|address| config.ingress.enabled && address.is_ipv4());
-    let taken = ingress.filter(|it| tcp(**it).is_some_and(|it| it.kind() == ErrorKind::AddrInUse));
+    let taken = ingress.filter(|address| is_in_use(**address));
     let hint = "this node serves no routes there until the port is free";
     checks.extend(taken.map(|address| Check::warn("ports", format!("{address} is in use"), hint)));
     checks
 }
 
-fn listening(client: &Client, at: &Addresses) -> Check {
-    let is_open = |address: SocketAddr| client.block_on(connect(&address.to_string())).is_ok();
-    match [at.api, at.peer].into_iter().find(|address| !is_open(*address)) {
+/// Checks that a member's ports are bound. A connection would depend on the host's firewall.
+fn listening(at: &Addresses) -> Check {
+    match [at.api, at.peer].into_iter().find(|address| !is_in_use(*address)) {
         None => Check::ok("ports", format!("listens on {} and {}", at.api, at.peer)),
         Some(closed) => {
             Check::fail("ports", format!("does not listen on {closed}"), "see `journalctl -u jaco`")
         }
     }
+}
+
+fn is_in_use(address: SocketAddr) -> bool {
+    TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
 #[cfg(test)]
