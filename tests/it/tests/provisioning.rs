@@ -95,6 +95,7 @@ fn the_first_host_needs_one_login(site: &Site<'_>) -> Result<()> {
     let created = site.ok("cluster init ssh://root@node-1 --name home")?;
     ensure!(host.ssh_logins()? == logins + 1, "{} logins", host.ssh_logins()? - logins);
     ensure!(created["added"] == true && created["context"] == "home", "{created:#}");
+    ensure!(created["operator_token"].as_str().is_some_and(|it| it.starts_with("JACOT-")));
     ensure!(checks(&created, "ok")?.contains("ports: listens on"), "{created:#}");
     ensure!(shell(host, "systemctl is-enabled jaco")? == "enabled\n");
     site.refuses(
