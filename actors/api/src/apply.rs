@@ -17,6 +17,7 @@ pub(crate) mod kept_files;
 mod pins;
 mod platform;
 mod prepare;
+mod privilege;
 mod project;
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use crate::cluster_handle::NodeConfig;
 use crate::custom_certificate;
 use crate::response::{ApiError, ApiResult};
 use jaco_manifest::node::{FileId, Node};
-use jaco_manifest::{Input, Outcome, PathKind, Problems, parse_document_of};
+use jaco_manifest::{ClusterContext, Input, Outcome, PathKind, Problems, parse_document_of};
 use jaco_model::client_address::ClientOption;
 use jaco_model::entity::Documents;
 use jaco_model::spec::{DeploymentSpec, PortMode};
@@ -38,6 +38,7 @@ pub(super) fn compile(
     config: &NodeConfig,
     now: WallMs,
     documents: DocumentsRequest,
+    adds_binds: bool,
 ) -> ApiResult<Compiled> {
     let (compose, overlay) = parse(&documents)?;
     let has_project = documents.project.is_some();
@@ -46,7 +47,7 @@ pub(super) fn compile(
     let path_kind = |path: &str| project.paths.get(path).copied().unwrap_or(PathKind::Missing);
     let real_path = |path: &str| project::real_path(&project, path);
     let input = Input {
-        cluster: site,
+        cluster: ClusterContext { adds_binds, ..site },
         path_kind: has_project.then_some(&path_kind as _),
         real_path: project.directory.starts_with('/').then_some(&real_path as _),
         overlay: overlay.as_ref(),

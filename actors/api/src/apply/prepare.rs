@@ -3,6 +3,7 @@
 use super::compile::{Compiled, compile};
 use super::data_owner::{self, Writers};
 use super::pins::{self, Pins};
+use super::privilege::{self, Admission};
 use super::project::{self, Home};
 use super::{adoption, compute, existing_data, kept_files, platform};
 use crate::backend::Membership;
@@ -39,18 +40,21 @@ pub(super) async fn prepare(
     documents: DocumentsRequest,
     resolve: ResolveImage,
 ) -> ApiResult<Prepared> {
+    let documents = privilege::without_host(&caller.rights, documents);
     let project = Arc::new(documents.project.clone().unwrap_or_default());
     let (state, home) = locate(cluster, &DeploymentName::new(&documents.name), &project).await?;
     cluster.check_content(&state, caller, project.content.values().collect())?;
     let input = (state.clone(), home.clone(), cluster.config.clone(), cluster.now());
+    let adds_binds = caller.rights.privileged;
     let compiled = compute(move || {
         let (state, home, config, now) = input;
-        compile(&state, home.as_ref(), &config, now, documents)
+        compile(&state, home.as_ref(), &config, now, documents, adds_binds)
     });
     let Compiled { mut spec, documents, privileged, mut warnings, built } = compiled.await??;
     kept_files::keep(cluster, &state, &mut spec, &project).await;
     let (home, rights) = (home.as_ref(), &caller.rights);
     let unsearched = adopt_data(cluster, &state, rights, &mut spec, &project, home).await?;
+    let admission = Admission::begin(cluster, &state, rights, &spec).await?;
 
     let mut request = data_owner::request(&state, &spec);
     request.paths.extend(project::paths_to_check(&state, &spec, &project, home));
@@ -64,6 +68,7 @@ pub(super) async fn prepare(
     let bound_files = project::newly_bound_files(&spec, &project, home);
     let pins = pin_images(cluster, &state, rights, &spec, project, resolve).await;
     let pins = pins.map_err(|fault| with_build_hint(fault, &built))?;
+    admission.finish(&state, &spec, &pins.by_service())?;
     platform::check(&state, &spec, &pins.by_service(), &pins.caller)?;
     warnings.extend(pins.warnings().chain(super::compile::client_address_warnings(&state, &spec)));
     warnings.extend(jaco_state::budget_warnings(&state, &spec, cluster.now()));
@@ -175,7 +180,7 @@ async fn adopt_data(
 }
 
 /// Returns the inventory of each node that answers, and a warning for each other node.
-async fn search<'a>(
+pub(super) async fn search<'a>(
     cluster: &Cluster,
     state: &'a State,
     request: &InventoryRequest,

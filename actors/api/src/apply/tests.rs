@@ -5,44 +5,49 @@
 //! | `nodes NAME…` | starts a new cluster |
 //! | `level N` | sets its feature level |
 //! | `node NAME down`, `node NAME removed` | changes a member |
-//! | `has NODE KIND NAME` | gives a host a `dir`, an `empty` one, a `volume`, or a foreign `writer` |
+//! | `has NODE KIND NAME` | gives a host a `dir`, an `empty` one, a `volume`, a `privileged-volume`, or a foreign `writer` |
 //! | `checkout NODE DIRECTORY PATH=KIND…` | the caller's project; `laptop` is no node |
 //! | `compose YAML`, `name NAME` | the manifest and its deployment |
 //! | `apply FLAG…`, `plan` | calls the service |
-//! | `adopt PATH FROM TO`, `rm PATH FROM`, `rollback`, `delete` | commits a command |
+//! | `commit` | applies the manifest, without the content store |
+//! | `token [admin] [privileged]`, `socket` | the caller; a token has the scope `deploy` by default |
+//! | `adopt PATH FROM TO`, `rm PATH FROM`, `rollback`, `delete`, `scale SERVICE N`, `restart`, `set KEY VALUE`, `config create\|rotate [DEPLOYMENT/]NAME` | the caller sends a command |
+//! | `automatic-rollback` | the scheduler restores the previous revision |
 //! | `settle` | schedules, and lists the replicas |
 //! | `spec` | lists the mounts and constraints of the current revision |
 
-use super::{apply, check_unchanged, compute, plan};
+use super::{apply, check_unchanged, compute, plan, prepare};
 use crate::caller::Caller;
 use crate::request::RequestContext;
 use crate::testing::TestDaemon;
 use jaco_fixtures::{self as fixtures, golden};
 use jaco_inspect::ComposeVolume;
 use jaco_kit_core::{Core, Mono, Now, Wall};
-use jaco_model::command::{Command, Rollback};
-use jaco_model::entity::{Desired, InstanceState, Leaving, Node, NodeStatus};
-use jaco_model::spec::MountKind;
+use jaco_model::access::{Rights, TokenScope};
+use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget, Rollback};
+use jaco_model::entity::{Desired, InstanceState, Leaving, Node, NodeStatus, ObjectKey, Token};
+use jaco_model::spec::{MountKind, ObjectKind};
 use jaco_model::view::{
-    ApplyRequest, DocumentsRequest, PathKind, PlanRequest, ProjectFiles, VolumeChoice,
+    ApplyRequest, DocumentsRequest, PathKind, PlanRequest, ProjectFiles, ResolveImage, VolumeChoice,
 };
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
 use jaco_state::ownership::{DataMount, Writer};
 use std::sync::Arc;
 
-struct World {
-    daemon: Arc<TestDaemon>,
+pub(super) struct World {
+    pub(super) daemon: Arc<TestDaemon>,
+    caller: Caller,
     documents: DocumentsRequest,
 }
 
 impl World {
-    fn new(nodes: &[&str]) -> World {
+    pub(super) fn new(nodes: &[&str]) -> World {
         let documents = DocumentsRequest { name: "shop".to_owned(), ..DocumentsRequest::default() };
-        World { daemon: TestDaemon::member_of(nodes), documents }
+        World { daemon: TestDaemon::member_of(nodes), caller: Caller::local(), documents }
     }
 
-    async fn run(&mut self, line: &str) -> Vec<String> {
+    pub(super) async fn run(&mut self, line: &str) -> Vec<String> {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {
             ["nodes", ..] => *self = World::new(&words[1..]),
@@ -61,9 +66,15 @@ impl World {
             ["name", name] => self.documents.name = name.to_owned(),
             ["apply", ..] => return self.apply(&words[1..]).await,
             ["plan"] => return self.plan().await,
+            ["commit"] => return self.commit_manifest().await,
+            ["token", ..] => self.use_token(&words[1..]),
+            ["socket"] => self.caller = Caller::local(),
+            ["automatic-rollback"] => {
+                return self.commit(self.rollback(Some(Fault::new(ErrorCode::Internal, "failed"))));
+            }
             ["settle"] => return self.settle(),
             ["spec"] => return self.spec(),
-            _ => return self.commit(self.command(&words)),
+            _ => return self.send(self.command(&words)).await,
         }
         Vec::new()
     }
@@ -78,15 +89,67 @@ impl World {
                 Command::RemoveVolume { name: name.to_owned(), node: Some(from.into()) }
             }
             ["delete"] => Command::Delete { deployment, volumes: false },
-            ["rollback"] => Command::Rollback(Rollback {
+            ["rollback"] => self.rollback(None),
+            ["scale", service, n] => Command::Scale {
                 deployment,
-                to: None,
-                cause: None,
-                discard_writes: false,
-                expected_revision: None,
-            }),
+                services: [(service.into(), n.parse().unwrap())].into(),
+            },
+            ["restart"] => Command::Restart {
+                target: RestartTarget::Deployment { deployment },
+                in_place: false,
+            },
+            ["set", key, value] => Command::ChangeSettings {
+                set: [(key.to_owned(), value.to_owned())].into(),
+                remove: [].into(),
+            },
+            ["config", verb, name] => change_config(verb, name).into(),
             _ => panic!("no such command: {words:?}"),
         }
+    }
+
+    fn rollback(&self, cause: Option<Fault>) -> Command {
+        Command::Rollback(Rollback {
+            deployment: self.documents.name.as_str().into(),
+            to: None,
+            cause,
+            discard_writes: false,
+            expected_revision: None,
+        })
+    }
+
+    fn use_token(&mut self, words: &[&str]) {
+        let scope = if words.contains(&"admin") { TokenScope::Admin } else { TokenScope::Deploy };
+        let token = Token {
+            secret_hash: "a".repeat(64),
+            identity: "ci".into(),
+            rights: Rights { scopes: [scope].into(), privileged: words.contains(&"privileged") },
+            issued_at: WallMs(1),
+            expires_at: None,
+            revoked_at: None,
+            issuer: "local".into(),
+            parent: None,
+            last_used_at: None,
+        };
+        self.caller = Caller::of_token(&token);
+        self.daemon.change(|state| _ = state.tokens.insert(token.id(), Arc::new(token)));
+    }
+
+    /// Commits a command of the caller.
+    pub(super) async fn send(&self, command: Command) -> Vec<String> {
+        let (cluster, Caller { identity, token, .. }) =
+            (self.daemon.cluster(), self.caller.clone());
+        let id = self.daemon.state().applied_index + 1;
+        let envelope = fixtures::envelope(id.into(), cluster.now().0, identity.as_str(), command);
+        let result = cluster.backend.propose(Envelope { token, ..envelope }).await;
+        Vec::from_iter(result.err().map(|fault| format!("refused: {fault}")))
+    }
+
+    async fn commit_manifest(&self) -> Vec<String> {
+        let mut documents = self.documents.clone();
+        documents.project.get_or_insert_default();
+        let cluster = self.daemon.cluster();
+        let prepared = prepare(&cluster, &self.caller, documents, ResolveImage::Always).await;
+        self.send(Command::Apply(Box::new(prepared.unwrap().command))).await
     }
 
     fn commit(&self, command: Command) -> Vec<String> {
@@ -108,6 +171,7 @@ impl World {
                 host.compose_volumes.push(ComposeVolume { name: name.clone(), project, key });
                 host.volumes.insert(name, false);
             }
+            "privileged-volume" => _ = host.privileged_volumes.insert(name),
             "writer" => {
                 let mount = DataMount { source: name.clone(), target: "/d".to_owned(), real: name };
                 let (name, mounts) = ("old-db-1".to_owned(), vec![mount]);
@@ -146,10 +210,11 @@ impl World {
                 "--new-volumes" => project.volumes = Some(VolumeChoice::New),
                 "--rebind" => project.volumes = Some(VolumeChoice::Rebind),
                 "--yes" => wanted.share_data = true,
+                "--resolve-image=changed" => wanted.resolve_image = ResolveImage::Changed,
                 _ => panic!("no such flag: {flag}"),
             }
         }
-        let request = RequestContext::new(Caller::local()).unwrap();
+        let request = RequestContext::new(self.caller.clone()).unwrap();
         match apply(&self.daemon.cluster(), request, wanted).await {
             Ok(view) => {
                 let change = if view.changed { "new" } else { "unchanged" };
@@ -162,7 +227,10 @@ impl World {
     async fn plan(&self) -> Vec<String> {
         let wanted = PlanRequest { documents: self.documents.clone(), ..Default::default() };
         let before = self.daemon.state().applied_index;
-        let view = plan(&self.daemon.cluster(), &Caller::local(), wanted).await.unwrap();
+        let view = match plan(&self.daemon.cluster(), &self.caller, wanted).await {
+            Ok(view) => view,
+            Err(error) => return vec![format!("refused: {error}")],
+        };
         assert_eq!(self.daemon.state().applied_index, before, "a plan writes nothing");
         let changes = view.changes.iter().map(|it| format!("{} {}", it.action, it.replica));
         with_warnings(changes.collect(), &view.warnings)
@@ -215,6 +283,17 @@ impl World {
             format!("{}: {}", service.name, Vec::from_iter(mounts.chain(constraints)).join(", "))
         });
         lines.collect()
+    }
+}
+
+fn change_config(verb: &str, name: &str) -> ResourceChange {
+    let (deployment, name) = name.split_once('/').map_or((None, name), |it| (Some(it.0), it.1));
+    let deployment = deployment.map(Into::into);
+    let key = ObjectKey { kind: ObjectKind::Config, name: name.to_owned(), deployment };
+    let content = ContentId::new(verb);
+    match verb {
+        "create" => ResourceChange::CreateObject { key, content, labels: [].into() },
+        _ => ResourceChange::RotateObject { key, content, roll: true, revoke: false },
     }
 }
 

@@ -4,10 +4,12 @@ use super::node::invalid;
 use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
 use super::{Tx, being_deleted, conflicts, restart, shared_networks, volume};
+use crate::Candidate;
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
-use jaco_model::entity::{AuditType, Deployment, RevisionRecord, RevisionStatus};
+use jaco_model::entity::{AuditType, Deployment, ImagePin, RevisionRecord, RevisionStatus};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, name};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, name};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
@@ -74,6 +76,7 @@ fn validate(tx: &Tx<'_>, request: &ApplyDeployment) -> Result<Option<Arc<Deploym
     tx.state.check_reach(tx.rights(), &request.spec)?;
     tx.state.check_pins(tx.rights(), name, &request.images)?;
     check_hosts(tx, &request.spec)?;
+    check_privileges(tx, &request.spec, &request.images)?;
     conflicts::check(tx.state, &request.spec)?;
     shared_networks::check(tx.state, &request.spec)?;
     volume::check_scale_up(tx.state, &request.spec, deployment.as_deref())?;
@@ -114,6 +117,18 @@ fn check_hosts(tx: &Tx<'_>, spec: &DeploymentSpec) -> Result<(), Fault> {
     Ok(())
 }
 
+fn check_privileges(
+    tx: &Tx<'_>,
+    spec: &DeploymentSpec,
+    images: &BTreeMap<ServiceName, ImagePin>,
+) -> Result<(), Fault> {
+    if tx.rights().privileged {
+        return Ok(());
+    }
+    let privileged_volumes = &BTreeSet::new();
+    tx.state.check_unprivileged(Candidate { spec, images: Some(images), privileged_volumes })
+}
+
 fn audit_privileged(tx: &mut Tx<'_>, request: &ApplyDeployment, revision: Revision) {
     for (service, fields) in request.privileged.iter().filter(|(_, fields)| !fields.is_empty()) {
         let facts = [
@@ -137,6 +152,8 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
         return Ok(Reply::Revised { revision: failed, previous, changed: false, restored });
     }
     tx.state.check_restored_reach(tx.rights(), &target)?;
+    // An automatic rollback has no token, and so has the right.
+    check_privileges(tx, &target.spec, &target.images)?;
     // Another deployment may have taken a name or port since the target revision was current.
     // Apply's checks of hosts and volumes are not repeated. They ask for an edit of the manifest.
     // A stored revision cannot be edited, so they would block the recovery from a failed rollout.

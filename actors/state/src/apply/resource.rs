@@ -26,10 +26,12 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<Reply, 
                     "format",
                 ));
             }
+            check_privileges(tx, key, false)?;
             create(tx, key, content, labels);
             return stored(tx, key);
         }
         ResourceChange::RotateObject { key, content, roll, revoke } => {
+            check_privileges(tx, key, *revoke)?;
             rotate(tx, key, content, *roll)?;
             if *revoke {
                 revoke_earlier(tx, key)?;
@@ -232,6 +234,10 @@ fn network_changed(tx: &mut Tx<'_>, event: AuditType, name: &str) {
     // Idle blocks of an earlier network of this name may still be there.
     super::address::refresh(tx, &Scope::of_cluster(name).deployment);
     tx.audit(event, &[("name", name.to_owned())]);
+}
+
+fn check_privileges(tx: &Tx<'_>, key: &ObjectKey, revokes: bool) -> Result<(), Fault> {
+    if tx.rights().privileged { Ok(()) } else { tx.state.check_unprivileged_object(key, revokes) }
 }
 
 fn check_new(kind: &str, name: &str, exists: bool) -> Result<(), Fault> {
