@@ -27,6 +27,20 @@ tested against the output of `docker compose config`; `text` includes numbers an
 | refused | rejected with an error; the note gives an alternative |
 
 Keys that start with `x-` are allowed at every level and ignored, except `x-jaco`.
+
+## Tokens without the privileged right
+
+For [such a token](tokens.md#the-privileged-right), every field or value that a note calls privileged
+needs the right, and these fields are limited further:
+
+| field | allowed |
+|---|---|
+| `annotations`, `cpu_rt_period`, `cpu_rt_runtime`, `group_add`, `runtime` | nothing |
+| `gpus`, `deploy.resources.reservations.devices` | GPUs, without `options` |
+| `logging` | the drivers `json-file`, `local`, `none`, `journald` and `syslog`, without an address |
+| `storage_opt` | `size` |
+| a host path in `volumes` | `/etc/localtime`, `/etc/timezone`, `/usr/share/zoneinfo` and `/etc/ssl/certs` with `:ro`; [kept and freed directories](tokens.md#directories-of-the-host), without shared propagation |
+| `driver` and `driver_opts` of a volume, also of an existing one with that name | `local`, without options or as a tmpfs |
 ";
 
 /// Fields that JACO accepts and docker compose 2.40 rejects.
