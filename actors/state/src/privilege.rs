@@ -118,7 +118,7 @@ fn refuse(refused: &[Refusal], alternative: &str) -> Result<(), Fault> {
         .with("service", &first.service)
         .with("fields", fields(first))
         .with("needs", "token")
-        .with("hint", format!("{alternative}; or use a token issued with --privileged")))
+        .with("hint", format!("{alternative}; or use a token issued with --allow-privileged")))
 }
 
 /// Returns true if the revision is current, still runs, or may return by an automatic rollback.
