@@ -2,10 +2,11 @@
 
 use super::key_values;
 use crate::client::Client;
-use crate::output::{Table, show, state};
-use crate::{Globals, Outcome};
+use crate::output::{Table, notice, show, state};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{DeploymentQuery, GetDeployment};
+use jaco_endpoints::{DeploymentQuery, GetDeployment, ListDeployments};
+use jaco_model::ErrorCode;
 use jaco_model::view::{DeploymentView, ServiceSummary};
 
 /// show one deployment with its services and documents
@@ -25,8 +26,33 @@ pub(super) struct Deployment {
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Deployment) -> Outcome {
     let query = DeploymentQuery { revision: verb.revision, reveal: verb.reveal };
-    let view = client.call(GetDeployment { name: verb.deployment.clone(), query })?;
+    let view = match client.call(GetDeployment { name: verb.deployment.clone(), query }) {
+        Err(failure) if failure.is(ErrorCode::Forbidden) => {
+            return summary(globals, client, verb, failure);
+        }
+        view => view?,
+    };
     show(globals, &view, || text(globals, &view));
+    Ok(())
+}
+
+/// Shows what a token without access to the documents may read, or fails with `refusal`.
+fn summary(globals: &Globals, client: &Client, verb: &Deployment, refusal: Failure) -> Outcome {
+    if verb.revision.is_some() || verb.reveal {
+        return Err(refusal);
+    }
+    let all = client.call(ListDeployments {})?;
+    let found = all.iter().find(|it| it.name == verb.deployment).ok_or(refusal)?;
+    show(globals, found, || {
+        key_values(&[
+            ("Deployment", found.name.clone()),
+            ("Revision", found.revision.to_string()),
+            ("Previous", found.previous_revision.map(|it| it.to_string()).unwrap_or_default()),
+            ("Status", state(globals, &found.state)),
+            ("Services", found.services.join(", ")),
+        ])
+    });
+    notice(globals, &format!("Its documents need the scope deploy:{}.", found.name));
     Ok(())
 }
 
