@@ -192,8 +192,9 @@ impl Backend for TestDaemon {
         Box::pin(ready(Ok(found)))
     }
 
-    fn why(&self, _: Arc<State>, _: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
-        unsupported()
+    fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
+        let diagnosis = jaco_why::Diagnosis::new(state, &question);
+        Box::pin(ready(diagnosis.map(|it| it.explain(&Default::default()))))
     }
 
     fn logs(&self, _: &Instance, _: &str, _: LogQuery) -> LogStream {
@@ -205,7 +206,13 @@ impl Backend for TestDaemon {
     }
 
     fn metrics(&self) -> Option<String> {
-        Some("# nothing\n".to_owned())
+        let series = |name| {
+            let domain = format!("domain=\"{name}.example.com\"");
+            format!(
+                "# requests\nrequests{{{domain},service=\"{name}/web\"}} 1\nexpiry{{{domain}}} 1\n"
+            )
+        };
+        Some(self.state().deployments.keys().map(series).collect())
     }
 
     fn settings(&self, _: &BTreeMap<String, String>) -> Result<SettingsView, Fault> {

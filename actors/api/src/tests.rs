@@ -2,6 +2,7 @@
 
 mod deployments;
 mod every_endpoint;
+mod matrix;
 mod reach;
 mod resources;
 mod tokens;
