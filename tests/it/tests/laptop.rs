@@ -3,13 +3,14 @@
 use anyhow::{Context, Result, ensure};
 use jaco_it::image_builds::{build, everywhere};
 use jaco_it::{Cluster, Run, Stack, jaco_binary, probe, with_cluster_of};
-use jaco_lab::{Laptop, Release};
+use jaco_lab::{Laptop, Release, until};
 use serde_json::{Value, json};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 const LAPTOP: usize = 2;
 const OVER_SSH: [&str; 2] = ["--server", "ssh://node-1"];
@@ -94,7 +95,8 @@ fn only_new_chunks_are_sent(c: &Cluster, laptop: &Laptop) -> Result<()> {
         let (bytes, logins) = (sent()? - before, c.node(0).host().ssh_logins()? - logins);
         ensure!((added..most).contains(&bytes) && logins <= 3, "{bytes} bytes, {logins} logins");
     }
-    let (node, container) = c.containers("large")?.pop().context("a container")?;
+    let newest = c.containers("large")?.into_iter().max_by_key(|(_, it)| it.generation);
+    let (node, container) = newest.context("a container")?;
     let inspected = c.node(node).engine().inspect(&container.id)?;
     let mounts = inspected["Mounts"].as_array().context("its mounts")?;
     let mount = mounts.iter().find(|it| it["Destination"] == "/large").context("the mount")?;
@@ -108,7 +110,9 @@ fn images_come_from_the_laptop(c: &Cluster, laptop: &Laptop) -> Result<()> {
     let runs = |flags: &[&str], version: &str| {
         jaco(laptop, &[&["apply", &stack.path()], flags].concat())?;
         (0..2).try_for_each(|node| {
-            let id = c.node(node).container("app", "app")?.id;
+            // The previous container may still be stopping.
+            let only = || Ok(c.node(node).container("app", "app").ok());
+            let id = until("one container", Duration::from_secs(60), only)?.id;
             let found = c.node(node).engine().inspect(&id)?["Config"]["Labels"]["file"].take();
             ensure!(found == version, "node {node} runs {found}, not {version}");
             Ok(())
@@ -123,7 +127,7 @@ fn images_come_from_the_laptop(c: &Cluster, laptop: &Laptop) -> Result<()> {
     build(c, LAPTOP, "app", "named")?;
     runs(&[], "named")?;
 
-    let archive = stack.dir().join("early.tar").display().to_string();
+    let archive = stack.dir().join("loaded.tar").display().to_string();
     build(c, LAPTOP, "loaded", "loaded")?;
     laptop.host().run_docker(&["save", "--output", &archive, "loaded"])?;
     ensure!(jaco(laptop, &["image", "load", "-i", &archive])?[0]["reference"] == "loaded:latest");
