@@ -1,4 +1,6 @@
 //! Several stores around one real state machine.
+//!
+//! Long because all tests share the simulated cluster at its top.
 
 use crate::disk::entries;
 use crate::{ChunkOwner, Cluster, Error, Store};

@@ -16,6 +16,11 @@ const LAPTOP: usize = 2;
 const OVER_SSH: [&str; 2] = ["--server", "ssh://node-1"];
 /// The size of the large file. It fills several batches.
 const LARGE: u64 = 20 << 20;
+/// Loads `app` for s390x, with its files in the directory `$1`. An old engine cannot build one.
+const LOAD_FOREIGN_IMAGE: &str = r#"cd "$1"
+echo '{"architecture":"s390x","os":"linux","config":{},"rootfs":{"type":"layers"}}' >config.json
+echo '[{"Config":"config.json","RepoTags":["app:latest"],"Layers":[]}]' >manifest.json
+tar c config.json manifest.json | docker load"#;
 
 #[test]
 fn a_project_travels_from_a_laptop() -> Result<()> {
@@ -133,9 +138,8 @@ fn images_come_from_the_laptop(c: &Cluster, laptop: &Laptop) -> Result<()> {
     ensure!(jaco(laptop, &["image", "load", "-i", &archive])?[0]["reference"] == "loaded:latest");
 
     // An image for another processor is rejected, and `--build` makes one for the nodes.
-    let empty = stack.dir().join("empty.tar").display().to_string();
-    fs::write(&empty, [0; 1_024])?;
-    laptop.host().run_docker(&["import", "--platform", "linux/s390x", &empty, "app"])?;
+    Run::of(laptop.command("sh").args(["-ec", LOAD_FOREIGN_IMAGE, "sh", &stack.path()]))?
+        .exits(0)?;
     let error = format!("{:#}", runs(&[], "foreign").err().context("it was applied")?);
     ensure!(error.contains("app is built for s390x") && error.contains("--build"), "{error}");
     let dockerfile = format!("FROM {}\nLABEL file=built\n", jaco_it::IMAGE);
