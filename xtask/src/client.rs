@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 
-use crate::workspace::{cargo, step};
+use crate::workspace::{cargo, step, target_dir};
 
 const MACOS: &str = "aarch64-apple-darwin";
 
@@ -48,10 +48,14 @@ pub(crate) fn test(env: &[(&str, &Path)]) -> Result<()> {
 
 /// Nothing is linked, so Apple's SDK is not needed, and `ring` compiles its C without system headers.
 fn check_for_macos() -> Result<()> {
+    // The only header that it still includes. Clang defines its macros itself.
+    let headers = target_dir()?.join("macos-headers");
+    std::fs::create_dir_all(&headers)?;
+    std::fs::write(headers.join("TargetConditionals.h"), "")?;
     let mut command = cargo(["check", "--locked", "--package", "jaco", "--target", MACOS])?;
     command.env("CC_aarch64_apple_darwin", "clang").env("AR_aarch64_apple_darwin", "ar");
     command.env("CFLAGS_aarch64_apple_darwin", "-ffreestanding -DRING_CORE_NOSTDLIBINC");
-    step("check the client form for macOS", &mut command)
+    step("check the client form for macOS", command.env("C_INCLUDE_PATH", headers))
 }
 
 /// Returns a line for each crate of the daemon that the client form links, here or on macOS.
@@ -69,7 +73,9 @@ pub(crate) fn violations() -> Result<Vec<String>> {
 }
 
 fn host_crates(tree: &str) -> Vec<&'static str> {
-    let is_linked = |name: &&str| tree.lines().any(|line| line.split(' ').next() == Some(name));
+    // With `resolver.feature-unification`, the trees of the other members follow after empty lines.
+    let own = || tree.lines().take_while(|line| !line.is_empty());
+    let is_linked = |name: &&str| own().any(|line| line.split(' ').next() == Some(name));
     HOST_CRATES.into_iter().filter(is_linked).collect()
 }
 
@@ -79,7 +85,7 @@ mod tests {
 
     #[test]
     fn host_crates_are_found_by_their_whole_name() {
-        let tree = "jaco v0.6.0 (/w)\nactix v0.13.5\nraft v0.7.0\nraft v0.7.0 (*)\nnixie v1.0.0\n";
+        let tree = "jaco v0.6.0 (/w)\nactix v0.13.5\nraft v0.7.0\nraft v0.7.0 (*)\nnixie v1.0.0\n\nnix v1\n";
         assert_eq!(host_crates(tree), ["raft"]);
     }
 }

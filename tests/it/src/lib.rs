@@ -29,7 +29,7 @@ mod stack;
 pub mod startup_watch;
 mod stock_images;
 pub mod token;
-mod topology;
+pub mod topology;
 mod traffic;
 mod writers;
 

@@ -30,6 +30,7 @@ fn invalid_joins_are_rejected_with_their_error_codes() -> Result<()> {
         c.node(1).init("other")?;
         another_clusters_join_api_never_gets_the_secret(c)?;
         node_identity::check(&[c.node(0), c.node(2)])?;
+        a_new_api_address_enters_the_certificate(c)?;
         invalid_tokens_are_rejected(c)?;
         node_1_starts_over(c)?;
         (0..RACES).try_for_each(|_| one_token_lets_one_in(c))
@@ -53,6 +54,15 @@ fn another_clusters_join_api_never_gets_the_secret(c: &Cluster) -> Result<()> {
     let error = expect_error(c.join_with(2, 0, &c.token(0)?)?, "cluster_already_initialized")?;
     ensure!(error["details"]["cluster_id"].is_string(), "{error:#}");
     Ok(())
+}
+
+fn a_new_api_address_enters_the_certificate(c: &mut Cluster) -> Result<()> {
+    let daemon = c.node_mut(2).daemon();
+    daemon.stop()?;
+    daemon.set_env("JACO_API_LISTEN", "127.0.0.2:7000");
+    daemon.start_again()?;
+    node_identity::wait_for_name(c.node(2), "127.0.0.2", "127.0.0.2:7000")?;
+    c.healthy(&[0, 2]).map(drop)
 }
 
 fn invalid_tokens_are_rejected(c: &Cluster) -> Result<()> {

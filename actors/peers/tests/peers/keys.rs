@@ -1,10 +1,14 @@
 //! Tests of a roster that lists keys, against certificates that the cluster's own CA has signed.
 
+use std::time::Duration;
+
 use jaco_model::WallMs;
 use jaco_peers::tls::RosterEntry;
 
 use crate::admission::{DAY, MALFORMED_FRAME, client, exchange, expect_rejection, now};
-use crate::support::{Ca, Files, Node, eventually, node_id};
+use crate::support::{Ca, Files, Node, TIMEOUT, node_id};
+
+const PAUSE: Duration = Duration::from_millis(10);
 
 fn listed(node: &Node) -> RosterEntry {
     RosterEntry { key: Some(node.identity.id().key), ..node.entry() }
@@ -59,8 +63,14 @@ async fn listing_the_keys_ends_a_forgers_connections_in_both_directions() {
     let real = RosterEntry { key: Some(victim.identity().id().key), ..forger.entry() };
     node.peers.set_roster(vec![listed(&node), real]);
     wait_for_calls(&node, &forger, false).await;
-    let peers = &node.peers;
-    eventually("a rejection", || (peers.counters().refused_handshakes > 0).then_some(())).await;
+    // A connection for calls is opened only on demand.
+    let redialled = async {
+        while node.peers.counters().refused_handshakes == 0 {
+            assert!(forger.ping(1).await.is_err() && node.ping(2).await.is_err());
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, redialled).await.expect("the handshake is rejected");
 }
 
 #[tokio::test]
@@ -79,8 +89,8 @@ async fn the_connections_of_a_removed_member_end() {
 async fn wait_for_calls(first: &Node, second: &Node, succeed: bool) {
     let settled = async {
         while first.ping(2).await.is_ok() != succeed || second.ping(1).await.is_ok() != succeed {
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            tokio::time::sleep(PAUSE).await;
         }
     };
-    tokio::time::timeout(crate::support::TIMEOUT, settled).await.expect("the calls settle");
+    tokio::time::timeout(TIMEOUT, settled).await.expect("the calls settle");
 }
