@@ -187,7 +187,7 @@ impl Backend for TestDaemon {
         found.paths = request.paths.iter().map(exists).collect();
         found.volumes.retain(|name, _| request.volumes.contains(name));
         found.compose_volumes.retain(|it| request.compose_keys.contains(&it.key));
-        found.privileged_volumes.retain(|name| request.judged_volumes.contains(name));
+        found.privileged_volumes.retain(|_| request.lists_privileged_volumes);
         found.writers.retain(|_| request.writers_beside.is_some());
         Box::pin(ready(Ok(found)))
     }

@@ -28,8 +28,8 @@ pub struct InventoryRequest {
     pub pool_growth: Option<(Ipam, Ipam)>,
     /// Keys of volumes in a compose file, to be found under any project's name.
     pub compose_keys: BTreeSet<String>,
-    /// Names of volumes whose driver and options are to be judged.
-    pub judged_volumes: BTreeSet<String>,
+    /// Requests [`Inventory::privileged_volumes`].
+    pub lists_privileged_volumes: bool,
 }
 
 /// A node's response to an [`InventoryRequest`].
@@ -49,7 +49,7 @@ pub struct Inventory {
     pub pool_conflict: Option<String>,
     /// The volumes with one of the requested compose keys.
     pub compose_volumes: Vec<ComposeVolume>,
-    /// The judged volumes that exist and need the privileged right.
+    /// The volumes whose driver or options need the privileged right.
     pub privileged_volumes: BTreeSet<String>,
 }
 
@@ -99,10 +99,9 @@ impl TakeInventory {
             let in_use = engine()?.is_volume_in_use(&name).await.map_err(docker_error)?;
             found.volumes.extend(in_use.map(|in_use| (name, in_use)));
         }
-        for name in request.judged_volumes {
-            if engine()?.is_volume_privileged(&name).await.map_err(docker_error)? {
-                found.privileged_volumes.insert(name);
-            }
+        if request.lists_privileged_volumes {
+            found.privileged_volumes =
+                engine()?.privileged_volumes().await.map_err(docker_error)?;
         }
         if !request.compose_keys.is_empty() {
             let listed = engine()?.foreign_volumes().await.map_err(docker_error)?;

@@ -14,7 +14,7 @@ use jaco_model::spec::privileged_volume_field;
 use jaco_runtime_core::{
     EngineFault, Label, NetworkPlan, Observation, ObservedNetwork, ObservedVolume, VolumePlan,
 };
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tokio::sync::Mutex;
 
 /// Before API 1.44, concurrent requests can create two networks of the same name, which makes both
@@ -113,22 +113,23 @@ impl Engine {
         Ok(Some(!users.map_err(|error| fault("list", &error))?.is_empty()))
     }
 
-    /// Returns true if the volume exists with a driver or options that need the privileged right.
-    pub async fn is_volume_privileged(&self, name: &str) -> Result<bool, EngineFault> {
-        match self.query_client().inspect_volume(name).await {
-            Ok(found) => Ok(privileged_volume_field(&found.driver, &options_of(&found)).is_some()),
-            Err(error) if is_not_found(&error) => Ok(false),
-            Err(error) => Err(fault("inspect volume", &error)),
-        }
-    }
-
     /// Lists the volumes that no JACO cluster has created.
     pub async fn foreign_volumes(&self) -> Result<Vec<ObservedVolume>, EngineFault> {
+        let all = self.all_volumes().await?.into_iter().map(observed_volume);
+        Ok(all.filter(|it| !it.labels.contains_key(Label::ClusterId.key())).collect())
+    }
+
+    /// Lists the volumes whose driver or options need the privileged right.
+    pub async fn privileged_volumes(&self) -> Result<BTreeSet<String>, EngineFault> {
+        let mut all = self.all_volumes().await?;
+        all.retain(|it| privileged_volume_field(&it.driver, &options_of(it)).is_some());
+        Ok(all.into_iter().map(|it| it.name).collect())
+    }
+
+    async fn all_volumes(&self) -> Result<Vec<Volume>, EngineFault> {
         let options = ListVolumesOptionsBuilder::new().build();
         let listed = self.query_client().list_volumes(Some(options)).await;
-        let listed = listed.map_err(|error| fault("list volumes", &error))?.volumes;
-        let all = listed.into_iter().flatten().map(observed_volume);
-        Ok(all.filter(|it| !it.labels.contains_key(Label::ClusterId.key())).collect())
+        Ok(listed.map_err(|error| fault("list volumes", &error))?.volumes.unwrap_or_default())
     }
 
     /// Removes a volume and its data.

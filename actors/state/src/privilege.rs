@@ -38,7 +38,7 @@ pub struct Candidate<'a> {
     pub spec: &'a DeploymentSpec,
     /// `None` until the images are pinned.
     pub images: Option<&'a BTreeMap<ServiceName, ImagePin>>,
-    /// The external volumes that a node has with a privileged driver or options.
+    /// The volumes that some node has with a privileged driver or options.
     pub privileged_volumes: &'a BTreeSet<String>,
 }
 
@@ -133,20 +133,26 @@ fn is_live(state: &State, record: &RevisionRecord) -> bool {
 
 /// The facts of the cluster on which the privileges of a service depend.
 struct Judge<'a> {
-    state: &'a State,
     /// The setting of a node's own file does not count: all members must decide alike.
     free_paths: Vec<String>,
-    privileged_volumes: &'a BTreeSet<String>,
+    /// The privileged volumes that the nodes have.
+    existing_volumes: &'a BTreeSet<String>,
+    /// The privileged volumes of the `live` revisions, which a node may yet create.
+    mounted_volumes: Vec<&'a VolumeSpec>,
     live: Vec<&'a RevisionRecord>,
 }
 
 impl<'a> Judge<'a> {
-    fn new(state: &'a State, privileged_volumes: &'a BTreeSet<String>) -> Judge<'a> {
+    fn new(state: &'a State, existing_volumes: &'a BTreeSet<String>) -> Judge<'a> {
         let setting = state.cluster.as_ref().and_then(|it| it.settings.get(BIND_PATHS));
         let paths = setting.into_iter().flat_map(|it| it.split(',')).map(str::trim);
         let free_paths = paths.filter(|it| it.starts_with('/')).map(str::to_owned).collect();
         let live = state.revisions.values().map(AsRef::as_ref).filter(|it| is_live(state, it));
-        Judge { state, free_paths, privileged_volumes, live: live.collect() }
+        let live: Vec<&RevisionRecord> = live.collect();
+        let mounted = live.iter().copied().flat_map(|it| it.spec.mounted_volumes());
+        let mounted =
+            mounted.filter(|it| privileged_volume_field(&it.driver, &it.driver_opts).is_some());
+        Judge { free_paths, existing_volumes, mounted_volumes: mounted.collect(), live }
     }
 
     /// Returns the sources of the project paths that a stored revision binds in place, and that
@@ -184,7 +190,7 @@ impl<'a> Judge<'a> {
                     || is_free_bind(source, mount.read_only, &self.free_paths)
             }
             MountKind::Volume { volume, .. } => {
-                spec.volumes.get(volume).is_some_and(|it| self.is_plain_external(it))
+                spec.volumes.get(volume).is_some_and(|it| self.is_plain(it))
             }
             MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
         };
@@ -197,16 +203,14 @@ impl<'a> Judge<'a> {
         privileges
     }
 
-    /// Returns false if an external volume may have a privileged driver or options.
-    fn is_plain_external(&self, volume: &VolumeSpec) -> bool {
-        let mut declared = self.state.revisions.values().flat_map(|it| it.spec.volumes.values());
-        // The nodes cannot be asked for a volume whose name depends on the replica.
-        !volume.per_replica
-            && !self.privileged_volumes.contains(&volume.name)
-            && !declared.any(|it| {
-                privileged_volume_field(&it.driver, &it.driver_opts).is_some()
-                    && Data::Volume(it).overlaps(&Data::Volume(volume))
-            })
+    /// Returns false if a volume of this name may have a privileged driver or options. A node
+    /// mounts one that exists, whatever the spec says.
+    fn is_plain(&self, volume: &VolumeSpec) -> bool {
+        !self.existing_volumes.iter().any(|name| data::may_name(volume, name))
+            && !self
+                .mounted_volumes
+                .iter()
+                .any(|it| Data::Volume(it).overlaps(&Data::Volume(volume)))
     }
 
     /// Returns the data of the services that the token may already change.

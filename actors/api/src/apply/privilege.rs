@@ -11,7 +11,7 @@ use crate::cluster_handle::Cluster;
 use jaco_inspect::InventoryRequest;
 use jaco_model::access::Rights;
 use jaco_model::entity::ImagePin;
-use jaco_model::spec::DeploymentSpec;
+use jaco_model::spec::{DeploymentSpec, VolumeSpec};
 use jaco_model::view::DocumentsRequest;
 use jaco_model::{Fault, ServiceName};
 use jaco_state::{Candidate, State};
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The admission of one apply.
 pub(super) enum Admission {
     Privileged,
-    /// With the external volumes that have a privileged driver or options on some node.
+    /// With the volumes that have a privileged driver or options on some node.
     Unprivileged(BTreeSet<String>),
 }
 
@@ -35,16 +35,16 @@ impl Admission {
         if rights.privileged {
             return Ok(Admission::Privileged);
         }
-        let judged_volumes = external_volumes(spec);
-        let current = state.current(&spec.name).map(|it| external_volumes(&it.spec));
-        let new = judged_volumes.difference(&current.unwrap_or_default()).next().cloned();
-        let request = InventoryRequest { judged_volumes, ..InventoryRequest::default() };
+        let lists_privileged_volumes = spec.mounted_volumes().next().is_some();
+        let request = InventoryRequest { lists_privileged_volumes, ..InventoryRequest::default() };
         let (found, unsearched) = search(cluster, state, &request).await;
         let volumes = found.into_iter().flat_map(|(_, it)| it.privileged_volumes).collect();
         state.check_unprivileged(Candidate { spec, images: None, privileged_volumes: &volumes })?;
-        if let Some((name, fault)) = new.zip(unsearched.into_iter().next()) {
+        if let Some(fault) = unsearched.into_iter().next()
+            && let Some(name) = added_existing_volume(state, spec)
+        {
             let hint = format!(
-                "a token needs the privileged right to add the external volume {name} unless every node answers"
+                "a token needs the privileged right to add the volume {name} unless every node answers"
             );
             return Err(fault.with("hint", hint));
         }
@@ -71,8 +71,15 @@ pub(super) fn without_host(rights: &Rights, mut documents: DocumentsRequest) -> 
     documents
 }
 
-fn external_volumes(spec: &DeploymentSpec) -> BTreeSet<String> {
-    let mounted = spec.services.values().flat_map(|it| it.mounted_volumes());
-    let volumes = mounted.filter_map(|key| spec.volumes.get(key));
-    volumes.filter(|it| it.external).map(|it| it.name.clone()).collect()
+/// Returns a volume that the current revision does not mount, and that a node may already have.
+fn added_existing_volume<'a>(state: &State, spec: &'a DeploymentSpec) -> Option<&'a str> {
+    let current = state.current(&spec.name).into_iter().flat_map(|it| it.spec.mounted_volumes());
+    let current: BTreeSet<_> = current.map(|it| (&it.name, it.per_replica)).collect();
+    let mut added =
+        spec.mounted_volumes().filter(|it| !current.contains(&(&it.name, it.per_replica)));
+    // A node compares the options of any other volume before it mounts it.
+    let may_exist = |it: &&VolumeSpec| {
+        it.external || it.per_replica || state.volumes_named(&it.name).next().is_some()
+    };
+    added.find(may_exist).map(|it| it.name.as_str())
 }

@@ -93,9 +93,7 @@ impl Data<'_> {
     pub(super) fn overlaps(&self, other: &Data<'_>) -> bool {
         match (self, other) {
             (Data::Path(a), Data::Path(b)) => have_common_start(a, b),
-            (Data::Volume(a), Data::Volume(b)) => {
-                a.name == b.name || may_name(a, b) || may_name(b, a)
-            }
+            (Data::Volume(a), Data::Volume(b)) => may_name(a, &b.name) || may_name(b, &a.name),
             (Data::Volume(volume), Data::Anonymous(deployment, service))
             | (Data::Anonymous(deployment, service), Data::Volume(volume)) => {
                 // Their names are `jaco_<replica>_<12 hex digits>`.
@@ -122,13 +120,13 @@ impl fmt::Display for Data<'_> {
     }
 }
 
-/// Returns true if the volume of some replica of `pattern` may have the name of `other`.
-fn may_name(pattern: &VolumeSpec, other: &VolumeSpec) -> bool {
-    let start = match pattern.name.split_once("{{") {
+/// Returns true if the volume of some replica may have this name.
+pub(super) fn may_name(pattern: &VolumeSpec, name: &str) -> bool {
+    let start = || match pattern.name.split_once("{{") {
         Some((fixed, _)) => fixed.trim_end().to_owned(),
         None => format!("{}_", pattern.name),
     };
-    pattern.per_replica && other.name.starts_with(&start)
+    pattern.name == name || pattern.per_replica && name.starts_with(&start())
 }
 
 /// Returns the source of each project path that is bound in place, and whether it is writable. A

@@ -43,6 +43,12 @@ impl DeploymentSpec {
         self.services.values().flat_map(|service| &service.container.files)
     }
 
+    /// Returns the volume of each mount of a named volume.
+    pub fn mounted_volumes(&self) -> impl Iterator<Item = &VolumeSpec> {
+        let keys = self.services.values().flat_map(ServiceSpec::mounted_volumes);
+        keys.filter_map(|key| self.volumes.get(key))
+    }
+
     /// Returns the project paths that services bind in place.
     pub fn bound_paths(&self) -> BTreeMap<&String, &BoundPath> {
         self.services.values().flat_map(|service| &service.placement.bound_paths).collect()

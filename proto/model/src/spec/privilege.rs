@@ -101,7 +101,8 @@ const PROTECTED_PATHS: [&str; 11] = [
 impl ContainerSpec {
     /// Returns the compose names of the fields that are not on the allow list.
     ///
-    /// `is_allowed` decides on the source of a bind mount, and on an external volume.
+    /// `is_allowed` decides on the source of a bind mount, and on the name of a volume, which a
+    /// node may already have with other options.
     pub fn privileged_fields(
         &self,
         volumes: &BTreeMap<String, VolumeSpec>,
@@ -241,12 +242,11 @@ fn privileged_mount(
             #[rustfmt::skip]
             let VolumeSpec {
                 external, driver, driver_opts,
-                // A node mounts an existing volume only if it has this driver and these options.
-                name: _, adopted_from: _,
-                labels: _, per_replica: _, shared: _, recreate_after: _,
+                name: _, adopted_from: _, labels: _, per_replica: _, shared: _, recreate_after: _,
             } = volumes.get(key)?;
             let field = privileged_volume_field(driver, driver_opts);
-            let field = field.or((*external && !is_allowed(mount)).then_some("external"));
+            let name = if *external { "external" } else { "name" };
+            let field = field.or_else(|| (!is_allowed(mount)).then_some(name));
             field.map(|field| format!("volumes.{key}.{field}"))
         }
         MountKind::Tmpfs { options, size: _, mode: _ } => {

@@ -8,7 +8,7 @@ use jaco_model::entity::Origin;
 use std::collections::BTreeMap;
 
 /// Keys of a service, and the field that the error names.
-const SERVICE_KEYS: [(&str, &str); 46] = [
+const SERVICE_KEYS: [(&str, &str); 45] = [
     ("privileged: true", "privileged"),
     ("cap_add: [SYS_ADMIN]", "cap_add"),
     ("cap_add: [all]", "cap_add"),
@@ -58,7 +58,6 @@ const SERVICE_KEYS: [(&str, &str); 46] = [
     ("volumes: ['nfs:/d']", "volumes.nfs.driver_opts"),
     ("volumes: ['false-tmpfs:/d']", "volumes.false-tmpfs.driver_opts"),
     ("volumes: ['plugin:/d']", "volumes.plugin.driver"),
-    ("volumes: ['alias:/d']", "volumes.alias.external"),
 ];
 const DECLARED: &str = "networks: {host: {external: true}}, volumes: {plain: {}, \
     tmpfs: {driver_opts: {type: tmpfs, device: tmpfs, o: 'size=1m,uid=70'}}, \
@@ -67,8 +66,7 @@ const DECLARED: &str = "networks: {host: {external: true}}, volumes: {plain: {},
     disk: {driver_opts: {type: ext4, device: /dev/sda1}}, \
     nfs: {driver_opts: {type: nfs, device: ':/', o: addr=127.0.0.1}}, \
     false-tmpfs: {driver_opts: {type: tmpfs, device: tmpfs, o: 'size=1m,bind'}}, \
-    plugin: {driver: local-persist}, \
-    alias: {external: true, name: jaco_shop_bind}}";
+    plugin: {driver: local-persist}}";
 /// What an ordinary stack uses.
 const SAFE_KEYS: &str = "user: root, cap_add: [NET_BIND_SERVICE, IPC_LOCK], cap_drop: [ALL], \
     security_opt: ['no-new-privileges:true'], sysctls: {net.core.somaxconn: 1024}, ipc: shareable, \
