@@ -56,8 +56,8 @@ pub(crate) struct Raft {
     #[argh(option, default = "60")]
     rest: u64,
     /// minutes of full CPU load (default 30)
-    #[argh(option, default = "30")]
-    overload: u64,
+    #[argh(option, default = "30.0")]
+    overload: f64,
     /// threads that generate the CPU load; 0 leaves it to other programs (default 16)
     #[argh(option, default = "16")]
     spinners: usize,
@@ -141,7 +141,7 @@ impl Raft {
             jaco,
             length: Duration::from_secs(self.seconds),
             rest: Duration::from_secs(self.rest),
-            overload: Duration::from_secs(60 * self.overload),
+            overload: Duration::try_from_secs_f64(60.0 * self.overload).context("--overload")?,
             spinners: self.spinners,
             losses: self.losses,
             peer_losses: self.peer_losses,

@@ -1,12 +1,14 @@
 //! Floods a cluster with writes under full CPU load, and measures its mailboxes, its memory and the
 //! false alarms of its failure detector.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::Value;
 
 use super::Bench;
 use super::host_loss::start_web;
@@ -22,9 +24,13 @@ pub(super) const METHOD: &str = "Three healthy nodes run while spinning threads 
 
 const NODES: usize = 3;
 
-/// Threads per node, and connections per thread.
+/// Threads per node, and connections per thread. Together they exceed the 1,024 calls that a
+/// follower may have open to the leader.
 const CLIENTS: usize = 6;
 const CONNECTIONS: usize = 256;
+
+const ACCEPTED: &str = "accepted";
+const REFUSED: &str = "too_many_requests";
 
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
@@ -39,44 +45,47 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let jaco = start_web(binary, bench.hosts(NODES)?)?;
     jaco.apply_target()?;
     let idle_before = idle_seconds()?;
-    let (first, second) = (overload(bench, &jaco)?, overload(bench, &jaco)?);
+    let mut replies = Replies::new();
+    let first = overload(bench, &jaco, &mut replies)?;
+    let second = overload(bench, &jaco, &mut replies)?;
     let cores = thread::available_parallelism()?.get() as f64;
     let idle = (idle_seconds()? - idle_before) / cores / bench.overload.as_secs_f64();
-    let (minutes, busy) = (bench.overload.as_secs() / 60, 100.0 * (1.0 - idle.min(1.0)));
+    let (minutes, busy) = (bench.overload.as_secs_f64() / 60.0, 100.0 * (1.0 - idle.min(1.0)));
     let alarms = format!("false alarms in {minutes} minutes at {busy:.0} % processor load");
     let events = jaco.call(0, &["audit", "--type", "node_down"])?;
     let events = events.as_array().context("no audit events")?.len() as f64;
-    let total = |count: fn(&Replies) -> u64| (count(&first.0) + count(&second.0)) as f64;
-    ensure!(total(|it| it.accepted) > 0.0, "no write was accepted");
-    for (name, value, unit, goal) in [
+    let [accepted, refused] = [ACCEPTED, REFUSED].map(|it| replies.remove(it).unwrap_or(0) as f64);
+    ensure!(accepted > 0.0, "no write was accepted: {replies:?}");
+    let failed = replies.values().sum::<u64>() as f64;
+    let failures = replies.iter().map(|(code, n)| (format!("writes that failed with {code}"), *n));
+    let failures: Vec<_> = failures.collect();
+    let by_code = failures.iter().map(|(name, n)| (name.as_str(), *n as f64, "writes", Goal::None));
+    let figures = [
         (alarms.as_str(), events, "alarms", Goal::AtMost(0.0)),
-        ("writes accepted", total(|it| it.accepted), "writes", Goal::None),
-        ("writes refused with 429", total(|it| it.refused), "writes", Goal::None),
-        ("writes that failed otherwise", total(|it| it.failed), "writes", Goal::None),
+        ("writes accepted", accepted, "writes", Goal::None),
+        ("writes refused with 429", refused, "writes", Goal::None),
+        ("writes that failed otherwise", failed, "writes", Goal::AtMost(0.0)),
         ("fullest mailbox", highest(&jaco, "mailbox_peak")?, "inputs", Goal::AtMost(MAILBOX_MAX)),
         ("restarts of a core or task", highest(&jaco, "restarts")?, "restarts", Goal::AtMost(0.0)),
-        ("memory in the first half", first.1, "MB", Goal::AtMost(300.0)),
-        ("memory in the second half", second.1, "MB", Goal::AtMost(300.0)),
-    ] {
+        ("memory in the first half", first, "MB", Goal::AtMost(300.0)),
+        ("memory in the second half", second, "MB", Goal::AtMost(300.0)),
+    ];
+    for (name, value, unit, goal) in figures.into_iter().chain(by_code) {
         reporter.record(&Figure { name: name.to_owned().into(), value, unit, peer: None, goal })?;
     }
     Ok(())
 }
 
-#[derive(Debug, Default)]
-struct Replies {
-    accepted: u64,
-    refused: u64,
-    failed: u64,
-}
+/// The number of writes by [`outcome`].
+type Replies = BTreeMap<String, u64>;
 
-/// Runs half of the overload. Returns the replies, and the highest memory of a daemon in MB.
-fn overload(bench: &Bench, jaco: &Jaco) -> Result<(Replies, f64)> {
+/// Runs half of the overload, and adds its replies to `sum`. Returns the highest memory of a daemon
+/// in MB.
+fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies) -> Result<f64> {
     jaco.pids().into_iter().try_for_each(reset_peak)?;
     let sockets = (0..NODES).map(|node| jaco.socket(node)).collect::<Result<Vec<_>>>()?;
     let (since, length) = (stopwatch(), bench.overload / 2);
     let goes_on = || since() < length;
-    let mut sum = Replies::default();
     thread::scope(|scope| {
         for _ in 0..bench.spinners {
             scope.spawn(|| while goes_on() {});
@@ -84,15 +93,14 @@ fn overload(bench: &Bench, jaco: &Jaco) -> Result<(Replies, f64)> {
         let sockets = sockets.iter().cycle().take(NODES * CLIENTS);
         let clients: Vec<_> = sockets.map(|it| scope.spawn(|| flood(it, &goes_on))).collect();
         for client in clients {
-            let replies = client.join().map_err(|_| anyhow!("a client panicked"))?;
-            sum.accepted += replies.accepted;
-            sum.refused += replies.refused;
-            sum.failed += replies.failed;
+            for (outcome, n) in client.join().map_err(|_| anyhow!("a client panicked"))? {
+                *sum.entry(outcome).or_default() += n;
+            }
         }
         anyhow::Ok(())
     })?;
     let memory = jaco.pids().into_iter().map(peak_rss_mb).collect::<Result<Vec<_>>>()?;
-    Ok((sum, memory.into_iter().fold(0.0, f64::max)))
+    Ok(memory.into_iter().fold(0.0, f64::max))
 }
 
 /// Sends a write on each connection, reads all replies and repeats. Replaces failed connections.
@@ -106,16 +114,24 @@ fn flood(socket: &Path, goes_on: &impl Fn() -> bool) -> Replies {
             sleep(RECONNECT_DELAY);
         }
         open.retain_mut(|connection| {
-            let status = connection.receive().map(|(status, _)| status);
-            match status {
-                Ok(200..300) => replies.accepted += 1,
-                Ok(429) => replies.refused += 1,
-                _ => replies.failed += 1,
-            }
-            status.is_ok()
+            let reply = connection.receive();
+            *replies.entry(outcome(&reply)).or_default() += 1;
+            reply.is_ok()
         });
     }
     replies
+}
+
+/// Returns [`ACCEPTED`], or the code of the error.
+fn outcome(reply: &Result<(u16, Vec<u8>)>) -> String {
+    match reply {
+        Ok((200..300, _)) => ACCEPTED.to_owned(),
+        Ok((status, body)) => {
+            let body: Value = serde_json::from_slice(body).unwrap_or_default();
+            body["error"]["code"].as_str().map_or_else(|| format!("status {status}"), str::to_owned)
+        }
+        Err(_) => "no reply".to_owned(),
+    }
 }
 
 /// Returns the highest value of a field among the children of all daemons.
