@@ -31,20 +31,28 @@ pub(super) fn decode<T: Payload>(host: &str, result: CallResult) -> Result<T, Fa
     Err(match error {
         CallError::Refused(text) => decode_fault(&text),
         CallError::UnknownMethod => Fault { code: ErrorCode::VersionSkew, ..unreachable },
-        CallError::Unreachable | CallError::TooMany => unreachable,
+        CallError::TooMany => {
+            Fault { code: ErrorCode::TooManyRequests, ..unreachable }.with("retry_after", 1)
+        }
+        CallError::Unreachable => unreachable,
         CallError::Timeout | CallError::Closed => unreachable.with("outcome", "unknown"),
     })
 }
 
 /// Decodes one direction of a stream from `host`.
 pub(super) fn decode_items<T: Payload>(host: String, items: ByteStream) -> Items<T> {
-    let decode_item = move |item: CallResult| {
-        // The limit of streams is the user's to relieve, unlike that of calls.
-        let is_limit = item == Err(CallError::TooMany);
-        decode(&host, item).map_err(|fault| match is_limit {
-            true => Fault { code: ErrorCode::TooManyRequests, ..fault },
-            false => fault,
-        })
-    };
-    items.map(decode_item).boxed()
+    items.map(move |item| decode(&host, item)).boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rpc::ForwardReply;
+
+    #[test]
+    fn a_busy_peer_is_not_reported_as_unreachable() {
+        let fault = decode::<ForwardReply>("a", Err(CallError::TooMany)).unwrap_err();
+        assert_eq!(fault.code, ErrorCode::TooManyRequests);
+        assert_eq!((fault.detail("retry_after"), fault.detail("outcome")), (Some("1"), None));
+    }
 }

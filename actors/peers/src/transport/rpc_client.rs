@@ -56,6 +56,8 @@ struct State {
 pub(super) struct Calls {
     state: Mutex<State>,
     permits: Arc<Semaphore>,
+    /// Permits that only probes get, so that a flood of writes does not make the peer a suspect.
+    reserved: usize,
     outbox: Outbox,
 }
 
@@ -64,7 +66,7 @@ impl Calls {
         let (outbox, requests) = Outbox::new(limits.call_bytes);
         let state = State { link: ConnectionState::Usable, next_id: 1, open: BTreeMap::new() };
         let permits = Arc::new(Semaphore::new(limits.calls));
-        (Calls { state: Mutex::new(state), permits, outbox }, requests)
+        (Calls { state: Mutex::new(state), permits, reserved: limits.calls / 32, outbox }, requests)
     }
 
     fn begin(
@@ -80,6 +82,9 @@ impl Calls {
         let mut state = lock(&self.state);
         if state.link != ConnectionState::Usable {
             return Err(CallError::Unreachable);
+        }
+        if method != Method::Ping && self.permits.available_permits() <= self.reserved {
+            return Err(CallError::TooMany);
         }
         let permit = self.permits.clone().try_acquire_owned().map_err(|_| CallError::TooMany)?;
         let id = state.next_id;

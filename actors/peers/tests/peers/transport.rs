@@ -202,6 +202,21 @@ async fn open_calls_are_bounded_on_both_sides() {
 }
 
 #[tokio::test]
+async fn a_flood_of_calls_leaves_room_for_probes() {
+    let ca = Ca::new();
+    let few = |config: &mut jaco_peers::transport::Config| config.limits.calls = 32;
+    let nodes = [1, 2].map(|id| Node::start_with(id, ca.issue(id), few));
+    share_roster(&nodes);
+    nodes[0].ping_until_ok(2).await;
+    let call = || nodes[0].peers.call(&node_id(2), Method::Status, Vec::new(), TIMEOUT);
+    let _open: Vec<_> = (0..31).map(|_| tokio::spawn(call())).collect();
+    let handler = &nodes[1].handler;
+    eventually("the calls", || (handler.calls.lock().unwrap().len() == 32).then_some(())).await;
+    assert_eq!(call().await, Err(CallError::TooMany));
+    assert_eq!(nodes[0].ping(2).await, Ok(b"hello".to_vec()));
+}
+
+#[tokio::test]
 async fn members_of_another_epoch_are_rejected_with_the_reason() {
     let ca = Ca::new();
     let old = Node::start(1, ca.issue(1));
