@@ -246,15 +246,35 @@ mod tests {
         }
     }
 
+    /// Returns the header of an empty entry.
+    fn header(kind: EntryType) -> tar::Header {
+        let empty = packed(tempfile::tempdir().unwrap().path(), "missing");
+        let mut header = tar::Header::from_byte_slice(&empty[..512]).clone();
+        header.set_entry_type(kind);
+        header
+    }
+
+    #[test]
+    fn a_device_a_hard_link_and_a_mount_that_is_a_link_are_rejected() {
+        use EntryType::{Block, Char, Fifo, Link, Symlink};
+        let inside = [Block, Char, Fifo, Link].map(|kind| (kind, "mount/entry"));
+        for (kind, name) in inside.into_iter().chain([(Symlink, "mount")]) {
+            let root = tempfile::tempdir().unwrap();
+            let mut builder = tar::Builder::new(Vec::new());
+            if name != "mount" {
+                let mut top = header(EntryType::Directory);
+                builder.append_data(&mut top, "mount", io::empty()).unwrap();
+            }
+            builder.append_link(&mut header(kind), name, "..").unwrap();
+            let (archive, copy) = (builder.into_inner().unwrap(), root.path().join("copy"));
+            let error = unpack(archive.as_slice(), &copy, IdShift::default()).unwrap_err();
+            assert_eq!(error.to_string(), format!("{name} does not belong into the archive"));
+        }
+    }
+
     #[test]
     fn nothing_is_written_through_a_link() {
         let root = tempfile::tempdir().unwrap();
-        let header = |kind| {
-            let empty = packed(root.path(), "missing");
-            let mut header = tar::Header::from_byte_slice(&empty[..512]).clone();
-            header.set_entry_type(kind);
-            header
-        };
         let mut builder = tar::Builder::new(Vec::new());
         builder.append_data(&mut header(EntryType::Directory), "mount", io::empty()).unwrap();
         builder.append_link(&mut header(EntryType::Symlink), "mount/up", "..").unwrap();
