@@ -226,10 +226,9 @@ mod tests {
                     && keys.open("chunks/a", &sealed[..index]).is_err()
             );
         }
-        assert_eq!(
-            DataKeys { cluster: "two".into(), ..keys }.open("chunks/a", &sealed),
-            Err(DecryptError::Damaged)
-        );
+        let mut other = keys;
+        other.cluster = "two".into();
+        assert_eq!(other.open("chunks/a", &sealed), Err(DecryptError::Damaged));
     }
 
     #[test]
