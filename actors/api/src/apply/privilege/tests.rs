@@ -67,7 +67,7 @@ const DECLARED: &str = "networks: {host: {external: true}}, volumes: {plain: {},
     nfs: {driver_opts: {type: nfs, device: ':/', o: addr=127.0.0.1}}, \
     false-tmpfs: {driver_opts: {type: tmpfs, device: tmpfs, o: 'size=1m,bind'}}, \
     plugin: {driver: local-persist}}";
-/// What an ordinary stack uses.
+/// Keys that an ordinary stack uses.
 const SAFE_KEYS: &str = "user: root, cap_add: [NET_BIND_SERVICE, IPC_LOCK], cap_drop: [ALL], \
     security_opt: ['no-new-privileges:true'], sysctls: {net.core.somaxconn: 1024}, ipc: shareable, \
     oom_score_adj: 500, gpus: all, ulimits: {nofile: 65536}, mem_limit: 1g, tmpfs: ['/t:exec'], \

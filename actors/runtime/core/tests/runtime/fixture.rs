@@ -97,6 +97,10 @@ fn adjust(spec: &mut ServiceSpec, key: &str, value: &str) {
             target: "/etc/resolv.conf".to_owned(),
             read_only: true,
         }),
+        "offline" => {
+            spec.container.network_mode = NetworkMode::None;
+            spec.container.networks.clear();
+        }
         "shares" => {
             spec.container.network_mode = NetworkMode::Service(ServiceName::from(value));
             spec.container.networks.clear();

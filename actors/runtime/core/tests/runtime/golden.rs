@@ -28,6 +28,13 @@ fn a_guest_is_probed_at_the_address_of_its_host() {
     assert_eq!(addresses.collect::<BTreeSet<_>>(), ["10.80.32.2"].into(), "{output}");
 }
 
+#[test]
+fn a_container_without_a_network_is_not_probed_on_the_hosts_loopback() {
+    let output =
+        Script::play("service app probe offline\napply\nengine up\nplace shop-app-0.g1\nrun 9");
+    assert!(output.contains("  probe") && !output.contains("127.0.0.1"), "{output}");
+}
+
 /// The driver deletes a container's files last, and its successor has files of the same names.
 #[test]
 fn a_container_is_recreated_only_after_its_removal_has_finished() {
