@@ -21,7 +21,7 @@ mod yaml;
 pub use canonical::{canonical, to_json};
 pub use compile::{
     ALLOW_LABEL, Build, ClusterContext, DEFAULT_BIND_PATHS, Field, Input, ObjectSource, Outcome,
-    PathKind, Treatment, Upload, UploadSource, compile, gated_fields, parse_duration,
+    PathKind, Treatment, Upload, UploadSource, compile, gated_fields, parse_duration, volume_key,
 };
 pub use emit::emit;
 pub use load::{

@@ -42,7 +42,9 @@ pub(super) async fn prepare(
 ) -> ApiResult<Prepared> {
     let documents = privilege::without_host(&caller.rights, documents);
     let project = Arc::new(documents.project.clone().unwrap_or_default());
-    let (state, home) = locate(cluster, &DeploymentName::new(&documents.name), &project).await?;
+    let name = DeploymentName::new(&documents.name);
+    let (state, home) = locate(cluster, &name, &project).await?;
+    project::check_rebind(&state, &name, &project, home.as_ref())?;
     cluster.check_content(&state, caller, project.content.values().collect())?;
     let input = (state.clone(), home.clone(), cluster.config.clone(), cluster.now());
     let adds_binds = caller.rights.privileged;

@@ -24,6 +24,22 @@ pub(super) fn is_on_this_host(project: &ProjectFiles) -> bool {
     project.directory.starts_with('/') && project.host_id == jaco_kit::host_id()
 }
 
+/// Rejects `--rebind` for a checkout that is on no node, if paths are bound in place. They would
+/// become empty volumes, and the next apply would bind them again.
+pub(super) fn check_rebind(
+    state: &State,
+    name: &DeploymentName,
+    project: &ProjectFiles,
+    home: Option<&Home>,
+) -> Result<(), Fault> {
+    let is_bound = state.current(name).is_some_and(|it| !it.spec.bound_paths().is_empty());
+    if is_bound && home.is_none() && project.volumes == Some(VolumeChoice::Rebind) {
+        let fault = Fault::new(ErrorCode::ValidationFailed, "--rebind needs a checkout on a node");
+        return Err(fault.with("hint", "run the apply on the node that has the data"));
+    }
+    Ok(())
+}
+
 /// Describes the cluster to the manifest compiler.
 pub(super) fn site<'a>(
     state: &'a State,
@@ -170,7 +186,9 @@ pub(super) fn warnings(
         let Some(at) = bound.values().next() else { continue };
         let paths = bound.keys().map(|path| format!("./{path}")).collect::<Vec<_>>().join(", ");
         let (node, directory) = (&at.node, at.directory.as_str());
-        let message = if (site.node.as_ref(), site.directory) != (Some(node), Some(directory)) {
+        let message = if site.node.is_none() {
+            format!("{name} keeps {paths} of {node}:{directory}, not those here")
+        } else if (site.node.as_ref(), site.directory) != (Some(node), Some(directory)) {
             format!(
                 "{name} keeps {paths} of {node}:{directory}, not those here; --rebind switches, without the data"
             )
@@ -234,7 +252,11 @@ pub(super) fn gone_paths(
             true => project.paths.get(path) == Some(&PathKind::Missing),
             false => !*found.iter().find(|it| it.0.name == at.node)?.1.paths.get(&absolute)?,
         };
-        let advice = if is_here { "" } else { ", or switch to this checkout with --rebind" };
+        let advice = if is_here || home.is_none() {
+            ""
+        } else {
+            ", or switch to this checkout with --rebind"
+        };
         let message = format!(
             "./{path} is gone: {}:{absolute} no longer exists, and the next container would lack \
              its data; restore it{advice}",
@@ -267,7 +289,10 @@ fn earlier_data<'a>(
         return Vec::new();
     }
     let (bound, mut earlier) = (spec.bound_paths(), Vec::new());
-    let has_volumes = state.volumes.values().any(|it| it.deployment == spec.name);
+    let has_volume = |path: &str| {
+        let key = jaco_manifest::volume_key(path);
+        state.volumes.values().any(|it| it.deployment == spec.name && it.key == key)
+    };
     let is_copy = |path: &str| spec.files().any(|it| it.source.project_path() == Some(path));
     let members = state.nodes.values().map(|it| (&it.id, &it.folders));
     let all = members.chain(state.tombstones.values().map(|it| (&it.node, &it.folders)));
@@ -284,7 +309,7 @@ fn earlier_data<'a>(
             // A replica waits for its own path on a removed node. A path that is not bound is a
             // volume, which has newer data if it exists.
             let is_used = is_same_path && (is_same_node || !state.nodes.contains_key(node));
-            if is_its_data && !is_used && (at.is_some() || !has_volumes) {
+            if is_its_data && !is_used && (at.is_some() || !has_volume(path)) {
                 earlier.push(EarlierData { path, node, absolute: &folder.path, is_same_node });
             }
         }

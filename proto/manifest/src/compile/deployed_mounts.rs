@@ -32,6 +32,11 @@ impl<'a> Deployed<'a> {
         self.sources.contains(source)
     }
 
+    /// Returns true if a written source could be the project's `path` in another checkout.
+    pub(super) fn writes_like(&self, path: &str) -> bool {
+        !path.is_empty() && self.written.iter().any(|it| Path::new(it).ends_with(path))
+    }
+
     /// Returns true if the service has the volume `key` in the place of `mount`.
     pub(super) fn has_volume(&self, service: &ServiceName, mount: &Mount, key: &str) -> bool {
         let before = self.in_place_of(service, mount);

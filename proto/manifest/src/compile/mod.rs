@@ -74,6 +74,7 @@ pub use cluster::ClusterContext;
 pub use context::Field;
 pub use jaco_model::view::PathKind;
 pub use pipeline::compile;
+pub use project_paths::volume_key;
 pub use schema::Treatment;
 pub use secrets_configs::ObjectSource;
 pub use units::duration as parse_duration;

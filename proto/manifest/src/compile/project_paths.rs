@@ -158,6 +158,11 @@ impl ProjectPaths<'_> {
                     && deployed.has_volume(name, &value.mount, &volume_key(&path));
                 if is_away && deployed.keep_bind(cx, location, name, value, &path) {
                     has_changed = true;
+                } else if is_away && !value.mount.read_only && self.would_lose(&deployed, &path) {
+                    let message = format!(
+                        "./{path} may have data on a node; name that path, or start with an empty volume by --new-volumes"
+                    );
+                    fail(cx, location, message);
                 } else if is_away || is_shared || is_volume {
                     deployed.keep_creation(name, value, &path);
                     (value.project_path, has_changed) = (Some(path), true);
@@ -165,6 +170,13 @@ impl ProjectPaths<'_> {
             }
         }
         has_changed
+    }
+
+    /// Returns true if a new volume for the path would replace a written directory of a node.
+    fn would_lose(&self, deployed: &Deployed<'_>, path: &str) -> bool {
+        let cluster = &self.input.cluster;
+        let is_known = self.is_volume(path) || cluster.bound.contains_key(&path.to_owned());
+        !is_known && !cluster.has_new_volumes && deployed.writes_like(path)
     }
 
     /// Returns true if writes to the path are known to be data before a container has run.
@@ -438,7 +450,7 @@ fn to_volume(cx: &mut Context, location: &Location, draft: &mut MountDraft, path
 }
 
 /// Derives a volume key from a path: `./data/db` becomes `data-db`.
-fn volume_key(path: &str) -> String {
+pub fn volume_key(path: &str) -> String {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let volume_key: String = path.chars().map(|c| if legal(c) { c } else { '-' }).collect();
     let volume_key = volume_key.trim_matches(['-', '.', '_']);
