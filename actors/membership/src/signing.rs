@@ -57,7 +57,10 @@ pub async fn create_cluster_ca(cluster: &impl Cluster) -> Result<NodeFiles, Faul
     let new_ca = ClusterCa::create(id, cluster.driver().host.now()).map_err(internal)?;
     let trust = ClusterCaPem { certificate: new_ca.cert_pem, key: new_ca.key_pem.to_string() };
     propose_as_leader(cluster, Command::EstablishTrust(trust)).await?;
-    let key = NodeKey::create().map_err(internal)?;
+    // A node without a peer port comes here at every start, and a member keeps its key.
+    let old = NodeFiles::read(&cluster.driver().host.config.data_dir).ok().flatten();
+    let key =
+        old.map_or_else(NodeKey::create, |it| NodeKey::from_pem(&it.key)).map_err(internal)?;
     let names = cluster.driver().host.names();
     let certificate = sign(cluster, &key.csr_der, &view.me, &names).await?;
     let (_, _, cluster_ca) = cluster_ca(&cluster.view().state)?;
