@@ -34,9 +34,10 @@ pub(super) fn extend(
 /// Adds the missing `servers` to a context, which is created if necessary. Returns its name.
 fn add(all: &mut Contexts, used: Option<&str>, summary: &Summary, servers: &[String]) -> String {
     let cluster_id = Some(summary.cluster_id.clone());
+    // A context with a token may be limited on purpose, and SSH has all rights.
+    let used = used.filter(|name| all.find(name).is_some_and(|it| it.token.is_none()));
     let is_wanted = |it: &Context| match used {
         Some(name) => it.name == name,
-        // A context with a token may be limited on purpose.
         None => it.cluster_id == cluster_id && it.token.is_none(),
     };
     let index = all.contexts.iter().position(is_wanted).unwrap_or_else(|| {
@@ -86,5 +87,15 @@ mod tests {
         assert_eq!(add(None, "3", "my home", "ssh://d"), "cluster");
         assert_eq!(add(None, "4", "default", "ssh://e"), "default-2");
         assert_eq!(all.contexts[0].servers, ["ssh://a", "ssh://b"]);
+    }
+
+    #[test]
+    fn a_context_with_a_token_gets_no_ssh_server() {
+        let mut all = Contexts::default();
+        let token = Some(jaco_model::spec::SecretText::new("0".repeat(64)));
+        all.contexts.push(Context { name: "prod".into(), token, ..Context::default() });
+        let summary = Summary { cluster_id: "1".into(), name: "prod".into(), ..Summary::default() };
+        assert_eq!(add(&mut all, Some("prod"), &summary, &["ssh://b".to_owned()]), "prod-2");
+        assert!(all.contexts[0].servers.is_empty());
     }
 }
