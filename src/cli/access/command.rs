@@ -68,8 +68,9 @@ mod tests {
         for command in ON_THIS_HOST {
             let parsed = |line: String| parse(&line.split(' ').map(Into::into).collect::<Vec<_>>());
             assert!(matches!(parsed(format!("{command} --help")), Ok(Parsed::Print(_))));
+            let required = if command.ends_with(" join") { " --peer b" } else { "" };
             for flag in ["--server", "--context"] {
-                let Err((failure, _)) = parsed(format!("{flag} a {command}")) else {
+                let Err((failure, _)) = parsed(format!("{flag} a {command}{required}")) else {
                     panic!("{command} accepts {flag}")
                 };
                 assert!(failure.fault().unwrap().message.contains("this host"), "{failure:?}");

@@ -294,7 +294,6 @@ fn a_purge_spares_the_current_context(c: &Cluster, user: &User) -> Result<()> {
 }
 
 #[test]
-#[expect(clippy::print_stdout, reason = "the test says why it is skipped")]
 fn an_old_cluster_is_used_over_ssh_as_soon_as_one_node_is_upgraded() -> Result<()> {
     let Some(old) = Release::SECOND.binary()? else {
         println!("skipped: this clone's history does not reach back to the release");

@@ -31,7 +31,7 @@ fn a_pipeline_updates_a_stack_with_only_a_server_and_a_token() -> Result<()> {
         ensure!(fs::read_to_string(on_node.dir().join("data/orders"))? == "kept");
         ensure!(node.ok(&["history", "shop"])?[0]["identity"] == "shop-ci");
 
-        let checkout = Stack::new("shop", shop("gitlab"))?;
+        let checkout = Stack::new("checkout", shop("gitlab"))?;
         a_reader_observes(c, &checkout)?;
         a_confined_token_operates(c, &token, &checkout)
     })
@@ -94,7 +94,7 @@ fn a_confined_token_operates(c: &Cluster, token: &str, checkout: &Stack) -> Resu
     let jaco = |line: &str| c.node(0).with_token(token, &Vec::from_iter(line.split(' ')));
     let file = checkout.dir().join("compose.yaml").display().to_string();
     for line in [
-        &format!("diff {} --exit-code", checkout.path()),
+        &format!("diff {} --name shop --exit-code", checkout.path()),
         "status",
         "ps",
         "logs shop",
@@ -104,7 +104,7 @@ fn a_confined_token_operates(c: &Cluster, token: &str, checkout: &Stack) -> Resu
         "doctor",
         &format!("secret create key {file} --deployment shop"),
         &format!("secret rotate key {file} --deployment shop"),
-        "secret rm key --deployment shop",
+        "secret rm key --deployment shop --yes",
         "rollback shop --yes",
         "restart shop",
         "scale shop web=0",

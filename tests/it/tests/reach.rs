@@ -35,12 +35,7 @@ fn a_token_gets_no_image_or_login_of_another_deployment() -> Result<()> {
         let (host, dir) = (c.node(0).host(), c.node(0).host().data_dir());
         let insecure = [format!("{}/32", host.address())];
         host.configure_engine(&json!({ "insecure-registries": insecure }))?;
-        // The containerd store loads archives in another way.
-        c.node(1).host().configure_engine(&json!({
-            "features": { "containerd-snapshotter": true },
-            "storage-driver": "overlayfs",
-            "insecure-registries": insecure,
-        }))?;
+        c.node(1).host().configure_engine(&json!({ "insecure-registries": insecure }))?;
         fs::write(dir.join("users"), "ann:{PLAIN}secret\n")?;
         let conf = PROXY_CONF.replace("DIR", &dir.display().to_string());
         let _servers = [

@@ -81,8 +81,8 @@ fn upgrade(release: Release) -> Result<()> {
 
         ALL.iter().try_for_each(|node| restart(c, *node, &new))?;
         c.healthy(&ALL)?;
-        let early = c.node(1).fails(1, &["token", "issue", "--name", "ci"])?;
-        ensure!(early.to_string().contains("cluster feature raise"), "{early}");
+        let early = run(c, 1, &new, &ISSUE_TOKEN).err().context("a token below its level")?;
+        ensure!(format!("{early:#}").contains("cluster feature raise"), "{early:#}");
         // Raising the feature level fails until every member has reported the new version.
         until("a higher level", TIMEOUT, || {
             Ok(c.node(0).api().post("/v1/cluster/features", &Value::Null).ok())
@@ -90,15 +90,25 @@ fn upgrade(release: Release) -> Result<()> {
         c.healthy(&ALL)?;
         trial.nothing_changes(c)?;
         node_identity::check(&ALL.map(|node| c.node(node)))?;
-        ensure!(c.node(0).ok(&["token", "list"])? == Value::Array(Vec::new()));
-        let token = c.node(1).issue_token("ci", &["--scope", "read"])?;
-        c.node(2).with_token(&token, &["ps"])?.exits(0)?;
+        a_first_token_works(c, &new)?;
         let now = json_fields(c, &new)?;
         ensure!(fields.is_subset(&now), "gone: {:#?}", fields.difference(&now));
         no_way_back(c, &old, &new)?;
         trial.nothing_changes(c)?;
         trial.stored_content_starts_a_replica(c)
     })
+}
+
+const ISSUE_TOKEN: [&str; 6] = ["token", "issue", "--name", "ci", "--scope", "read"];
+
+/// The upgrade has issued no token, and one from a node is valid on another.
+fn a_first_token_works(c: &Cluster, client: &Path) -> Result<()> {
+    ensure!(run(c, 0, client, &["token", "list"])? == json!([]));
+    let issued = run(c, 1, client, &ISSUE_TOKEN)?;
+    let mut ps = c.node(0).host().command(client);
+    ps.arg("ps").env("JACO_TOKEN", issued["token"].as_str().context("no token")?);
+    ps.env("JACO_SERVER", c.node(2).host().address().to_string());
+    Run::of(&mut ps)?.exits(0).map(drop)
 }
 
 /// A deployment that a release has applied.

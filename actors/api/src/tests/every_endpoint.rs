@@ -49,7 +49,10 @@ async fn an_unknown_field_is_named_as_version_skew() {
     let server = Server::with_shop().await;
     for (request, has_query, has_json) in samples() {
         let bad_query = Request { query: "nope=1".to_owned(), ..request.clone() };
-        let bad_body = Request { body: br#"{"nope": 1}"#.to_vec(), ..request };
+        // The outer key of a push selects its form.
+        let is_push = request.route.path == "/v1/images";
+        let body = if is_push { r#"{"engine": {"nope": 1}}"# } else { r#"{"nope": 1}"# };
+        let bad_body = Request { body: body.into(), ..request };
         for request in
             has_query.then_some(bad_query).into_iter().chain(has_json.then_some(bad_body))
         {
@@ -69,7 +72,8 @@ async fn before_init_no_read_shows_a_state() {
         let path = request.route.path;
         working.extend(server.send(request).await.ok().map(|_| path));
     }
-    assert_eq!(working, ["/healthz", "/metrics", "/v1/openapi.json", "/v1/version", "/v1/cluster"]);
+    let of_daemon = ["/healthz", "/metrics", "/v1/openapi.json", "/v1/version"];
+    assert_eq!(working, [&of_daemon[..], &["/v1/cluster", "/v1/whoami"]].concat());
     assert_eq!(server.call(GetOpenApi {}).await.unwrap(), OPENAPI.as_bytes());
     assert_eq!(server.refusal(ListNodes {}).await, ErrorCode::ClusterUninitialized);
     assert!(!server.call(GetCluster {}).await.unwrap().initialized);

@@ -106,6 +106,8 @@ async fn what_succeeds_equals_the_table_of_scopes() {
     let socket = world::cluster().await;
     // `ci-0`, a token that is nobody's own.
     socket.with_token("read");
+    // The last admin token could not revoke itself.
+    socket.with_token("admin");
     let mut clients = Vec::new();
     for name in CALLERS {
         clients.push(Client::new(&socket, name).await);
@@ -139,13 +141,16 @@ async fn check(clients: &[Client], start: &State, route: Route, case: &Case) -> 
                 expect(code == expected && (may_fail || code.is_none()), "must succeed");
                 expect(code != Some(ErrorCode::Forbidden), "must be admitted");
             } else {
-                let is_hidden = client.name == "deploy:shop" && object != OWN;
+                // A caller that reads all deployments knows which of them exist.
+                let reads_all = client.name == "deploy:shop,read";
+                let is_hidden =
+                    client.name == "deploy:shop" && object != OWN || reads_all && object == MISSING;
                 let status = code.map(ErrorCode::http_status);
                 let is_refused =
                     matches!((status, is_hidden), (Some(401 | 403), _) | (Some(404), true));
                 expect(is_refused, "must be refused");
                 expect(*client.server.daemon.state() == *start, "must change nothing");
-                if object != OWN {
+                if object != OWN && !reads_all {
                     let refusal = text.replace(object, "$");
                     let first = refusals.entry(client.name).or_insert_with(|| refusal.clone());
                     expect(*first == refusal, "must not tell that the other deployment exists");

@@ -1,5 +1,7 @@
 //! Tests of the reach check, on the commands of a token for `shop`.
 
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
 use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness};
 use jaco_fixtures as fixtures;
@@ -15,8 +17,10 @@ use jaco_model::{ErrorCode, Fault, Revision, WallMs, level};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
+type Change = fn(&mut DeploymentSpec);
+
 /// A change to `shop`, with the item that it adds to the reach, if any.
-type Feature = (Option<&'static str>, fn(&mut DeploymentSpec));
+type Feature = (Option<&'static str>, Change);
 
 const FEATURES: [Feature; 24] = [
     (None, |it| volume(it, "data", |_| {})),
@@ -175,7 +179,7 @@ impl World {
     fn token(&mut self, command: Command) -> Result<(), Fault> {
         let (index, state) = (self.0.state.applied_index + 1, &mut self.0.state);
         let mut envelope = fixture::envelope(u64::MAX - index, self.0.clock, command);
-        envelope.token = state.tokens.keys().next().cloned();
+        (envelope.token, envelope.identity) = (state.tokens.keys().next().cloned(), "ci".into());
         jaco_state::apply(state, index, &envelope).result.map(drop)
     }
 
@@ -247,7 +251,7 @@ fn a_change_to_a_kept_item_is_an_addition() {
         spec.routes.push(route("a.example.com", ""));
     };
     world.local(apply("shop", held));
-    let changes: [(&str, fn(&mut DeploymentSpec)); 5] = [
+    let changes: [(&str, Change); 5] = [
         ("DNS provider hook", |it| webhook(it, "https://example.com/secret")),
         ("volume theirs", |it| volume(it, "a", |it| it.name = "theirs".into())),
         ("DNS provider zone", |it| it.routes[0].challenge = Challenge::Dns("zone".into())),

@@ -1,5 +1,7 @@
 //! Tokens: their validity when a command is applied, revocation, and the bound on their records.
 
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
 use crate::fixture::{self, START};
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::{Command, Envelope, NewToken, Reply};
