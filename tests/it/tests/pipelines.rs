@@ -107,13 +107,13 @@ fn a_confined_token_operates(c: &Cluster, token: &str, checkout: &Stack) -> Resu
         "secret rm key --deployment shop --yes",
         "rollback shop --yes",
         "restart shop",
-        "scale shop web=0",
+        "scale shop/web=0",
         "wait shop",
         "delete shop --yes",
     ] {
         let run = jaco(line)?.exits(0).context(line.to_owned())?;
         ensure!(!run.stdout.contains("shop-db"), "{line}: {}", run.stdout);
     }
-    ensure!(jaco("scale shop-db db=0")?.error()?["code"] == "forbidden");
+    ensure!(jaco("scale shop-db/db=0")?.error()?["code"] == "forbidden");
     c.node(0).container("shop-db", "db").map(drop)
 }
