@@ -159,11 +159,9 @@ impl Backend for DaemonBackend {
         let mesh = self.channels.mesh.borrow();
         let paths = mesh.paths.iter().map(|path| (path.node.clone(), path.condition.as_str()));
         let paths = paths.collect();
-        PeerReachability {
-            suspects,
-            ages: nodes.into_iter().filter_map(last_contact).collect(),
-            paths,
-        }
+        let ages = nodes.into_iter().filter_map(last_contact).collect();
+        PeerReachability { suspects, ages, paths }
+            .with_silent_leader(&self.channels.membership.borrow())
     }
 
     fn connect(&self, address: String) -> BoxFuture<Result<(), String>> {

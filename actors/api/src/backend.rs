@@ -52,6 +52,24 @@ pub struct PeerReachability {
     pub paths: BTreeMap<NodeId, &'static str>,
 }
 
+impl PeerReachability {
+    /// A leader sends several heartbeats per second, so this silence has no harmless cause.
+    const LEADER_SILENCE_MAX: Duration = Duration::from_secs(10);
+
+    /// Adds a silent leader to the suspects. An overloaded node discards its failed probes, and
+    /// would otherwise take its state and its tokens for current.
+    #[must_use]
+    pub fn with_silent_leader(mut self, membership: &Membership) -> PeerReachability {
+        if let Membership::Member { node, leader: Some(leader) } = membership
+            && leader != node
+            && self.ages.get(leader).is_some_and(|age| *age >= Self::LEADER_SILENCE_MAX)
+        {
+            self.suspects.insert(leader.clone());
+        }
+        self
+    }
+}
+
 /// The operations that need the daemon's main thread, its engine, its peers or its files.
 pub trait Backend: Send + Sync + 'static {
     /// Makes this daemon the first member of a new cluster.
@@ -121,4 +139,21 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Rejects a key that cannot be set cluster-wide, or an invalid value.
     fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault>;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_silent_leader_becomes_a_suspect() {
+        let suspects = |leader: &str| {
+            let ages = [("a", 60), ("b", 60), ("c", 1)];
+            let ages = ages.map(|(node, age)| (node.into(), Duration::from_secs(age))).into();
+            let membership = Membership::Member { node: "a".into(), leader: Some(leader.into()) };
+            let peers = PeerReachability { ages, ..Default::default() };
+            Vec::from_iter(peers.with_silent_leader(&membership).suspects)
+        };
+        assert_eq!(["a", "b", "c"].map(suspects), [vec![], vec![NodeId::from("b")], vec![]]);
+    }
 }

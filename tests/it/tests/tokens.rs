@@ -89,6 +89,20 @@ fn a_host_with_only_a_public_address_listens_only_if_asked() -> Result<()> {
     })
 }
 
+#[test]
+fn a_node_without_a_leader_answers_tokens_only_for_diagnosis() -> Result<()> {
+    with_cluster("leaderless", 2, 2, |c| {
+        let token = c.node(0).issue_token("viewer", &["--scope", "read"])?;
+        c.node(1).with_token(&token, &["ps"])?.exits(0)?;
+        c.node_mut(0).daemon().stop()?;
+        let refusal = until("the refusal of a token", TIMEOUT, || {
+            Ok(c.node(1).with_token(&token, &["ps"])?.exits(1).ok())
+        })?;
+        ensure!(refusal.stderr.contains("missed a revocation"), "{refusal:?}");
+        c.node(1).with_token(&token, &["status"])?.exits(0).map(drop)
+    })
+}
+
 fn code(run: &Run) -> Result<Value> {
     Ok(run.clone().exits(1)?.error()?["code"].clone())
 }
