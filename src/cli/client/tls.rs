@@ -79,8 +79,15 @@ fn explain(address: &Address, error: &io::Error) -> Fault {
         Fault::new(ErrorCode::TlsUntrusted, format!("cannot verify {address}: {error}"))
             .with("hint", "check the port and this machine's clock; for SSH, write ssh://HOST")
     } else {
+        // A failed name lookup has no error number.
+        let hint = match (error.raw_os_error(), error.kind()) {
+            (None, ErrorKind::TimedOut) | (Some(_), _) => {
+                "the node must be in a cluster and listen there (api.listen); or use SSH"
+            }
+            (None, _) => "check the name and the port; for an alias of ssh, write ssh://HOST",
+        };
         Fault::new(ErrorCode::Unreachable, format!("cannot connect to {address}: {error}"))
-            .with("hint", "the node must be in a cluster and listen there (api.listen); or use SSH")
+            .with("hint", hint)
     };
     fault.with("server", address)
 }
