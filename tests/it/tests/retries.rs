@@ -36,8 +36,18 @@ fn every_write_answers_its_retry_like_the_first_attempt() -> Result<()> {
             let (_, body) = send(c, 0, key, &other)?;
             ensure!(body["error"]["code"] == "request_id_conflict", "{key}: {body}");
         }
-        Ok(())
+        only_its_daemon_repeats_a_join_token(c)
     })
+}
+
+/// The secret depends on a key in that daemon's memory, so that a removed host cannot derive it.
+fn only_its_daemon_repeats_a_join_token(c: &Cluster) -> Result<()> {
+    let (key, write) = (1_000, ("POST", "/v1/nodes/join-tokens", json!({})));
+    let first = send(c, 0, key, &write)?;
+    ensure!(first.0 == 200 && send(c, 0, key, &write)? == first, "{first:?}");
+    let (_, other) = send(c, 1, key, &write)?;
+    ensure!(other["error"]["code"] == "conflict", "{other}");
+    Ok(())
 }
 
 fn writes(c: &Cluster) -> Result<Vec<Write>> {
@@ -65,7 +75,6 @@ fn writes(c: &Cluster) -> Result<Vec<Write>> {
         ("POST", "/v1/registries/logout", json!({ "registry": "registry.test" })),
         ("POST", "/v1/images", json!({ "engine": { "reference": "pushed:1" } })),
         ("DELETE", "/v1/images/pushed:1", json!({})),
-        ("POST", "/v1/nodes/join-tokens", json!({})),
         ("POST", "/v1/nodes/node-2/cordon", json!({})),
         ("POST", "/v1/nodes/node-2/uncordon", json!({})),
         ("DELETE", "/v1/deployments/shop?volumes=true", json!({})),
