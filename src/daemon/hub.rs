@@ -324,12 +324,10 @@ impl Hub {
         self.inner.borrow().shells.liveness.send(if host_stops { Leaving } else { Pausing });
     }
 
-    /// Sends the runtime a state without instances, so that it removes all containers.
+    /// Makes the runtime remove all containers.
     pub(crate) fn stop_all_instances(&self) {
-        let inner = self.inner.borrow();
-        let state = inner.member.state().without_instances();
-        let input = jaco_runtime_core::Input::StateChanged(Arc::new(state));
-        inner.shells.runtime.send(input);
+        let step = self.inner.borrow_mut().member.stop_all_instances();
+        self.run(vec![step]);
     }
 
     /// Sends the current state to all shells and watchers. Does nothing during log replay.

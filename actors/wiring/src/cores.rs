@@ -70,9 +70,20 @@ impl EffectRouter {
                 state: state.clone(),
                 dirty,
             }),
-            Delivery::Runtime(jaco_runtime_core::Input::StateChanged(state.clone())),
+            self.runtime_state(state),
         ];
         always.map(deliver).into_iter().chain(self.send_network_state(state, events)).collect()
+    }
+
+    /// Makes the runtime of a removed node stop all containers, whatever is applied afterwards.
+    pub fn stop_all_instances(&mut self) -> Step {
+        self.is_removed = true;
+        deliver(self.runtime_state(&Arc::new(self.state.clone())))
+    }
+
+    fn runtime_state(&self, state: &Arc<State>) -> Delivery {
+        let state = if self.is_removed { state.without_instances().into() } else { state.clone() };
+        Delivery::Runtime(jaco_runtime_core::Input::StateChanged(state))
     }
 
     /// Tells the cores whether this node is the leader.

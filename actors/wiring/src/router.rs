@@ -77,6 +77,8 @@ pub struct EffectRouter {
     pub(crate) suspects: BTreeSet<NodeId>,
     /// Nodes with a removal step in flight.
     pub(crate) removing: BTreeSet<NodeId>,
+    /// This node was removed. Its log may end before the entry that removes its instances.
+    pub(crate) is_removed: bool,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) certificates: AcmeState,
     pub(crate) network: NetworkState,
@@ -120,6 +122,7 @@ impl EffectRouter {
             started: now.mono,
             suspects: BTreeSet::new(),
             removing: BTreeSet::new(),
+            is_removed: false,
             checkpoints: Checkpoints::default(),
             certificates: AcmeState::default(),
             network: NetworkState::default(),

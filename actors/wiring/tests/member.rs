@@ -460,3 +460,29 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
     assert_eq!(receive("n3", "a third one", 1_024), None);
     assert_eq!(receive("n3", "other", 1_024), Some(true), "two of three");
 }
+
+#[test]
+fn the_runtime_of_a_removed_node_gets_no_instance_from_later_entries() {
+    let mut world = World::new();
+    world.run(50);
+    let (node, facts) = (node_id(), Box::new(fixtures::node("n1", "node-1", RAFT_ID).facts));
+    let status = jaco_model::entity::NodeStatus::Ready;
+    world.submit(1, 11, Command::ReportNode { node, status, facts });
+    let spec = fixtures::deployment("shop", &[fixtures::service("web", &[])]);
+    world.submit(2, 12, fixtures::apply(spec));
+    world.run(200);
+    let instances = |steps: Vec<Step>| {
+        steps.into_iter().find_map(|step| match step {
+            Step::Deliver(delivery) => match *delivery {
+                Delivery::Runtime(jaco_runtime_core::Input::StateChanged(state)) => {
+                    Some(state.instances.len())
+                }
+                _ => None,
+            },
+            Step::Io(_) => None,
+        })
+    };
+    assert_eq!(instances(world.router.publish_all()), Some(1));
+    assert_eq!(instances(vec![world.router.stop_all_instances()]), Some(0));
+    assert_eq!(instances(world.router.publish_all()), Some(0));
+}
