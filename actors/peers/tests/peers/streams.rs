@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
 
 use crate::hostile::{RawConnection, hello};
-use crate::support::{Ca, Node, cluster, eventually, node_id, share_roster};
+use crate::support::{Ca, Node, TIMEOUT, cluster, eventually, node_id, share_roster};
 
 fn number(number: u32) -> CallResult {
     Ok(number.to_string().into_bytes())
@@ -146,8 +146,13 @@ async fn open_streams_are_bounded_on_both_sides_and_displace_no_call() {
         from.ping(to.number).await.unwrap();
         drop(silent);
         wait_for_ends(to, limit).await;
-        from.ping(to.number).await.unwrap();
-        assert_eq!(open().next().await, Some(number(0)));
+        // The server releases the permit of a connection after its handler has ended.
+        let reopened = async {
+            while open().next().await != Some(number(0)) {
+                from.ping(to.number).await.unwrap();
+            }
+        };
+        tokio::time::timeout(TIMEOUT, reopened).await.unwrap();
     }
 }
 
