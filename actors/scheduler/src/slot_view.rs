@@ -38,6 +38,9 @@ pub(crate) struct SlotView<'a> {
     pub(crate) leaving: Vec<&'a Instance>,
     /// The newest generation that has or had to leave a draining node although it has no error.
     evicted: Option<Generation>,
+    /// The outdated instances have all failed on draining or leaving nodes, so keeping them gains
+    /// nothing.
+    has_failed_in_drain: bool,
     /// Health of the current instance. `Healthy` unless a rollout monitors it.
     pub(crate) health: ReplicaHealth,
     /// This pass placed a new instance.
@@ -82,6 +85,11 @@ impl<'a> SlotView<'a> {
         let evicted = all.filter(|it| it.status.fault.is_none() && must_move(state, it));
         view.evicted = evicted.map(|it| it.id.generation).max();
         view.choose_current(state, up_to_date);
+        let has_failed = |it: &&Instance| {
+            let is_removed = state.nodes.get(&it.node).is_some_and(|node| node.leaving.is_some());
+            it.status.state == InstanceState::Failed && (is_removed || must_move(state, it))
+        };
+        view.has_failed_in_drain = view.outdated.iter().all(has_failed);
         view
     }
 
@@ -99,6 +107,7 @@ impl<'a> SlotView<'a> {
             held: None,
             leaving: Vec::new(),
             evicted: None,
+            has_failed_in_drain: false,
             health: ReplicaHealth::Healthy,
             placed: false,
             retired: false,
@@ -188,7 +197,7 @@ impl<'a> SlotView<'a> {
     /// its old instance until the user changes something. A replacement that was lost with its node,
     /// or that a drain evicted, does not count.
     pub(crate) fn was_tried(&self, wanted: &DesiredSpec<'_>, since: WallMs) -> bool {
-        if self.current.is_some() || self.outdated.is_empty() {
+        if self.current.is_some() || self.outdated.is_empty() || self.has_failed_in_drain {
             return false;
         }
         let Some(last) = self.last_ended() else { return false };
