@@ -46,6 +46,13 @@
 #admission:
 #  bind_paths: [/srv, /mnt, /media]
 
+# Encrypted backups by this node. The schedule is a cron expression in UTC, such as "30 2 * * *", and
+# the command gets the path of each new file. Run `jaco cluster recovery-key create` first.
+#backup:
+#  schedule: ""
+#  keep: 7
+#  command: []
+
 # Revisions kept per deployment, 1 to 50.
 #history_limit: 10
 

@@ -19,7 +19,7 @@ pub(crate) use tunnel::CONNECTED;
 use crate::server::Server;
 use crate::{Failure, Globals, notice};
 use exchange::{Call, Exchange, Response};
-use jaco_endpoints::reply::{Streamed, Whole};
+use jaco_endpoints::reply::{Download, Streamed, Whole};
 use jaco_endpoints::{Endpoint, GetCluster, Request};
 use jaco_model::ErrorCode;
 use jaco_model::view::{ClusterView, ErrorBody};
@@ -190,6 +190,31 @@ impl Client {
         let Response { lease, .. } = self.send(&Call::new(call.encode(), true)?, RETRIES).await?;
         let exchange = self.session.exchange(lease.server, self.limit);
         Ok(Lines { lease, exchange, buffer: Vec::new(), line: PhantomData })
+    }
+
+    /// Passes the parts of a download to `write`, and returns its description once it is whole.
+    pub(crate) async fn download<D: DeserializeOwned>(
+        &self,
+        call: impl Endpoint<Reply = Download<D>>,
+        mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
+    ) -> Result<D, Failure> {
+        let Response { mut lease, .. } =
+            self.send(&Call::new(call.encode(), true)?, RETRIES).await?;
+        let description =
+            serde_json::from_str(&lease.responses.description).map_err(undecodable)?;
+        let (exchange, mut part) = (self.session.exchange(lease.server, self.limit), Vec::new());
+        loop {
+            let has_more = tokio::select! {
+                biased;
+                read = lease.responses.part(&mut part) => read.map_err(|error| exchange.lost(&error))?,
+                fault = exchange.time_out(true) => return Err(fault.into()),
+            };
+            if !has_more {
+                return Ok(description);
+            }
+            write(&part)?;
+            part.clear();
+        }
     }
 
     fn fetch(&self, request: Request, retries: u32) -> Result<Vec<u8>, Failure> {

@@ -178,6 +178,12 @@ fn one_line(cell: &str) -> String {
     cell.split(['\n', '\r']).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
+/// Formats items below a title, one to a line. Without items, the text is empty.
+pub(crate) fn list(title: &str, items: impl IntoIterator<Item: Display>) -> String {
+    let lines: String = items.into_iter().map(|item| format!("  {item}\n")).collect();
+    if lines.is_empty() { lines } else { format!("{title}:\n{lines}") }
+}
+
 /// Formats each entry as `key=value`.
 pub(crate) fn pairs(map: &BTreeMap<String, String>, separator: &str) -> String {
     Vec::from_iter(map.iter().map(|(key, value)| format!("{key}={value}"))).join(separator)

@@ -1,6 +1,7 @@
 //! Command lines for the system's `ssh`, and explanations of its failures.
 
 use crate::server::{bracketed, host_and_port, invalid, is_name};
+use jaco_kit::shell_quote;
 use jaco_model::{ErrorCode, Fault};
 use std::process::Command;
 use std::str::FromStr;
@@ -53,7 +54,7 @@ impl Destination {
         if let Some(port) = self.port {
             command.args(["-p", &port.to_string()]);
         }
-        command.args(["--", &self.host]).args(remote.iter().map(|word| quoted(word)));
+        command.args(["--", &self.host]).args(remote.iter().map(|word| shell_quote(word)));
         // `SendEnv` could pass them to the host.
         command.env_remove("JACO_TOKEN").env_remove("JACO_JOIN_TOKEN");
         command
@@ -156,15 +157,6 @@ impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ssh://{}{}", self.user_prefix(), bracketed(&self.host))?;
         self.port.map_or(Ok(()), |port| write!(f, ":{port}"))
-    }
-}
-
-/// Quotes a word for the remote shell.
-fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:".contains(letter);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
     }
 }
 

@@ -2,21 +2,22 @@
 //! passes requests to the main thread.
 
 use crate::config;
-use crate::content::Content;
+use crate::content::{ClusterHandle, Content};
 use crate::hub::{StatusChannels, overloaded};
 use crate::network_setup::forwarders;
 use jaco_acme::Resolvers;
 use jaco_api::{Admission, Backend, BoxFuture, Cluster, LogStream, NodeConfig, PeerReachability};
+use jaco_backup::{Backups, Parts};
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogQuery, TakeInventory};
 use jaco_kit::{Clock, Supervisor};
 use jaco_membership::Host;
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::Instance;
+use jaco_model::entity::{BackupSchedule, ClusterMeta, Instance};
 use jaco_model::view::{
-    ChildView, InitView, JoinRequest, JoinTokenView, JoinView, ProjectFiles, SettingsView,
-    VersionView, WhyQuestion, WhyView,
+    BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView, JoinView,
+    ProjectFiles, RecoverRequest, RecoveryView, SettingsView, VersionView, WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::NodeFiles;
@@ -36,8 +37,14 @@ pub(crate) enum Request {
     Read(oneshot::Sender<Result<u64, Fault>>),
     /// Derive a join token with the given lifetime from a seed.
     JoinToken(RequestId, Duration, oneshot::Sender<Result<(JoinTokenView, Command), Fault>>),
-    /// Join a cluster, or with `None` rejoin this node's cluster.
-    Join(Option<JoinRequest>, oneshot::Sender<Result<JoinView, Fault>>),
+    /// Join a cluster.
+    Join(JoinRequest, oneshot::Sender<Result<JoinView, Fault>>),
+    /// Rejoin this node's cluster; with `discard`, even if that loses commands.
+    Rejoin { discard: bool, reply_tx: oneshot::Sender<Result<JoinView, Fault>> },
+    /// Inspect the survivors of a lost majority, or become the only voter.
+    Recover(RecoverRequest, oneshot::Sender<Result<RecoveryView, Fault>>),
+    /// A node without a running member has examined its log and stays as it is.
+    EndRecover,
     /// A join or rejoin has finished; start the member if it succeeded.
     Begin(
         Result<Box<(jaco_membership::Storage, JoinView)>, Fault>,
@@ -52,9 +59,8 @@ pub(crate) const REQUESTS_MAX: usize = 1_024;
 
 /// Returns the API's handle of the cluster.
 pub(crate) fn cluster(
-    requests: mpsc::Sender<Request>,
-    channels: StatusChannels,
-    Content { store, images }: Content,
+    ClusterHandle { requests, channels, .. }: ClusterHandle,
+    Content { store, images, backups }: Content,
     host: &Host,
     file: Option<PathBuf>,
 ) -> Cluster {
@@ -81,7 +87,15 @@ pub(crate) fn cluster(
             dns_providers: config.acme_dns.keys().cloned().collect(),
             auto_feature_level: config.auto_feature_level,
         }),
-        backend: Arc::new(DaemonBackend { requests, channels, images, clock, resolvers, file }),
+        backend: Arc::new(DaemonBackend {
+            requests,
+            channels,
+            images,
+            backups,
+            clock,
+            resolvers,
+            file,
+        }),
     }
 }
 
@@ -90,6 +104,7 @@ struct DaemonBackend {
     requests: mpsc::Sender<Request>,
     channels: StatusChannels,
     images: Arc<Images>,
+    backups: Arc<Backups>,
     clock: Clock,
     /// The DNS resolvers that ACME orders use.
     resolvers: Resolvers,
@@ -125,11 +140,24 @@ impl Backend for DaemonBackend {
     }
 
     fn join(&self, request: JoinRequest) -> BoxFuture<Result<JoinView, Fault>> {
-        send_request(&self.requests, |reply_tx| Request::Join(Some(request), reply_tx))
+        send_request(&self.requests, |reply_tx| Request::Join(request, reply_tx))
     }
 
-    fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>> {
-        send_request(&self.requests, |reply_tx| Request::Join(None, reply_tx))
+    fn rejoin(&self, discard: bool) -> BoxFuture<Result<JoinView, Fault>> {
+        send_request(&self.requests, |reply_tx| Request::Rejoin { discard, reply_tx })
+    }
+
+    fn recover(&self, request: RecoverRequest) -> BoxFuture<Result<RecoveryView, Fault>> {
+        send_request(&self.requests, |reply_tx| Request::Recover(request, reply_tx))
+    }
+
+    fn backup(&self, request: BackupRequest) -> BoxFuture<Result<(BackupView, Parts), Fault>> {
+        let backups = self.backups.clone();
+        Box::pin(async move { backups.take(&request).await })
+    }
+
+    fn backup_schedule(&self) -> Option<BackupSchedule> {
+        self.backups.schedule()
     }
 
     fn join_token(
@@ -230,6 +258,11 @@ impl Backend for DaemonBackend {
     }
 
     fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault> {
-        config::check_setting(key, value)
+        match key {
+            ClusterMeta::RECOVERY_KEY => {
+                value.map_or(Ok(()), |it| jaco_backup::check_recipient(key, it))
+            }
+            _ => config::check_setting(key, value),
+        }
     }
 }

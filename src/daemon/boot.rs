@@ -99,6 +99,7 @@ pub(crate) fn start(
     let cluster = ClusterId::from_bytes(loaded.marker.cluster_id);
     let start = RouterInit {
         state: initial_state(&loaded)?,
+        term: loaded.durable.snapshot.at.term,
         members: loaded.durable.snapshot.members.clone(),
         last_index: loaded.durable.last_command_index(),
         is_only_voter: loaded.durable.is_only_voter(loaded.marker.raft_id),
@@ -107,9 +108,7 @@ pub(crate) fn start(
     };
     let marker = loaded.marker.clone();
     let me = LocalMember { node: node.clone(), raft_id: loaded.marker.raft_id };
-    let mut raft_config = jaco_raft_core::Config::new(me.raft_id, Entropy.seed()?);
-    raft_config.tick = Duration::from_millis(config.raft_tick);
-    let raft = RaftCore::new(raft_config, loaded.durable)?;
+    let raft = RaftCore::new(raft_config(local, me.raft_id)?, loaded.durable)?;
 
     let disk = Persister::spawn(store, mailboxes.raft.sender())?;
     let engine = start_engine(options, &cluster, &mailboxes.runtime);
@@ -132,12 +131,12 @@ pub(crate) fn start(
             local.clone(),
             channels.rpc.clone(),
             mailboxes.membership.clone(),
-            channels.removed.clone(),
+            channels.exit.clone(),
         ),
     };
     let hub = Hub::new(parts, mailboxes.clone());
-    let (raft_mailbox, api) = (mailboxes.raft.clone(), options.api.clone());
-    let deps = PeerServerDeps { raft: raft_mailbox, hub: options.requests.clone(), handlers, api };
+    let (requests, api) = (options.requests.clone(), options.api.clone());
+    let deps = PeerServerDeps { shells: mailboxes, hub: requests, handlers, api };
     let mut running = RunningMember { hub: hub.clone(), peer_server: None, deps, marker };
     if let Some(addresses) = &addresses {
         running.open_ports(local, addresses)?;
@@ -158,6 +157,15 @@ pub(crate) fn start(
     let watch = move || hub.clone().watch_runtime(supervisor.clone());
     actix::spawn(task::restarting(Branch::Node, "runtime-watch", watch));
     Ok(running)
+}
+
+fn raft_config(host: &jaco_membership::Host, raft_id: u64) -> io::Result<jaco_raft_core::Config> {
+    let mut config = jaco_raft_core::Config::new(raft_id, Entropy.seed()?);
+    config.tick = Duration::from_millis(host.config.raft_tick);
+    if host.opens_ports && host.node_dir().has_peers() {
+        config.campaign_delay = jaco_membership_core::lineage::CAMPAIGN_DELAY;
+    }
+    Ok(config)
 }
 
 /// Starts the tasks that report this host's load and addresses.

@@ -3,7 +3,7 @@
 use crate::content::Content;
 use crate::hub::{Hub, HubHandle};
 use jaco_inspect::{CollectFacts, ReadLogs, TakeInventory};
-use jaco_membership::calls::{Admit, Renew};
+use jaco_membership::calls::{Admit, DescribeLog, Renew};
 use jaco_model::{Fault, NodeId};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::DriverHandle;
@@ -21,6 +21,7 @@ pub(crate) fn table(hub: &HubHandle, engine: &DriverHandle, content: &Content) -
     table.on_hub(jaco_membership::renew);
     table.on_hub(async |hub, from, it: Renew| jaco_membership::renew(hub, from, it.into()).await);
     table.on_hub(jaco_membership::list_members);
+    table.on_hub(async |hub, _, DescribeLog {}| hub.describe_log().await);
 
     let mut handlers = table.handlers;
     handlers.call(engine.clone(), |driver, _, it: TakeInventory| it.serve(driver.engine()));

@@ -1,13 +1,13 @@
-//! Connects the content store and the image store to the cluster and to the engine driver.
+//! Connects the content store, the image store and the backups to the cluster and to the engine.
 
 use crate::api_backend::{Request, send_request};
-use crate::config::Config;
-use crate::hub::StatusChannels;
+use crate::hub::{HubHandle, StatusChannels};
 use futures_util::future::BoxFuture;
+use jaco_backup::{Backups, Source};
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;
 use jaco_kit::{Branch, task};
-use jaco_membership::system_envelope;
+use jaco_membership::{Host, system_envelope};
 use jaco_model::command::Command;
 use jaco_model::spec::{FileMount, IdShift};
 use jaco_model::{DeploymentName, Fault, NodeId};
@@ -22,26 +22,36 @@ use tokio::sync::{mpsc, watch};
 /// The time for which the removal of a container waits for the report of its written files.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// This node's content store and the image store built on it.
+/// This node's content store, and the image store and the backups that are built on it.
 #[derive(Clone, Debug)]
 pub(crate) struct Content {
     pub(crate) store: Arc<Store>,
     pub(crate) images: Arc<Images>,
+    pub(crate) backups: Arc<Backups>,
 }
 
-/// Creates both stores and spawns the content store's maintenance task.
+/// Creates the stores, and spawns their maintenance and the schedule of backups.
 pub(crate) fn start(
-    config: &Config,
+    host: &Host,
     cluster: &ClusterHandle,
     engine: Arc<OnceLock<DriverHandle>>,
 ) -> Content {
+    let config = &host.config;
     let store = Arc::new(Store::new(cluster.clone(), &config.data_dir, config.run_dir()));
     let background = store.clone();
     actix::spawn(task::restarting(Branch::Node, "content-store", move || {
         let store = background.clone();
         async move { store.run().await }
     }));
-    Content { images: Arc::new(Images::new(cluster.clone(), store.clone(), engine)), store }
+    let images = Arc::new(Images::new(cluster.clone(), store.clone(), engine));
+    let backups =
+        Arc::new(Backups::new(host.clone(), cluster.clone(), store.clone(), images.clone()));
+    let background = backups.clone();
+    actix::spawn(task::restarting(Branch::Node, "backups", move || {
+        let backups = background.clone();
+        async move { backups.run().await }
+    }));
+    Content { store, images, backups }
 }
 
 /// Gives a task access to the state, to proposals and to other nodes.
@@ -49,6 +59,7 @@ pub(crate) fn start(
 pub(crate) struct ClusterHandle {
     pub(crate) channels: StatusChannels,
     pub(crate) requests: mpsc::Sender<Request>,
+    pub(crate) hub: HubHandle,
 }
 
 impl Cluster for ClusterHandle {
@@ -70,6 +81,12 @@ impl Cluster for ClusterHandle {
 
     fn rpc(&self) -> &Rpc {
         &self.channels.rpc
+    }
+}
+
+impl jaco_backup::Member for ClusterHandle {
+    fn source(&self) -> BoxFuture<'static, Result<Source, Fault>> {
+        self.hub.run(async |hub| Ok(hub.backup_source().await))
     }
 }
 

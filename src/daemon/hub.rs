@@ -14,6 +14,7 @@ mod membership;
 mod network_drivers;
 mod peer_calls;
 mod publish;
+mod recovery;
 mod runtime_watch;
 mod snapshot_encoder;
 mod status_channels;

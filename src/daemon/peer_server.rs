@@ -2,9 +2,8 @@
 
 use crate::api_listeners;
 use crate::config::Config;
-use crate::hub::{Hub, HubHandle, overloaded};
+use crate::hub::{Hub, HubHandle, Mailboxes, overloaded};
 use jaco_api::{BoxFuture, JoinService};
-use jaco_kit::Mailbox;
 use jaco_membership::calls::Admit;
 use jaco_membership::{Addresses, PeerPort};
 use jaco_model::{Fault, NodeId};
@@ -13,6 +12,7 @@ use jaco_peers::tls::api_server_config;
 use jaco_peers::transport::{ByteStream, CallResult, Handler, Peers};
 use jaco_raft_core::Input;
 use jaco_raft_core::eraftpb::Message;
+use jaco_wire::peer::Refusal;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -27,7 +27,7 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The receivers of incoming peer messages.
 #[derive(Clone)]
 pub(crate) struct PeerServerDeps {
-    pub(crate) raft: Mailbox<Input>,
+    pub(crate) shells: Mailboxes,
     pub(crate) hub: HubHandle,
     pub(crate) handlers: Arc<Handlers>,
     pub(crate) api: jaco_api::Cluster,
@@ -36,7 +36,7 @@ pub(crate) struct PeerServerDeps {
 impl Handler for PeerServerDeps {
     fn raft_message(&self, message: Message) {
         // Raft retransmits, so dropping on a full mailbox is safe and acts as back-pressure.
-        self.raft.try_send(Input::PeerMessage(Box::new(message)));
+        self.shells.raft.try_send(Input::PeerMessage(Box::new(message)));
     }
 
     fn snapshot(&self, message: Message) -> BoxFuture<bool> {
@@ -48,12 +48,19 @@ impl Handler for PeerServerDeps {
     }
 
     fn unreachable(&self, raft_id: u64) {
-        self.raft.try_send(Input::PeerUnreachable { peer: raft_id });
+        self.shells.raft.try_send(Input::PeerUnreachable { peer: raft_id });
     }
 
     fn snapshot_reported(&self, raft_id: u64, installed: bool) {
         // This must not be dropped: raft pauses replication to the peer until it arrives.
-        self.raft.send(Input::SnapshotReported { peer: raft_id, installed });
+        self.shells.raft.send(Input::SnapshotReported { peer: raft_id, installed });
+    }
+
+    fn refused(&self, _: &NodeId, why: Refusal, epoch: u64) {
+        if why == Refusal::Epoch {
+            // The peer is dialled again, so dropping on a full mailbox is safe.
+            self.shells.membership.try_send(jaco_membership_core::Input::EpochSeen(epoch));
+        }
     }
 
     fn violation(&self, raft_id: u64, what: &'static str) {
@@ -104,6 +111,10 @@ impl JoinService for JoinHandler {
 
     fn membership_status(&self, payload: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>> {
         self.submit(async move |hub| jaco_membership::standing(&hub, &payload))
+    }
+
+    fn lineage(&self, payload: Vec<u8>) -> BoxFuture<Result<Vec<u8>, Fault>> {
+        self.submit(async move |hub| jaco_membership::report_lineage(&hub, &payload))
     }
 }
 

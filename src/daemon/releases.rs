@@ -85,6 +85,7 @@ fn replay(loaded: Loaded) -> State {
     durable.hard_state.commit = durable.last_index();
     let me = LocalMember { node: NodeId::new(marker.node_id), raft_id: marker.raft_id };
     let start = RouterInit {
+        term: durable.snapshot.at.term,
         state,
         members: durable.snapshot.members.clone(),
         last_index: durable.last_command_index(),

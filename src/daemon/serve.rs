@@ -1,6 +1,7 @@
 //! The daemon's lifecycle: startup, the main loop, signals and configuration reloads.
 
 mod life;
+mod recovery;
 mod requests;
 mod shutdown;
 #[cfg(test)]
@@ -17,7 +18,7 @@ use crate::{api_socket, logging, sd_notify};
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
 use jaco_kit::{Branch, Clock, Supervisor, task};
-use jaco_membership::{AddressWatcher, Cluster, Host};
+use jaco_membership::{AddressWatcher, Cluster, Exit, Host};
 use jaco_membership_core::Life;
 use jaco_raft::{Disk, HostDisk, Space};
 use jaco_runtime::DriverHandle;
@@ -57,7 +58,7 @@ impl Options {
 /// Exit code of a daemon that could not start (`EX_SOFTWARE`).
 const EXIT_START: u8 = 70;
 
-/// Exit code that requests a restart (`EX_TEMPFAIL`), after a removal or an address change.
+/// Exit code that requests a restart (`EX_TEMPFAIL`), after a change of membership or of address.
 const EXIT_RESTART: u8 = 75;
 
 /// Interval between checks of the cluster's settings and the host's addresses.
@@ -113,20 +114,17 @@ async fn serve(
     let (peer_requests, peer_inbox) = HubHandle::new();
     let channels = StatusChannels::default();
     let engine = Arc::new(OnceLock::new());
-    let cluster = ClusterHandle { channels: channels.clone(), requests: requests.clone() };
-    let content = super::content::start(&config, &cluster, engine.clone());
-    let take_back = move || jaco_inspect::take_back_data(cluster.clone());
-    actix::spawn(task::restarting(Branch::Node, "returned-data", take_back));
-    let (stop, ready) = (options.stop.take(), options.ready.take());
     let (version, opens_ports) = (jaco_version::VERSION, options.opens_ports);
     let host = Host { config, version, opens_ports, clock: supervisor.clock() };
-    let cluster = super::api_backend::cluster(
-        requests.clone(),
-        channels.clone(),
-        content.clone(),
-        &host,
-        options.file.clone(),
-    );
+    let hub = peer_requests.clone();
+    let cluster = ClusterHandle { channels: channels.clone(), requests: requests.clone(), hub };
+    let content = super::content::start(&host, &cluster, engine.clone());
+    let handle = cluster.clone();
+    let take_back = move || jaco_inspect::take_back_data(handle.clone());
+    actix::spawn(task::restarting(Branch::Node, "returned-data", take_back));
+    let (stop, ready) = (options.stop.take(), options.ready.take());
+    let cluster =
+        super::api_backend::cluster(cluster, content.clone(), &host, options.file.clone());
     let settings = host.node_dir().settings();
     let mut daemon = Daemon {
         host,
@@ -217,7 +215,7 @@ impl Daemon {
         };
         tokio::pin!(stopped);
         let mut fatal: Pin<Box<dyn Future<Output = u8>>> = Box::pin(self.supervisor.ended());
-        let mut removed = self.channels.removed.subscribe();
+        let mut exit = self.channels.exit.subscribe();
         let handles_signals = self.options.signals;
         let mut moved = AddressWatcher::default();
         let mut checks = tokio::time::interval(CHECK_INTERVAL);
@@ -230,12 +228,20 @@ impl Daemon {
                     }
                 }
                 // The borrow must end here, or a second notice would block this thread.
-                true = async { removed.wait_for(|removed| *removed).await.is_ok() } => {
-                    self.leave().await;
+                Some(why) = async { *exit.wait_for(Option::is_some).await.ok()? } => {
+                    match why {
+                        Exit::Removed => self.leave().await,
+                        Exit::LeftBehind => drop(self.remove_containers().await),
+                        Exit::Restart => {}
+                    }
                     return EXIT_RESTART;
                 }
                 _ = checks.tick() => {
                     self.follow_settings();
+                    if self.was_restored() {
+                        tracing::info!("a backup was restored; exiting to start from it");
+                        return EXIT_RESTART;
+                    }
                     if let Some(address) = self.has_moved(&mut moved) {
                         tracing::warn!(address, "the host's address changed; exiting to restart");
                         return EXIT_RESTART;

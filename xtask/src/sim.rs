@@ -25,6 +25,9 @@ pub(crate) struct Sim {
     /// inject a bug, such as lease-reads, to check that it is detected
     #[argh(option)]
     bug: Option<String>,
+    /// run the scenario of a lost majority and its rescue
+    #[argh(switch)]
+    rescue: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -52,8 +55,12 @@ impl Sim {
             args.extend(value.into_iter().flat_map(|value| [name.to_owned(), value.to_string()]));
         }
         args.extend(self.bug.iter().flat_map(|bug| ["--bug".to_owned(), bug.clone()]));
-        let switches =
-            [("--trace", self.trace), ("--twice", self.twice), ("--keep-going", self.keep_going)];
+        let switches = [
+            ("--rescue", self.rescue),
+            ("--trace", self.trace),
+            ("--twice", self.twice),
+            ("--keep-going", self.keep_going),
+        ];
         args.extend(switches.iter().filter(|(_, on)| *on).map(|(name, _)| (*name).to_owned()));
         args
     }
@@ -70,6 +77,7 @@ mod tests {
             first: 1,
             seed: Some(7),
             bug: bug.map(str::to_owned),
+            rescue: false,
             trace: true,
             twice: false,
             keep_going: false,

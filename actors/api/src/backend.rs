@@ -5,10 +5,10 @@ use jaco_images::{Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogQuery};
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::Instance;
+use jaco_model::entity::{BackupSchedule, Instance};
 use jaco_model::view::{
-    ChildView, InitView, JoinRequest, JoinTokenView, JoinView, LogLine, ProjectFiles, SettingsView,
-    WhyQuestion, WhyView,
+    BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView, JoinView, LogLine,
+    ProjectFiles, RecoverRequest, RecoveryView, SettingsView, WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
 use jaco_state::State;
@@ -23,6 +23,9 @@ pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// A stream of log lines that ends when there is nothing left to follow.
 pub type LogStream = Pin<Box<dyn Stream<Item = Result<LogLine, Fault>> + Send>>;
+
+/// The bytes of a download. An error aborts it.
+pub type ByteStream = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Fault>> + Send>>;
 
 /// The cluster membership of this daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,8 +81,18 @@ pub trait Backend: Send + Sync + 'static {
     /// Joins the cluster of a peer.
     fn join(&self, request: JoinRequest) -> BoxFuture<Result<JoinView, Fault>>;
 
-    /// Joins again with an empty log, keeping this node's identity.
-    fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>>;
+    /// Joins again with an empty log, keeping this node's identity. With `discard`, the node follows
+    /// a rescue even if that loses commands.
+    fn rejoin(&self, discard: bool) -> BoxFuture<Result<JoinView, Fault>>;
+
+    /// Inspects the survivors of a lost majority. If the request confirms it, the daemon restarts as
+    /// the only voter.
+    fn recover(&self, request: RecoverRequest) -> BoxFuture<Result<RecoveryView, Fault>>;
+
+    fn backup(&self, request: BackupRequest) -> BoxFuture<Result<(BackupView, ByteStream), Fault>>;
+
+    /// The state of this node's scheduled backups, if it has any.
+    fn backup_schedule(&self) -> Option<BackupSchedule>;
 
     /// Returns a join token and the command that makes it valid. Its secret depends only on `seed`
     /// and a key that lasts as long as this process.

@@ -255,6 +255,8 @@ mod tests {
             cluster_id: ClusterId::from("c"),
             name: "home".to_owned(),
             epoch: 0,
+            paused: false,
+            backed_up_at: None,
             created_at: WallMs(0),
             feature_level: 1,
             hash_key: "5a".repeat(32),

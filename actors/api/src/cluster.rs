@@ -1,6 +1,7 @@
 //! Handlers for `/v1/cluster`: status, init, join and the feature level.
 
 use crate::backend::Membership;
+use crate::caller::Caller;
 use crate::cluster_handle::catching_up;
 use crate::context::{Api, Handle};
 use crate::nodes;
@@ -27,7 +28,7 @@ impl Handle for GetCluster {
             Membership::Failed(fault) => return Err(fault.into()),
             Membership::Member { leader, .. } => leader,
         };
-        Ok(cluster_view(&api, leader.as_ref()).await)
+        Ok(cluster_view(&api, leader.as_ref(), &request.caller).await)
     }
 }
 
@@ -49,7 +50,7 @@ impl Handle for JoinCluster {
 
 impl Handle for RejoinCluster {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<JoinView> {
-        let rejoin = async { api.backend.rejoin().await };
+        let rejoin = async { api.backend.rejoin(false).await };
         api.change_membership(&request, rejoin).await
     }
 }
@@ -62,7 +63,7 @@ impl Handle for RaiseLevel {
     }
 }
 
-async fn cluster_view(api: &Api, leader: Option<&NodeId>) -> ClusterView {
+async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> ClusterView {
     let state = api.states.current();
     let contacts = &api.backend.peer_reachability();
     let key_error = api.content.key_error().await.map(Into::into);
@@ -93,6 +94,9 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>) -> ClusterView {
         requires_label: api.config.admission.requires_label,
         children: api.backend.children(),
         features: Some(features(&state, api.config.auto_feature_level)),
+        paused: state.is_paused(),
+        last_backup: state.cluster.as_ref().and_then(|it| it.backed_up_at).map(rfc3339),
+        backups: crate::recovery::backup_rows(api, &state, caller),
         warnings: api.missing_leader().into_iter().collect(),
     }
 }

@@ -7,8 +7,6 @@ use jaco_endpoints::ResetKeys;
 use jaco_model::WallMs;
 use jaco_model::command::ResourceChange;
 use jaco_model::view::ResetKeysView;
-use jaco_state::State;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Handle for ResetKeys {
@@ -16,7 +14,7 @@ impl Handle for ResetKeys {
         let (state, store) = (api.read(true).await?, &api.content);
         let view = ResetKeysView {
             reset: !self.body.dry_run,
-            lost: Vec::from_iter(stored_content(&state)),
+            lost: Vec::from_iter(state.content_names(|_| true)),
         };
         if self.body.dry_run {
             store.check_keys_lost().await?;
@@ -39,22 +37,4 @@ impl Handle for ResetKeys {
         let (_, view) = api.write(&request, prepare).await?;
         Ok(view)
     }
-}
-
-/// Names everything that the state refers to in the content store.
-fn stored_content(state: &State) -> BTreeSet<String> {
-    let of = |deployment: Option<_>| deployment.map(|it| format!(" of {it}")).unwrap_or_default();
-    let objects = state.objects.keys();
-    let objects =
-        objects.map(|it| format!("{} {}{}", it.kind, it.name, of(it.deployment.as_ref())));
-    let credentials = state.credentials.keys();
-    let credentials =
-        credentials.map(|it| format!("login for {}{}", it.registry, of(it.deployment.as_ref())));
-    let images = state.images.values();
-    let images = images.map(|it| format!("image {}", it.references.first().unwrap_or(&it.digest)));
-    let files = state.revisions.values().flat_map(|record| {
-        let own = record.spec.files().filter(|file| file.source.external().is_none());
-        own.map(|file| format!("{} of {}", file.source, record.spec.name))
-    });
-    objects.chain(credentials).chain(images).chain(files).collect()
 }

@@ -43,6 +43,7 @@ mod networks;
 mod nodes;
 
 mod progress;
+mod recovery;
 mod registries;
 mod replicas;
 mod request;
@@ -67,7 +68,7 @@ mod wait;
 mod why;
 
 pub use admission::Admission;
-pub use backend::{Backend, BoxFuture, LogStream, Membership, PeerReachability};
+pub use backend::{Backend, BoxFuture, ByteStream, LogStream, Membership, PeerReachability};
 pub use caller::Caller;
 pub use cluster_handle::{Cluster, NodeConfig};
 pub use join_api::JoinService;

@@ -175,6 +175,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
         let is_empty = state.unfinished_on(&node.id).next().is_none();
         if is_empty { "drained".to_owned() } else { "draining".to_owned() }
     }));
+    conditions.extend(state.is_absent(node).then(|| "not_followed".to_owned()));
     conditions.extend(node.leaving.map(|_| "leaving".to_owned()));
     conditions.extend(contacts.suspects.contains(&node.id).then(|| "suspect".to_owned()));
     let mesh_ip = node.mesh_address.map(|address| address.to_string()).unwrap_or_default();

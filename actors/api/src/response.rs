@@ -1,11 +1,11 @@
 //! Turns the result of a handler into a response.
 
-use crate::stream::{LineStream, Watched, ndjson};
+use crate::stream::{Downloading, LineStream, Watched, download, ndjson};
 use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder, ResponseError};
 use jaco_endpoints::Route;
-use jaco_endpoints::reply::{Json, JsonOrLines, Lines, Raw};
+use jaco_endpoints::reply::{Download, Json, JsonOrLines, Lines, Raw};
 use jaco_model::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use serde::Serialize;
@@ -49,6 +49,8 @@ impl fmt::Display for ApiError {
         self.body.error.fmt(f)
     }
 }
+
+impl std::error::Error for ApiError {}
 
 impl ResponseError for ApiError {
     fn status_code(&self) -> StatusCode {
@@ -110,6 +112,14 @@ impl<T: Serialize, L: Serialize + 'static> Respond for JsonOrLines<T, L> {
             Watched::Once(value) => success(route).json(value),
             Watched::Stream(lines) => ndjson(lines, http),
         }
+    }
+}
+
+impl<D: Serialize> Respond for Download<D> {
+    type Output = Downloading<D>;
+
+    fn respond(output: Downloading<D>, route: Route, http: &HttpRequest) -> HttpResponse {
+        download(output, route.media_type, http)
     }
 }
 

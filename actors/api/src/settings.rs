@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use jaco_endpoints::{ChangeSettings, GetSettings};
 use jaco_inspect::InventoryRequest;
 use jaco_model::command::Command;
-use jaco_model::entity::{Ipam, NodeStatus};
+use jaco_model::entity::{ClusterMeta, Ipam, NodeStatus};
 use jaco_model::view::{ChangeSettingsRequest, SettingView, SettingsView};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
@@ -78,5 +78,9 @@ fn show(api: &Api, state: &State) -> ApiResult<SettingsView> {
     let (value, source) = (state.pool().to_string(), "cluster".to_owned());
     let pool = SettingView { value, source, at_restart: false };
     view.settings.insert(Ipam::POOL_SETTING.to_owned(), pool);
+    if let Some((key, value)) = cluster.settings.get_key_value(ClusterMeta::RECOVERY_KEY) {
+        let (value, source) = (value.clone(), "cluster".to_owned());
+        view.settings.insert(key.clone(), SettingView { value, source, at_restart: false });
+    }
     Ok(view)
 }

@@ -1,5 +1,6 @@
 //! `GET /v1/status`: deployments, replicas, routes and certificates in one response.
 
+use crate::caller::Caller;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
@@ -17,22 +18,27 @@ impl Handle for GetStatus {
     async fn handle(
         self,
         api: Arc<Api>,
-        _: RequestContext,
+        RequestContext { caller, .. }: RequestContext,
     ) -> ApiResult<Watched<StatusView, StatusView>> {
         let query = self.query;
         let state = api.read(query.consistent).await?;
         let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
         if !query.watch {
-            return Ok(Watched::Once(status_view(state, target.as_ref(), query.all, &api)));
+            return Ok(Watched::Once(status_view(
+                state,
+                target.as_ref(),
+                query.all,
+                (&api, &caller),
+            )));
         }
         let states = api.states.clone();
         let all = query.all;
         let snapshots = stream::unfold((states, None), move |(mut states, last)| {
-            let (target, api) = (target.clone(), api.clone());
+            let (target, api, caller) = (target.clone(), api.clone(), caller.clone());
             async move {
                 loop {
                     let state = states.take_current();
-                    let view = status_view(state, target.as_ref(), all, &api);
+                    let view = status_view(state, target.as_ref(), all, (&api, &caller));
                     if last.as_ref() != Some(&view) {
                         return Some((view.clone(), (states, Some(view))));
                     }
@@ -45,7 +51,12 @@ impl Handle for GetStatus {
 }
 
 /// The status of everything, or of a target.
-fn status_view(state: Arc<State>, target: Option<&Target>, all: bool, api: &Api) -> StatusView {
+fn status_view(
+    state: Arc<State>,
+    target: Option<&Target>,
+    all: bool,
+    (api, caller): (&Api, &Caller),
+) -> StatusView {
     let (state, stale) = api.shown(state);
     let state = &*state;
     let of = target.and_then(|target| target.deployment(state));
@@ -57,6 +68,7 @@ fn status_view(state: Arc<State>, target: Option<&Target>, all: bool, api: &Api)
         routes: ingress_routes::rows(state, of.as_ref()),
         written_files: crate::files::written(state, of.as_ref()),
         certs: certificates::visible_rows(api, of.as_ref()),
+        backups: crate::recovery::backup_rows(api, state, caller),
         warnings: stale.into_iter().collect(),
     }
 }

@@ -1,12 +1,14 @@
-//! Streaming responses, with one JSON object per line (NDJSON).
+//! Streaming responses: one JSON object per line (NDJSON), or the bytes of a download.
 
 use crate::authenticate::token_ended;
 use crate::hangup::hangup;
+use crate::response::ApiError;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::StreamExt;
 use futures_util::stream::{self, LocalBoxStream};
-use jaco_endpoints::reply::NDJSON;
+use jaco_endpoints::reply::{DESCRIPTION, NDJSON};
+use jaco_model::Fault;
 use jaco_model::view::ErrorBody;
 use serde::Serialize;
 use std::convert::Infallible;
@@ -44,6 +46,34 @@ fn respond(lines: LineStream<Bytes>, http: &HttpRequest) -> HttpResponse {
     });
     let lines = lines.map(Ok::<_, Infallible>).take_until(hangup(http));
     HttpResponse::Ok().content_type(NDJSON).streaming(lines)
+}
+
+/// The description and the bytes of a download.
+pub(crate) type Downloading<D> = (D, LineStream<Result<Vec<u8>, Fault>>);
+
+/// Streams a download. An error, or the end of the caller's token, closes the connection before the
+/// last chunk, so that no client takes a part for the whole.
+pub(crate) fn download(
+    (description, parts): Downloading<impl Serialize>,
+    media_type: &'static str,
+    http: &HttpRequest,
+) -> HttpResponse {
+    let parts =
+        stream::unfold((parts, Box::pin(token_ended(http))), |(mut parts, mut ended)| async {
+            let next = tokio::select! {
+                biased;
+                fault = &mut ended => Err(fault),
+                next = parts.next() => next?,
+            };
+            Some((next.map(Bytes::from).map_err(ApiError::from), (parts, ended)))
+        });
+    // JSON escapes all other control characters, which a header must not have.
+    let description =
+        String::from_utf8_lossy(&line(&description)).trim_end().replace('\x7f', "\\u007f");
+    HttpResponse::Ok()
+        .content_type(media_type)
+        .insert_header((DESCRIPTION, description))
+        .streaming(parts)
 }
 
 fn line(value: &impl Serialize) -> Bytes {

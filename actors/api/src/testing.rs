@@ -1,7 +1,7 @@
 //! [`TestDaemon`]: a [`Backend`] over the real state machine and a real content store, without
 //! raft, peers or an engine.
 
-use crate::backend::{Backend, BoxFuture, LogStream, Membership, PeerReachability};
+use crate::backend::{Backend, BoxFuture, ByteStream, LogStream, Membership, PeerReachability};
 use crate::cluster_handle::{Cluster, NodeConfig};
 use jaco_content::Store;
 use jaco_fixtures as fixtures;
@@ -10,10 +10,10 @@ use jaco_inspect::{Inventory, InventoryRequest, LogQuery};
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{ImagePin, Instance, Node};
+use jaco_model::entity::{BackupSchedule, ImagePin, Instance, Node};
 use jaco_model::view::{
-    InitView, JoinRequest, JoinTokenView, JoinView, ProjectFiles, SettingsView, WhyQuestion,
-    WhyView,
+    BackupRequest, BackupView, InitView, JoinRequest, JoinTokenView, JoinView, ProjectFiles,
+    RecoverRequest, RecoveryView, SettingsView, WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::rpc::{Handlers, Rpc};
@@ -134,8 +134,21 @@ impl Backend for TestDaemon {
         unsupported()
     }
 
-    fn rejoin(&self) -> BoxFuture<Result<JoinView, Fault>> {
+    fn rejoin(&self, _: bool) -> BoxFuture<Result<JoinView, Fault>> {
         unsupported()
+    }
+
+    fn recover(&self, _: RecoverRequest) -> BoxFuture<Result<RecoveryView, Fault>> {
+        unsupported()
+    }
+
+    fn backup(&self, _: BackupRequest) -> BoxFuture<Result<(BackupView, ByteStream), Fault>> {
+        let parts: ByteStream = Box::pin(futures_util::stream::iter([Ok(b"backup".to_vec())]));
+        Box::pin(ready(Ok((BackupView::default(), parts))))
+    }
+
+    fn backup_schedule(&self) -> Option<BackupSchedule> {
+        None
     }
 
     fn join_token(

@@ -86,6 +86,21 @@ pub(crate) fn has_same_files<R: Read>(one: R, other: R) -> io::Result<bool> {
 
 /// Unpacks an archive as `target`, which does not exist yet.
 pub(crate) fn unpack(archive: impl Read, target: &Path, shift: IdShift) -> io::Result<()> {
+    unpack_with(archive, target, &|attributes| attributes.shifted(shift))
+}
+
+/// Unpacks the archive of a project path as `target`, which does not exist yet. Root keeps the
+/// owners; another caller becomes the owner.
+pub fn unpack_as_caller(archive: impl Read, target: &Path) -> io::Result<()> {
+    let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    unpack_with(archive, target, &|it| if uid == 0 { it } else { Attributes { uid, gid, ..it } })
+}
+
+fn unpack_with(
+    archive: impl Read,
+    target: &Path,
+    adapt: &dyn Fn(Attributes) -> Attributes,
+) -> io::Result<()> {
     let mut made: BTreeMap<PathBuf, (EntryType, Attributes)> = BTreeMap::new();
     for entry in tar::Archive::new(archive).entries()? {
         let mut entry = entry?;
@@ -126,7 +141,7 @@ pub(crate) fn unpack(archive: impl Read, target: &Path, shift: IdShift) -> io::R
         );
     }
     // Children first, while their directory is still ours.
-    made.iter().rev().try_for_each(|(path, (_, attributes))| attributes.shifted(shift).apply(path))
+    made.iter().rev().try_for_each(|(path, (_, attributes))| adapt(*attributes).apply(path))
 }
 
 /// Shifts the owners of a tree that was unpacked without a shift.

@@ -9,8 +9,8 @@ use jaco_model::ContentId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read};
-use std::os::unix::fs::DirBuilderExt;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -47,9 +47,15 @@ impl Area {
 pub(crate) struct Disk {
     pub(crate) root: PathBuf,
     pub(crate) keys: DataKeys,
+    /// False while a restore fills the store, which syncs once at its end.
+    pub(crate) syncs: bool,
 }
 
 impl Disk {
+    pub(crate) fn new(data_dir: &Path, keys: DataKeys) -> Disk {
+        Disk { root: data_dir.join("content"), keys, syncs: true }
+    }
+
     pub(crate) fn add_chunk(&self, name: &ContentId, bytes: &[u8]) -> Result<()> {
         if self.reuse_chunk(name) {
             return Ok(());
@@ -83,8 +89,11 @@ impl Disk {
         &self,
         pieces: impl Iterator<Item = io::Result<Vec<u8>>>,
     ) -> Result<ContentId> {
+        self.add_all(Reader { pieces: pieces.fuse(), current: io::Cursor::default() })
+    }
+
+    pub(crate) fn add_all(&self, content: impl Read) -> Result<ContentId> {
         let (mut hasher, mut chunks) = (self.keys.hasher(), Vec::new());
-        let content = Reader { pieces: pieces.fuse(), current: io::Cursor::default() };
         for chunk in jaco_archive::chunks(content) {
             let chunk = chunk?;
             hasher.update(&chunk);
@@ -190,14 +199,24 @@ impl Disk {
         Ok(garbage.map(|(_, path)| path).try_for_each(fs::remove_file)?)
     }
 
+    /// Returns the content of which all chunks are here.
+    pub(crate) fn complete(&self) -> Result<BTreeSet<ContentId>> {
+        let ids = self.list(Area::Indexes)?.into_iter().map(|(id, _)| id);
+        Ok(ids.filter(|id| self.is_complete(id)).collect())
+    }
+
+    /// Returns the files under a key that this node does not have, each with its header.
+    pub(crate) fn unknown_keys(&self) -> Result<Vec<(PathBuf, [u8; HEADER])>> {
+        let files = [self.list(Area::Indexes)?, self.list(Area::Chunks)?].concat().into_iter();
+        let headers = files.filter_map(|(_, path)| header_of(&path).map(|header| (path, header)));
+        Ok(headers.filter(|(_, header)| self.keys.lacks_key_of(header)).collect())
+    }
+
     /// Re-encrypts all files of an older key with the newest key.
     pub(crate) fn reseal(&self) -> Result<()> {
         for area in [Area::Indexes, Area::Chunks] {
             for (id, path) in self.list(area)? {
-                let mut header = [0; HEADER];
-                let is_older =
-                    File::open(path).and_then(|mut file| file.read_exact(&mut header)).is_ok()
-                        && header < self.keys.header();
+                let is_older = header_of(&path).is_some_and(|header| header < self.keys.header());
                 if is_older && let Ok(plain) = self.read(area, &id) {
                     self.write(area, &id, &plain)?;
                 }
@@ -206,21 +225,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Refuses to take the space that the raft log on the same disk needs. Secrets and other small
-    /// content always pass.
     pub(crate) fn check_space(&self, bytes: u64) -> Result<()> {
-        let disk = self.root.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
-        match disk.map(|it| it.f_bavail * it.f_frsize) {
-            Some(free) if bytes >= SMALL && free < bytes.saturating_add(RESERVE) => {
-                let message = format!(
-                    "{} has {} MiB free, and 1 GiB must stay free",
-                    self.root.display(),
-                    free >> 20
-                );
-                Err(io::Error::new(io::ErrorKind::StorageFull, message).into())
-            }
-            _ => Ok(()),
-        }
+        check_space(&self.root, bytes)
     }
 
     /// The used share of the store's file system, in percent.
@@ -237,7 +243,14 @@ impl Disk {
     }
 
     fn write(&self, area: Area, id: &ContentId, plain: &[u8]) -> Result<()> {
-        Ok(write_durably(&self.path(area, id)?, &self.keys.seal(&area.name(id)?, plain)?)?)
+        let (path, sealed) = (self.path(area, id)?, self.keys.seal(&area.name(id)?, plain)?);
+        if self.syncs {
+            return Ok(write_durably(&path, &sealed)?);
+        }
+        make_private_directory(&self.root.join(area.as_str()))?;
+        let mut file =
+            File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        Ok(file.write_all(&sealed)?)
     }
 
     fn path(&self, area: Area, id: &ContentId) -> Result<PathBuf> {
@@ -248,6 +261,25 @@ impl Disk {
         let named = |path: PathBuf| Some((ContentId::new(path.file_name()?.to_str()?), path));
         Ok(entries(&self.root.join(area.as_str()))?.into_iter().filter_map(named).collect())
     }
+}
+
+/// Refuses to take the space that the raft log on the same disk may need. Secrets and other small
+/// content always pass.
+pub fn check_space(directory: &Path, bytes: u64) -> Result<()> {
+    let disk = directory.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
+    match disk.map(|it| it.f_bavail * it.f_frsize) {
+        Some(free) if bytes >= SMALL && free < bytes.saturating_add(RESERVE) => {
+            let (directory, free) = (directory.display(), free >> 20);
+            let message = format!("{directory} has {free} MiB free, and 1 GiB must stay free");
+            Err(io::Error::new(io::ErrorKind::StorageFull, message).into())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn header_of(path: &Path) -> Option<[u8; HEADER]> {
+    let mut header = [0; HEADER];
+    File::open(path).and_then(|mut file| file.read_exact(&mut header)).ok().map(|()| header)
 }
 
 struct Reader<I> {

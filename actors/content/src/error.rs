@@ -33,8 +33,9 @@ impl From<Error> for Fault {
         let code = match &error {
             Error::Cluster(fault) => return fault.clone(),
             Error::SealKey { path, .. } => {
-                let hint = "put the file back, or start a member that has its own; `jaco cluster \
-                            reset-keys` gives the content up";
+                let hint = "put the file back, or start a member that has its own; `jaco restore \
+                            --extract` takes the content from a backup, and `jaco cluster \
+                            reset-keys` gives it up";
                 let fault = Fault::new(ErrorCode::StorageFailed, error.to_string());
                 return fault.with("path", path.display()).with("hint", hint);
             }

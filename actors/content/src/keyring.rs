@@ -56,7 +56,8 @@ impl Store {
         }
         if key_holders(&state).next().is_none() {
             let message = "every node that had the data keys was removed";
-            let hint = "`jaco cluster reset-keys` gives the content up";
+            let hint = "`jaco restore --extract` takes the content from a backup, and `jaco cluster \
+                        reset-keys` gives it up";
             let fault = Fault::new(ErrorCode::StorageFailed, message).with("hint", hint);
             return Some(Error::Cluster(fault));
         }
@@ -153,10 +154,7 @@ impl Store {
     pub(crate) async fn open(&self, state: &State) -> Option<Arc<Disk>> {
         let (keyring, cluster) = state.keyring().zip(state.cluster.as_ref())?;
         // Found by key and not by node id: secrets are needed before a leader confirms the membership.
-        let wrapped_for = |key: &SealKey| {
-            let own = keyring.members.values().filter(|it| it.public_key == key.public);
-            own.filter_map(|it| it.wrapped.as_ref()).min()
-        };
+        let wrapped_for = |key: &SealKey| key.entry_in(keyring);
         let mut opened = self.opened.lock().await;
         let known = opened.as_ref().map(|it| it.seal_key.clone());
         let seal_key = match known.filter(|key| wrapped_for(key).is_some()) {
@@ -166,7 +164,7 @@ impl Store {
         let wrapped = wrapped_for(&seal_key)?;
         if opened.as_ref().is_none_or(|known| known.wrapped != *wrapped) {
             let keys = seal_key.unwrap(&cluster.cluster_id, wrapped)?;
-            let disk = Arc::new(Disk { root: self.data_dir.join("content"), keys });
+            let disk = Arc::new(Disk::new(&self.data_dir, keys));
             *opened = Some(Opened { seal_key, wrapped: wrapped.clone(), disk });
         }
         opened.as_ref().map(|it| it.disk.clone())
@@ -208,7 +206,7 @@ impl Store {
     }
 
     fn seal_key_path(&self) -> PathBuf {
-        self.data_dir.join("keys/seal.key")
+        SealKey::path(&self.data_dir)
     }
 }
 

@@ -10,9 +10,10 @@ use hpke::kem::X25519HkdfSha256;
 use hpke::rand_core::{self, CryptoRng, RngCore};
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
 use jaco_kit::Entropy;
+use jaco_model::entity::Keyring;
 use jaco_model::{ClusterId, ContentId};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use zeroize::{Zeroize, Zeroizing};
 
 type Key = [u8; 32];
@@ -33,6 +34,10 @@ pub(crate) struct SealKey {
 }
 
 impl SealKey {
+    pub(crate) fn path(data_dir: &Path) -> PathBuf {
+        data_dir.join("keys/seal.key")
+    }
+
     /// Reads the key's file. The error has the kind `InvalidData` if the file holds no key.
     pub(crate) fn read(path: &Path) -> io::Result<SealKey> {
         let bytes = Zeroizing::new(std::fs::read(path)?);
@@ -54,6 +59,12 @@ impl SealKey {
         SealKey::read(path)
     }
 
+    /// Returns the data keys that are wrapped for this key.
+    pub(crate) fn entry_in<'a>(&self, keyring: &'a Keyring) -> Option<&'a String> {
+        let own = keyring.members.values().filter(|it| it.public_key == self.public);
+        own.filter_map(|it| it.wrapped.as_ref()).min()
+    }
+
     /// Decrypts what [`DataKeys::wrap`] made for this key.
     pub(crate) fn unwrap(&self, cluster: &ClusterId, wrapped: &str) -> Option<DataKeys> {
         let wrapped = hex::decode(wrapped).ok()?;
@@ -69,8 +80,7 @@ impl SealKey {
         )
         .map(Zeroizing::new)
         .ok()?;
-        let (naming, sealing) = plain.as_chunks().0.split_first()?;
-        Some(DataKeys { cluster: cluster.clone(), naming: *naming, sealing: sealing.to_vec() })
+        DataKeys::from_bytes(cluster, &plain)
     }
 }
 
@@ -107,6 +117,22 @@ impl DataKeys {
         Ok(DataKeys { cluster: cluster.clone(), naming: Entropy.bytes()?, sealing })
     }
 
+    /// Returns `None` unless the bytes are the naming key and at least one more.
+    pub(crate) fn from_bytes(cluster: &ClusterId, bytes: &[u8]) -> Option<DataKeys> {
+        let ([naming, sealing @ ..], []) = bytes.as_chunks() else { return None };
+        let keys =
+            DataKeys { cluster: cluster.clone(), naming: *naming, sealing: sealing.to_vec() };
+        (keys.generation() > 0).then_some(keys)
+    }
+
+    pub(crate) fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
+        Zeroizing::new([&self.naming, self.sealing.as_flattened()].concat())
+    }
+
+    pub(crate) fn generation(&self) -> u32 {
+        self.sealing.len() as u32
+    }
+
     pub(crate) fn rotated(self) -> io::Result<DataKeys> {
         // Growing the vector would leave a copy of the keys in freed memory.
         let sealing = [&self.sealing[..], &[Entropy.bytes()?]].concat();
@@ -116,7 +142,7 @@ impl DataKeys {
     /// Encrypts all keys to a node's public key (HPKE base mode, RFC 9180). `None` for a bad key.
     pub(crate) fn wrap(&self, public_key: &str) -> Option<String> {
         let public_key = Deserializable::from_bytes(&hex::decode(public_key).ok()?).ok()?;
-        let plain = Zeroizing::new([&self.naming, self.sealing.as_flattened()].concat());
+        let plain = self.to_bytes();
         let (encapsulated, ciphertext) =
             hpke::single_shot_seal::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256, _>(
                 &OpModeS::Base,
@@ -144,8 +170,13 @@ impl DataKeys {
 
     /// The first bytes of everything that the newest key seals.
     pub(crate) fn header(&self) -> [u8; HEADER] {
-        let [a, b, c, d] = (self.sealing.len() as u32 - 1).to_be_bytes();
+        let [a, b, c, d] = (self.generation() - 1).to_be_bytes();
         [FORMAT, a, b, c, d]
+    }
+
+    /// Returns true if a header of a known format names a later key.
+    pub(crate) fn lacks_key_of(&self, header: &[u8; HEADER]) -> bool {
+        header[0] <= FORMAT && self.cipher(header).is_none()
     }
 
     /// Encrypts `plain` so that it opens only in this cluster and under this name.

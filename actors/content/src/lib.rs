@@ -13,6 +13,7 @@ mod disk;
 mod error;
 mod keyring;
 mod keys;
+mod local;
 mod mounts;
 mod policy;
 mod reconcile;
@@ -23,7 +24,10 @@ mod transfer;
 mod uploads;
 mod writes;
 
+pub use archive::unpack_as_caller;
+pub use disk::check_space;
 pub use error::Error;
+pub use local::Local;
 pub use mounts::wipe;
 pub use store::{Cluster, Store};
 pub use uploads::ChunkOwner;

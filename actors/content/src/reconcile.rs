@@ -1,8 +1,11 @@
 //! Background loops that reconcile keys, copies and unpacked files with the state.
 
+use crate::disk::Disk;
 use crate::error::Result;
 use crate::policy::{self, same_assignments, same_members};
 use crate::store::Store;
+use futures_util::future::join_all;
+use jaco_peers::rpc::ReadIndex;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -54,7 +57,32 @@ impl Store {
         outcome
     }
 
+    /// Removes the files that this node sealed in another lineage, under a key that this one lacks.
+    /// A state that is out of date also lacks keys, so a leader must confirm it after the listing.
+    async fn remove_foreign_files(&self) -> Result<()> {
+        if self.state().last_recovery().is_none() {
+            return Ok(());
+        }
+        let mut files = self.on_disk(Disk::unknown_keys).await?;
+        if files.is_empty() || !self.is_current().await {
+            return Ok(());
+        }
+        self.on_disk(move |disk| {
+            files.retain(|(_, header)| disk.keys.lacks_key_of(header));
+            Ok(files.iter().try_for_each(|(path, _)| std::fs::remove_file(path))?)
+        })
+        .await
+    }
+
+    /// Returns true if the state has all that the leader has committed.
+    async fn is_current(&self) -> bool {
+        let (state, rpc) = (self.state(), self.cluster.rpc());
+        let replies = join_all(state.nodes.keys().map(|node| rpc.call(node, ReadIndex))).await;
+        replies.into_iter().flatten().max().is_some_and(|it| it <= self.state().applied_index)
+    }
+
     async fn clean(&self) -> Result<()> {
+        self.remove_foreign_files().await?;
         let live = self.state().live_content().into_iter().cloned().collect();
         self.on_disk(move |disk| {
             disk.collect_garbage(&live, policy::garbage_age(disk.usage()))?;

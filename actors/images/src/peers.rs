@@ -1,11 +1,12 @@
 //! Images in the engines of other members.
 
 use crate::calls::{Export, Find, Progress, Release};
+use crate::stored::{describe, missing_image};
 use crate::{Images, policy};
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, TryFutureExt, stream};
 use jaco_kit::task;
-use jaco_model::entity::Instance;
+use jaco_model::entity::{ImagePin, Instance, StoredImage};
 use jaco_model::view::{EngineImage, Login};
 use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_peers::rpc::Call;
@@ -104,6 +105,25 @@ impl Images {
             if outcome.is_ok() {
                 break;
             }
+        }
+        outcome
+    }
+
+    /// Returns the archive of a pinned image from this engine or that of another member, and its
+    /// record without the content.
+    pub async fn archive_from_engine(
+        &self,
+        pin: &ImagePin,
+    ) -> Result<(StoredImage, Archive), Fault> {
+        let exact = pin.exact_name();
+        if let Ok(Some(image)) = self.find(&exact).await {
+            return Ok((describe(pin, &image), self.engine()?.export_image(&image)));
+        }
+        let mut outcome = Err(missing_image(&pin.reference));
+        for (node, copy) in self.peer_copies(&exact).await {
+            let Some(image) = copy.filter(|_| outcome.is_err()) else { continue };
+            outcome =
+                self.fetch_from_peer(node, &image).await.map(|it| (describe(pin, &image), it));
         }
         outcome
     }

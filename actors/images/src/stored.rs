@@ -145,17 +145,22 @@ impl Images {
         content: ContentId,
     ) -> Result<StoredImage, Fault> {
         self.store.replicate(&content).await?;
-        Ok(StoredImage {
-            digest: pin.digest.clone(),
-            local: pin.local,
-            references: names(pin),
-            content,
-            size: image.size,
-            arch: image.arch.clone(),
-            pushed: false,
-            stored_at: WallMs(0),
-            deployment: None,
-        })
+        Ok(StoredImage { content, ..describe(pin, image) })
+    }
+}
+
+/// Returns the record of an image, with empty content.
+pub(crate) fn describe(pin: &ImagePin, image: &EngineImage) -> StoredImage {
+    StoredImage {
+        digest: pin.digest.clone(),
+        local: pin.local,
+        references: names(pin),
+        content: ContentId::new(""),
+        size: image.size,
+        arch: image.arch.clone(),
+        pushed: false,
+        stored_at: WallMs(0),
+        deployment: None,
     }
 }
 

@@ -49,7 +49,8 @@ pub async fn admit(cluster: impl Cluster, call: Admit) -> Result<Raw, Fault> {
     let (cluster_id, epoch, cluster_ca) = cluster_ca(&cluster.view().state)?;
     let (cluster_id, ca) = (cluster_id.to_string(), cluster_ca.cert_pem);
     let peers = member_list(&cluster).peers;
-    let reply = AdmitReply { cluster_id, epoch, node, raft_id, ca, certificate, peers };
+    let lineage = cluster.view().state.lineage().id;
+    let reply = AdmitReply { cluster_id, epoch, lineage, node, raft_id, ca, certificate, peers };
     serde_json::to_vec(&reply).map(Raw).map_err(internal)
 }
 
@@ -76,9 +77,12 @@ async fn check_token(cluster: &impl Cluster, secret: &str) -> Result<String, Fau
 pub async fn readmit(
     cluster: impl Cluster,
     node: NodeId,
-    Rejoin { old_raft_id }: Rejoin,
+    Rejoin { old_raft_id, follows }: Rejoin,
 ) -> Result<RejoinReply, Fault> {
     let raft_id = new_raft_id().map_err(random_error)?;
+    let at_rescue =
+        cluster.view().state.last_recovery().and_then(|it| it.absent.get(&node).copied());
+    let old_raft_id = at_rescue.filter(|_| follows).unwrap_or(old_raft_id);
     let command = Command::RejoinNode { node, old_raft_id, raft_id };
     let Reply::Joined { raft_id, .. } = propose_as_leader(&cluster, command).await? else {
         return Err(Fault::new(ErrorCode::Internal, "unexpected reply to the rejoin command"));
@@ -113,4 +117,10 @@ fn member_list(cluster: &impl Cluster) -> MemberList {
 pub fn standing(cluster: &impl Cluster, request: &[u8]) -> Result<Vec<u8>, Fault> {
     let StandingRequest { node } = serde_json::from_slice(request).map_err(internal)?;
     serde_json::to_vec(&cluster.view().standing_of(&node)).map_err(internal)
+}
+
+/// Handles the join API's request for this node's lineage.
+pub fn report_lineage(cluster: &impl Cluster, request: &[u8]) -> Result<Vec<u8>, Fault> {
+    let StandingRequest { node } = serde_json::from_slice(request).map_err(internal)?;
+    serde_json::to_vec(&cluster.view().lineage_report(&node)).map_err(internal)
 }

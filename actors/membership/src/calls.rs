@@ -1,6 +1,6 @@
 //! The membership calls between nodes. Released versions read and write these bytes.
 
-use jaco_membership_core::messages::{MemberList, PeerRecord};
+use jaco_membership_core::messages::{LogReport, MemberList, PeerRecord};
 use jaco_model::NodeId;
 use jaco_peers::rpc::{Call, DecodeError, Method, Payload, Raw};
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,9 @@ impl Payload for Admit {
 pub(crate) struct AdmitReply {
     pub(crate) cluster_id: String,
     pub(crate) epoch: u64,
+    /// The id of the lineage; 0 in the first epoch.
+    #[serde(default)]
+    pub(crate) lineage: u64,
     pub(crate) node: NodeId,
     pub(crate) raft_id: u64,
     /// The cluster CA certificate, PEM.
@@ -48,6 +51,9 @@ pub(crate) struct AdmitReply {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Rejoin {
     pub(crate) old_raft_id: u64,
+    /// The caller comes from another lineage, in which it may have had another raft id.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) follows: bool,
 }
 
 impl Call for Rejoin {
@@ -120,7 +126,17 @@ impl Call for ListMembers {
     type Reply = MemberList;
 }
 
-/// The join API's request for a node's standing.
+/// Requests the description of a member's log, for a rescue.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DescribeLog {}
+
+impl Call for DescribeLog {
+    const METHOD: Method = Method::DescribeLog;
+    const TIMEOUT: Duration = Duration::from_secs(30);
+    type Reply = LogReport;
+}
+
+/// The join API's request for a node's standing, or for the lineage.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StandingRequest {
     pub(crate) node: NodeId,

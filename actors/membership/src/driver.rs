@@ -17,13 +17,24 @@ use std::rc::Rc;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
+/// The reason why a member ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// The node was removed from its cluster.
+    Removed,
+    /// A rescued cluster has removed the node. Its containers go, and its log stays.
+    LeftBehind,
+    /// The next start finds a fence or a prepared transition.
+    Restart,
+}
+
 /// The membership I/O of a running member. Clones share it, on one thread.
 #[derive(Clone)]
 pub struct Driver {
     pub(crate) host: Rc<Host>,
     pub(crate) rpc: Rpc,
     mailbox: Mailbox<Input>,
-    removed: watch::Sender<bool>,
+    exit: watch::Sender<Option<Exit>>,
     port: Rc<OnceCell<PeerPort>>,
     join_token_key: Rc<OnceCell<Zeroizing<[u8; 32]>>>,
 }
@@ -36,18 +47,18 @@ impl std::fmt::Debug for Driver {
 }
 
 impl Driver {
-    /// `removed` is set when the peers confirm that this node was removed.
+    /// `exit` is set when this member must end.
     pub fn new(
         host: Host,
         rpc: Rpc,
         mailbox: Mailbox<Input>,
-        removed: watch::Sender<bool>,
+        exit: watch::Sender<Option<Exit>>,
     ) -> Self {
         Driver {
             host: Rc::new(host),
             rpc,
             mailbox,
-            removed,
+            exit,
             port: Rc::default(),
             join_token_key: Rc::default(),
         }
@@ -57,6 +68,7 @@ impl Driver {
     pub fn attach(&self, port: PeerPort) {
         self.mailbox.send(Input::PortsOpened(self.host.node_dir().peers()));
         self.mailbox.send(Input::CertificateChanged(port.certificate.clone()));
+        self.mailbox.send(Input::LineageSet(port.lineage));
         self.port.get_or_init(|| port);
     }
 
@@ -101,7 +113,25 @@ impl Driver {
             }
             (Effect::Leave { confirmations }, _) => {
                 tracing::warn!(confirmations, "other members report that this node was removed");
-                self.removed.send_replace(true);
+                self.exit.send_replace(Some(Exit::Removed));
+            }
+            (Effect::QueryLineage(peer), Some(port)) => {
+                let (me, roots) = (port.me.clone(), port.roots.clone());
+                self.start_operation(async move {
+                    let report = crate::lineage::query(&me, &roots, &peer).await;
+                    Input::LineageReported(peer.node, report)
+                });
+            }
+            // The router passes it to raft.
+            (Effect::AllowCampaign, _) => {}
+            (Effect::Yield { epoch, is_removed }, _) => {
+                tracing::warn!(epoch, "the cluster was rescued; exiting to follow it");
+                self.fence(&Fence::Superseded(epoch));
+                self.exit.send_replace(Some(if is_removed {
+                    Exit::LeftBehind
+                } else {
+                    Exit::Restart
+                }));
             }
             (Effect::Renew { leader, with_names }, Some(port)) => {
                 let renewal = self.clone().renew(leader, with_names, port.clone());
@@ -179,6 +209,11 @@ fn log(notice: Notice) {
             tracing::warn!("the node's certificate has expired; requesting a new one")
         }
         Notice::Renewed => tracing::info!("the node's certificate was renewed"),
+        Notice::Ignored => {
+            tracing::error!(
+                "two clusters run: a member goes on in another, which has removed this node"
+            )
+        }
         Notice::ClocksApart => {
             tracing::warn!("the clocks of this node and the leader are far apart")
         }

@@ -16,6 +16,8 @@ pub enum Error {
     Identity(#[from] jaco_peers::Error),
     #[error("the address pool {pool} overlaps {other}")]
     Pool { pool: Ipv4Net, other: InUse },
+    #[error("cannot rescue the cluster: {0}")]
+    Rescue(Fault),
     #[error("a system call failed")]
     System(#[from] std::io::Error),
 }

@@ -77,7 +77,7 @@ impl Host {
     pub(crate) fn joined(&self, marker: &Marker) -> JoinView {
         let host = node_name(&self.config).to_string();
         let cluster_id = ClusterId::from_bytes(marker.cluster_id).to_string();
-        JoinView { hostname: host.clone(), host, cluster_id }
+        JoinView { hostname: host.clone(), host, cluster_id, restarts_in: None, discarded: vec![] }
     }
 }
 

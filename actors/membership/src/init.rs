@@ -6,14 +6,14 @@ use ipnet::Ipv4Net;
 use jaco_kit::Entropy;
 use jaco_membership_core::names::certificate_names;
 use jaco_model::command::{Command, Envelope, InitCluster};
-use jaco_model::entity::{ClusterCaPem, Ipam, Node, NodeFacts};
+use jaco_model::entity::{ClusterCaPem, Ipam, Lineage, Node, NodeFacts};
 use jaco_model::view::InitView;
 use jaco_model::{ClusterId, Identity, NodeId, RequestId, level};
 use jaco_netmesh_core::InUse;
 use jaco_peers::NodeFiles;
 use jaco_peers::pki::{ClusterCa, NODE_LIFETIME, NodeKey, csr_key_digest};
 use jaco_raft::{HostDisk, Marker, Store};
-use jaco_raft_core::{Members, Position, SnapshotFile, SnapshotMeta};
+use jaco_raft_core::{Position, SnapshotFile};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::io;
@@ -33,33 +33,23 @@ pub fn create_cluster(
     in_use: &BTreeSet<InUse>,
 ) -> Result<(Storage, InitView), Error> {
     let (config, hostname) = (&host.config, node_name(&host.config));
-    let (node_id, raft_id, now) = (new_node_id()?, new_raft_id()?, host.now());
-    let marker = Marker {
-        cluster_id: ClusterId::generate(Entropy.bytes()?),
-        epoch: 1,
-        node_id: node_id.to_string(),
-        raft_id,
-        created_at_ms: now.0,
-    };
+    let (cluster_id, now) =
+        (ClusterId::from_bytes(ClusterId::generate(Entropy.bytes()?)), host.now());
     let (pool, pool_reason) = choose_pool(config.ipam_pool, config.has_ipam_pool, in_use)?;
-    let cluster_id = ClusterId::from_bytes(marker.cluster_id);
     let name = name.unwrap_or_else(|| hostname.to_string());
-    let own = host.opens_ports.then(|| create_identity(host, &cluster_id, &node_id)).transpose()?;
+    let ca = host.opens_ports.then(|| ClusterCa::create(&cluster_id, now)).transpose();
+    let trust = ca.map_err(jaco_peers::Error::from)?;
+    let trust =
+        trust.map(|ca| ClusterCaPem { key: ca.key_pem.to_string(), certificate: ca.cert_pem });
+    let (node, marker, files) = first_member(host, &cluster_id, Lineage::FIRST, trust.as_ref())?;
     let command = Command::InitCluster(Box::new(InitCluster {
         cluster_id: cluster_id.clone(),
         name: name.clone(),
         hash_key: hex::encode(Entropy.bytes::<32>()?),
         history_limit: config.history_limit,
         ipam: Some(Ipam { pool, block_prefix: config.block_prefix, mesh: None }),
-        trust: own.as_ref().map(|own| own.trust.clone()),
-        node: Node {
-            voter: true,
-            facts: facts(host),
-            joined_at: now,
-            serials: own.iter().map(|own| own.serial.clone()).collect(),
-            key: own.as_ref().map(|own| own.key.clone()),
-            ..Node::new(node_id, hostname.clone(), raft_id)
-        },
+        trust,
+        node,
     }));
     let envelope = Envelope {
         request_id: RequestId(Entropy.id()?),
@@ -72,8 +62,8 @@ pub fn create_cluster(
     };
     let file = first_snapshot(&marker, &envelope)?;
     // Write the key before the marker, because a member without its key cannot reach any peer.
-    if let Some(own) = own {
-        own.files.write(&config.data_dir)?;
+    if let Some(files) = files {
+        files.write(&config.data_dir)?;
     }
     let storage = Store::bootstrap(Arc::new(HostDisk), &config.data_dir, &marker, file)?;
     let (cluster_id, node) = (cluster_id.to_string(), hostname.to_string());
@@ -108,37 +98,45 @@ fn facts(host: &Host) -> NodeFacts {
     NodeFacts { address, api_address, version: host.version.to_owned(), ..NodeFacts::default() }
 }
 
-/// A new cluster CA and the first member's certificate.
-struct FirstIdentity {
-    trust: ClusterCaPem,
-    serial: String,
-    key: String,
-    files: NodeFiles,
-}
-
-fn create_identity(
+/// Generates the only member of a new or restored cluster: its record, its marker and, if there is a
+/// cluster CA, its certificate.
+pub fn first_member(
     host: &Host,
     cluster: &ClusterId,
-    node: &NodeId,
-) -> Result<FirstIdentity, jaco_peers::Error> {
-    let now = host.now();
-    let names = Vec::from_iter(certificate_names(&State::default(), node, &host.names()));
-    let cluster_ca = ClusterCa::create(cluster, now)?;
-    let key = NodeKey::create()?;
-    let signed = cluster_ca.sign_node(&key.csr_der, cluster, node, &names, now, NODE_LIFETIME)?;
-    let files = NodeFiles {
-        roots: cluster_ca.cert_pem.clone(),
-        certificate: signed.cert_pem,
-        key: key.key_pem,
+    lineage: Lineage,
+    trust: Option<&ClusterCaPem>,
+) -> Result<(Node, Marker, Option<NodeFiles>), Error> {
+    let new = Node::new(new_node_id()?, node_name(&host.config), new_raft_id()?);
+    let mut node = Node { voter: true, facts: facts(host), joined_at: host.now(), ..new };
+    let files = trust.map(|trust| certify(host, cluster, trust, &mut node)).transpose()?;
+    let marker = Marker {
+        cluster_id: cluster.to_bytes().ok_or_else(|| io::Error::other("invalid cluster id"))?,
+        epoch: lineage.epoch,
+        lineage: lineage.id,
+        node_id: node.id.to_string(),
+        raft_id: node.raft_id,
+        created_at_ms: node.joined_at.0,
     };
-    let trust =
-        ClusterCaPem { certificate: cluster_ca.cert_pem, key: cluster_ca.key_pem.to_string() };
-    Ok(FirstIdentity { trust, serial: signed.serial, key: csr_key_digest(&key.csr_der)?, files })
+    Ok((node, marker, files))
+}
+
+/// Creates the node's key and certificate, and lists them in its record.
+fn certify(
+    host: &Host,
+    cluster: &ClusterId,
+    trust: &ClusterCaPem,
+    node: &mut Node,
+) -> Result<NodeFiles, jaco_peers::Error> {
+    let names = Vec::from_iter(certificate_names(&State::default(), &node.id, &host.names()));
+    let (ca, key) = (ClusterCa::from_pem(&trust.certificate, &trust.key)?, NodeKey::create()?);
+    let signed =
+        ca.sign_node(&key.csr_der, cluster, &node.id, &names, host.now(), NODE_LIFETIME)?;
+    (node.serials, node.key) = (vec![signed.serial], Some(csr_key_digest(&key.csr_der)?));
+    Ok(NodeFiles { roots: ca.cert_pem, certificate: signed.cert_pem, key: key.key_pem })
 }
 
 /// Builds the snapshot at [`FIRST`].
 fn first_snapshot(marker: &Marker, init: &Envelope) -> Result<SnapshotFile, Error> {
-    let members = Members { voters: vec![marker.raft_id], learners: Vec::new() };
     let mut state = State::default();
     jaco_state::apply(&mut state, FIRST.index, init).result.map_err(io::Error::other)?;
     // A new cluster has no members on older versions, so it starts at the newest feature level.
@@ -148,9 +146,12 @@ fn first_snapshot(marker: &Marker, init: &Envelope) -> Result<SnapshotFile, Erro
         ..init.clone()
     };
     jaco_state::apply(&mut state, FIRST.index, &raise).result.map_err(io::Error::other)?;
-    let data = jaco_wiring::encode_state(&state, FIRST, &members)
-        .map_err(|source| jaco_wiring::Error::Decode { index: FIRST.index, source })?;
-    Ok(SnapshotFile { meta: SnapshotMeta { at: FIRST, members }, data: Arc::new(data) })
+    Ok(jaco_wiring::first_snapshot(&state, FIRST.term, marker.raft_id)?)
+}
+
+/// Generates the lineage of a rescue or restore.
+pub fn new_lineage(epoch: u64) -> io::Result<Lineage> {
+    Ok(Lineage { epoch, id: Entropy.seed()?.max(1) })
 }
 
 pub(crate) fn new_node_id() -> io::Result<NodeId> {

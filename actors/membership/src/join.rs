@@ -2,12 +2,14 @@
 
 use crate::calls::AdmitReply;
 use crate::error::{internal, storage_failed};
-use crate::{Host, Storage, address, join_key, node_name};
+use crate::transition::{Kind, Transition};
+use crate::{Host, Storage, address, join_key, lineage, node_name};
 use jaco_endpoints::ADMIT_PATH;
 use jaco_kit::error_chain;
-use jaco_membership_core::messages::{AdmitRequest, LEVEL_OFFSET};
+use jaco_membership_core::messages::{AdmitRequest, LEVEL_OFFSET, PeerRecord, Standing};
+use jaco_model::entity::Lineage;
 use jaco_model::view::{ErrorBody, JoinRequest, JoinView};
-use jaco_model::{ClusterId, ErrorCode, Fault, level};
+use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, level};
 use jaco_peers::pki::{self, JoinToken};
 use jaco_peers::{JoinError, NodeFiles, Pins, join_call};
 use jaco_raft::{HostDisk, Marker, Store};
@@ -23,6 +25,57 @@ const LOST_TRIES: u32 = 2;
 /// Joins a cluster. The secret is sent only after the peer was verified against the CA digest in
 /// the token.
 pub async fn join(host: &Host, request: JoinRequest) -> Result<(Storage, JoinView), Fault> {
+    let (marker, files, peers) = obtain_identity(host, &request).await?;
+    // The marker is written last. Until then, a crash allows the join to be repeated.
+    files.write(&host.config.data_dir).map_err(internal)?;
+    host.node_dir().store_peers(&peers);
+    let storage = Store::bootstrap_empty(Arc::new(HostDisk), &host.config.data_dir, &marker)
+        .map_err(storage_failed)?;
+    join_key::remove(&host.node_dir());
+    Ok((storage, host.joined(&marker)))
+}
+
+/// Prepares a member to join the restored or rescued form of its own cluster at the next start.
+/// Returns `None` if the request concerns no such cluster, or one that has this node as a member.
+pub async fn return_to(
+    host: &Host,
+    request: &JoinRequest,
+    has_leader: impl Future<Output = bool>,
+) -> Result<Option<JoinView>, Fault> {
+    if !has_gone_on_without(host, request).await.unwrap_or_default() {
+        return Ok(None);
+    }
+    if !request.force && has_leader.await {
+        let message = format!(
+            "{} is in a recovered copy of this cluster, but the original still has a leader",
+            request.peer
+        );
+        let hint = "if that copy is no drill and replaces the original, pass --force";
+        return Err(Fault::new(ErrorCode::ClusterAlreadyInitialized, message).with("hint", hint));
+    }
+    let (marker, NodeFiles { roots, certificate, key }, peers) =
+        obtain_identity(host, request).await?;
+    let view = JoinView { restarts_in: Some(marker.epoch), ..host.joined(&marker) };
+    let kind = Kind::Join { roots, certificate, key: key.to_string(), peers };
+    Transition { marker, kind }.prepare(host).map_err(storage_failed)?;
+    join_key::remove(&host.node_dir());
+    Ok(Some(view))
+}
+
+async fn has_gone_on_without(host: &Host, request: &JoinRequest) -> Option<bool> {
+    let marker = Marker::load(&HostDisk, &host.config.data_dir).ok()??;
+    let ca = pki::spki_digest(&NodeFiles::read(&host.config.data_dir).ok()??.roots).ok()?;
+    let (me, own) = (NodeId::new(marker.node_id.clone()), lineage::of(&marker));
+    let report = lineage::query_at(&me, &request.peer, &Pins { ca, key: None }).await?;
+    let is_other = ![own, Lineage::FIRST].contains(&report.lineage());
+    Some(is_other && report.standing != Standing::Member)
+}
+
+/// Gets this node admitted. Returns its marker, its certificate and the members.
+async fn obtain_identity(
+    host: &Host,
+    request: &JoinRequest,
+) -> Result<(Marker, NodeFiles, Vec<PeerRecord>), Fault> {
     // A pasted token may contain line breaks.
     let token: String = request.token.split_whitespace().collect();
     let token: JoinToken = token.parse().map_err(|error: pki::BadToken| {
@@ -61,17 +114,12 @@ pub async fn join(host: &Host, request: JoinRequest) -> Result<(Storage, JoinVie
     let marker = Marker {
         cluster_id: ClusterId::new(reply.cluster_id).to_bytes().ok_or(invalid)?,
         epoch: reply.epoch,
+        lineage: reply.lineage,
         node_id: reply.node.to_string(),
         raft_id: reply.raft_id,
         created_at_ms: host.now().0,
     };
-    // The marker is written last. Until then, a crash allows the join to be repeated.
-    files.write(&host.config.data_dir).map_err(internal)?;
-    node_dir.store_peers(&reply.peers);
-    let storage = Store::bootstrap_empty(Arc::new(HostDisk), &host.config.data_dir, &marker)
-        .map_err(storage_failed)?;
-    join_key::remove(&node_dir);
-    Ok((storage, host.joined(&marker)))
+    Ok((marker, files, reply.peers))
 }
 
 /// Sends the join request, retrying while there is no leader or after a lost response.

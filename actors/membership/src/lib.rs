@@ -1,7 +1,8 @@
 //! The I/O of membership: files, addresses, keys and calls. `jaco-membership-core` decides.
 //!
 //! ```text
-//! recovery, init, join, rejoin   the ways to obtain the storage of a member
+//! open, init, join, rejoin       the ways to obtain the storage of a member
+//! rescue, lineage, transition    a lost majority, and the return to a recovered cluster
 //! admit, signing                 the requests of other nodes, and join tokens
 //! peer_port, driver              the transport, and the effects of the core
 //! node_dir, join_key, address    this node's files and addresses
@@ -22,25 +23,29 @@ mod host;
 mod init;
 mod join;
 mod join_key;
+mod lineage;
 mod node_dir;
+mod open;
 mod peer_port;
-mod recovery;
 mod rejoin;
+mod rescue;
 mod signing;
+mod transition;
 
 pub use address::{
     Addresses, Error as AddressError, connect, host_addresses, resolve as resolve_addresses,
 };
 pub use address_change::AddressWatcher;
-pub use admit::{admit, list_members, readmit, standing};
+pub use admit::{admit, list_members, readmit, report_lineage, standing};
 pub use cluster::{Cluster, system_envelope};
-pub use driver::Driver;
+pub use driver::{Driver, Exit};
 pub use error::Error;
 pub use host::{Host, node_name};
-pub use init::create_cluster;
-pub use join::join;
+pub use init::{create_cluster, first_member, new_lineage};
+pub use join::{join, return_to};
 pub use node_dir::NodeDir;
+pub use open::{Found, Storage, open};
 pub use peer_port::PeerPort;
-pub use recovery::{Found, Storage, open};
 pub use rejoin::rejoin;
+pub use rescue::{Running, recover};
 pub use signing::{create_cluster_ca, join_token, renew};

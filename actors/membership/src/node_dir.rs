@@ -1,5 +1,6 @@
 //! [`NodeDir`]: the small files in `<data_dir>/node/`, and their removal when this node leaves.
 
+use crate::transition::FILE as NEXT;
 use jaco_config::Settings;
 use jaco_kit::write_atomic;
 use jaco_membership_core::Fence;
@@ -23,11 +24,14 @@ const SETTINGS: &str = "settings.json";
 const LEFT: &str = "left";
 
 /// Exists while this node is fenced. Holds the log index of the finding, optionally followed by
-/// [`OLD_COPY`].
+/// [`OLD_COPY`], or an epoch followed by [`SUPERSEDED`].
 const FENCED: &str = "fenced";
 
 /// The suffix that encodes [`Fence::OldCopy`].
 const OLD_COPY: &str = " old copy";
+
+/// The suffix that encodes [`Fence::Superseded`].
+const SUPERSEDED: &str = " superseded";
 
 /// The directory of this node's identity. A missing or corrupt file counts as empty.
 #[derive(Clone, Debug)]
@@ -36,6 +40,11 @@ pub struct NodeDir(pub(crate) PathBuf);
 impl NodeDir {
     pub fn of(data_dir: &Path) -> NodeDir {
         NodeDir(data_dir.join("node"))
+    }
+
+    /// Returns true if the data directory belongs to a member.
+    pub fn has_marker(&self) -> bool {
+        self.0.join("id").is_file()
     }
 
     pub fn settings(&self) -> Settings {
@@ -90,6 +99,7 @@ impl NodeDir {
         let text = match why {
             Fence::Diverged(index) => index.clone(),
             Fence::OldCopy(index) => format!("{index}{OLD_COPY}"),
+            Fence::Superseded(epoch) => format!("{epoch}{SUPERSEDED}"),
         };
         if let Err(error) = write_atomic(&self.0.join(FENCED), text.as_bytes()) {
             tracing::error!(%error, text, "cannot write the fence marker");
@@ -98,6 +108,9 @@ impl NodeDir {
 
     pub(crate) fn fenced(&self) -> Option<Fence> {
         let text = fs::read_to_string(self.0.join(FENCED)).ok()?;
+        if let Some(epoch) = text.strip_suffix(SUPERSEDED) {
+            return Some(Fence::Superseded(epoch.parse().unwrap_or_default()));
+        }
         Some(match text.strip_suffix(OLD_COPY) {
             Some(index) => Fence::OldCopy(index.to_owned()),
             None => Fence::Diverged(text),
@@ -115,7 +128,7 @@ impl NodeDir {
         // The marker goes first, so that the node is not a member even after a crash here. It is
         // renamed because `uninstall --purge` needs the cluster id to find leftover volumes.
         allow_missing(fs::rename(node.join("id"), node.join(LEFT)))?;
-        for name in ["node.crt", "node.key", "ca.crt", PEERS, FENCED, ADDRESS, SETTINGS] {
+        for name in ["node.crt", "node.key", "ca.crt", PEERS, FENCED, ADDRESS, SETTINGS, NEXT] {
             allow_missing(fs::remove_file(node.join(name)))?;
         }
         for entry in fs::read_dir(data_dir)?.flatten() {
@@ -142,7 +155,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node_dir = NodeDir(dir.path().to_owned());
         assert_eq!(node_dir.fenced(), None);
-        for why in [Fence::Diverged("7".into()), Fence::OldCopy("8".into())] {
+        for why in [Fence::Diverged("7".into()), Fence::OldCopy("8".into()), Fence::Superseded(2)] {
             node_dir.fence(&why);
             assert_eq!(node_dir.fenced(), Some(why));
         }

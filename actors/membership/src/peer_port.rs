@@ -3,7 +3,8 @@
 use crate::{Addresses, Host};
 use jaco_membership_core::messages::PeerRecord;
 use jaco_membership_core::{Certificate, Peer};
-use jaco_model::{ClusterId, NodeId};
+use jaco_model::entity::Lineage;
+use jaco_model::{ClusterId, Fault, NodeId};
 use jaco_peers::NodeFiles;
 use jaco_peers::pki::{Validity, host_names};
 use jaco_peers::tls::{Identity, RosterEntry};
@@ -18,6 +19,7 @@ pub struct PeerPort {
     pub peers: Peers,
     pub identity: Identity,
     pub(crate) me: NodeId,
+    pub(crate) lineage: Lineage,
     /// The cluster CA's certificate, PEM.
     pub(crate) roots: String,
     pub(crate) addresses: Addresses,
@@ -36,22 +38,48 @@ impl PeerPort {
         handler: Arc<dyn Handler>,
     ) -> Result<PeerPort, jaco_peers::Error> {
         let (me, identity) = (NodeId::new(marker.node_id.clone()), files.identity()?);
+        let lineage = crate::lineage::of(marker);
         let certificate = describe(&files, host.names())?;
         // Older versions wrote the file for root only.
         NodeFiles::publish_roots(&host.config.data_dir)?;
         let config = Config {
             listen: addresses.peer,
             cluster_id: ClusterId::from_bytes(marker.cluster_id),
-            epoch: marker.epoch,
+            lineage,
             me: me.clone(),
             raft_id: marker.raft_id,
             limits: Limits::default(),
         };
-        let peer = |record| Peer { record, serials: Vec::new(), is_current: false };
-        let roster = host.node_dir().peers().into_iter().map(peer).map(roster_entry).collect();
-        let peers = Peers::start(config, identity.clone(), roster, handler)?;
-        Ok(PeerPort { peers, identity, me, roots: files.roots, addresses, certificate })
+        let peers =
+            Peers::start(config, identity.clone(), stale_roster(host.node_dir().peers()), handler)?;
+        Ok(PeerPort { peers, identity, me, lineage, roots: files.roots, addresses, certificate })
     }
+}
+
+/// The handler of a transport without a member, which refuses everything.
+struct NoMember;
+
+impl Handler for NoMember {}
+
+/// Runs `work` on a transport that only calls `known`, and releases the peer port afterwards.
+pub(crate) async fn with_temporary_port<T>(
+    host: &Host,
+    (marker, files): (&Marker, NodeFiles),
+    known: Vec<PeerRecord>,
+    work: impl AsyncFnOnce(&Peers) -> T,
+) -> Result<T, Fault> {
+    let port = PeerPort::open(host, marker, files, host.require_addresses()?, Arc::new(NoMember));
+    let peers = port.map_err(crate::error::internal)?.peers;
+    peers.set_roster(stale_roster(known));
+    let result = work(&peers).await;
+    let _ = tokio::task::spawn_blocking(move || peers.shutdown()).await;
+    Ok(result)
+}
+
+/// Returns the roster of members whose serial numbers are not known.
+pub(crate) fn stale_roster(records: Vec<PeerRecord>) -> Vec<RosterEntry> {
+    let peer = |record| Peer { record, serials: Vec::new(), is_current: false };
+    records.into_iter().map(peer).map(roster_entry).collect()
 }
 
 /// Describes the certificate in `files` for the core.
@@ -66,6 +94,6 @@ pub(crate) fn describe(
 }
 
 pub(crate) fn roster_entry(Peer { record, serials, is_current }: Peer) -> RosterEntry {
-    let PeerRecord { node, raft_id, address, key } = record;
+    let PeerRecord { node, raft_id, address, key, .. } = record;
     RosterEntry { node, raft_id, address, key, serials, is_current }
 }

@@ -1,27 +1,30 @@
-//! The node's side of `node rejoin`: the same identity, an empty log and a new raft id.
+//! The node's side of `node rejoin`: the same identity, an empty log and a new raft id. If the
+//! cluster was rescued meanwhile, the node thereby follows it into the new lineage.
 
-use crate::calls::{Rejoin, RejoinReply};
+use crate::calls::{ListMembers, Rejoin, RejoinReply};
 use crate::error::{internal, storage_failed};
 use crate::join::{PAUSE, TRIES};
-use crate::recovery::is_single_node;
-use crate::{Host, PeerPort, Storage};
+use crate::open::is_single_node;
+use crate::peer_port::{stale_roster, with_temporary_port};
+use crate::{Host, Storage, lineage, node_name, rescue};
 use jaco_kit::error_chain;
-use jaco_membership_core::messages::PeerRecord;
+use jaco_membership_core::Fence;
+use jaco_membership_core::lineage::is_superseded;
+use jaco_membership_core::messages::{LineageReport, PeerRecord};
+use jaco_membership_core::rescue::check_follow;
 use jaco_model::view::JoinView;
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::NodeFiles;
-use jaco_peers::rpc::{Call, Payload, decode_fault};
-use jaco_peers::transport::{CallError, Handler, Peers, Transport};
+use jaco_peers::rpc::{Call, Payload, Rpc, decode_fault};
+use jaco_peers::transport::{CallError, Peers, Transport};
 use jaco_raft::{HostDisk, Marker, Store};
+use jaco_state::State;
+use jaco_wiring::Replayed;
 use std::sync::Arc;
 
-/// The handler of the temporary transport, which refuses everything.
-struct Rejoining;
-
-impl Handler for Rejoining {}
-
 /// Rejoins through the known peers. A node without peers recovers from its newest snapshot instead.
-pub async fn rejoin(host: &Host) -> Result<(Storage, JoinView), Fault> {
+/// With `discard`, it follows a rescue even if that loses commands.
+pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), Fault> {
     let failed = |what: &str| {
         Fault::new(ErrorCode::StorageFailed, what)
             .with("hint", "remove this node from another one, then join with a new token")
@@ -31,51 +34,105 @@ pub async fn rejoin(host: &Host) -> Result<(Storage, JoinView), Fault> {
         .ok_or_else(|| failed("this node's identity file is missing"))?;
     if is_single_node(host) {
         let storage = Store::recover_from_snapshot(Arc::new(HostDisk), &host.config.data_dir)
-            .map_err(|error| failed(&error_chain(&error)))?;
+            .map_err(|error| failed(&error_chain(&error)).with("hint", "jaco restore"))?;
         return Ok((storage, host.joined(&marker)));
     }
     let files = NodeFiles::read(&host.config.data_dir)
         .map_err(internal)?
         .ok_or_else(|| failed("this node's certificate is missing"))?;
-    let node_dir = host.node_dir();
-    let mut known = node_dir.peers();
-    known.retain(|peer| peer.node.as_str() != marker.node_id);
+    let (node_dir, reader) = (host.node_dir(), host.clone());
+    let log = tokio::task::spawn_blocking(move || rescue::replay_stored(&reader).ok());
+    let log = log.await.map_err(internal)?.map(|(_, log)| log);
+    let known = known_peers(host, &marker, log.as_ref());
     if known.is_empty() {
         return Err(failed("this node's list of peers is missing"));
     }
-    let port = PeerPort::open(host, &marker, files, host.require_addresses()?, Arc::new(Rejoining));
-    let peers = port.map_err(internal)?.peers;
-    let response = request_rejoin(&peers, &known, marker.raft_id).await;
-    // Release the peer port before the member starts its own transport.
-    let _ = tokio::task::spawn_blocking(move || peers.shutdown()).await;
-    let RejoinReply { raft_id, epoch, peers } = response?;
-    let marker = Marker { raft_id, epoch, created_at_ms: host.now().0, ..marker };
+    let successor = find_successor(host, (&marker, &files.roots), log.as_ref(), &known).await?;
+    let mut discarded = Vec::new();
+    if let Some(report) = &successor {
+        let own = lineage::of(&marker);
+        let unknown = || vec!["unknown, because this node's log cannot be read".to_owned()];
+        discarded = log.as_ref().map_or_else(unknown, |log| log.lacking_in(own, report));
+        check_follow(own, report, &discarded, discard)?;
+    }
+    let request = Rejoin { old_raft_id: marker.raft_id, follows: successor.is_some() };
+    let next = successor.map_or(lineage::of(&marker), |it| it.lineage());
+    let marker = Marker { epoch: next.epoch, lineage: next.id, ..marker };
+    let ask = async |peers: &Peers| request_rejoin(host, peers, known.clone(), request).await;
+    let RejoinReply { raft_id, peers, .. } =
+        with_temporary_port(host, (&marker, files), known.clone(), ask).await??;
+    let marker = Marker { raft_id, created_at_ms: host.now().0, ..marker };
     node_dir.store_peers(&peers);
-    let storage = Store::replace(Arc::new(HostDisk), &host.config.data_dir, &marker)
+    let storage = Store::replace(Arc::new(HostDisk), &host.config.data_dir, &marker, None)
         .map_err(storage_failed)?;
     // Lift the fence only after the bad state has been replaced.
     node_dir.lift_fence().map_err(internal)?;
-    Ok((storage, host.joined(&marker)))
+    for command in &discarded {
+        tracing::warn!(command, "a command of this node's old log was discarded");
+    }
+    Ok((storage, JoinView { discarded, ..host.joined(&marker) }))
+}
+
+/// Returns the other members in the peers file and in the log. Only the log of a version up to 0.5
+/// has the addresses of their join APIs.
+fn known_peers(host: &Host, marker: &Marker, log: Option<&Replayed>) -> Vec<PeerRecord> {
+    let mut known = host.node_dir().peers();
+    for logged in log.iter().flat_map(|it| it.state.nodes.values()).map(|it| PeerRecord::of(it)) {
+        match known.iter_mut().find(|it| it.node == logged.node) {
+            Some(stored) if stored.api_address.is_empty() => {
+                stored.api_address = logged.api_address
+            }
+            Some(_) => {}
+            None => known.push(logged),
+        }
+    }
+    known.retain(|peer| peer.node.as_str() != marker.node_id);
+    known
+}
+
+/// Returns the report of the lineage to follow, or `None` to stay in this one.
+async fn find_successor(
+    host: &Host,
+    (marker, roots): (&Marker, &str),
+    log: Option<&Replayed>,
+    known: &[PeerRecord],
+) -> Result<Option<LineageReport>, Fault> {
+    let empty = State::default();
+    let state = log.map_or(&empty, |log| &log.state);
+    let mut highest = lineage::query_all((marker, roots), known).await.into_iter().rev();
+    let successor = highest.find(|it| is_superseded(lineage::of(marker), state, it));
+    // A crash may have kept the fence of a node that has followed.
+    let has_followed = state.cluster.is_none();
+    match host.node_dir().fenced() {
+        Some(fence @ Fence::Superseded(epoch))
+            if successor.is_none() && !(has_followed && marker.epoch >= epoch) =>
+        {
+            Err(fence.fault(&node_name(&host.config)))
+        }
+        _ => Ok(successor),
+    }
 }
 
 /// Sends the request to each known member in turn until it reaches the leader. It uses the bare
 /// transport, which tells a refusal from a member that does not respond.
 async fn request_rejoin(
+    host: &Host,
     peers: &Peers,
-    known: &[PeerRecord],
-    old_raft_id: u64,
+    mut known: Vec<PeerRecord>,
+    request: Rejoin,
 ) -> Result<RejoinReply, Fault> {
-    let body = Rejoin { old_raft_id }.encode();
+    let body = request.encode();
     let mut last = Fault::new(ErrorCode::NoLeader, "no member responds");
     for _ in 0..TRIES {
-        for peer in known {
+        for peer in known.clone() {
             match peers.call(&peer.node, Rejoin::METHOD, body.clone(), Rejoin::TIMEOUT).await {
                 Ok(bytes) => return serde_json::from_slice(&bytes).map_err(internal),
                 Err(CallError::Refused(text)) => {
                     last = decode_fault(&text);
-                    if last.code != ErrorCode::NoLeader {
+                    if !matches!(last.code, ErrorCode::NoLeader | ErrorCode::NodeFenced) {
                         return Err(last);
                     }
+                    add_newcomers(host, peers, &peer, &mut known).await?;
                 }
                 Err(error) => {
                     let message = format!("no member responds: {error}");
@@ -85,5 +142,24 @@ async fn request_rejoin(
         }
         tokio::time::sleep(PAUSE).await;
     }
-    Err(last)
+    Err(last.with("hint", "if the majority is lost for good: jaco cluster recover --inspect"))
+}
+
+/// Adds the members that `peer` lists, because the leader may have joined while this node was away.
+async fn add_newcomers(
+    host: &Host,
+    peers: &Peers,
+    peer: &PeerRecord,
+    known: &mut Vec<PeerRecord>,
+) -> Result<(), Fault> {
+    let own = host.require_addresses()?;
+    let request = ListMembers { address: own.public_peer.clone(), api_address: own.public_api };
+    let Ok(mut list) = Rpc::over(peers.clone()).call(&peer.node, request).await else {
+        return Ok(());
+    };
+    list.peers
+        .retain(|new| new.address != own.public_peer && known.iter().all(|it| it.node != new.node));
+    known.append(&mut list.peers);
+    peers.set_roster(stale_roster(known.clone()));
+    Ok(())
 }

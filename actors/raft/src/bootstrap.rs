@@ -43,13 +43,30 @@ pub(crate) fn create(
     rename_staging_dir(disk, data_dir)
 }
 
-/// Replaces the log by an empty one under a new raft id, and keeps the old directory as a backup.
+/// Replaces the log by one under a new raft id, and keeps the old directory as a backup.
 ///
 /// The marker is again the commit point. A crash before the renames leaves a marker that does not
-/// match the log, which triggers another replacement.
-pub(crate) fn replace(disk: &dyn Disk, data_dir: &Path, marker: &Marker) -> Result<(), Error> {
-    prepare(disk, data_dir, marker, None)?;
+/// match the log, until another replacement or [`finish_replace`].
+pub(crate) fn replace(
+    disk: &dyn Disk,
+    data_dir: &Path,
+    marker: &Marker,
+    file: Option<SnapshotFile>,
+) -> Result<(), Error> {
+    prepare(disk, data_dir, marker, file)?;
     marker.store(disk, data_dir)?;
+    finish_replace(disk, data_dir, marker)
+}
+
+/// Does the renames of a [`replace`] whose marker is stored, unless they are done.
+pub(crate) fn finish_replace(
+    disk: &dyn Disk,
+    data_dir: &Path,
+    marker: &Marker,
+) -> Result<(), Error> {
+    if !exists(disk, &staging_dir(data_dir))? {
+        return Ok(());
+    }
     let (raft, backup) =
         (raft_dir(data_dir), data_dir.join(format!("raft.before-{}", marker.raft_id)));
     if exists(disk, &raft)? {

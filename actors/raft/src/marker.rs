@@ -13,14 +13,17 @@ use crate::disk::Disk;
 use crate::error::Error;
 use crate::files::write_atomic;
 
-const FORMAT: u32 = 1;
+/// The format of a marker with a lineage id. The first lineage keeps format 1, which 0.5 reads.
+const FORMAT: u32 = 2;
 
-/// The identity of this node. Only a rejoin rewrites it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The identity of this node. Only a rejoin or a rescue rewrites it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
     pub cluster_id: [u8; 16],
     /// The epoch of the cluster at the time of writing.
     pub epoch: u64,
+    /// The random id of the lineage; 0 in the first epoch.
+    pub lineage: u64,
     /// The node id as in the replicated state.
     pub node_id: String,
     /// Never zero and never reused.
@@ -35,6 +38,8 @@ struct Stored {
     format: u32,
     cluster_id: String,
     epoch: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lineage: Option<u64>,
     node_id: String,
     raft_id: u64,
     created_at: u64,
@@ -75,18 +80,20 @@ impl Marker {
         }
         let stored: Stored = serde_json::from_slice(&bytes)
             .map_err(|error| corrupt(&error.to_string(), "the fields of a marker"))?;
-        if stored.format != FORMAT {
-            return Err(corrupt(&format!("format {}", stored.format), &format!("format {FORMAT}")));
-        }
         let cluster_id = <[u8; 16]>::from_hex(&stored.cluster_id)
             .map_err(|_| corrupt(&stored.cluster_id, "16 bytes in hexadecimal"))?;
         let marker = Marker {
             cluster_id,
             epoch: stored.epoch,
+            lineage: stored.lineage.unwrap_or_default(),
             node_id: stored.node_id,
             raft_id: stored.raft_id,
             created_at_ms: stored.created_at,
         };
+        if stored.format != marker.format() {
+            let expected = format!("format {}", marker.format());
+            return Err(corrupt(&format!("format {}", stored.format), &expected));
+        }
         if marker.digest() != stored.sha256 {
             return Err(corrupt("the checksum does not match", &marker.digest()));
         }
@@ -99,9 +106,10 @@ impl Marker {
     /// Writes the marker atomically.
     pub(crate) fn store(&self, disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
         let stored = Stored {
-            format: FORMAT,
+            format: self.format(),
             cluster_id: hex::encode(self.cluster_id),
             epoch: self.epoch,
+            lineage: (self.lineage != 0).then_some(self.lineage),
             node_id: self.node_id.clone(),
             raft_id: self.raft_id,
             created_at: self.created_at_ms,
@@ -116,7 +124,7 @@ impl Marker {
     fn digest(&self) -> String {
         let mut hasher = Sha256::new();
         for field in [
-            &FORMAT.to_le_bytes()[..],
+            &self.format().to_le_bytes()[..],
             &self.cluster_id,
             &self.epoch.to_le_bytes(),
             self.node_id.as_bytes(),
@@ -126,6 +134,13 @@ impl Marker {
             hasher.update((field.len() as u64).to_le_bytes());
             hasher.update(field);
         }
+        if self.lineage != 0 {
+            hasher.update(self.lineage.to_le_bytes());
+        }
         hex::encode(hasher.finalize())
+    }
+
+    fn format(&self) -> u32 {
+        if self.lineage == 0 { 1 } else { FORMAT }
     }
 }

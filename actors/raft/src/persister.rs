@@ -8,7 +8,8 @@ use std::thread::JoinHandle;
 use jaco_kit::{Branch, error_chain, task};
 use jaco_raft_core::{Batch, Input, Position};
 
-use crate::store::Store;
+use crate::error::Error;
+use crate::store::{Loaded, Store};
 
 /// Handle of the thread that owns the [`Store`]. Dropping it waits for the queued jobs.
 ///
@@ -19,10 +20,10 @@ pub struct Persister {
     thread: Option<JoinHandle<()>>,
 }
 
-#[derive(Debug)]
 enum Job {
     Persist(Arc<Batch>),
     Load(Position),
+    Read(Box<dyn FnOnce(Result<Loaded, Error>) + Send>),
 }
 
 impl Persister {
@@ -42,6 +43,11 @@ impl Persister {
     /// Runs the effect `LoadSnapshot`.
     pub fn load_snapshot(&self, at: Position) {
         self.send(Job::Load(at));
+    }
+
+    /// Reads the whole log and its snapshot. Writes wait meanwhile.
+    pub fn read(&self, done: impl FnOnce(Result<Loaded, Error>) + Send + 'static) {
+        self.send(Job::Read(Box::new(done)));
     }
 
     fn send(&self, job: Job) {
@@ -68,6 +74,7 @@ fn run(mut store: Store, jobs: &Receiver<Job>, mut done: impl FnMut(Input)) {
                 let result = store.persist(&batch).map_err(|error| error_chain(&error));
                 done(Input::Persisted { seq: batch.seq, result });
             }
+            Job::Read(done) => done(store.load()),
             Job::Load(at) => {
                 let data = match store.load_snapshot(at) {
                     Ok(bytes) => Some(Arc::new(bytes)),

@@ -29,7 +29,7 @@ pub struct Store {
 }
 
 /// The state loaded at startup.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Loaded {
     pub marker: Marker,
     /// Already validated.
@@ -83,8 +83,8 @@ impl Store {
         Store::reopen(disk, data_dir, lock)
     }
 
-    /// Starts over with an empty log under the raft id of `marker`. The old files are kept as
-    /// `raft.before-<new raft id>` and never read again.
+    /// Starts over under the raft id of `marker`, with the snapshot `file` or an empty log. The old
+    /// files are kept as `raft.before-<new raft id>` and never read again.
     ///
     /// # Errors
     /// As [`Store::open`].
@@ -92,10 +92,28 @@ impl Store {
         disk: Arc<dyn Disk>,
         data_dir: &Path,
         marker: &Marker,
+        file: Option<SnapshotFile>,
     ) -> Result<(Store, Loaded), Error> {
         let lock = lock_dir(&*disk, data_dir)?;
-        bootstrap::replace(&*disk, data_dir, marker)?;
+        bootstrap::replace(&*disk, data_dir, marker, file)?;
         Store::reopen(disk, data_dir, lock)
+    }
+
+    /// Completes a [`Store::replace`] with this marker that a crash has interrupted. Returns false
+    /// if that had not taken effect.
+    ///
+    /// # Errors
+    /// As [`Store::open`].
+    pub fn finish_replace(
+        disk: &dyn Disk,
+        data_dir: &Path,
+        marker: &Marker,
+    ) -> Result<bool, Error> {
+        let _lock = lock_dir(disk, data_dir)?;
+        if Marker::load(disk, data_dir)?.as_ref() != Some(marker) {
+            return Ok(false);
+        }
+        bootstrap::finish_replace(disk, data_dir, marker).map(|()| true)
     }
 
     /// Recovers a single-node cluster with an unreadable log from its latest intact snapshot. Later
@@ -192,7 +210,7 @@ impl Store {
         Ok(Some((store, loaded)))
     }
 
-    fn load(&self) -> Result<Loaded, Error> {
+    pub(crate) fn load(&self) -> Result<Loaded, Error> {
         let durable = self.database.load(&self.marker)?;
         durable.validate().map_err(|error| Error::StorageCorrupt {
             path: LogDatabase::path(&self.raft_dir),

@@ -305,7 +305,7 @@ fn a_joiner_and_a_rejoin_are_one_member_or_the_other_at_every_crash_point() {
     assert!(loaded.snapshot.is_empty());
     drop(store);
     let bootstrap_ops = disk.ops().len();
-    drop(Store::replace(shared(), &data_dir(), &second).unwrap());
+    drop(Store::replace(shared(), &data_dir(), &second, None).unwrap());
     let mut replay = Replay::default();
     let mut seen = std::collections::BTreeSet::new();
     for (at, op) in disk.ops().iter().enumerate() {
@@ -319,8 +319,9 @@ fn a_joiner_and_a_rejoin_are_one_member_or_the_other_at_every_crash_point() {
                 Err(Error::StorageIncomplete { .. } | Error::StorageCorrupt { .. })
                     if at > bootstrap_ops =>
                 {
-                    let again = Store::replace(Arc::new(disk), &data_dir(), &second);
-                    assert_eq!(again.unwrap().1.marker.raft_id, 43);
+                    assert!(Store::finish_replace(&disk, &data_dir(), &second).unwrap());
+                    let (_, loaded) = Store::open(Arc::new(disk), &data_dir()).unwrap().unwrap();
+                    assert_eq!(loaded.marker.raft_id, 43);
                     "between"
                 }
                 Err(error) => panic!("operation {at} ({}), {survival:?}: {error}", short(op)),

@@ -11,7 +11,14 @@ use jaco_raft_core::{
 use jaco_wire::{SnapshotHeader, encode_snapshot};
 
 fn marker() -> Marker {
-    Marker { cluster_id: [7; 16], epoch: 1, node_id: "node-a".into(), raft_id: 5, created_at_ms: 0 }
+    Marker {
+        cluster_id: [7; 16],
+        epoch: 1,
+        lineage: 0,
+        node_id: "node-a".into(),
+        raft_id: 5,
+        created_at_ms: 0,
+    }
 }
 
 fn first_snapshot() -> SnapshotFile {

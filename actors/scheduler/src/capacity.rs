@@ -66,7 +66,7 @@ impl<'a> ClusterCapacity<'a> {
                 node,
                 allocated,
                 is_flapping: node.steadiness.damped_until(at).is_some(),
-                rejection: filter::check_schedulable(node),
+                rejection: filter::check_pause(state).or_else(|| filter::check_schedulable(node)),
                 engine: filter::check_engine(node),
             }
         };

@@ -1,6 +1,6 @@
 //! Placement filters. They run in this order, and the first rejection is reported for the node:
 //!
-//! 1. node status and network conditions
+//! 1. the pause after a restore, node status and network conditions
 //! 2. drain and cordon
 //! 3. `placement.hosts`
 //! 4. platform
@@ -21,7 +21,11 @@ use jaco_model::ReplicaId;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::image::docker_arch;
 use jaco_model::spec::{Constraint, ConstraintKey, PlacementPolicy, ServiceSpec};
+use jaco_state::State;
 use std::collections::BTreeSet;
+
+/// The code of [`check_pause`].
+pub(crate) const PAUSED: &str = "paused";
 
 /// The reason for rejecting a node: a code from a fixed set and an optional detail.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +57,11 @@ impl Reason {
 /// Filters 1 to 5, which depend only on the node and the spec.
 pub(crate) fn check_node(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
     check_schedulable(node).or_else(|| check_constraints(node, spec))
+}
+
+/// Rejects every node of a paused cluster.
+pub(crate) fn check_pause(state: &State) -> Option<Reason> {
+    state.is_paused().then(|| Reason::new(PAUSED))
 }
 
 /// Filters 1 and 2: the node's health, drain and cordon.

@@ -18,6 +18,10 @@ pub(crate) fn unplaced(
     cluster: &ClusterCapacity<'_>,
     rejections: &Rejections<'_>,
 ) -> Fault {
+    if rejections.iter().any(|(_, reason)| reason.code == crate::filter::PAUSED) {
+        let message = "the restored cluster is paused until `jaco cluster resume`";
+        return Fault::new(ErrorCode::Unschedulable, message).with("reason", crate::filter::PAUSED);
+    }
     let mut fault = match code(spec, rejections) {
         ErrorCode::SubnetPoolExhausted => cluster.addresses.exhausted(rejections),
         code => {

@@ -13,7 +13,7 @@ use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, Block, Certificate, ChallengeToken, ClusterNetwork,
     Credential, CredentialKey, Deployment, Instance, JoinToken, Keyring, Node, Object, ObjectKey,
-    Quarantine, Replica, RevisionRecord, Rollout, Scope, ScopeRecord, Slot, SlotAddress,
+    Quarantine, Recovery, Replica, RevisionRecord, Rollout, Scope, ScopeRecord, Slot, SlotAddress,
     StoredImage, Token, Tombstone, Volume,
 };
 use jaco_model::{
@@ -90,11 +90,13 @@ entities! {
     Credential: 40, "credentials", 7, credentials[CredentialKey] = |it| it.key.clone();
 
     Token: 41, "tokens", 8, tokens[TokenId] = |it| it.id();
+    Recovery: 42, "recoveries", 8, recoveries[u64] = |it| it.lineage.epoch;
 }
 
 impl Entity for ScopeRecord {}
 impl Entity for Keyring {}
 impl Entity for ClusterNetwork {}
+impl Entity for Recovery {}
 
 impl Entity for RevisionRecord {
     fn visit_times(&mut self, visit: Visit<'_>) {

@@ -9,8 +9,8 @@ use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, Block, Certificate, ChallengeToken,
     ClusterMeta, ClusterNetwork, Credential, CredentialKey, Deployment, Instance, JoinToken,
-    Keyring, Node, Object, ObjectKey, Quarantine, Replica, RevisionRecord, Rollout, Scope,
-    ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone, Volume,
+    Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout,
+    Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone, Volume,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{
@@ -33,6 +33,8 @@ pub struct State {
     pub nodes: OrdMap<NodeId, Arc<Node>>,
     /// Raft ids of removed and rejoined members. They are never reused.
     pub tombstones: OrdMap<u64, Arc<Tombstone>>,
+    /// The rescues and restores that led to this state, by the epoch that each began.
+    pub recoveries: OrdMap<u64, Arc<Recovery>>,
     /// Join tokens by the hash of their secret.
     pub join_tokens: OrdMap<String, Arc<JoinToken>>,
     /// Live tokens, and the latest revoked and expired ones.

@@ -74,7 +74,12 @@ impl<'a> Context<'a> {
         };
         if is_down(member) {
             let detail = format!("{host} is down: neither the leader nor other nodes can reach it");
-            let fix = format!("bring {host} back; `jaco node list` shows when it was last seen");
+            let fix = match self.state.is_absent(member) {
+                true => format!(
+                    "{host} has not followed the rescue; if it runs, see `jaco cluster status` there"
+                ),
+                false => format!("bring {host} back; `jaco node list` shows when it was last seen"),
+            };
             return broken("node_down", detail, fix);
         }
         match self.observed.facts.get(node) {

@@ -131,6 +131,7 @@ pub(crate) fn broken_by(fault: &Fault, detail: String, replica: &ReplicaId) -> B
     let fix = match fault.details.values().any(|why| why.starts_with("volume_unclear")) {
         true => "choose the node with `placement: hosts`, or remove a copy with `jaco volume rm`"
             .to_owned(),
+        false if fault.detail("reason") == Some("paused") => "run `jaco cluster resume`".to_owned(),
         false => fix_for(fault.code, replica),
     };
     BrokenLink::of(fault, detail, fix)

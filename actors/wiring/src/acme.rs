@@ -19,6 +19,8 @@ pub(crate) struct AcmeState {
     last_sent: Option<Arc<State>>,
     /// The raft term in which this member leads.
     term: Option<u64>,
+    /// The term in which the core may order; `None` also while the cluster is paused.
+    orders_in: Option<u64>,
     /// The applied index from each peer's last heartbeat.
     applied: BTreeMap<NodeId, u64>,
 }
@@ -37,11 +39,14 @@ impl EffectRouter {
 
     /// Records the term in which this member leads, and notifies the core of a change.
     pub(crate) fn set_leader_term(&mut self, term: Option<u64>) -> Option<Step> {
-        if self.certificates.term == term {
-            return None;
-        }
         self.certificates.term = term;
-        Some(deliver(Delivery::Acme(Input::Leadership(term))))
+        self.send_acme_leadership()
+    }
+
+    pub(crate) fn send_acme_leadership(&mut self) -> Option<Step> {
+        let term = self.certificates.term.filter(|_| !self.state.is_paused());
+        let has_changed = std::mem::replace(&mut self.certificates.orders_in, term) != term;
+        has_changed.then(|| deliver(Delivery::Acme(Input::Leadership(term))))
     }
 
     /// Sends the state to the core if certificate data may have changed, or if `force` is set.

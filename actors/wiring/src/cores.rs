@@ -72,7 +72,8 @@ impl EffectRouter {
             }),
             self.runtime_state(state),
         ];
-        always.map(deliver).into_iter().chain(self.send_network_state(state, events)).collect()
+        let steps = always.map(deliver).into_iter().chain(self.send_network_state(state, events));
+        steps.chain(self.send_acme_leadership()).collect()
     }
 
     /// Makes the runtime of a removed node stop all containers, whatever is applied afterwards.

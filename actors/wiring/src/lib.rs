@@ -23,11 +23,13 @@ mod membership;
 mod network;
 mod propose;
 mod reads;
+mod replay;
 mod router;
 
 pub use cluster_time::ClockSettings;
 pub use cores::{Delivery, Routed, Time};
 pub use entry::{decode, encode};
+pub use replay::Replayed;
 pub use router::{EffectRouter, LocalMember, RouterInit};
-pub use snapshot::{decode_state, encode_state};
+pub use snapshot::{decode_state, encode_state, first_snapshot};
 pub use step::{CallId, Error, Io, ProposalResult, Step};

@@ -35,6 +35,10 @@ impl EffectRouter {
 
     /// Routes an effect of the membership core.
     pub fn from_membership(&mut self, _: Now, effect: Effect) -> Vec<Step> {
+        if let Effect::AllowCampaign = effect {
+            return vec![deliver(Delivery::Raft(jaco_raft_core::Input::AllowCampaign))];
+        }
+        self.has_yielded |= matches!(effect, Effect::Yield { .. });
         vec![Step::Io(Io::Membership(effect))]
     }
 

@@ -229,6 +229,7 @@ mod tests {
 
     fn router() -> EffectRouter {
         let start = RouterInit {
+            term: 1,
             state: State::default(),
             members: Members::default(),
             last_index: 0,

@@ -93,6 +93,9 @@ impl EffectRouter {
     }
 
     pub(crate) fn request_read_index(&mut self, now: Now, reader: Reader) -> Vec<Step> {
+        if self.has_yielded {
+            return self.reject_read(now, reader, self.no_leader());
+        }
         if self.leads {
             return self.request_local_read_index(reader);
         }

@@ -34,6 +34,8 @@ pub struct LocalMember {
 pub struct RouterInit {
     /// State from the latest snapshot; the default for a joining node.
     pub state: State,
+    /// The term of that snapshot.
+    pub term: u64,
     /// The member list of that snapshot.
     pub members: Members,
     /// Index of the last non-empty log entry.
@@ -53,6 +55,8 @@ pub struct RouterInit {
 pub struct EffectRouter {
     pub(crate) me: LocalMember,
     pub(crate) state: State,
+    /// The term of the last applied entry.
+    applied_term: u64,
     /// The member list of the raft group at the last applied entry.
     pub(crate) members: Members,
     pub(crate) ops: OpIds,
@@ -79,6 +83,8 @@ pub struct EffectRouter {
     pub(crate) removing: BTreeSet<NodeId>,
     /// This node was removed. Its log may end before the entry that removes its instances.
     pub(crate) is_removed: bool,
+    /// Another lineage supersedes this one, so raft's effects are dropped until the daemon exits.
+    pub(crate) has_yielded: bool,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) certificates: AcmeState,
     pub(crate) network: NetworkState,
@@ -97,7 +103,7 @@ impl EffectRouter {
     /// A sole voter is caught up once it has replayed its log. Other members need the leader's read
     /// index.
     pub fn new(now: Now, me: LocalMember, start: RouterInit) -> EffectRouter {
-        let RouterInit { state, members, last_index, is_only_voter, session, clock } = start;
+        let RouterInit { state, term, members, last_index, is_only_voter, session, clock } = start;
         let clock = ClusterClock::new(now, clock, state.cluster_time());
         let catch_up = if is_only_voter {
             CatchUp::Until(last_index)
@@ -107,6 +113,7 @@ impl EffectRouter {
         EffectRouter {
             me,
             state,
+            applied_term: term,
             members,
             ops: OpIds::default(),
             pending: BTreeMap::new(),
@@ -123,6 +130,7 @@ impl EffectRouter {
             suspects: BTreeSet::new(),
             removing: BTreeSet::new(),
             is_removed: false,
+            has_yielded: false,
             checkpoints: Checkpoints::default(),
             certificates: AcmeState::default(),
             network: NetworkState::default(),
@@ -149,6 +157,11 @@ impl EffectRouter {
     /// The state as of the last applied entry.
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    /// The term of the last applied entry.
+    pub fn applied_term(&self) -> u64 {
+        self.applied_term
     }
 
     /// The member list of the raft group as of the last applied entry.
@@ -242,9 +255,13 @@ impl EffectRouter {
     pub fn from_raft(&mut self, now: Now, effect: jaco_raft_core::Effect) -> Vec<Step> {
         use jaco_raft_core::Effect;
         match effect {
+            _ if self.has_yielded => Vec::new(),
             Effect::Persist(batch) => vec![Step::Io(Io::Persist(batch))],
             Effect::Send(messages) => vec![Step::Io(Io::Send(messages))],
-            Effect::Restore { at, members, data } => self.restore(now, at.index, members, &data),
+            Effect::Restore { at, members, data } => {
+                self.applied_term = at.term;
+                self.restore(now, at.index, members, &data)
+            }
             Effect::Apply(entries) => self.apply(now, entries),
             Effect::TakeSnapshot { at, members } => {
                 let state = Arc::new(self.state.clone());
@@ -317,7 +334,8 @@ impl EffectRouter {
         let mut replies = Vec::new();
         let mut events = Vec::new();
         let was_caught_up = self.has_caught_up();
-        for Committed { index, op, payload, .. } in entries {
+        for Committed { index, term, op, payload } in entries {
+            self.applied_term = term;
             self.checkpoint_before(index);
             let data = match payload {
                 Payload::Command(data) => data,

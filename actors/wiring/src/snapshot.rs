@@ -1,7 +1,7 @@
 //! Encodes the state as a snapshot file and decodes it.
 
 use crate::step::Error;
-use jaco_raft_core::{Members, Position};
+use jaco_raft_core::{Members, Position, SnapshotFile, SnapshotMeta};
 use jaco_state::State;
 use jaco_wire::{Section, SnapshotHeader, decode_snapshot, encode_snapshot};
 
@@ -26,6 +26,18 @@ pub fn encode_state(
         state_hash: state.hash(),
     };
     encode_snapshot(&header, &sections(state))
+}
+
+/// Builds the snapshot with which a lineage begins. It has one voter, and lies at the applied index.
+///
+/// # Errors
+/// As [`encode_state`].
+pub fn first_snapshot(state: &State, term: u64, raft_id: u64) -> Result<SnapshotFile, Error> {
+    let at = Position { index: state.applied_index, term };
+    let members = Members { voters: vec![raft_id], learners: Vec::new() };
+    let data = encode_state(state, at, &members);
+    let data = data.map_err(|source| Error::Decode { index: at.index, source })?;
+    Ok(SnapshotFile { meta: SnapshotMeta { at, members }, data: data.into() })
 }
 
 /// Converts the state to snapshot sections.

@@ -233,7 +233,7 @@ impl World {
 fn start(state: State, last_index: u64) -> RouterInit {
     let members = Members { voters: vec![RAFT_ID], learners: Vec::new() };
     let clock = ClockSettings::default();
-    RouterInit { state, members, last_index, is_only_voter: true, session: 99, clock }
+    RouterInit { state, term: 1, members, last_index, is_only_voter: true, session: 99, clock }
 }
 
 fn node_id() -> NodeId {

@@ -75,6 +75,7 @@ pub struct Config {
     pub node_status_interval: u64,
     /// `host:port` of the tie-breakers for a two-node cluster; empty means the default gateway.
     pub witness: Vec<String>,
+    pub backup: Backup,
 }
 
 impl Config {
@@ -105,6 +106,22 @@ pub struct Reserved {
     pub cpus: f64,
     /// Bytes; 0 is the larger of 256 MiB and 5 % of the host's memory.
     pub memory: u64,
+}
+
+/// Scheduled backups. Release 0.5 accepted any text here, so an invalid value is an alarm at run
+/// time and does not fail the start.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Backup {
+    /// A cron expression in UTC; empty disables the schedule.
+    pub schedule: String,
+    /// Empty means `backups` in the data directory.
+    pub dir: PathBuf,
+    /// The number of files that stay.
+    pub keep: usize,
+    /// Public age keys that open the backups of this node, besides the recovery key.
+    pub recipients: Vec<String>,
+    /// A program and its arguments. The path of each finished file is appended.
+    pub command: Vec<String>,
 }
 
 /// Mesh settings.

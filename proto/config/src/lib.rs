@@ -19,6 +19,7 @@ mod sources;
 
 pub use cluster_settings::{Settings, check_setting};
 pub use config::{
-    AccountBinding, Admission, Api, Config, Dns, Ingress, Isolation, Metrics, Reserved, WireGuard,
+    AccountBinding, Admission, Api, Backup, Config, Dns, Ingress, Isolation, Metrics, Reserved,
+    WireGuard,
 };
 pub use sources::{Effective, Loaded, load_text, load_with};

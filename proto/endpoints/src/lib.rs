@@ -31,3 +31,6 @@ pub const ADMIT_PATH: &str = "/v1/cluster/admit";
 
 /// The path on the join port that reports whether a node is still a member.
 pub const STANDING_PATH: &str = "/v1/cluster/standing";
+
+/// The path on the join port that reports the rescues and restores of a member's cluster.
+pub const LINEAGE_PATH: &str = "/v1/cluster/lineage";

@@ -22,6 +22,13 @@ pub struct JsonOrLines<T, L>(PhantomData<(T, L)>);
 #[derive(Debug)]
 pub enum Raw {}
 
+/// The header of a [`Download`] that has its description, as JSON.
+pub const DESCRIPTION: &str = "jaco-description";
+
+/// Bytes of any length, and their description. A failure aborts the body before its last chunk.
+#[derive(Debug)]
+pub struct Download<D>(PhantomData<D>);
+
 /// A reply that a client can read at once.
 pub trait Whole {
     type Value;

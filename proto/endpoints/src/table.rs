@@ -8,7 +8,7 @@ use crate::Access::{Admin, Authenticated, Documents, Host, Operate, Public, Read
 use crate::Subject;
 use crate::endpoint::{Endpoint, Visit, endpoints};
 use crate::query::*;
-use crate::reply::{Json, JsonOrLines, Lines, Raw};
+use crate::reply::{Download, Json, JsonOrLines, Lines, Raw};
 use crate::request::{Body, Chunk, Chunks, Request, decode_query, encode_query};
 use crate::route::{Route, delete, get, post};
 use jaco_model::entity::{AuditEvent, ClusterNetwork, CredentialKey};
@@ -71,6 +71,16 @@ endpoints! {
     JoinCluster { body: JoinRequest } -> Json<JoinView> = post("/v1/cluster/join", Host);
     /// Joins again with an empty log, under this node's identity.
     RejoinCluster {} -> Json<JoinView> = post("/v1/cluster/rejoin", Host);
+    /// Inspects the survivors of a lost majority, or makes this node the only voter.
+    RecoverCluster { body: RecoverRequest } -> Json<RecoveryView>
+        = post("/v1/cluster/recover", Host).slow();
+    /// Follows a rescued cluster, and gives up the commands of this node's log that it lacks.
+    DiscardLog {} -> Json<JoinView> = post("/v1/cluster/discard", Host).slow();
+    /// Ends the pause after `restore --paused`.
+    ResumeCluster {} -> Json<ResumedView> = post("/v1/cluster/resume", Admin);
+    /// Returns a backup of the cluster, as tar.gz, encrypted with age if there is a key.
+    TakeBackup { body: BackupRequest } -> Download<BackupView>
+        = post("/v1/backup", Admin).slow().media_type("application/octet-stream");
     /// Raises the feature level to the newest, if all nodes support it.
     RaiseLevel {} -> Json<RaisedView> = post("/v1/cluster/features", Admin);
     /// Gives up the content that no member can decrypt.

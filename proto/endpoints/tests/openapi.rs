@@ -6,7 +6,7 @@
 #[path = "../../../tests/interface/mod.rs"]
 mod interface;
 
-use jaco_endpoints::reply::{Json, JsonOrLines, Lines, NDJSON, Raw};
+use jaco_endpoints::reply::{Download, Json, JsonOrLines, Lines, NDJSON, Raw};
 use jaco_endpoints::{Access, Chunk, Chunks, Endpoint, Method, OPENAPI, Visit, visit_all};
 use jaco_model::access::TokenScope::{Admin, Deploy, DeployOne, Read};
 use jaco_model::view::ErrorBody;
@@ -235,6 +235,12 @@ impl<T: JsonSchema, L: JsonSchema> Content for JsonOrLines<T, L> {
         let mut content = Lines::<L>::content(media_type, schemas);
         content[media_type] = json!({ "schema": schemas.subschema_for::<T>() });
         content
+    }
+}
+
+impl<D> Content for Download<D> {
+    fn content(media_type: &str, schemas: &mut SchemaGenerator) -> Value {
+        Raw::content(media_type, schemas)
     }
 }
 

@@ -3,21 +3,25 @@
 //! A command contains every timestamp, random value and id that it needs, so applying it is
 //! deterministic on all members. A new command needs a variant of [`Command`], an arm of
 //! [`Command::describe`], and a handler in the state machine.
+//!
+//! Long because it lists every command.
 
 mod acme;
 mod description;
+mod recovery;
 mod report;
 mod resource;
 
 pub use acme::{AcmeChange, AcmeStep};
 pub use description::{Description, Proposer};
+pub use recovery::{Rescue, Restore};
 pub use report::{InstanceReport, VolumeReport};
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 
 use crate::access::Rights;
 use crate::entity::{
-    AuditType, ClusterCaPem, Documents, Drain, ImagePin, Ipam, Leaving, Node, NodeFacts,
-    NodeStatus, Object, ObjectUser, Origin, RevisionStatus, Rollout, Scope, Slot,
+    AuditType, BackupSchedule, ClusterCaPem, Documents, Drain, ImagePin, Ipam, Leaving, Node,
+    NodeFacts, NodeStatus, Object, ObjectUser, Origin, RevisionStatus, Rollout, Scope, Slot,
 };
 use crate::level::{self, Feature};
 use crate::spec::DeploymentSpec;
@@ -50,6 +54,14 @@ pub struct Envelope {
     pub command: Command,
 }
 
+impl Envelope {
+    /// Wraps a command that an administrator applies to a stored state, outside any log.
+    pub fn offline(at: WallMs, command: Command) -> Envelope {
+        let (request_id, identity) = (RequestId(0), Identity::from("local"));
+        Envelope { request_id, at, identity, os_user: None, token: None, receipt: None, command }
+    }
+}
+
 /// The record of an API request that is stored with its result, so that any node can answer a retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
@@ -66,6 +78,23 @@ pub struct Receipt {
 pub enum Command {
     /// Creates the cluster with its first member. Rejected if the cluster already exists.
     InitCluster(Box<InitCluster>),
+    /// Makes a survivor the only voter of a new lineage.
+    Rescue(Box<Rescue>),
+    /// Replaces all nodes of a backup's state by one new node.
+    Restore(Box<Restore>),
+    /// Ends the pause after a restore.
+    Resume,
+    /// Records in the audit log that `node` has written a backup.
+    RecordBackup {
+        node: NodeId,
+        /// The applied index of the state in it.
+        index: u64,
+        encrypted: bool,
+        /// False if it lacks a part, or did not reach its destination.
+        complete: bool,
+    },
+    /// Reports the state of a node's scheduled backups.
+    ReportBackups { node: NodeId, schedule: Option<BackupSchedule> },
     /// Creates a revision of a deployment, unless it equals the current revision.
     Apply(Box<ApplyDeployment>),
     /// Creates a revision with the content of an earlier one.
@@ -263,8 +292,14 @@ impl Command {
             Command::ChangeResource { change } => {
                 user("change_resource").needing(Some(change.feature()))
             }
+            Command::Resume => user("resume").since(level::RECOVERY, "resuming a cluster"),
+            Command::RecordBackup { node, .. } => {
+                user("record_backup").or_node(node).since(level::RECOVERY, "recording a backup")
+            }
 
             Command::InitCluster(_) => leader("init_cluster").deduplicated(),
+            Command::Rescue(_) => leader("rescue"),
+            Command::Restore(_) => leader("restore"),
             // A join is deduplicated by its token.
             Command::JoinNode(_) => leader("join_node"),
             Command::RejoinNode { .. } => leader("rejoin_node"),
@@ -286,6 +321,9 @@ impl Command {
             Command::Report { node: id, .. } => node("report", id),
             Command::Witness { node: id, sight, .. } => {
                 node("witness", id).needing(sight.feature())
+            }
+            Command::ReportBackups { node: id, .. } => {
+                node("report_backups", id).since(level::RECOVERY, "recording a backup")
             }
             Command::ChangeKeyring { node: id, .. } => {
                 node("change_keyring", id).since(level::COMPOSE, "the content store")

@@ -11,6 +11,7 @@ mod image;
 mod instance;
 mod keyring;
 mod node;
+mod recovery;
 mod resource;
 mod revision;
 mod rollout;
@@ -37,6 +38,7 @@ pub use node::{
     Capacity, ClusterCaPem, ClusterMeta, Drain, FlapDamping, JoinToken, JoinTokenUse, Leaving,
     Node, NodeFacts, NodeStatus, Platform, Tombstone, WrittenFolder,
 };
+pub use recovery::{BackupSchedule, Lineage, LogOutline, Recovery, RecoveryKind};
 pub use resource::{ClusterNetwork, Object, ObjectKey, ObjectUser};
 pub use revision::{
     Deployment, Documents, Origin, RevisionRecord, RevisionStatus, ScaleOverride, Volume,

@@ -116,6 +116,10 @@ pub const MEMBER_KEYS: u32 = 6;
 /// Enables [`crate::entity::Token`], and commands that carry a token.
 pub const TOKENS: u32 = 6;
 
+/// Backups and their schedules are recorded. A member needs a version of this level to follow a
+/// rescue, whatever the level of the cluster.
+pub const RECOVERY: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6)];
 

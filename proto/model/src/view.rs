@@ -13,6 +13,7 @@ mod certificate;
 mod deploy;
 mod image;
 mod node;
+mod recovery;
 mod resource;
 mod status;
 mod token;
@@ -33,6 +34,10 @@ pub use node::{
     InitRequest, InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView,
     LabelNodeRequest, MeshNodeView, NodeView, NodesView, PortCheckView, QuorumView, RaisedView,
     RemoveNodeRequest, RemovedNodeView, SettingView, SettingsView, VersionView,
+};
+pub use recovery::{
+    BackupImages, BackupRequest, BackupRow, BackupView, RecoverRequest, RecoveryView, ResumedView,
+    SurvivorView,
 };
 pub use resource::{
     ClusterNetworkView, ContentRequest, ContentView, MountedFileView, ObjectRequest, ObjectView,

@@ -68,7 +68,7 @@ numbers! {
         Protocol = 1,
         /// Another cluster.
         Cluster = 2,
-        /// Another epoch: one side missed a cluster recovery.
+        /// Another lineage: one side missed a rescue, or each has had its own.
         Epoch = 3,
         /// The raft id does not belong to the certificate's node.
         RaftId = 4,
@@ -116,6 +116,8 @@ numbers! {
         ReportWrites = 16,
         /// Read chunks from the peer's content store (a stream).
         ReadChunks = 17,
+        /// Describe the peer's log, for a rescue.
+        DescribeLog = 18,
     }
 }
 
@@ -126,8 +128,10 @@ pub struct Hello {
     pub protocol: u32,
     /// The cluster of the sender.
     pub cluster_id: String,
-    /// Incremented by each cluster recovery.
+    /// Raised by each rescue and restore.
     pub epoch: u64,
+    /// The random id of the lineage; 0 in the first epoch.
+    pub lineage: u64,
     /// The raft id of the sender.
     pub raft_id: u64,
     /// A raw [`Purpose`], so that an unknown value is rejected instead of failing to decode.
@@ -253,8 +257,8 @@ pub fn decode_frame(bytes: &[u8]) -> Result<Frame, Error> {
 fn to_pb(frame: Frame) -> pb::peer_frame::Body {
     use pb::peer_frame::Body;
     match frame {
-        Frame::Hello(Hello { protocol, cluster_id, epoch, raft_id, purpose }) => {
-            Body::Hello(pb::Hello { protocol, cluster_id, epoch, raft_id, purpose })
+        Frame::Hello(Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose }) => {
+            Body::Hello(pb::Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose })
         }
         Frame::Refused { reason, epoch, protocol } => {
             Body::Refused(pb::Refused { reason, epoch, protocol })
@@ -279,8 +283,8 @@ fn to_pb(frame: Frame) -> pb::peer_frame::Body {
 fn from_pb(body: pb::peer_frame::Body) -> Result<Frame, Error> {
     use pb::peer_frame::Body;
     Ok(match body {
-        Body::Hello(pb::Hello { protocol, cluster_id, epoch, raft_id, purpose }) => {
-            Frame::Hello(Hello { protocol, cluster_id, epoch, raft_id, purpose })
+        Body::Hello(pb::Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose }) => {
+            Frame::Hello(Hello { protocol, cluster_id, epoch, lineage, raft_id, purpose })
         }
         Body::Refused(pb::Refused { reason, epoch, protocol }) => {
             Frame::Refused { reason, epoch, protocol }

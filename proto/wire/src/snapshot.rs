@@ -39,6 +39,9 @@ const LZ4_RATIO_MAX: u64 = 255;
 /// Extra bytes allowed on top of that ratio, for very short input.
 const LZ4_SLACK: u64 = 64;
 
+/// Maximum size of all sections, uncompressed.
+const PLAIN_MAX: u64 = 2 << 30;
+
 /// Metadata of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotHeader {
@@ -104,12 +107,14 @@ pub fn encode_snapshot(header: &SnapshotHeader, sections: &[Section]) -> Result<
 
 /// Decodes a snapshot and verifies all checksums and lengths.
 ///
-/// Safe for untrusted input: it never panics and allocates at most 255 times the input size.
+/// Safe for untrusted input: it never panics and allocates at most 255 times the input size, and at
+/// most 2 GiB.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, Error> {
     let (header, section_count, mut reader) = open(bytes)?;
     let mut sections = Vec::new();
+    let mut room = PLAIN_MAX;
     for _ in 0..section_count {
-        sections.push(read_section(&mut reader)?);
+        sections.push(read_section(&mut reader, &mut room)?);
     }
     if !reader.is_at_end() {
         let reason = "bytes follow the last section";
@@ -185,7 +190,7 @@ fn write_section(out: &mut Vec<u8>, section: &Section) -> Result<(), Error> {
     Ok(())
 }
 
-fn read_section(reader: &mut Reader<'_>) -> Result<Section, Error> {
+fn read_section(reader: &mut Reader<'_>, room: &mut u64) -> Result<Section, Error> {
     let name_len = reader.u16("section name length")?;
     let name_offset = reader.offset();
     let name = std::str::from_utf8(reader.take("section name", name_len.into())?)
@@ -198,6 +203,8 @@ fn read_section(reader: &mut Reader<'_>) -> Result<Section, Error> {
     if reader.u32("section checksum")? != crc32c::crc32c(stored) {
         return Err(Error::Checksum { what: "section", offset });
     }
+    let too_large = Error::Malformed { offset, reason: "the sections unpack to more than 2 GiB" };
+    *room = room.checked_sub(plain_len).ok_or(too_large)?;
     let body = decompress(stored, stored_len, plain_len, offset)?;
     Ok(Section { name: name.to_owned(), count, body })
 }

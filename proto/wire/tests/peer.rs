@@ -21,6 +21,7 @@ fn frames() -> Vec<Frame> {
             protocol: PEER_PROTOCOL,
             cluster_id: "3f2b8a52-8c0e-4f27-9d0c-1f2e3d4c5b6a".into(),
             epoch: 2,
+            lineage: 0,
             raft_id: u64::MAX,
             purpose: Purpose::Calls.number(),
         }),

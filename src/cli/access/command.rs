@@ -3,12 +3,14 @@
 /// Commands that act on this host. They use its socket, whatever the context.
 const ON_THIS_HOST: &[&str] = &[
     "cluster init",
+    "cluster recover",
     "daemon",
     "dial-stdio",
     "install",
     "node check",
     "node join",
     "node rejoin",
+    "restore",
     "uninstall",
     "up",
 ];
@@ -68,7 +70,11 @@ mod tests {
         for command in ON_THIS_HOST {
             let parsed = |line: String| parse(&line.split(' ').map(Into::into).collect::<Vec<_>>());
             assert!(matches!(parsed(format!("{command} --help")), Ok(Parsed::Print(_))));
-            let required = if command.ends_with(" join") { " --peer b" } else { "" };
+            let required = match *command {
+                "node join" => " --peer b",
+                "restore" => " --input b",
+                _ => "",
+            };
             for flag in ["--server", "--context"] {
                 let Err((failure, _)) = parsed(format!("{flag} a {command}{required}")) else {
                     panic!("{command} accepts {flag}")

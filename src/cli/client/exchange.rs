@@ -181,7 +181,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Completes when the server has had its time. A slow request has time while the daemon lives.
-    async fn time_out(self, is_slow: bool) -> Fault {
+    pub(super) async fn time_out(self, is_slow: bool) -> Fault {
         loop {
             sleep(self.limit).await;
             if !is_slow {
@@ -231,8 +231,10 @@ fn body_or_failure(status: u16, body: Vec<u8>) -> Result<Vec<u8>, Failure> {
 /// Separates the errors of a node that is out of its cluster from those of a request.
 fn classify(failure: Failure) -> Error {
     use ErrorCode::*;
-    const OUT: [ErrorCode; 6] = [
+    const OUT: [ErrorCode; 8] = [
         ClusterUninitialized,
+        EpochConflict,
+        EpochSuperseded,
         NodeFenced,
         StateDivergence,
         StorageCorrupt,

@@ -4,6 +4,7 @@
 //! for each response, and every further connection over SSH costs a login.
 
 use jaco_endpoints::Request;
+use jaco_endpoints::reply::DESCRIPTION;
 use std::io::{self, ErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 
@@ -18,8 +19,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 /// Starts HTTP on a stream. `headers` holds the lines that every request has.
 pub(super) fn split(stream: Box<dyn Stream>, headers: String) -> (Requests, Responses) {
     let (reader, writer) = tokio::io::split(stream);
+    let (buffer, description) = Default::default();
     let responses =
-        Responses { reader, buffer: Vec::new(), rest: Rest::None, read: 0, is_last: false };
+        Responses { reader, buffer, rest: Rest::None, read: 0, is_last: false, description };
     (Requests { writer, headers, started: 0, written: 0 }, responses)
 }
 
@@ -76,6 +78,8 @@ pub(super) struct Responses {
     /// The number of heads that have been read.
     read: u64,
     is_last: bool,
+    /// The description in the last head, if it began a download.
+    pub(super) description: String,
 }
 
 /// The unread part of the current body.
@@ -104,6 +108,7 @@ impl Responses {
                 };
                 self.is_last =
                     header("connection").is_some_and(|it| it.eq_ignore_ascii_case("close"));
+                self.description = header(DESCRIPTION).unwrap_or_default().to_owned();
                 self.rest = match (header("transfer-encoding"), header("content-length")) {
                     (Some(_), _) => Rest::ChunkHead,
                     (None, Some(length)) => Rest::Bytes(length.parse().map_err(malformed)?),

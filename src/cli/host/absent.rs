@@ -3,14 +3,24 @@
 use crate::check::Check;
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_model::view::{RecoverRequest, RecoveryView};
 use std::process::ExitCode;
 
 /// True if this binary can run a node.
 pub(crate) const HAS_DAEMON: bool = false;
 
 /// The commands that are rejected before their flags are parsed.
-const COMMANDS: [&str; 7] =
-    ["install", "uninstall", "up", "daemon", "node check", "node join", "node rejoin"];
+const COMMANDS: [&str; 9] = [
+    "install",
+    "uninstall",
+    "up",
+    "daemon",
+    "node check",
+    "node join",
+    "node rejoin",
+    "restore",
+    "cluster recover",
+];
 
 /// Checks that this binary has a command, such as `node join`.
 pub(crate) fn require(command: &str) -> Outcome {
@@ -42,12 +52,17 @@ macro_rules! absent_verb {
 
 absent_verb!(Install, "install", install);
 absent_verb!(Uninstall, "uninstall", uninstall);
+absent_verb!(Restore, "restore", restore);
 absent_verb!(Up, "up", up);
 absent_verb!(Daemon, "daemon", daemon);
 absent_verb!(CheckHost, "check", check_host);
 
 pub(crate) fn check_configuration(_: &Globals, _: Option<&str>) -> Outcome {
     Err(needs_linux("doctor --config"))
+}
+
+pub(crate) fn recover(_: &RecoverRequest) -> Result<RecoveryView, Failure> {
+    Err(needs_linux("cluster recover"))
 }
 
 pub(crate) fn checks() -> Vec<Check> {

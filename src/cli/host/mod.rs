@@ -17,6 +17,7 @@ pub(crate) use verbs::configuration::run as check_configuration;
 pub(crate) use verbs::daemon::{Daemon, run as daemon};
 pub(crate) use verbs::install::{Install, Uninstall, install, uninstall};
 pub(crate) use verbs::node_check::{CheckHost, run as check_host};
+pub(crate) use verbs::restore::{Restore, recover, run as restore};
 pub(crate) use verbs::up::{Up, run as up};
 
 /// True if this binary can run a node.

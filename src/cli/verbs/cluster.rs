@@ -1,7 +1,9 @@
-//! `jaco cluster`: initialisation, status and feature level.
+//! `jaco cluster`: initialisation, status, settings, feature level and recovery.
 
 mod init;
 mod init_over_ssh;
+mod recover;
+pub(super) mod recovery_key;
 mod reset_keys;
 mod settings;
 
@@ -13,7 +15,7 @@ use crate::client::Client;
 use crate::output::{show, upper};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{GetCluster, RaiseLevel};
+use jaco_endpoints::{GetCluster, RaiseLevel, ResumeCluster};
 use jaco_model::view::{ClusterView, NodeView};
 use settings::{Get, Set};
 use std::net::IpAddr;
@@ -35,8 +37,16 @@ enum Verb {
     Get(Get),
     Set(Set),
     Feature(Feature),
+    RecoveryKey(recovery_key::RecoveryKey),
+    Recover(recover::Recover),
+    Resume(Resume),
     ResetKeys(reset_keys::ResetKeys),
 }
+
+/// start containers, backups and certificate orders after `jaco restore --paused`
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "resume")]
+struct Resume {}
 
 /// manage the feature level after an upgrade
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -100,6 +110,9 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Cluster) -> Outcome 
         Verb::Get(get) => settings::get(globals, client, get),
         Verb::Set(set) => settings::set(globals, client, set),
         Verb::Feature(Feature { verb: FeatureVerb::Raise(Raise {}) }) => raise(globals, client),
+        Verb::RecoveryKey(verb) => recovery_key::run(globals, client, verb),
+        Verb::Recover(verb) => recover::run(globals, client, verb),
+        Verb::Resume(Resume {}) => resume(globals, client),
         Verb::ResetKeys(verb) => reset_keys::run(globals, client, &verb),
     }
 }
@@ -113,6 +126,13 @@ fn status(globals: &Globals, client: &Client) -> Outcome {
 fn raise(globals: &Globals, client: &Client) -> Outcome {
     let raised = client.call(RaiseLevel {})?;
     show(globals, &raised, || format!("Feature level: {}\n", raised.level));
+    Ok(())
+}
+
+fn resume(globals: &Globals, client: &Client) -> Outcome {
+    let view = client.call(ResumeCluster {})?;
+    let text = if view.was_paused { "Resumed.\n" } else { "The cluster was not paused.\n" };
+    show(globals, &view, || text.to_owned());
     Ok(())
 }
 
@@ -130,7 +150,8 @@ fn upgrade(view: &ClusterView) -> Option<String> {
 fn text(view: &ClusterView) -> String {
     if !view.initialized {
         return "Status:    uninitialized\nStart a cluster here with: jaco cluster init\n\
-                Or join one with:          jaco node join --peer HOST:7000\n"
+                Or join one with:          jaco node join --peer HOST:7000\n\
+                Or restore a backup with:  jaco restore --input FILE\n"
             .to_owned();
     }
     let pool = match (&view.pool, view.block_prefix) {
@@ -141,9 +162,16 @@ fn text(view: &ClusterView) -> String {
         _ => String::new(),
     };
     let upgrade = upgrade(view).unwrap_or_default();
+    let backup =
+        view.last_backup.as_ref().map(|at| format!("Backup:     {at}\n")).unwrap_or_default();
+    let status = match (&view.leader, view.paused) {
+        (None, _) => "no leader",
+        (Some(_), true) => "paused until jaco cluster resume",
+        (Some(_), false) => "ready",
+    };
     let mut text = format!(
-        "Status:     {}\nLeader:     {}\nRaft index: {}\nEpoch:      {}\n{pool}{upgrade}Nodes ({}):\n",
-        if view.leader.is_some() { "ready" } else { "no leader" },
+        "Status:     {}\nLeader:     {}\nRaft index: {}\nEpoch:      {}\n{pool}{upgrade}{backup}Nodes ({}):\n",
+        status,
         view.leader.as_deref().unwrap_or("-"),
         view.raft_index,
         view.epoch.unwrap_or_default(),

@@ -1,5 +1,6 @@
 //! `jaco doctor`: checks the daemon, the cluster, this host and the configuration.
 
+mod backups;
 mod children;
 
 use crate::check::{self, Check};
@@ -8,6 +9,7 @@ use crate::output::{notice, show};
 use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
+use jaco_model::ErrorCode;
 use jaco_model::view::{CertificateView, ClusterView, NodeView};
 use serde::Serialize;
 use std::time::Duration;
@@ -63,7 +65,7 @@ fn daemon(client: &Client) -> Vec<Check> {
             let fault = failure.fault();
             let words = fault.map(|fault| fault.message.clone()).unwrap_or_default();
             let hint = fault.and_then(|fault| fault.detail("hint").or(fault.detail("servers")));
-            let hint = hint.filter(|_| client.is_remote());
+            let hint = hint.filter(|_| client.is_remote() || !failure.is(ErrorCode::Unreachable));
             let hint = hint.unwrap_or("start it with: systemctl start jaco");
             return vec![Check::fail("daemon", words, hint)];
         }
@@ -93,6 +95,7 @@ fn daemon(client: &Client) -> Vec<Check> {
     }
     checks.extend(addresses(&view));
     checks.extend(certificates(client));
+    checks.extend(backups::checks(&view));
     checks
 }
 

@@ -194,6 +194,14 @@ fn list_resources_and_hosts(list: &mut List) {
         list.printed(&format!("context {verb}"), Fill::make::<context::ContextView>);
     }
     list.printed("context ls", Fill::make::<Vec<context::ContextView>>);
+    list.printed("backup", Fill::make::<super::backup::Written>);
+    list.printed("restore", Fill::make::<jaco_backup::Report>);
+    list.read("cluster recover", Fill::make::<RecoveryView>);
+    list.read("cluster resume", Fill::make::<ResumedView>);
+    for verb in ["create", "rotate"] {
+        let make = Fill::make::<super::cluster::recovery_key::Recorded>;
+        list.printed(&format!("cluster recovery-key {verb}"), make);
+    }
     list.read("version", Fill::make::<VersionView>);
 }
 
@@ -214,6 +222,9 @@ fn list_calls(list: &mut List) {
     list.read("POST /v1/deployments/{name}/scale body", Fill::make::<ScaleRequest>);
     list.read("POST /v1/volumes/{name}/adopt body", Fill::make::<AdoptVolumeRequest>);
     list.read("POST /v1/cluster/keys/reset body", Fill::make::<ResetKeysRequest>);
+    list.read("POST /v1/backup body", Fill::make::<BackupRequest>);
+    list.read("POST /v1/backup", Fill::make::<BackupView>);
+    list.read("POST /v1/cluster/recover body", Fill::make::<RecoverRequest>);
     list.read("POST /v1/restart body", Fill::make::<RestartRequest>);
     list.read("GET /v1/audit", Fill::make::<Vec<AuditEvent>>);
     let wait = "GET /v1/deployments/{name}/wait";

@@ -2,6 +2,7 @@
 
 pub(crate) mod apply;
 mod audit;
+mod backup;
 mod ca;
 mod cluster;
 mod completion;
@@ -37,6 +38,7 @@ mod wait;
 mod whoami;
 mod why;
 
+pub(crate) use backup::file_fault;
 pub(crate) use cluster::Initialized;
 
 use super::{Globals, Outcome, host};
@@ -82,6 +84,8 @@ enum Verb {
     Token(token::Token),
     Whoami(whoami::Whoami),
     Ca(ca::Ca),
+    Backup(backup::Backup),
+    Restore(host::Restore),
     Doctor(doctor::Doctor),
     Up(host::Up),
     Daemon(host::Daemon),
@@ -124,6 +128,8 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Token(verb) => token::run(globals, &client()?, verb),
         Verb::Whoami(whoami::Whoami {}) => whoami::run(globals, &client()?),
         Verb::Ca(verb) => ca::run(globals, &client()?, &verb),
+        Verb::Backup(verb) => backup::run(globals, &client()?, verb),
+        Verb::Restore(verb) => host::restore(globals, &verb),
         Verb::Doctor(verb) => doctor::run(globals, &verb),
         Verb::Up(verb) => host::up(globals, &verb),
         Verb::Daemon(verb) => host::daemon(globals, &verb),

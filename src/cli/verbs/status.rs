@@ -6,7 +6,9 @@ use crate::stream::for_each_item;
 use crate::{Format, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetStatus, StatusQuery};
-use jaco_model::view::{CertificateView, DeploymentRow, StatusView, Warning, WrittenFileRow};
+use jaco_model::view::{
+    BackupRow, CertificateView, DeploymentRow, StatusView, Warning, WrittenFileRow,
+};
 use std::collections::BTreeMap;
 
 /// show the status of deployments, replicas, routes and certificates
@@ -96,7 +98,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
         true => String::new(),
         false => format!("\nCerts:\n{}", certs(globals, &view.certs)),
     };
-    let files = written_files(&view.written_files);
+    let (files, backups) = (written_files(&view.written_files), backups(&view.backups));
     let mut failures: String =
         view.deployments.iter().map(|row| failed_revision::text(&row.failure)).collect();
     if !failures.is_empty() {
@@ -104,7 +106,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     }
     let (stale, problems) = (stale_text(&view.warnings), problems(&view.deployments));
     format!(
-        "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{files}{problems}{failures}",
+        "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{files}{backups}{problems}{failures}",
         deployments.fit(width),
         replicas.fit(width),
         routes.fit(width)
@@ -141,6 +143,15 @@ fn written_files(rows: &[WrittenFileRow]) -> String {
     };
     let title = if rows.is_empty() { "" } else { "\nWritten files:\n" };
     title.to_owned() + &rows.iter().map(line).collect::<String>()
+}
+
+fn backups(rows: &[BackupRow]) -> String {
+    let table = Table::of(rows)
+        .column("HOST", |it| &it.host)
+        .column("SCHEDULE", |it| &it.schedule)
+        .optional("LAST_SUCCESS", |it| it.last_success.as_ref())
+        .optional("ERROR", |it| it.error.as_ref());
+    if rows.is_empty() { String::new() } else { format!("\nBackups:\n{}", table.text()) }
 }
 
 fn certs(globals: &Globals, rows: &[CertificateView]) -> String {

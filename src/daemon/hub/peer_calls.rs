@@ -6,6 +6,7 @@ use crate::api_backend::stopping;
 use jaco_kit::task;
 use jaco_kit_core::OpId;
 use jaco_liveness_core::Heartbeat;
+use jaco_membership::Exit;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::rpc::{Call, Empty, Forward, ForwardReply, Ping, ReadIndex, Removed, Rpc};
 use jaco_wiring::Step;
@@ -90,7 +91,7 @@ impl Hub {
             return Err(Fault::new(ErrorCode::Forbidden, message));
         }
         tracing::info!(by = %from, "this node was removed from the cluster");
-        self.inner.borrow().channels.removed.send_replace(true);
+        self.inner.borrow().channels.exit.send_replace(Some(Exit::Removed));
         Ok(Empty)
     }
 

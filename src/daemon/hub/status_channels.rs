@@ -5,6 +5,7 @@ use jaco_ingress::{PortStatsReader, StatsReader};
 use jaco_ingress_core::{ListenError, ListenKey};
 use jaco_kit::Supervisor;
 use jaco_kit_core::Now;
+use jaco_membership::Exit;
 use jaco_model::NodeId;
 use jaco_netmesh_core::MeshView;
 use jaco_peers::rpc::Rpc;
@@ -37,8 +38,8 @@ pub(crate) struct StatusChannels {
     pub(crate) peers: watch::Sender<Option<Peers>>,
     /// Calls other nodes and this one.
     pub(crate) rpc: Rpc,
-    /// Set when this node learns that it was removed from the cluster.
-    pub(crate) removed: watch::Sender<bool>,
+    /// Set when this member must end.
+    pub(crate) exit: watch::Sender<Option<Exit>>,
 }
 
 impl StatusChannels {
@@ -65,7 +66,7 @@ impl Default for StatusChannels {
             closed: watch::Sender::new(BTreeMap::new()),
             meters: watch::Sender::new(None),
             peers: watch::Sender::new(None),
-            removed: watch::Sender::new(false),
+            exit: watch::Sender::new(None),
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::boot::{self, StartOptions};
 use crate::host_lock::HostLock;
 use jaco_api::Membership;
 use jaco_kit::{Branch, error_chain, task};
-use jaco_membership::{Found, NodeDir, Storage, create_cluster_ca, node_name};
+use jaco_membership::{Found, Host, NodeDir, Storage, create_cluster_ca, node_name};
 use jaco_membership_core::{Fence, Life};
 use jaco_model::view::{InitView, JoinRequest, JoinView};
 use jaco_model::{ClusterId, ErrorCode, Fault};
@@ -19,8 +19,16 @@ use tokio::sync::{mpsc, oneshot};
 /// Maximum time that a removed node waits for its containers to stop.
 const CONTAINER_STOP_TIMEOUT: Duration = Duration::from_secs(45);
 
+/// Maximum time that a removed node waits for a connection to its engine.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Delay between automatic rejoin attempts.
 const REJOIN_PAUSE: Duration = Duration::from_secs(30);
+
+/// That delay while no member of the rescued cluster responds.
+const FOLLOW_PAUSE: Duration = Duration::from_secs(2);
+
+pub(super) type JoinReply = oneshot::Sender<Result<JoinView, Fault>>;
 
 impl Daemon {
     /// Starts the member in the data directory, or initialises a cluster if the options request it.
@@ -36,7 +44,7 @@ impl Daemon {
                 let fault = fence.fault(&node_name(&self.host.config));
                 tracing::error!(%fault, "this node is fenced");
                 self.fail(fault);
-                if matches!(fence, Fence::OldCopy(_)) {
+                if matches!(fence, Fence::OldCopy(_) | Fence::Superseded(_)) {
                     let rejoin = rejoin_until_done(self.requests.clone());
                     actix::spawn(task::essential(Branch::Control, "rejoin", rejoin));
                 }
@@ -130,6 +138,10 @@ impl Daemon {
 
     fn check_uninitialized(&self) -> Result<(), Fault> {
         self.life.check_uninitialized(&self.channels.state.borrow())?;
+        if self.was_restored() {
+            let message = "a backup was restored on this node, and the daemon is about to restart";
+            return Err(Fault::new(ErrorCode::ClusterAlreadyInitialized, message));
+        }
         // Check the host lock now, to avoid creating a member that could not start.
         let taken = HostLock::acquire().err();
         taken.map_or(Ok(()), |taken| Err(Fault::new(ErrorCode::AlreadyExists, taken.to_string())))
@@ -142,39 +154,64 @@ impl Daemon {
         Ok(view)
     }
 
-    /// Runs `node join`, or `node rejoin` if `request` is `None`. The network calls run in a task,
-    /// so that the main loop stays responsive.
-    pub(super) fn join(
-        &mut self,
-        request: Option<JoinRequest>,
-        reply_tx: oneshot::Sender<Result<JoinView, Fault>>,
-    ) {
-        let allowed = match request {
-            Some(_) => self.check_uninitialized().map(|()| self.life = Life::Joining),
-            None => self.life.begin_rejoin(),
-        };
-        if let Err(fault) = allowed {
-            return drop(reply_tx.send(Err(fault)));
+    /// Runs `node join`.
+    pub(super) fn join(&mut self, request: JoinRequest, reply_tx: JoinReply) {
+        match self.check_uninitialized() {
+            Ok(()) => {
+                self.life = Life::Joining;
+                self.spawn_join(reply_tx, async |host| jaco_membership::join(host, request).await);
+            }
+            Err(refusal) => self.return_to(request, refusal, reply_tx),
         }
+    }
+
+    /// Runs `node rejoin`, or with `discard`, `cluster recover --discard`.
+    pub(super) fn rejoin(&mut self, discard: bool, reply_tx: JoinReply) {
+        match self.life.begin_rejoin() {
+            Ok(()) => self
+                .spawn_join(reply_tx, async move |it| jaco_membership::rejoin(it, discard).await),
+            Err(fault) => drop(reply_tx.send(Err(fault))),
+        }
+    }
+
+    /// Makes the network calls in a task, so that the main loop stays responsive.
+    fn spawn_join(
+        &self,
+        reply_tx: JoinReply,
+        join: impl AsyncFnOnce(&Host) -> Result<(Storage, JoinView), Fault> + 'static,
+    ) {
         let (host, requests) = (self.host.clone(), self.requests.clone());
         actix::spawn(task::operation(async move {
-            let joined = match request {
-                Some(request) => jaco_membership::join(&host, request).await,
-                None => jaco_membership::rejoin(&host).await,
-            };
+            let joined = join(&host).await;
             // Sending fails only if the daemon is stopping.
             let _ = requests.send(Request::Begin(joined.map(Box::new), reply_tx)).await;
         }));
     }
 
-    /// Removes this node's containers, mesh and firewall, and deletes its cluster data.
-    pub(super) async fn leave(&mut self) {
+    /// Returns to the state before a join or rejoin, and publishes why the node still cannot serve.
+    pub(super) fn end_join(&mut self, error: Option<&Fault>) {
+        self.life.end_join(error);
+        if let Life::Failed(fault) = &self.life {
+            self.fail(fault.clone());
+        }
+    }
+
+    /// Removes this node's containers after its removal. Returns the member, which serves no more.
+    pub(super) async fn remove_containers(&mut self) -> Option<boot::RunningMember> {
         let fault = Fault::new(ErrorCode::NodeFenced, "this node was removed from its cluster")
-            .with("hint", "the daemon exits and restarts without a cluster");
-        let Life::Member(member) = self.fail(fault) else { return };
+            .with("hint", "the daemon exits and restarts");
+        let Life::Member(member) = self.fail(fault) else { return None };
         member.hub.stop_all_instances();
-        let engine = self.engine.get().and_then(DriverHandle::engine);
-        if let Some(engine) = engine {
+        // A daemon may learn of its removal before it has connected to the engine.
+        let connected = async {
+            loop {
+                match self.engine.get().and_then(DriverHandle::engine) {
+                    Some(engine) => return engine,
+                    None => tokio::time::sleep(Duration::from_millis(50)).await,
+                }
+            }
+        };
+        if let Ok(engine) = tokio::time::timeout(ENGINE_TIMEOUT, connected).await {
             let cluster = ClusterId::from_bytes(member.marker.cluster_id);
             let gone = async {
                 while engine.has_containers_of(cluster.as_str()).await {
@@ -185,6 +222,12 @@ impl Daemon {
                 tracing::warn!("containers of the cluster still run on this node");
             }
         }
+        Some(member)
+    }
+
+    /// Removes this node's containers, mesh and firewall, and deletes its cluster data.
+    pub(super) async fn leave(&mut self) {
+        let Some(member) = self.remove_containers().await else { return };
         // Remove the network only after the containers, which the firewall must isolate until then.
         if let Some(mesh) = member.hub.netmesh()
             && let Err(error) = mesh.remove().await
@@ -208,18 +251,23 @@ impl Daemon {
 
 /// Retries the rejoin until it succeeds, either here or through a user's `node rejoin`.
 async fn rejoin_until_done(requests: mpsc::Sender<Request>) {
+    let mut last = None;
     loop {
         let (reply_tx, outcome) = oneshot::channel();
-        if requests.send(Request::Join(None, reply_tx)).await.is_err() {
+        if requests.send(Request::Rejoin { discard: false, reply_tx }).await.is_err() {
             return;
         }
-        match outcome.await {
-            Ok(Err(fault)) if fault.code != ErrorCode::NodeAlreadyMember => {
-                tracing::warn!(%fault, "this node could not rejoin yet");
-            }
-            // The daemon is stopping, or the node is a member again.
-            _ => return,
+        // Otherwise the daemon is stopping, or the node is a member again.
+        let Ok(Err(fault)) = outcome.await else { return };
+        let pause = match fault.code {
+            ErrorCode::NodeAlreadyMember => return,
+            // The rescued member is restarting, and this node has no ingress and no DNS meanwhile.
+            ErrorCode::EpochSuperseded | ErrorCode::Unreachable => FOLLOW_PAUSE,
+            _ => REJOIN_PAUSE,
+        };
+        if last.replace(fault.code) != Some(fault.code) {
+            tracing::warn!(%fault, commands = fault.detail("commands"), "this node could not rejoin yet");
         }
-        tokio::time::sleep(REJOIN_PAUSE).await;
+        tokio::time::sleep(pause).await;
     }
 }

@@ -34,8 +34,14 @@ impl Daemon {
             }
             Request::Init(name, reply_tx) => drop(reply_tx.send(self.init(name))),
             Request::Join(request, reply_tx) => self.join(request, reply_tx),
+            Request::Rejoin { discard: true, .. } | Request::Recover(..) if self.is_rejoining() => {
+                self.postpone(request);
+            }
+            Request::Rejoin { discard, reply_tx } => self.rejoin(discard, reply_tx),
+            Request::Recover(request, reply_tx) => self.recover(request, reply_tx),
+            Request::EndRecover => self.end_join(None),
             Request::Begin(joined, reply_tx) => {
-                self.life.end_join();
+                self.end_join(joined.as_ref().err());
                 drop(reply_tx.send(joined.and_then(|joined| self.begin(*joined))));
             }
             Request::OpenPorts(files) => self.open_ports(&files),

@@ -9,7 +9,7 @@ use crate::requests::{Owner, Request, RequestKind};
 use crate::world::World;
 use jaco_membership_core::messages::PeerRecord;
 use jaco_model::command::{Command, NodeAction, Reply};
-use jaco_model::entity::Leaving;
+use jaco_model::entity::{Leaving, Lineage};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,15 +79,18 @@ impl World {
                 if let RequestKind::Join { secret_hash, .. } = what {
                     self.check_token(secret_hash, &node);
                 }
-                let peers = self.peers_for(&node);
+                let following = self.host(host).following;
+                let lineage = following.and_then(|it| it.target).unwrap_or(self.host(host).lineage);
+                let peers = self.peers_for(&node, lineage);
                 if peers.is_empty() {
                     // No running daemon can list the members, so treat the response as lost.
                     return self.start_request(Owner::Joiner(host), request.kind.clone(), None);
                 }
+                self.replace_log(host, lineage, Disk::new(raft_id));
                 let this = self.host_mut(host);
                 this.known_peers = peers;
                 this.node = Some(node);
-                this.disk = Some(Disk::new(raft_id));
+                this.following = None;
                 this.membership = Membership::Member;
                 self.boot_after(host, 0);
             }
@@ -116,8 +119,9 @@ impl World {
     }
 
     /// Returns the members from the newest published state that includes `joiner`.
-    fn peers_for(&self, joiner: &NodeId) -> Vec<PeerRecord> {
-        let running = self.hosts.iter().filter_map(Host::running);
+    fn peers_for(&self, joiner: &NodeId, lineage: Lineage) -> Vec<PeerRecord> {
+        let running =
+            self.hosts.iter().filter(|it| it.lineage == lineage).filter_map(Host::running);
         let views = running.filter(|it| it.published.is_some()).map(|it| it.member.view());
         let knows = views.filter(|view| view.state.nodes.contains_key(joiner));
         let newest = knows.max_by_key(|view| view.state.applied_index);

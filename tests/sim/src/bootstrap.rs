@@ -121,6 +121,10 @@ impl World {
             let join = JoinNode { secret_hash, key_digest, node: node.clone() };
             commands.push(Command::JoinNode(Box::new(join)));
         }
+        // The checks of these deployments do not hold while there are two lineages.
+        if self.rescue.is_some() {
+            return commands;
+        }
         // The oldest format has no routes.
         commands.extend((!self.plan.is_old_format).then(routes));
         commands.extend((self.plan.level > 1).then(crate::client::stateful));
@@ -180,7 +184,7 @@ fn encode_oldest(
     encode_snapshot(&header, &sections)
 }
 
-fn first_log(at: Position, members: &Members) -> DurableLog {
+pub(crate) fn first_log(at: Position, members: &Members) -> DurableLog {
     DurableLog {
         hard_state: HardState { term: at.term, vote: 0, commit: at.index },
         snapshot: SnapshotMeta { at, members: members.clone() },

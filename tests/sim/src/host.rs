@@ -7,9 +7,11 @@ use crate::engine::Engine;
 use crate::event::{Attempt, EngineOp, Event, HostId, Incarnation, OpenCall};
 use crate::kernel::Kernel;
 use crate::queue::{Key, Micros};
+use crate::world::Following;
 use jaco_dns_core::Zones;
 use jaco_kit_core::OpId;
 use jaco_membership_core::messages::PeerRecord;
+use jaco_model::entity::Lineage;
 use jaco_model::{NodeId, NodeName};
 use jaco_netmesh_core::MeshView;
 use jaco_state::State;
@@ -38,6 +40,10 @@ pub(crate) struct Host {
     /// The node ID in the host's certificate.
     pub(crate) node: Option<NodeId>,
     pub(crate) disk: Option<Disk>,
+    /// The lineage in the marker.
+    pub(crate) lineage: Lineage,
+    /// Set while the node is fenced after a rescue.
+    pub(crate) following: Option<Following>,
     /// The peers file, from the last run or the join response.
     pub(crate) known_peers: Vec<PeerRecord>,
     /// Incremented each time the daemon exits.
@@ -75,6 +81,8 @@ impl Host {
             membership: Membership::Spare,
             node: None,
             disk: None,
+            lineage: Lineage::FIRST,
+            following: None,
             known_peers: Vec::new(),
             incarnation: 0,
             process: None,

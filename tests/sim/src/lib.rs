@@ -34,6 +34,7 @@ mod hopeless;
 mod phase;
 mod plan;
 mod requests;
+mod rescue;
 
 mod check;
 
@@ -42,6 +43,7 @@ mod run;
 mod sweep;
 
 pub use bug::Bug;
+pub use rescue::RESCUE_SEEDS;
 pub use run::{Failure, Outcome, run, run_twice};
 pub use sweep::{Sweep, replay, sweep};
 pub use trace::Detail;

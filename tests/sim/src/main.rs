@@ -8,7 +8,7 @@
 )]
 
 use argh::FromArgs;
-use jaco_sim::{Bug, Detail, Outcome, Sweep, replay, run, sweep};
+use jaco_sim::{Bug, Detail, Outcome, RESCUE_SEEDS, Sweep, replay, run, sweep};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -28,6 +28,9 @@ struct Args {
     /// name of a bug to inject
     #[argh(option)]
     bug: Option<String>,
+    /// run the scenario of a lost majority, which has the seeds from 1000000000 on
+    #[argh(switch)]
+    rescue: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -89,6 +92,7 @@ struct Sums {
     operations: u64,
     virtual_ms: u64,
     stranded: u64,
+    listed: u64,
     shown: Duration,
 }
 
@@ -103,6 +107,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         sums.operations += outcome.operations;
         sums.virtual_ms += outcome.length_ms;
         sums.stranded += outcome.stranded;
+        sums.listed += outcome.listed;
         if let Some(failure) = &outcome.failure {
             println!("seed {}: {}", outcome.seed, failure.what);
         }
@@ -112,7 +117,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         }
     };
     let of = Sweep {
-        first: args.first,
+        first: args.first + if args.rescue { RESCUE_SEEDS } else { 0 },
         seeds: args.seeds,
         bug,
         twice: args.twice,
@@ -124,7 +129,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
     }
     let Ok(sums) = sums.lock() else { return ExitCode::FAILURE };
     println!(
-        "{} seeds, {} failed; {} events, {} entries, {} operations in {} virtual hours; {} members stranded; {:.0} s, {:.1} seeds a second",
+        "{} seeds, {} failed; {} events, {} entries, {} operations in {} virtual hours; {} members stranded, {} commands listed; {:.0} s, {:.1} seeds a second",
         sums.seeds,
         failures.len(),
         sums.events,
@@ -132,6 +137,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         sums.operations,
         sums.virtual_ms / 3_600_000,
         sums.stranded,
+        sums.listed,
         watch.elapsed().as_secs_f64(),
         rate(&sums, watch.elapsed())
     );

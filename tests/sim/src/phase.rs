@@ -82,6 +82,7 @@ impl World {
     pub(crate) fn tick(&mut self) {
         self.after(TICK_INTERVAL, Event::Tick);
         self.run_watchdogs();
+        self.advance_rescue();
         self.move_data();
         self.advance_one_shot();
         self.end_hopeless_processes();
@@ -129,7 +130,7 @@ impl World {
 
     fn tick_healing(&mut self, since: Micros, clients: bool, probed: bool) {
         let time = self.now - since;
-        if time > STRANDED_AFTER {
+        if time > STRANDED_AFTER && self.rescue.is_none() {
             self.reset_removed();
             self.rescue_stranded();
         }
@@ -159,7 +160,8 @@ impl World {
         };
         match state {
             Ok(()) => {
-                let writes = self.check_acknowledged_writes();
+                let rescue = self.rescue.as_ref().map(|rescue| self.check_rescue(rescue));
+                let writes = rescue.unwrap_or_else(|| self.check_acknowledged_writes());
                 self.require(writes);
                 self.phase = Phase::Over;
             }

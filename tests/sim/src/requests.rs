@@ -136,7 +136,14 @@ impl World {
     /// Handles an attempt at a daemon's API.
     pub(crate) fn request_arrives(&mut self, attempt: Attempt, host: HostId) {
         let Some(request) = self.requests.current(attempt) else { return };
-        let (request_id, kind) = (request.request_id, request.kind.clone());
+        let (request_id, kind, owner) = (request.request_id, request.kind.clone(), request.owner);
+        // The transport refuses a node that follows another lineage.
+        if let Owner::Joiner(joiner) = owner
+            && let Some(following) = self.host(joiner).following
+            && following.target != Some(self.host(host).lineage)
+        {
+            return;
+        }
         let now = self.clock(host);
         let reject = |code, message: &str| Response::Command(Err(Fault::new(code, message)));
         let Some(process) = self.process_mut(host) else {

@@ -11,6 +11,7 @@ use crate::plan::{NetworkConditions, Plan};
 use crate::queue::Queue;
 use crate::random::Random;
 use crate::requests::Requests;
+use crate::rescue::{RESCUE_SEEDS, Rescue};
 use crate::trace::{Detail, Trace};
 use crate::world::World;
 use jaco_model::ClusterId;
@@ -36,6 +37,8 @@ pub struct Outcome {
     pub operations: u64,
     /// Nodes that the operator had to rejoin or reset, because too many of their peers were gone.
     pub stranded: u64,
+    /// Commands that nodes have listed before they followed a rescue.
+    pub listed: u64,
     pub failure: Option<Failure>,
 }
 
@@ -67,7 +70,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         let what = message.unwrap_or_else(|| panic_message(panic.as_ref()));
         world.violate(format!("panic: {what}"));
     }
-    let World { trace, violation, now, ledger, clients, stranded, .. } = world;
+    let World { trace, violation, now, ledger, clients, stranded, rescue, .. } = world;
     let (hash, events) = (trace.hash(), trace.count());
     let lines = trace.into_lines();
     Outcome {
@@ -76,7 +79,9 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         events,
         length_ms: now / 1_000,
         entries: ledger.newest.applied_index,
-        operations: clients.history.len() as u64,
+        operations: (clients.history.len() + rescue.as_ref().map_or(0, |it| it.acknowledged.len()))
+            as u64,
+        listed: rescue.map_or(0, |it| it.listed.len() as u64),
         stranded,
         failure: violation.map(|what| Failure { what, lines }),
     }
@@ -102,6 +107,7 @@ fn failed(seed: u64, what: String) -> Outcome {
         entries: 0,
         operations: 0,
         stranded: 0,
+        listed: 0,
         failure,
     }
 }
@@ -109,6 +115,8 @@ fn failed(seed: u64, what: String) -> Outcome {
 fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let mut random = Random::new(seed);
     let plan = Plan::draw(&mut random.fork(), bug);
+    let rescue = (seed >= RESCUE_SEEDS).then(|| Rescue::new(&mut random));
+    let plan = if rescue.is_some() { plan.with_rescue(&mut random) } else { plan };
     let mut world = World {
         now: 0,
         queue: Queue::new(),
@@ -118,6 +126,8 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         network: NetworkConditions::healthy(),
         cuts: BTreeSet::new(),
         ledger: Ledger::default(),
+        other_ledgers: [].into(),
+        rescue,
         doubts: Doubts::default(),
         requests: Requests::default(),
         clients: Clients::new(random.fork()),

@@ -1,6 +1,6 @@
 //! Seeds that must pass: a fixed range, and those that once found a bug.
 
-use jaco_sim::{replay, run_twice};
+use jaco_sim::{RESCUE_SEEDS, replay, run_twice};
 
 /// Seeds of one test; eight tests share the processors.
 const SHARD: u64 = 8;
@@ -53,6 +53,16 @@ fn seeds_49_to_56_pass_and_replay() {
 #[test]
 fn seeds_57_to_64_pass_and_replay() {
     run_shard(7);
+}
+
+#[test]
+fn rescues_drop_no_command_without_listing_it() {
+    let outcomes = Vec::from_iter((1..=12).map(|seed| run_twice(RESCUE_SEEDS + seed, None)));
+    for outcome in &outcomes {
+        assert!(outcome.failure.is_none(), "{}", replay(outcome.seed, None));
+    }
+    let with_conflict = outcomes.iter().filter(|it| it.listed > 0).count();
+    assert!((1..outcomes.len()).contains(&with_conflict), "{with_conflict}");
 }
 
 /// Each line of the file has a seed and, as a comment, the bug that it found.

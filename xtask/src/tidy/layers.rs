@@ -127,9 +127,17 @@ impl<'a> Layer<'a> {
             }
             // Membership creates a member's storage and transport, before there is a daemon around them.
             Self::Shell("membership") => {
-                let is_used =
-                    matches!(other, Self::Shell("peers" | "raft") | Self::Kit | Self::Config);
+                let is_used = matches!(
+                    other,
+                    Self::Shell("content" | "peers" | "raft") | Self::Kit | Self::Config
+                );
                 is_used || other.is_pure()
+            }
+            // A backup copies the content and the images, and a restore creates a member.
+            Self::Shell("backup") => {
+                let is_used =
+                    matches!(other, Self::Shell("content" | "images" | "membership" | "raft"));
+                is_used || other.is_pure() || matches!(other, Self::Kit | Self::Config)
             }
             Self::Shell(name) => {
                 // The transport has no core of its own and carries the messages of two others.

@@ -211,6 +211,8 @@ mod tests {
             cluster_id: ClusterId::new("c"),
             name: "home".to_owned(),
             epoch: 0,
+            paused: false,
+            backed_up_at: None,
             created_at: WallMs(0),
             feature_level: 1,
             hash_key: String::new(),

@@ -2,7 +2,7 @@
 
 use crate::messages::{AdmitRequest, LEVEL_OFFSET};
 use jaco_model::entity::{Node, NodeFacts, NodeStatus};
-use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeId, NodeName, WallMs, level};
 use jaco_state::State;
 
 /// Maximum clock skew between a joining node and the leader.
@@ -22,7 +22,8 @@ pub fn check_request(
             .with("skew_seconds", skew / 1_000)
             .with("hint", "set the clock of the new node, for instance by NTP"));
     }
-    if request.level < state.feature_level() + LEVEL_OFFSET {
+    let recovered = state.last_recovery().map_or(0, |_| level::RECOVERY);
+    if request.level < state.feature_level().max(recovered) + LEVEL_OFFSET {
         let message = "the new node's daemon is older than the cluster's";
         return Err(Fault::new(ErrorCode::VersionSkew, message)
             .with("have", &request.version)

@@ -1,6 +1,7 @@
-//! [`MembershipCore`]: dispatches inputs to the roster, discovery and renewal.
+//! [`MembershipCore`]: dispatches inputs to the roster, discovery, renewal and the lineage watch.
 
 use crate::discovery::Discovery;
+use crate::lineage::Watch;
 use crate::renewal::Renewal;
 use crate::roster::Roster;
 use crate::{Effect, Input, View};
@@ -14,13 +15,15 @@ pub struct MembershipCore {
     roster: Roster,
     discovery: Discovery,
     renewal: Renewal,
+    lineage: Watch,
 }
 
 impl MembershipCore {
     pub fn new(raft_id: u64) -> MembershipCore {
         let (roster, discovery, renewal) =
             (Roster::default(), Discovery::default(), Renewal::new(raft_id));
-        MembershipCore { view: None, has_open_ports: false, roster, discovery, renewal }
+        let lineage = Watch::default();
+        MembershipCore { view: None, has_open_ports: false, roster, discovery, renewal, lineage }
     }
 
     /// Handles an input. Returns true if the roster may have changed.
@@ -29,9 +32,13 @@ impl MembershipCore {
             Input::Observed(view) => return self.observe(view, effects),
             Input::PortsOpened(stored) => {
                 self.has_open_ports = true;
+                self.lineage.expect(&stored);
                 self.roster.set_stored(stored);
                 return true;
             }
+            Input::LineageSet(own) => self.lineage.start(own),
+            Input::LineageReported(node, report) => self.lineage.reported(now.mono, node, report),
+            Input::EpochSeen(epoch) => self.lineage.epoch_seen(epoch),
             Input::MembersReported(node, list) => self.discovery.members_reported(node, list),
             Input::LookedUp(found) => {
                 self.roster.set_lookups(found);
@@ -87,6 +94,7 @@ impl Core for MembershipCore {
     fn wake(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
         if let (Some(view), true) = (&self.view, self.has_open_ports) {
+            self.lineage.advance(now.mono, view, &mut effects);
             self.discovery.advance(now.mono, view, &mut self.roster, &mut effects);
             self.renewal.advance(now, view, &mut effects);
         }
@@ -94,7 +102,8 @@ impl Core for MembershipCore {
     }
 
     fn deadline(&self) -> Option<Mono> {
-        let next = self.discovery.deadline().into_iter().chain(self.renewal.deadline()).min();
+        let all = [self.discovery.deadline(), self.renewal.deadline(), self.lineage.deadline()];
+        let next = all.into_iter().flatten().min();
         next.filter(|_| self.view.is_some() && self.has_open_ports)
     }
 }

@@ -22,6 +22,17 @@ pub enum Effect {
         /// The listed key, which the server must present.
         key: Option<String>,
     },
+    /// Request a peer's lineage on its join API.
+    QueryLineage(PeerRecord),
+    /// No peer has reported a rescue, so raft may start an election.
+    AllowCampaign,
+    /// Stop voting, scheduling and renewing leases at once. Fence this node and exit.
+    Yield {
+        /// The epoch of the lineage that supersedes this node's.
+        epoch: u64,
+        /// That lineage has removed this node, so its containers must go too.
+        is_removed: bool,
+    },
     /// Remove this node's containers and cluster data, and exit.
     Leave {
         /// The number of peers that confirmed the removal.
@@ -45,11 +56,13 @@ pub struct Lookup {
     pub known: String,
 }
 
-/// A finding about this node's certificate.
+/// A finding about this node's certificate or its lineage.
 #[derive(Clone, Copy, Debug)]
 pub enum Notice {
     Expired,
     Renewed,
     /// The new certificate is due at once, so this node's clock and the leader's disagree.
     ClocksApart,
+    /// A member is in a lower lineage that has removed this node, and so will not ask it.
+    Ignored,
 }

@@ -1,9 +1,10 @@
 //! Inputs of the membership core.
 
-use crate::messages::{MemberList, PeerRecord, Standing};
+use crate::messages::{LineageReport, MemberList, PeerRecord, Standing};
 use crate::{Certificate, Lookup, View};
 use jaco_kit_core::{Policy, Queued};
 use jaco_model::NodeId;
+use jaco_model::entity::Lineage;
 
 /// An event, or the result of an effect. A missing result is a failure or a timeout.
 #[derive(Clone, Debug)]
@@ -15,6 +16,12 @@ pub enum Input {
     /// The transport uses this certificate: at its start, or as the result of
     /// [`crate::Effect::Renew`].
     CertificateChanged(Certificate),
+    /// The transport belongs to this lineage. Peers are asked for theirs from now on.
+    LineageSet(Lineage),
+    /// The result of [`crate::Effect::QueryLineage`].
+    LineageReported(NodeId, Option<LineageReport>),
+    /// An authenticated member has sent or rejected a hello with this epoch.
+    EpochSeen(u64),
     /// The result of [`crate::Effect::QueryMembers`].
     MembersReported(NodeId, Option<MemberList>),
     /// The result of [`crate::Effect::LookUp`]: the lookups that found another address.
@@ -31,7 +38,11 @@ impl Queued for Input {
             Input::Observed(_) => Policy::State,
             Input::PortsOpened(_) => Policy::Newest("ports"),
             Input::CertificateChanged(_) => Policy::Newest("certificate"),
+            Input::LineageSet(_) => Policy::Newest("lineage"),
+            // The peer dials again.
+            Input::EpochSeen(_) => Policy::Drop,
             Input::MembersReported(..)
+            | Input::LineageReported(..)
             | Input::LookedUp(_)
             | Input::StandingReported(..)
             | Input::RenewalFailed => Policy::Keep,

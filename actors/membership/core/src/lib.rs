@@ -1,8 +1,9 @@
 //! Decisions about a node's place in its cluster, as a pure core.
 //!
 //! [`MembershipCore`] chooses the peers that the transport accepts, searches for the members while
-//! there is no leader, finds out that this node was removed, and times the renewal of its
+//! there is no leader, finds out that this node was removed or its cluster was rescued, and times the renewal of its
 //! certificate. The requests of other nodes need no memory: [`View`], [`admission`] and [`names`] decide them.
+//! [`rescue`] decides whether a survivor may become the only voter.
 //! [`Life`] is the daemon's state between start and exit.
 //!
 //! Tested in `tests/` and by the simulator.
@@ -15,9 +16,11 @@ mod discovery;
 mod effect;
 mod input;
 mod life;
+pub mod lineage;
 pub mod messages;
 pub mod names;
 mod renewal;
+pub mod rescue;
 mod roster;
 mod view;
 

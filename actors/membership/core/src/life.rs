@@ -10,11 +10,14 @@ use jaco_state::State;
 /// | `Uninitialized` | `cluster init`, or a usable data directory at start | `Member` |
 /// | `Uninitialized` | a fence or unusable data at start | `Failed` |
 /// | `Uninitialized` | `node join` | `Joining` |
-/// | `Failed` | `node rejoin` | `Rejoining` |
+/// | `Failed` | `node rejoin`, `cluster recover` | `Rejoining` |
 /// | `Joining`, `Rejoining` | success | `Member` |
 /// | `Joining`, `Rejoining` | failure | the state before |
 /// | any | the start of a member fails halfway | `HalfStarted` |
 /// | `Member` | the node is removed | `Failed`, until the daemon exits |
+///
+/// A process runs at most one member. So a rescue, and the return to a restored cluster, are
+/// prepared on disk and take effect at the next start.
 #[derive(Debug)]
 pub enum Life<M> {
     Uninitialized,
@@ -74,7 +77,10 @@ impl<M> Life<M> {
             Life::Uninitialized => {
                 let message = "this node is not in a cluster";
                 let fault = Fault::new(ErrorCode::ClusterUninitialized, message);
-                Err(fault.with("hint", "jaco cluster init, or jaco node join"))
+                Err(fault.with(
+                    "hint",
+                    "jaco cluster init, jaco node join, or jaco restore with a backup",
+                ))
             }
             // Use a non-retryable code, because a retry would have the same result.
             Life::HalfStarted | Life::Member(_) => {
@@ -84,11 +90,16 @@ impl<M> Life<M> {
         }
     }
 
-    /// Returns to the state before a join or rejoin.
-    pub fn end_join(&mut self) {
+    /// Returns to the state before a join or rejoin. An `error` that explains why this node stays
+    /// apart from a rescued cluster becomes the reason.
+    pub fn end_join(&mut self, error: Option<&Fault>) {
+        use ErrorCode::{Conflict, EpochConflict, EpochSuperseded};
+        let is_apart = |it: &Fault| matches!(it.code, EpochConflict | EpochSuperseded);
+        let follows = matches!(self, Life::Rejoining(fault) if is_apart(fault));
+        let reason = error.filter(|it| is_apart(it) || follows && it.code == Conflict);
         match self {
             Life::Joining => *self = Life::Uninitialized,
-            Life::Rejoining(fault) => *self = Life::Failed(fault.clone()),
+            Life::Rejoining(fault) => *self = Life::Failed(reason.unwrap_or(fault).clone()),
             Life::Uninitialized | Life::Failed(_) | Life::HalfStarted | Life::Member(_) => {}
         }
     }
@@ -102,12 +113,21 @@ pub enum Fence {
     /// The node acknowledged entries up to this index, but its log ends earlier. That needs no
     /// investigation, so the node rejoins automatically.
     OldCopy(String),
+    /// A rescue has continued the cluster in this epoch. The node follows automatically, unless that
+    /// would lose commands.
+    Superseded(u64),
 }
 
 impl Fence {
     /// Returns the error and the advice that users see.
     pub fn fault(&self, host: &NodeName) -> Fault {
         let (code, index, message, hint) = match self {
+            Fence::Superseded(epoch) => {
+                let message = format!("the cluster was rescued and goes on in epoch {epoch}");
+                let hint = "wait: this node follows as soon as it reaches a member of that epoch";
+                let fault = Fault::new(ErrorCode::EpochSuperseded, message).with("host", host);
+                return fault.with("current_epoch", epoch).with("hint", hint);
+            }
             Fence::Diverged(index) => (
                 ErrorCode::StateDivergence,
                 index,

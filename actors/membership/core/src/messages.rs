@@ -1,6 +1,8 @@
 //! The JSON that nodes exchange about membership. Released versions read and write these fields.
 
-use jaco_model::NodeId;
+use jaco_model::entity::{Lineage, Node, Recovery};
+use jaco_model::view::SurvivorView;
+use jaco_model::{ContentId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -10,9 +12,24 @@ pub struct PeerRecord {
     pub node: NodeId,
     pub raft_id: u64,
     pub address: String,
+    /// `host:port` of the join API; empty in the lists of versions up to 0.5.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub api_address: String,
     /// The listed key; `None` below feature level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+}
+
+impl PeerRecord {
+    pub fn of(node: &Node) -> PeerRecord {
+        PeerRecord {
+            node: node.id.clone(),
+            raft_id: node.raft_id,
+            address: node.facts.address.clone(),
+            api_address: node.facts.api_address.clone(),
+            key: node.key.clone(),
+        }
+    }
 }
 
 /// A member list from a peer or from the peers file.
@@ -30,6 +47,34 @@ pub enum Standing {
     Member,
     Removed,
     Unknown,
+}
+
+/// A member's account of its lineage. The join API gives it to any caller.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LineageReport {
+    /// The reporting member.
+    pub node: NodeId,
+    /// The standing of the node that has asked.
+    pub standing: Standing,
+    pub has_leader: bool,
+    /// Oldest first, without their lists of members.
+    pub recoveries: Vec<Recovery>,
+}
+
+impl LineageReport {
+    pub fn lineage(&self) -> Lineage {
+        self.recoveries.last().map_or(Lineage::FIRST, |it| it.lineage)
+    }
+}
+
+/// A survivor's account of its log.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct LogReport {
+    pub log: SurvivorView,
+    /// True if a leader has just confirmed a read for it.
+    pub has_leader: bool,
+    /// The content that it holds completely.
+    pub content: BTreeSet<ContentId>,
 }
 
 /// The request of a joining node. It is sent only after the server has been verified.

@@ -1,9 +1,9 @@
 //! [`View`]: the cluster according to this node, and the replies that follow from it.
 
-use crate::messages::{MemberList, PeerRecord, Standing};
+use crate::messages::{LineageReport, MemberList, PeerRecord, Standing};
 use jaco_model::NodeId;
 use jaco_model::command::Command;
-use jaco_model::entity::{Node, NodeFacts};
+use jaco_model::entity::{Node, NodeFacts, Recovery, Tombstone};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -41,8 +41,7 @@ impl View {
         let record = |node: &Arc<Node>| {
             let is_own = node.id == self.me && !own_address.is_empty();
             let address = if is_own { own_address } else { &node.facts.address };
-            let (address, key) = (address.to_owned(), node.key.clone());
-            PeerRecord { node: node.id.clone(), raft_id: node.raft_id, address, key }
+            PeerRecord { address: address.to_owned(), ..PeerRecord::of(node) }
         };
         let peers = self.state.nodes.values().map(record).collect();
         MemberList { applied_index: self.state.applied_index, peers }
@@ -68,15 +67,26 @@ impl View {
     }
 
     /// Returns a node's standing. `Removed` makes that node delete its data, so only a current
-    /// state may report it.
+    /// state may report it, and never a restored copy about the nodes of its original.
     pub fn standing_of(&self, node: &NodeId) -> Standing {
-        let mut tombstones = self.state.tombstones.values();
+        let is_removal = |it: &Arc<Tombstone>| it.node == *node && !it.rejoined && !it.restored;
         if self.state.nodes.contains_key(node) {
             Standing::Member
-        } else if self.is_current() && tombstones.any(|it| it.node == *node && !it.rejoined) {
+        } else if self.is_current() && self.state.tombstones.values().any(is_removal) {
             Standing::Removed
         } else {
             Standing::Unknown
+        }
+    }
+
+    /// Describes this node's lineage to `asking`.
+    pub fn lineage_report(&self, asking: &NodeId) -> LineageReport {
+        let public = |it: &Arc<Recovery>| Recovery { absent: [].into(), ..Recovery::clone(it) };
+        LineageReport {
+            node: self.me.clone(),
+            standing: self.standing_of(asking),
+            has_leader: self.is_current(),
+            recoveries: self.state.recoveries.values().map(public).collect(),
         }
     }
 

@@ -136,6 +136,9 @@ async fn negotiate_and_serve(
         Ok(agreed) => agreed,
         Err(why) => {
             count(&shared.counters.refused_hellos);
+            if let (Refusal::Epoch, Frame::Hello(hello)) = (why, &first) {
+                shared.handler.refused(&connection.id.node_id, why, hello.epoch);
+            }
             connection.writer.write(hello::rejection(&shared.config, why)).await?;
             // Let the peer close first, so that it receives the reason.
             let _ = connection.reader.next_within(time_limit).await;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, ready};
+use jaco_model::entity::Lineage;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeId};
 use jaco_raft_core::eraftpb::Message;
 use jaco_wire::peer::{Method, Refusal};
@@ -17,8 +18,8 @@ pub struct Config {
     /// The address of the peer port; port 0 takes any free one.
     pub listen: SocketAddr,
     pub cluster_id: ClusterId,
-    /// Incremented by each cluster recovery. Members of other epochs are rejected.
-    pub epoch: u64,
+    /// Members of other lineages are rejected.
+    pub lineage: Lineage,
     pub me: NodeId,
     pub raft_id: u64,
     pub limits: Limits,
@@ -123,7 +124,8 @@ pub trait Handler: Send + Sync + 'static {
         rejoining().into_stream()
     }
 
-    /// Reports that a peer rejected our hello. `epoch` is the peer's epoch.
+    /// Reports that a peer rejected our hello, or that we rejected the peer's for its lineage.
+    /// `epoch` is the peer's epoch.
     fn refused(&self, _node: &NodeId, _why: Refusal, _epoch: u64) {}
 }
 

@@ -1,4 +1,4 @@
-//! The hello exchange, which checks protocol version, cluster, epoch and raft id.
+//! The hello exchange, which checks protocol version, cluster, lineage and raft id.
 
 use jaco_wire::peer::{Frame, Hello, PEER_PROTOCOL, Purpose, Refusal};
 
@@ -9,7 +9,8 @@ pub(super) fn local(config: &Config, purpose: Purpose) -> Hello {
     Hello {
         protocol: PEER_PROTOCOL,
         cluster_id: config.cluster_id.to_string(),
-        epoch: config.epoch,
+        epoch: config.lineage.epoch,
+        lineage: config.lineage.id,
         raft_id: config.raft_id,
         purpose: purpose.number(),
     }
@@ -23,7 +24,7 @@ pub(super) fn check(config: &Config, hello: &Hello, raft_id: u64) -> Result<Purp
     if hello.cluster_id != config.cluster_id.as_str() {
         return Err(Refusal::Cluster);
     }
-    if hello.epoch != config.epoch {
+    if (hello.epoch, hello.lineage) != (config.lineage.epoch, config.lineage.id) {
         return Err(Refusal::Epoch);
     }
     let purpose = Purpose::from_number(hello.purpose).ok_or(Refusal::Malformed)?;
@@ -36,7 +37,7 @@ pub(super) fn check(config: &Config, hello: &Hello, raft_id: u64) -> Result<Purp
 
 /// Builds the frame that rejects a connection.
 pub(super) fn rejection(config: &Config, why: Refusal) -> Frame {
-    Frame::Refused { reason: why.number(), epoch: config.epoch, protocol: PEER_PROTOCOL }
+    Frame::Refused { reason: why.number(), epoch: config.lineage.epoch, protocol: PEER_PROTOCOL }
 }
 
 #[cfg(test)]
@@ -49,7 +50,7 @@ mod tests {
         let config = Config {
             listen: ([127, 0, 0, 1], 0).into(),
             cluster_id: "c".into(),
-            epoch: 3,
+            lineage: jaco_model::entity::Lineage { epoch: 3, id: 5 },
             me: "n".into(),
             raft_id: 7,
             limits: Limits::default(),
@@ -64,6 +65,7 @@ mod tests {
             (Hello { cluster_id: "d".into(), ..good.clone() }, Refusal::Cluster),
             (Hello { epoch: 4, ..good.clone() }, Refusal::Epoch),
             (Hello { epoch: 2, ..good.clone() }, Refusal::Epoch),
+            (Hello { lineage: 6, ..good.clone() }, Refusal::Epoch),
             (Hello { raft_id: 8, ..good.clone() }, Refusal::RaftId),
             (Hello { purpose: 9, ..good }, Refusal::Malformed),
         ] {

@@ -74,6 +74,7 @@ pub(crate) fn hello(purpose: u32) -> Hello {
         protocol: PEER_PROTOCOL,
         cluster_id: cluster_id().to_string(),
         epoch: 1,
+        lineage: 0,
         raft_id: 2,
         purpose,
     }

@@ -257,7 +257,7 @@ impl Node {
         let mut config = Config {
             listen: SocketAddr::from(([127, 0, 0, 1], 0)),
             cluster_id: cluster_id(),
-            epoch: 1,
+            lineage: jaco_model::entity::Lineage::FIRST,
             me: node_id(number),
             raft_id: number,
             limits: Limits::default(),

@@ -220,7 +220,7 @@ async fn a_flood_of_calls_leaves_room_for_probes() {
 async fn members_of_another_epoch_are_rejected_with_the_reason() {
     let ca = Ca::new();
     let old = Node::start(1, ca.issue(1));
-    let new = Node::start_with(2, ca.issue(2), |config| config.epoch = 2);
+    let new = Node::start_with(2, ca.issue(2), |config| config.lineage.epoch = 2);
     share_roster(std::slice::from_ref(&old));
     let nodes = [old, new];
     share_roster(&nodes);

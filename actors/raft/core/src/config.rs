@@ -11,6 +11,9 @@ pub struct Config {
     pub tick: Duration,
     /// Seed of the election timeouts; must differ between members.
     pub seed: u64,
+    /// The time after the start in which the member does not campaign, unless it gets
+    /// [`crate::Input::AllowCampaign`].
+    pub campaign_delay: Duration,
     pub limits: Limits,
     pub snapshots: SnapshotPolicy,
     pub injected_bug: Option<crate::InjectedBug>,
@@ -23,6 +26,7 @@ impl Config {
             raft_id,
             tick: Duration::from_millis(100),
             seed,
+            campaign_delay: Duration::ZERO,
             limits: Limits::default(),
             snapshots: SnapshotPolicy::default(),
             injected_bug: None,

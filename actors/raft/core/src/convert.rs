@@ -53,6 +53,27 @@ fn check_kinds(kinds: impl IntoIterator<Item = i32>) -> Result<(), &'static str>
     }
 }
 
+/// Applies the membership change in an entry that [`check_entry`] has accepted.
+pub(crate) fn change_members(members: &mut Members, entry: &Entry) {
+    let changes = if entry.entry_type == EntryType::EntryConfChange as i32 {
+        Vec::from_iter(decode_change_v1(&entry.data).map(|it| (it.change_type, it.node_id)))
+    } else {
+        let changes = decode_change_v2(&entry.data).unwrap_or_default().changes;
+        changes.iter().map(|it| (it.change_type, it.node_id)).collect()
+    };
+    for (kind, id) in changes {
+        members.voters.retain(|it| *it != id);
+        members.learners.retain(|it| *it != id);
+        match ConfChangeType::from_i32(kind) {
+            Some(ConfChangeType::AddNode) => members.voters.push(id),
+            Some(ConfChangeType::AddLearnerNode) => members.learners.push(id),
+            Some(ConfChangeType::RemoveNode) | None => {}
+        }
+    }
+    members.voters.sort_unstable();
+    members.learners.sort_unstable();
+}
+
 pub(crate) fn change_to_pb(change: MemberChange) -> ConfChange {
     let (kind, node_id) = match change {
         MemberChange::AddLearner(id) => (ConfChangeType::AddLearnerNode, id),

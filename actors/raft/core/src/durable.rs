@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use raft::eraftpb::{Entry, EntryType, HardState};
 
 use crate::batch::{Batch, Trim};
+use crate::convert::change_members;
+use crate::effect::Payload;
 use crate::error::Error;
 
 /// Index and term of a log entry.
@@ -100,6 +102,20 @@ impl DurableLog {
 
     pub fn entry(&self, index: u64) -> Option<&Entry> {
         self.entries.get(self.offset(index)?)
+    }
+
+    /// Returns the non-empty entries after the snapshot by index, as if all were committed.
+    pub fn payloads(&self) -> impl Iterator<Item = (u64, Payload)> {
+        let mut members = self.snapshot.members.clone();
+        let later = self.entries.iter().filter(|entry| entry.index > self.snapshot.at.index);
+        later.filter_map(move |entry| {
+            if entry.entry_type == EntryType::EntryNormal as i32 {
+                let command = Payload::Command(entry.data.clone());
+                return (!entry.data.is_empty()).then_some((entry.index, command));
+            }
+            change_members(&mut members, entry);
+            Some((entry.index, Payload::Members(members.clone())))
+        })
     }
 
     /// Applies `batch` in the same way as the store does on disk.

@@ -71,6 +71,8 @@ pub enum Input {
     /// Transfer leadership before shutdown, if this member leads and has a successor. Success shows
     /// as `RoleChanged`.
     TransferLeadership,
+    /// Ends [`crate::Config::campaign_delay`] early.
+    AllowCampaign,
 }
 
 impl Queued for Input {
@@ -90,7 +92,8 @@ impl Queued for Input {
             | Input::SnapshotTaken { .. }
             | Input::SnapshotFailed { .. }
             | Input::SnapshotLoaded { .. }
-            | Input::TransferLeadership => Policy::Keep,
+            | Input::TransferLeadership
+            | Input::AllowCampaign => Policy::Keep,
         }
     }
 }

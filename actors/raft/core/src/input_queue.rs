@@ -65,7 +65,8 @@ fn weight(input: &Input) -> Option<usize> {
         | Input::SnapshotFailed { .. }
         | Input::SnapshotLoaded { .. }
         | Input::Roster(_)
-        | Input::TransferLeadership => None,
+        | Input::TransferLeadership
+        | Input::AllowCampaign => None,
     }
 }
 

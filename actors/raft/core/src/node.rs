@@ -65,6 +65,8 @@ pub struct RaftCore {
     tick_due: bool,
     /// The used part of the budget for missed ticks (see `stall`).
     stalled_for: Duration,
+    /// The end of [`Config::campaign_delay`], while it lasts.
+    waits_until: Option<Mono>,
     is_started: bool,
     is_halted: bool,
 }
@@ -139,6 +141,7 @@ impl RaftCore {
             next_tick: Mono(0),
             tick_due: false,
             stalled_for: Duration::ZERO,
+            waits_until: None,
             is_started: false,
             is_halted: false,
         };
@@ -154,19 +157,35 @@ impl RaftCore {
         self.start(out);
     }
 
-    /// Starts the member on the first call. A sole voter campaigns immediately.
+    /// Starts the member on the first call. A sole voter campaigns as soon as it may.
     fn start(&mut self, out: &mut Vec<Effect>) {
         if mem::replace(&mut self.is_started, true) {
             return;
         }
         self.next_tick = self.now.mono.plus(self.config.tick);
         out.push(Effect::RoleChanged(self.status));
+        self.waits_until = Some(self.now.mono.plus(self.config.campaign_delay));
         // Apply committed entries first, because a pending membership change blocks campaigning.
         self.pump(out);
-        if self.is_sole_voter() && self.in_flight.is_none() && !self.is_halted {
+        if self.config.campaign_delay.is_zero() {
+            self.admit(Input::AllowCampaign, out);
+            self.pump(out);
+        }
+    }
+
+    fn allow_campaign(&mut self) {
+        if self.waits_until.take().is_some() && self.is_sole_voter() {
             // On failure the election timeout triggers another attempt.
             drop(self.node.campaign());
-            self.sync_status(out);
+        }
+    }
+
+    fn tick(&mut self) {
+        match self.waits_until {
+            Some(until) if self.now.mono >= until => self.allow_campaign(),
+            // A leadership transfer elects a member that still waits.
+            Some(_) if self.status.role == Role::Follower => {}
+            Some(_) | None => drop(self.node.tick()),
         }
     }
 
@@ -196,7 +215,7 @@ impl RaftCore {
     fn pump(&mut self, out: &mut Vec<Effect>) {
         while self.in_flight.is_none() && !self.is_halted {
             if mem::take(&mut self.tick_due) {
-                self.node.tick();
+                self.tick();
                 self.sync_status(out);
                 self.sample_members();
             }

@@ -18,6 +18,7 @@ pub(crate) fn marker() -> Marker {
     Marker {
         cluster_id: *b"0123456789abcdef",
         epoch: 1,
+        lineage: 0,
         node_id: "node-a".into(),
         raft_id: 42,
         created_at_ms: 1_700_000_000_000,

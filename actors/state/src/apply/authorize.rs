@@ -56,8 +56,13 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::ManageNode { .. }
         | Command::RaiseFeatureLevel { .. }
         | Command::ChangeSettings { .. }
+        | Command::Resume
+        | Command::RecordBackup { .. }
         // The leader and the nodes propose the others, without a token.
         | Command::InitCluster(_)
+        | Command::Rescue(_)
+        | Command::Restore(_)
+        | Command::ReportBackups { .. }
         | Command::JoinNode(_)
         | Command::RejoinNode { .. }
         | Command::RecordCertificate { .. }

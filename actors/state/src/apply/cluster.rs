@@ -38,6 +38,8 @@ pub(super) fn init_cluster(tx: &mut Tx<'_>, init: &InitCluster) -> Result<Reply,
         trust: init.trust.clone(),
         ipam: init.ipam,
         settings: BTreeMap::new(),
+        paused: false,
+        backed_up_at: None,
     });
     let mesh_address = address::free_mesh_address(tx)?;
     tx.state.put(Node { mesh_address, ..init.node.clone() });
@@ -67,15 +69,19 @@ pub(super) fn raise_feature_level(
     if level > cluster.feature_level {
         tx.state.check_member_keys(level, keys)?;
         membership::list_keys(tx, keys);
-        tx.state.put_cluster(ClusterMeta { feature_level: level, ..cluster });
-        // Backfill the data that lower levels do not record.
-        backfill_down_times(tx);
-        volume::assign_all_owners(tx);
-        slot_address::allocate_all(tx);
-        tx.events.push(Event::ClusterChanged);
-        tx.audit(AuditType::FeatureLevelRaised, &[("level", level.to_string())]);
+        set_level(tx, cluster, level);
     }
     Ok(Reply::Done)
+}
+
+/// Stores a higher level, and backfills the data that lower levels do not record.
+pub(super) fn set_level(tx: &mut Tx<'_>, cluster: ClusterMeta, level: u32) {
+    tx.state.put_cluster(ClusterMeta { feature_level: level, ..cluster });
+    backfill_down_times(tx);
+    volume::assign_all_owners(tx);
+    slot_address::allocate_all(tx);
+    tx.events.push(Event::ClusterChanged);
+    tx.audit(AuditType::FeatureLevelRaised, &[("level", level.to_string())]);
 }
 
 fn check_history_limit(limit: u32) -> Result<(), Fault> {

@@ -200,7 +200,7 @@ fn retry_rejoin(tx: &Tx<'_>, member: &Node, old_raft_id: u64) -> Result<Reply, F
     ))
 }
 
-fn add_tombstone(tx: &mut Tx<'_>, member: &Node, rejoined: bool) {
+pub(super) fn add_tombstone(tx: &mut Tx<'_>, member: &Node, rejoined: bool) {
     let folders = if rejoined { Vec::new() } else { folders::left_on(tx.state, member) };
     tx.state.put(Tombstone {
         folders,
@@ -209,6 +209,7 @@ fn add_tombstone(tx: &mut Tx<'_>, member: &Node, rejoined: bool) {
         name: member.name.clone(),
         removed_at: tx.now,
         rejoined,
+        restored: false,
         mesh_address: member.mesh_address.filter(|_| !rejoined),
     });
 }

@@ -29,6 +29,7 @@ mod lost_data;
 mod membership;
 mod node;
 mod node_maintenance;
+mod recovery;
 mod report;
 mod resource;
 mod restart;
@@ -109,6 +110,13 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
     authorize::check(tx, command)?;
     match command {
         Command::InitCluster(init) => cluster::init_cluster(tx, init),
+        Command::Rescue(rescue) => recovery::rescue(tx, rescue),
+        Command::Restore(restore) => recovery::restore(tx, restore),
+        Command::Resume => recovery::resume(tx),
+        Command::RecordBackup { node, index, encrypted, complete } => {
+            recovery::record_backup(tx, node, *index, *encrypted, *complete)
+        }
+        Command::ReportBackups { node, schedule } => recovery::report_backups(tx, node, schedule),
         Command::Apply(request) => deploy::apply(tx, request),
         Command::Rollback(rollback) => deploy::roll_back(tx, rollback),
         Command::Delete { deployment, volumes } => deploy::delete(tx, deployment, *volumes),

@@ -20,6 +20,7 @@ mod preference;
 mod quorum;
 mod reach;
 mod reachability;
+mod recovery;
 mod resource;
 mod route;
 mod slot_address;

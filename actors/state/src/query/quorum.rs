@@ -20,7 +20,8 @@ impl State {
         let message =
             format!("this node reaches {reachable} of {voters} voters; {needed} are needed");
         let hint = "bring the missing nodes back; if hosts have new addresses, enter these under \
-                    their hostnames in DNS or /etc/hosts. Running containers are not affected, \
+                    their hostnames in DNS or /etc/hosts; if they are lost for good, run `jaco \
+                    cluster recover --inspect` on a node. Running containers are not affected, \
                     except singletons and services with `partition: stop`";
         Fault::new(ErrorCode::QuorumLost, message)
             .with("reachable", reachable)

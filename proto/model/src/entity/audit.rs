@@ -58,6 +58,7 @@ macro_rules! audit_types {
 
 audit_types! {
     Apply "apply",
+    BackupTaken "backup_taken",
     CertificateFailed "certificate_failed",
     CertificateIssued "certificate_issued",
     CertificateRenewed "certificate_renewed",
@@ -66,6 +67,8 @@ audit_types! {
     ClockSkewOver "clock_skew_over",
     ClusterConfigChanged "cluster_config_changed",
     ClusterInit "cluster_init",
+    ClusterRecover "cluster_recover",
+    ClusterResume "cluster_resume",
     ConfigRemove "config_remove",
     ConfigWrite "config_write",
     DataKeyRotated "data_key_rotated",
@@ -94,6 +97,7 @@ audit_types! {
     RegistryCredentialRemove "registry_credential_remove",
     RegistryCredentialUpsert "registry_credential_upsert",
     Restart "restart",
+    RestoreCompleted "restore_completed",
     Rollback "rollback",
     RolloutPaused "rollout_paused",
     RolloutResumed "rollout_resumed",
@@ -108,9 +112,7 @@ audit_types! {
 
     // Reserved: filters accept these types, but no command writes them.
     AuthDenied "auth_denied",
-    BackupTaken "backup_taken",
     CaRotated "ca_rotated",
-    ClusterRecover "cluster_recover",
     CopySession "copy_session",
     DrillRun "drill_run",
     EpochConflict "epoch_conflict",
@@ -119,7 +121,6 @@ audit_types! {
     JobRun "job_run",
     OverlayExemptFailed "overlay_exempt_failed",
     PortForwardSession "port_forward_session",
-    RestoreCompleted "restore_completed",
     RolloutInvariantHold "rollout_invariant_hold",
     RouteClaimed "route_claimed",
     RouteReleased "route_released",

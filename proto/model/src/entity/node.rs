@@ -1,6 +1,6 @@
 //! Cluster metadata, nodes, join tokens and flap damping.
 
-use super::{Ipam, MeshFacts, Slot};
+use super::{BackupSchedule, Ipam, MeshFacts, Slot};
 use crate::spec::{Constraint, ConstraintKey};
 use crate::{ClusterId, DeploymentName, Identity, Millis, NodeId, NodeName, TokenId, WallMs};
 use schemars::JsonSchema;
@@ -15,7 +15,7 @@ pub struct ClusterMeta {
     pub cluster_id: ClusterId,
     /// Display name.
     pub name: String,
-    /// Incremented by each recovery from lost quorum.
+    /// Raised by each rescue and restore.
     pub epoch: u64,
     pub created_at: WallMs,
     /// The newest state format that every member can read.
@@ -36,6 +36,17 @@ pub struct ClusterMeta {
     /// Cluster-wide settings, with values in configuration file syntax.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
+    /// Set by `restore --paused`: nothing is placed, ordered or backed up on a schedule.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
+    /// The time of the last complete backup. `None` below feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backed_up_at: Option<WallMs>,
+}
+
+impl ClusterMeta {
+    /// The setting that holds the public half of the recovery key.
+    pub const RECOVERY_KEY: &str = "recovery_key";
 }
 
 /// The certificate and key of the cluster CA.
@@ -73,6 +84,9 @@ pub struct Tombstone {
     pub removed_at: WallMs,
     /// True if the node rejoined under a new raft id.
     pub rejoined: bool,
+    /// True if a restore left the node out. It may still be a member of the original cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restored: bool,
     /// Host directories of the node that are neither adopted nor given up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub folders: Vec<WrittenFolder>,
@@ -159,6 +173,9 @@ pub struct Node {
     /// Allocated by the state machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh_address: Option<Ipv4Addr>,
+    /// `None` on a node without `backup.schedule`, and below feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backups: Option<BackupSchedule>,
 }
 
 /// A host directory that a replica has written to.
@@ -290,6 +307,7 @@ impl Node {
             drain: None,
             leaving: None,
             mesh_address: None,
+            backups: None,
         }
     }
 

@@ -65,6 +65,9 @@ pub struct JoinRequest {
     pub peer: String,
     /// The join token.
     pub token: String,
+    /// Leave the original of a restored cluster, although it still has a leader.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// Omits the token.
@@ -83,6 +86,12 @@ pub struct JoinView {
     /// Legacy alias of `host`.
     pub hostname: String,
     pub cluster_id: String,
+    /// Set if the daemon exits now: the epoch in which it starts again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarts_in: Option<u64>,
+    /// The user commands of this node's old log that the cluster lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub discarded: Vec<String>,
 }
 
 /// Body of `POST /v1/nodes/{name}/remove`.
@@ -166,7 +175,7 @@ pub struct ClusterView {
     /// Display name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Incremented by each recovery from lost quorum.
+    /// Raised by each rescue and restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<u64>,
     /// The range of all container and mesh addresses.
@@ -194,6 +203,15 @@ pub struct ClusterView {
     /// The cores, long-lived tasks and threads of this node's daemon.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub children: Vec<ChildView>,
+    /// True between `restore --paused` and `cluster resume`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
+    /// The time of the last complete backup, RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<String>,
+    /// The nodes that take backups on a schedule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<super::BackupRow>,
 }
 
 /// A supervised part of a daemon.

@@ -23,6 +23,9 @@ pub struct StatusView {
     /// Uploaded files that containers have written to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub written_files: Vec<super::WrittenFileRow>,
+    /// The nodes that take backups on a schedule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<super::BackupRow>,
 }
 
 /// One deployment in `status`.

@@ -4,4 +4,5 @@ pub(super) mod configuration;
 pub(super) mod daemon;
 pub(super) mod install;
 pub(super) mod node_check;
+pub(super) mod restore;
 pub(super) mod up;

@@ -7,9 +7,9 @@ use crate::output::{eprint_line, notice, show};
 use crate::progress::parse_timeout;
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{JoinCluster, RejoinCluster};
+use jaco_endpoints::{GetCluster, JoinCluster, RejoinCluster};
 use jaco_kit::Clock;
-use jaco_model::view::{JoinRequest, JoinTokenRequest, JoinView, NodeView};
+use jaco_model::view::{ClusterView, JoinRequest, JoinTokenRequest, JoinView, NodeView};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_pki::JoinToken;
 use serde::Serialize;
@@ -47,6 +47,9 @@ pub(crate) struct Join {
     /// do not enable the service at boot
     #[argh(switch)]
     no_systemd_enable: bool,
+    /// leave a cluster that still has a leader for its restored copy
+    #[argh(switch)]
+    force: bool,
 }
 
 /// rejoin the cluster with an empty log, keeping this node's identity
@@ -89,7 +92,8 @@ pub(super) fn join(globals: &Globals, verb: Join) -> Outcome {
     let token = token(&verb)?;
     let client = Client::new(&globals.with_min_timeout(JOIN_TIMEOUT))?;
     warn_about_firewall(globals);
-    let view = client.call(JoinCluster { body: JoinRequest { peer: verb.peer, token } })?;
+    let view = client
+        .call(JoinCluster { body: JoinRequest { peer: verb.peer, token, force: verb.force } })?;
     // Enable the unit first: the node is already a member, even if the wait is interrupted.
     if !verb.no_systemd_enable {
         crate::host::enable(globals);
@@ -109,14 +113,22 @@ pub(super) fn rejoin(globals: &Globals, verb: &Rejoin) -> Outcome {
 }
 
 /// Waits until the node is ready and prints the result.
-fn finish(globals: &Globals, view: JoinView, limit: Millis) -> Result<(), Failure> {
+pub(in crate::verbs) fn finish(
+    globals: &Globals,
+    view: JoinView,
+    limit: Millis,
+) -> Result<(), Failure> {
     let client = Client::new(globals)?;
     if globals.output == Format::Table {
         notice(globals, "Joined; waiting until this node is ready.");
     }
     let clock = Clock::new();
     loop {
-        let found = members(&client).ok();
+        // Until the daemon has restarted, it shows this node in its old cluster.
+        let is_new = |it: ClusterView| it.epoch == view.restarts_in && it.leader.is_some();
+        let is_current =
+            view.restarts_in.is_none() || client.call_once(GetCluster {}).is_ok_and(is_new);
+        let found = is_current.then(|| members(&client).ok()).flatten();
         let me = found.into_iter().flatten().find(|node| node.hostname == view.hostname);
         if let Some(me) = me.filter(|me| me.status == "ready") {
             show_joined(globals, view, me);

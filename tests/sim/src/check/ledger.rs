@@ -61,6 +61,11 @@ impl Ledger {
         self.durable_index
     }
 
+    /// Returns the number of terms that had a leader.
+    pub(crate) fn leader_count(&self) -> usize {
+        self.leaders.len()
+    }
+
     /// Invariant 1: at most one leader per term.
     pub(crate) fn record_leader(&mut self, term: u64, raft_id: u64) -> Result<(), String> {
         let known = *self.leaders.entry(term).or_insert(raft_id);

@@ -93,10 +93,11 @@ impl World {
 
     /// Checks a batch that has just become durable.
     pub(crate) fn became_durable(&mut self, host: HostId, batch: &Batch) {
-        let World { hosts, ledger, .. } = self;
-        let Some(disk) = &hosts[host.0].disk else { return };
-        let check = ledger.written(batch, &disk.durable);
-        self.require(check);
+        self.with_ledger_of(host, |world| {
+            let Some(disk) = &world.hosts[host.0].disk else { return };
+            let check = world.ledger.written(batch, &disk.durable);
+            world.require(check);
+        });
     }
 
     /// Invariant 4: no message is sent before the state behind it is durable.
@@ -120,6 +121,10 @@ impl World {
 
     /// Checks and traces a daemon's new state.
     pub(crate) fn state_changed(&mut self, host: HostId) {
+        self.with_ledger_of(host, |world| world.check_state(host));
+    }
+
+    fn check_state(&mut self, host: HostId) {
         let now = self.true_time();
         let World { hosts, ledger, trace, .. } = self;
         let Some(process) = hosts[host.0].process.as_deref() else { return };
@@ -153,7 +158,7 @@ impl World {
         if index > shown {
             self.violate(format!("{host} answers from index {index} and shows {shown}"));
         }
-        if index > self.ledger.durable_index() {
+        if index > self.ledger_of(self.host(host).lineage).durable_index() {
             self.violate(format!("invariant 4: {host} answers from {index}, which can be lost"));
         }
     }
@@ -161,6 +166,10 @@ impl World {
     /// Invariant 17: an instance never has containers on two members.
     pub(crate) fn check_engine_op(&mut self, operation: &EngineOp) {
         let RuntimeEffect::Create { plan, .. } = &operation.effect else { return };
+        // Two lineages give the same names, and a host keeps its containers while it follows.
+        if self.rescue.is_some() {
+            return;
+        }
         let id = &plan.instance;
         // A removed host keeps its containers until it is told, while their names can be used again.
         let members = &self.ledger.newest.nodes;

@@ -23,6 +23,8 @@ pub(crate) use spec::{apply, routes, service, stateful, touch, value_of};
 const REGISTERS: [&str; 2] = ["alpha", "beta"];
 /// A deployment that is repeatedly created, scaled, restarted and deleted.
 const CHURN: &str = "churn";
+/// The prefix of the deployments that are applied once each, in the scenario of a rescue.
+const UNIQUE: &str = "unique-";
 
 /// State and history of all clients.
 #[derive(Debug)]
@@ -56,6 +58,10 @@ impl World {
         let kinds =
             if self.plan.has_readers && is_reader(client) { [1, 0, 0] } else { [40, 40, 20] };
         let what = match random.weighted(&kinds) {
+            0 | 1 if self.rescue.is_some() => {
+                let name = DeploymentName::new(format!("{UNIQUE}{}", self.clients.next_value()));
+                RequestKind::Command(Command::Apply(Box::new(apply(&name, 0, 0, 0, None))))
+            }
             0 => RequestKind::Read(register),
             1 => RequestKind::Command(self.write(client, register)),
             _ => RequestKind::Command(self.churn()),
@@ -102,6 +108,9 @@ impl World {
         self.think(client);
         let RequestKind::Command(Command::Apply(deployment)) = &request.kind else { return };
         let name = deployment.spec.name.clone();
+        if let Some(rescue) = self.rescue.as_mut().filter(|_| answer.is_ok()) {
+            rescue.acknowledged.extend(name.as_str().starts_with(UNIQUE).then(|| name.clone()));
+        }
         if !REGISTERS.contains(&name.as_str()) {
             return;
         }

@@ -43,6 +43,9 @@ impl World {
         let (Some(true), Some(sender)) = (known, sender) else {
             return self.refuse_call(to, from, op, &call);
         };
+        if !self.shares_lineage(from.host, to) {
+            return self.refuse_call(to, from, op, &call);
+        }
         let Some(process) = self.process_mut(to) else { return };
         match call {
             Call::Forward(data) => {

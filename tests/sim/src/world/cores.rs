@@ -143,7 +143,7 @@ impl World {
             self.trace.note(at, &[2, host.number(), number], || {
                 format!("{host}   raft: {}", trace_format::effect(&effect))
             });
-            self.before_raft_effect(host, &effect);
+            self.with_ledger_of(host, |world| world.before_raft_effect(host, &effect));
             let changes_state = matches!(effect, Effect::Apply(_) | Effect::Restore { .. });
             let restored = match &effect {
                 Effect::Restore { at, .. } => Some(at.index),

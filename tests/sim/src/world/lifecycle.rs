@@ -8,6 +8,7 @@ use crate::host::{Host, Membership, Process};
 use crate::kernel::Kernel;
 use crate::queue::{Micros, SECOND};
 use jaco_kit_core::Now;
+use jaco_membership_core::lineage::CAMPAIGN_DELAY;
 use jaco_model::NodeId;
 use jaco_model::entity::Capacity;
 use jaco_raft_core::{Config, RaftCore};
@@ -69,13 +70,15 @@ impl World {
         };
         let start = RouterInit {
             state,
+            term: at.term,
             members: disk.durable.snapshot.members.clone(),
             last_index: disk.durable.last_command_index(),
             is_only_voter: disk.durable.is_only_voter(disk.raft_id),
             session: self.random.next(),
             clock: super::clocks::SETTINGS,
         };
-        let raft = self.raft(disk)?;
+        let has_peers = self.host_of(&node).is_some_and(|it| self.host(it).known_peers.len() > 1);
+        let raft = self.raft(disk, has_peers)?;
         let me = LocalMember { node: node.clone(), raft_id: disk.raft_id };
         Ok(Process {
             raft_id: disk.raft_id,
@@ -105,9 +108,10 @@ impl World {
         })
     }
 
-    fn raft(&mut self, disk: &Disk) -> Result<RaftCore, String> {
+    fn raft(&mut self, disk: &Disk, has_peers: bool) -> Result<RaftCore, String> {
         let mut config = Config::new(disk.raft_id, self.random.next());
         config.tick = self.plan.tick;
+        config.campaign_delay = if has_peers { CAMPAIGN_DELAY } else { Duration::ZERO };
         config.snapshots = self.plan.snapshots.clone();
         self.inject_bug(&mut config);
         RaftCore::new(config, disk.durable.clone()).map_err(|error| format!("{error}: {error:?}"))

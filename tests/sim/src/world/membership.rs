@@ -14,13 +14,14 @@ const QUERY_TIMEOUT: Micros = 2 * SECOND;
 impl World {
     /// Opens the cluster ports of a starting daemon, with a certificate that never expires.
     pub(crate) fn open_ports(&mut self, host: HostId) {
-        let stored = self.host(host).known_peers.clone();
+        let (stored, lineage) = (self.host(host).known_peers.clone(), self.host(host).lineage);
         let Some(process) = self.process_mut(host) else { return };
         process.peers = stored.iter().map(|peer| (peer.node.clone(), peer.raft_id)).collect();
         let certificate =
             Input::CertificateChanged(Certificate::unnamed(WallMs(0)..=WallMs(u64::MAX)));
         process.cores.push(Delivery::Membership(Input::PortsOpened(stored)));
         process.cores.push(Delivery::Membership(certificate));
+        process.cores.push(Delivery::Membership(Input::LineageSet(lineage)));
     }
 
     pub(crate) fn membership_effect(&mut self, incarnation: Incarnation, effect: Effect) {
@@ -42,6 +43,15 @@ impl World {
                 self.query_standing(incarnation, &node, &address);
                 (QUERY_TIMEOUT, Input::StandingReported(node, None))
             }
+            Effect::QueryLineage(peer) => {
+                let report = self.query_lineage(host, &peer.node);
+                let delay =
+                    if report.is_some() { self.delay() + self.delay() } else { QUERY_TIMEOUT };
+                (delay, Input::LineageReported(peer.node, report))
+            }
+            // The router passes it to raft.
+            Effect::AllowCampaign => return,
+            Effect::Yield { .. } => return self.fence(host),
             Effect::Leave { .. } => return self.leave(incarnation),
             Effect::Renew { .. } | Effect::Log(_) => {
                 return self.violate(format!("{host} finds its certificate due"));

@@ -11,6 +11,7 @@ mod engine;
 mod engine_faults;
 mod io;
 mod lifecycle;
+mod lineages;
 mod membership;
 mod mesh;
 mod network_drivers;
@@ -18,6 +19,7 @@ mod raft_transport;
 
 pub(crate) use certificates::AcmeRequest;
 
+pub(crate) use lineages::Following;
 pub(crate) use mesh::WIREGUARD_PORT;
 
 use crate::acme_ca::AcmeCa;
@@ -31,10 +33,12 @@ use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{Key, Micros, Queue};
 use crate::random::Random;
 use crate::requests::Requests;
+use crate::rescue::Rescue;
 use crate::trace::Trace;
 use jaco_kit_core::Now;
+use jaco_model::entity::Lineage;
 use jaco_model::{ClusterId, NodeId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One run of one seed.
 #[derive(Debug)]
@@ -49,7 +53,11 @@ pub(crate) struct World {
     pub(crate) network: NetworkConditions,
     /// Blocked directions, as (from, to).
     pub(crate) cuts: BTreeSet<(HostId, HostId)>,
+    /// The ledger of the highest lineage.
     pub(crate) ledger: Ledger,
+    pub(crate) other_ledgers: BTreeMap<Lineage, Ledger>,
+    /// Set in the scenario of a lost majority.
+    pub(crate) rescue: Option<Rescue>,
     pub(crate) doubts: Doubts,
     pub(crate) requests: Requests,
     pub(crate) clients: Clients,

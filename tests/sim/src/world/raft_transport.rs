@@ -97,6 +97,9 @@ impl World {
 
     /// Delivers a message if its sender is a member and uses its own raft ID.
     pub(crate) fn message_arrives(&mut self, from: HostId, to: HostId, message: Box<Message>) {
+        if !self.shares_lineage(from, to) {
+            return;
+        }
         let sender = self.host(from).node.clone();
         let alive = self.host(from).current_incarnation();
         let Some(process) = self.process_mut(to) else { return };

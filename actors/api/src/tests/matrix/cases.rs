@@ -105,6 +105,8 @@ pub(super) const CASES: &[Case] = &[
     ("ListTokens", Admin, "", "", ""),
     ("RevokeToken", Admin, "ci-0", "", ""),
     ("RaiseLevel", Admin, "", "", ""),
+    ("TakeBackup", Admin, "", "", ""),
+    ("ResumeCluster", Admin, "", "", ""),
     ("ResetKeys", Admin, "", "", r#"{"dry_run": true}"#),
     ("GetSettings", Admin, "", "", ""),
     ("ChangeSettings", Admin, "", "", r#"{"set": {"acme_email": "a@example.com"}}"#),
@@ -125,18 +127,22 @@ pub(super) const CASES: &[Case] = &[
     ("InitCluster", Socket, "", "", ""),
     ("JoinCluster", Socket, "", "", r#"{"peer": "a", "token": "t"}"#),
     ("RejoinCluster", Socket, "", "", ""),
+    ("RecoverCluster", Socket, "", "", ""),
+    ("DiscardLog", Socket, "", "", ""),
 ];
 
 /// The endpoints that fail on the test's cluster, after the access check. They need an engine, a
 /// CA, another node, lost keys or a node without a cluster.
 pub(super) const CANNOT_SUCCEED: &[&str] = &[
     "AdoptVolume",
+    "DiscardLog",
     "GetCa",
     "InitCluster",
     "IssueJoinToken",
     "IssueToken",
     "JoinCluster",
     "PushImage",
+    "RecoverCluster",
     "RejoinCluster",
     "RemoveNode",
     "ResetKeys",

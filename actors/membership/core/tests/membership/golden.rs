@@ -11,9 +11,14 @@
 //! | `standing NODE WORD` | a reply of the join API: `member`, `removed`, `unknown` or `silent` |
 //! | `certificate FROM TO` | the transport uses a certificate for these days |
 //! | `named SERIAL HAS WANTS` | it uses one for days 0 to 90, with these lists of names |
+//! | `lineage EPOCH` | the transport belongs to a lineage of this epoch |
+//! | `report NODE FROM EPOCH …` | the node `FROM` responds for `NODE`, rescued into these epochs |
+//! | `unreported NODE` | the request for a lineage fails |
+//! | `hello EPOCH` | a member dials with this epoch |
 //! | `refused` | the renewal fails |
 //! | `wait` | time passes until a wakeup has effects |
 
+use crate::rescue::{recovery, report};
 use crate::{at, record, view};
 use jaco_fixtures::golden;
 use jaco_kit_core::Core;
@@ -100,6 +105,13 @@ fn inputs(words: &[&str]) -> Vec<Input> {
                 wanted_names: set(wanted),
             })
         }
+        ["lineage", epoch] => Input::LineageSet(recovery(number(epoch), 0).lineage),
+        ["report", node, from, epochs @ ..] => {
+            let recoveries = epochs.iter().map(|it| recovery(number(it), 0)).collect();
+            Input::LineageReported((*node).into(), Some(report(from, recoveries)))
+        }
+        ["unreported", node] => Input::LineageReported((*node).into(), None),
+        ["hello", epoch] => Input::EpochSeen(number(epoch)),
         ["refused"] => Input::RenewalFailed,
         _ => panic!("unknown command {words:?}"),
     }]
@@ -124,6 +136,9 @@ fn describe(effect: &Effect) -> String {
         Effect::QueryStanding { address, key: pin, .. } => {
             format!("query the standing at {address}{}", key(pin))
         }
+        Effect::QueryLineage(peer) => format!("query the lineage at {}", peer.api_address),
+        Effect::AllowCampaign => "allow a campaign".to_owned(),
+        Effect::Yield { epoch, .. } => format!("yield to epoch {epoch}"),
         Effect::Leave { confirmations } => format!("leave after {confirmations} confirmations"),
         Effect::Renew { leader, with_names: true } => format!("renew through {leader}"),
         Effect::Renew { leader, .. } => format!("renew through {leader} without names"),

@@ -3,6 +3,7 @@
 mod golden;
 mod properties;
 mod requests;
+mod rescue;
 
 use jaco_kit_core::{Mono, Now, Wall};
 use jaco_membership_core::View;
@@ -17,7 +18,8 @@ fn record(word: &str, port: u16) -> PeerRecord {
     let (word, key) = word.split_once('=').map_or((word, None), |it| (it.0, Some(it.1.to_owned())));
     let (node, raft_id) = word.split_at(1);
     let raft_id = raft_id.parse().expect("a raft id");
-    PeerRecord { node: node.into(), raft_id, address: format!("{node}:{port}"), key }
+    let (address, api_address) = (format!("{node}:{port}"), format!("{node}:0"));
+    PeerRecord { node: node.into(), raft_id, address, api_address, key }
 }
 
 /// Builds the view of the node `a`. `b2` is a member at `b:1`, and `-b2` a tombstone.
@@ -25,7 +27,7 @@ fn view(applied_index: u64, words: &[&str], has_caught_up: bool, leader: Option<
     let mut state = State::default();
     state.applied_index = applied_index;
     for word in words {
-        let PeerRecord { node: id, raft_id, address, key } =
+        let PeerRecord { node: id, raft_id, address, api_address, key } =
             record(word.trim_start_matches('-'), 1);
         if word.starts_with('-') {
             let tombstone = Tombstone {
@@ -34,6 +36,7 @@ fn view(applied_index: u64, words: &[&str], has_caught_up: bool, leader: Option<
                 node: id,
                 removed_at: WallMs(1),
                 rejoined: false,
+                restored: false,
                 folders: Vec::new(),
                 mesh_address: None,
             };
@@ -41,7 +44,7 @@ fn view(applied_index: u64, words: &[&str], has_caught_up: bool, leader: Option<
             continue;
         }
         let mut node = jaco_fixtures::node(id.as_str(), id.as_str(), raft_id);
-        (node.facts.address, node.facts.api_address) = (address, format!("{id}:0"));
+        (node.facts.address, node.facts.api_address) = (address, api_address);
         (node.serials, node.key) = (vec![format!("{id}{id}")], key);
         // The node `o` runs an old version.
         node.facts.version = if id.as_str() == "o" { "v0.5.0" } else { "v0.6.0" }.to_owned();

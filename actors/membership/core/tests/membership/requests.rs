@@ -169,11 +169,11 @@ fn each_state_of_a_daemon_allows_its_requests() {
 #[test]
 fn a_failed_join_or_rejoin_can_be_repeated() {
     let mut life = Life::<()>::Joining;
-    life.end_join();
+    life.end_join(None);
     assert!(life.check_uninitialized(&State::default()).is_ok());
     life = Life::Failed(Fault::new(ErrorCode::StorageFailed, ""));
     life.begin_rejoin().unwrap();
     assert_eq!(code(life.begin_rejoin()), Some(ErrorCode::Conflict));
-    life.end_join();
+    life.end_join(None);
     assert!(life.begin_rejoin().is_ok());
 }

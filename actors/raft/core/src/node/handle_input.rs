@@ -44,6 +44,7 @@ impl RaftCore {
             Input::Roster(roster) => self.tracker.set_roster(self.now.mono, roster),
             Input::ReadIndex { op } => self.read_index(op, out),
             Input::TransferLeadership => self.transfer_leadership(),
+            Input::AllowCampaign => self.allow_campaign(),
             // Never queued: `step_all` handles it directly, because the queue waits for it.
             Input::Persisted { .. } => {}
         }

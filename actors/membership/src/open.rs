@@ -29,6 +29,7 @@ pub enum Found {
 
 /// Opens the data directory, creating it if needed.
 pub fn open(host: &Host) -> Result<Found, Error> {
+    crate::transition::complete(host)?;
     if let Some(fence) = host.node_dir().fenced() {
         return Ok(Found::Fenced(fence));
     }
@@ -46,7 +47,7 @@ pub fn open(host: &Host) -> Result<Found, Error> {
             .with("hint", "install the newer version again; nothing was changed"),
         StorageCorrupt { .. } | StorageIncomplete { .. } => {
             let Some(fault) = advise_rejoin(host, text) else {
-                let advice = "restore it from a copy, or move it away and begin again";
+                let advice = "move it away, then run `jaco restore` with a backup or begin again";
                 tracing::error!(advice, "the data directory cannot be used");
                 return Err(error.into());
             };
@@ -113,7 +114,7 @@ mod tests {
         assert!(open(&standalone).is_err(), "`jaco up` cannot run a rejoin");
         let Ok(Found::Unusable(fault)) = open(&host) else { panic!("no advice") };
         assert!(fault.message.contains("restores the state of"), "{fault}");
-        assert_eq!(rejoin(&host).await.unwrap().0.1.snapshot, before);
+        assert_eq!(rejoin(&host, false).await.unwrap().0.1.snapshot, before);
         assert!(matches!(open(&host), Ok(Found::Member(_))));
 
         // A node that had peers must rejoin through them.
@@ -121,7 +122,7 @@ mod tests {
             r#"[{"node":"a","raft_id":1,"address":""},{"node":"b","raft_id":2,"address":""}]"#;
         std::fs::write(data_dir.join("node/peers.json"), peers).unwrap();
         assert!(!is_single_node(&host));
-        assert!(rejoin(&host).await.is_err());
+        assert!(rejoin(&host, false).await.is_err());
         std::fs::remove_file(data_dir.join("node/peers.json")).unwrap();
         assert!(is_single_node(&host));
         host.node_dir().fence(&Fence::OldCopy("9".into()));

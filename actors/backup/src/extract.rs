@@ -1,0 +1,344 @@
+//! `jaco restore --extract`: writes the deployments of a backup as projects for `jaco apply`.
+//!
+//! ```text
+//! <deployment>/           compose.yaml, jaco.yaml and the mounted files
+//! _values/<deployment>/   its secrets, configs and registry passwords; _all for the shared ones
+//! _images/                the images that no registry serves
+//! ```
+
+use crate::encryption::Identities;
+use crate::report::Report;
+use crate::unpack::{Opened, Staging, Unpacked};
+use crate::{failed_at, internal, invalid};
+use jaco_content::Local;
+use jaco_kit::Entropy;
+use jaco_manifest::node::{Node, Value};
+use jaco_model::entity::{ImagePin, RevisionRecord};
+use jaco_model::name::is_deployment_name;
+use jaco_model::spec::{DeploymentSpec, FileSource, ObjectKind};
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, NodeId};
+use jaco_state::State;
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Component, Path, PathBuf};
+
+/// Extracts a backup into `target`, which must be absent or empty.
+pub fn extract(input: impl Read, identities: &Identities, target: &Path) -> Result<Report, Fault> {
+    let target = &std::path::absolute(target).map_err(failed_at(target))?;
+    if fs::read_dir(target)
+        .map_or(target.symlink_metadata().is_ok(), |mut entries| entries.next().is_some())
+    {
+        let message = format!("{} exists and is no empty directory", target.display());
+        return Err(Fault::new(ErrorCode::AlreadyExists, message));
+    }
+    let opened = Opened::new(input, identities)?;
+    jaco_content::check_space(target, opened.head.meta.content_bytes.saturating_mul(2))?;
+    let partial = format!("{:x}.partial", Entropy.seed().map_err(internal)?);
+    let staging = Staging::new(target.with_added_extension(partial))?;
+    let ids = (&opened.head.cluster.cluster_id, &NodeId::new(""));
+    let (store, _) = Local::create(&staging.path, ids, &opened.keys, 0)?;
+    let (head, unpacked) = opened.unpack(Some(&store))?;
+    let (root, state) = (staging.path.join("projects"), &head.state);
+    create_directory(&root).map_err(failed_at(&root))?;
+    let mut output = Output { root, target, state, store, unpacked, steps: Vec::new() };
+    output.write_external_values()?;
+    for deployment in state.deployments.values().filter(|it| it.deleting.is_none()) {
+        state.current(&deployment.name).map(|record| output.write_project(record)).transpose()?;
+        for (service, scale) in &deployment.scale {
+            output.step(&[
+                "jaco",
+                "scale",
+                &format!("{}/{service}={}", deployment.name, scale.replicas),
+            ]);
+        }
+    }
+    fs::rename(&output.root, target).map_err(failed_at(target))?;
+    Ok(Report { steps: output.steps, ..Report::of(&head) })
+}
+
+struct Output<'a> {
+    /// The directory that becomes `target`.
+    root: PathBuf,
+    target: &'a Path,
+    state: &'a State,
+    store: Local,
+    unpacked: Unpacked,
+    steps: Vec<String>,
+}
+
+impl Output<'_> {
+    fn write_external_values(&mut self) -> Result<(), Fault> {
+        let state = self.state;
+        for (number, object) in state.objects.values().enumerate() {
+            let (key, kind) = (&object.key, object.key.kind.as_str());
+            let path = value_path(
+                key.deployment.as_ref(),
+                &format!("external-{kind}-{number}"),
+                &key.name,
+            );
+            let Some(file) = self.copy(&object.content, &path)? else { continue };
+            let mut words = vec!["jaco", kind, "create", &key.name, &file];
+            words.extend(key.deployment.iter().flat_map(|it| ["--deployment", it.as_str()]));
+            self.step(&words);
+        }
+        // The login of one deployment came with its apply, and comes with the next one.
+        let shared = state.credentials.values().filter(|it| it.key.deployment.is_none());
+        for (number, login) in shared.enumerate() {
+            let path = value_path(None, &format!("password-{number}"), &login.key.registry);
+            let Some(file) = self.copy(&login.content, &path)? else { continue };
+            let words = ["jaco", "registry", "login", &login.key.registry, "-u", &login.username];
+            self.steps.push(format!(
+                "{} --password-stdin < {}",
+                shell_line(&words),
+                shell_line(&[&file])
+            ));
+        }
+        Ok(())
+    }
+
+    fn write_project(&mut self, record: &RevisionRecord) -> Result<(), Fault> {
+        let spec = &*record.spec;
+        let paths = project_paths(spec)?;
+        // A project that mounts `../x` lies deep enough for that to stay in its own directory.
+        let climbs =
+            |path: &Path| path.components().filter(|it| *it == Component::ParentDir).count();
+        let depth = paths.keys().map(|path| climbs(path)).max().unwrap_or_default();
+        let project = Path::new(spec.name.as_str()).join("project/".repeat(depth));
+        self.unpack_paths(&project, &paths)?;
+        let mut compose = parse(&record.documents.compose, spec)?;
+        compose.set(&["name"], text(spec.name.as_str()));
+        for (name, service) in &spec.services {
+            compose.set(&["services", name.as_str(), "image"], text(&service.container.image));
+            remove(&mut compose, &["services", name.as_str()], &["build", "profiles"]);
+        }
+        for kind in [ObjectKind::Secret, ObjectKind::Config] {
+            self.write_values(spec, kind, &mut compose, &"../".repeat(depth + 1))?;
+        }
+        self.write_document(&project.join("compose.yaml"), compose)?;
+        if !record.documents.jaco.is_empty() {
+            let mut overlay = parse(&record.documents.jaco, spec)?;
+            remove(&mut overlay, &[], &["compose", "environment"]);
+            self.write_document(&project.join("jaco.yaml"), overlay)?;
+        }
+        record.images.values().filter(|pin| pin.local).try_for_each(|pin| self.write_image(pin))?;
+        self.write_earlier_values(spec)?;
+        for (path, at) in spec.bound_paths() {
+            self.note(
+                spec,
+                &format!("./{path} is data in {}:{}, which no backup has", at.node, at.directory),
+            );
+        }
+        self.step(&["jaco", "apply", self.shown(&project).trim_end_matches('/')]);
+        Ok(())
+    }
+
+    /// Unpacks the mounted paths, outer ones first, which usually contain the inner ones.
+    fn unpack_paths(
+        &self,
+        project: &Path,
+        paths: &BTreeMap<PathBuf, &ContentId>,
+    ) -> Result<(), Fault> {
+        let place = |path: &Path| {
+            let joined = project.join(path).to_string_lossy().into_owned();
+            self.root.join(&jaco_model::name::normalise_path(&joined)[1..])
+        };
+        let places: BTreeMap<_, _> = paths.iter().map(|(path, id)| (place(path), *id)).collect();
+        for (place, id) in places.iter().filter(|(_, id)| self.unpacked.content.contains(**id)) {
+            if !place.try_exists().map_err(failed_at(place))? {
+                self.create_unlinked(place.parent().unwrap_or(place))?;
+                let unpacked = jaco_content::unpack_as_caller(self.store.reader(id)?, place);
+                unpacked.map_err(failed_at(place))?;
+            }
+        }
+        self.create_unlinked(&self.root.join(project))
+    }
+
+    /// Creates a directory, unless a link from an archive is on the way to it.
+    fn create_unlinked(&self, path: &Path) -> Result<(), Fault> {
+        if path.ancestors().take_while(|it| *it != self.root).any(Path::is_symlink) {
+            let path = path.strip_prefix(&self.root).unwrap_or(path).display();
+            return Err(invalid("path", format!("{path} leads through a link in the backup")));
+        }
+        create_directory(path).map_err(failed_at(path))
+    }
+
+    /// Writes the secrets or configs that came with the apply, and points `compose` to them.
+    fn write_values(
+        &mut self,
+        spec: &DeploymentSpec,
+        kind: ObjectKind,
+        compose: &mut Node,
+        to_root: &str,
+    ) -> Result<(), Fault> {
+        let section = format!("{kind}s");
+        let declared = compose.get(&section).map(Node::entries).unwrap_or_default().to_vec();
+        let from_client = |it: &Node| it.get("file").or(it.get("environment")).is_some();
+        for (number, entry) in declared.iter().filter(|it| from_client(&it.value)).enumerate() {
+            let path = value_path(Some(&spec.name), &format!("{kind}-{number}"), &entry.key);
+            let mounted = spec.files().find(|file| {
+                matches!(&file.source, FileSource::Object(it) if it.kind == kind && it.name == entry.key && !it.external)
+            });
+            let of_route = spec.secrets.get(&entry.key).filter(|_| kind == ObjectKind::Secret);
+            if let Some(value) = of_route {
+                self.write(&path, value.reveal().as_bytes())?;
+            } else if mounted
+                .map(|it| self.copy(&it.content, &path))
+                .transpose()?
+                .flatten()
+                .is_none()
+            {
+                self.note(spec, &format!("the backup has no file for the {kind} {}", entry.key));
+                continue;
+            }
+            remove(compose, &[&section, &entry.key], &["environment"]);
+            compose.set(
+                &[&section, &entry.key, "file"],
+                text(&format!("{to_root}{}", path.display())),
+            );
+        }
+        Ok(())
+    }
+
+    /// Writes the versions of the cluster's secrets and configs that a rollback has brought back.
+    fn write_earlier_values(&mut self, spec: &DeploymentSpec) -> Result<(), Fault> {
+        let mounted = spec.files().filter_map(|it| Some((&it.content, it.source.external()?)));
+        for (number, (content, wanted)) in BTreeMap::from_iter(mounted).into_iter().enumerate() {
+            let (kind, name) = (wanted.kind, &wanted.name);
+            let newest = self.state.resolve_object(&spec.name, wanted).map(|it| &it.content);
+            let path = value_path(Some(&spec.name), &format!("earlier-{kind}-{number}"), name);
+            if newest != Some(content)
+                && let Some(file) = self.copy(content, &path)?
+            {
+                self.note(
+                    spec,
+                    &format!("it ran with an earlier {kind} {name}, which is in {file}"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn write_image(&mut self, pin: &ImagePin) -> Result<(), Fault> {
+        let exported = self.unpacked.images.iter().find(|it| it.digest == pin.digest);
+        let image = exported.or(self.state.images.get(&pin.digest).map(AsRef::as_ref));
+        let path = Path::new("_images").join(format!("{}.tar", file_name(&pin.digest)));
+        if !self.root.join(&path).is_file() {
+            let file = image.map(|it| self.copy(&it.content, &path)).transpose()?.flatten();
+            let Some(file) = file else { return Ok(()) };
+            self.step(&["docker", "load", "-i", &file]);
+        }
+        self.step(&["docker", "tag", &pin.digest, &pin.reference]);
+        Ok(())
+    }
+
+    /// Writes some content, if the backup has it, and returns its final path.
+    fn copy(&self, id: &ContentId, path: &Path) -> Result<Option<String>, Fault> {
+        let Unpacked { content, images } = &self.unpacked;
+        if !content.contains(id) && images.iter().all(|it| it.content != *id) {
+            return Ok(None);
+        }
+        self.write(path, self.store.reader(id)?).map(|()| Some(self.shown(path)))
+    }
+
+    fn write(&self, path: &Path, mut content: impl Read) -> Result<(), Fault> {
+        let path = &self.root.join(path);
+        let mut write = || {
+            create_directory(path.parent().unwrap_or(path))?;
+            let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+            io::copy(&mut content, &mut file).map(drop)
+        };
+        write().map_err(failed_at(path))
+    }
+
+    fn write_document(&self, path: &Path, mut document: Node) -> Result<(), Fault> {
+        escape_variables(&mut document);
+        // A project that mounts `.` brings its original files.
+        let _ = fs::remove_file(self.root.join(path));
+        self.write(path, jaco_manifest::emit(&document).as_bytes())
+    }
+
+    fn shown(&self, path: &Path) -> String {
+        self.target.join(path).display().to_string()
+    }
+
+    fn step(&mut self, words: &[&str]) {
+        let line = shell_line(words);
+        if !self.steps.contains(&line) {
+            self.steps.push(line);
+        }
+    }
+
+    fn note(&mut self, spec: &DeploymentSpec, text: &str) {
+        self.steps.push(format!("# {}: {}", spec.name, text.replace(char::is_control, " ")));
+    }
+}
+
+/// Returns the mounted project paths, after checking that none leaves the deployment's directory.
+fn project_paths(spec: &DeploymentSpec) -> Result<BTreeMap<PathBuf, &ContentId>, Fault> {
+    let paths =
+        spec.files().filter_map(|it| Some((PathBuf::from(it.source.project_path()?), &it.content)));
+    let paths: BTreeMap<_, _> = paths.collect();
+    let name = Path::new(spec.name.as_str());
+    let absolute = paths.keys().find(|it| it.is_absolute()).map(PathBuf::as_path);
+    match absolute.or((!is_deployment_name(spec.name.as_str())).then_some(name)) {
+        Some(path) => Err(invalid(
+            "path",
+            format!("the backup has the path {path:?}, which leaves its directory"),
+        )),
+        None => Ok(paths),
+    }
+}
+
+/// Returns the path of a value. `prefix` has a number, because two names may become the same.
+fn value_path(deployment: Option<&DeploymentName>, prefix: &str, name: &str) -> PathBuf {
+    let owner = deployment.map_or("_all".to_owned(), |it| file_name(it.as_str()));
+    Path::new("_values").join(owner).join(format!("{prefix}-{}", file_name(name)))
+}
+
+fn file_name(text: &str) -> String {
+    text.replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', "-")
+}
+
+fn create_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+fn parse(document: &str, spec: &DeploymentSpec) -> Result<Node, Fault> {
+    let unreadable =
+        |_| invalid("damaged", format!("the documents of {} are unreadable", spec.name));
+    jaco_manifest::parse_document(document, "compose.yaml").map_err(unreadable)
+}
+
+fn text(text: &str) -> Value {
+    Value::Scalar { text: text.to_owned(), plain: false }
+}
+
+/// Removes keys from the map at `path`.
+fn remove(node: &mut Node, path: &[&str], keys: &[&str]) {
+    let Value::Map(entries) = &mut node.value else { return };
+    match path.split_first() {
+        None => entries.retain(|it| !keys.contains(&it.key.as_str())),
+        Some((key, rest)) => {
+            entries
+                .iter_mut()
+                .filter(|it| it.key == *key)
+                .for_each(|it| remove(&mut it.value, rest, keys));
+        }
+    }
+}
+
+/// Keeps the values, which are already interpolated, from being interpolated again.
+fn escape_variables(node: &mut Node) {
+    match &mut node.value {
+        Value::Scalar { text, .. } => *text = text.replace('$', "$$"),
+        Value::List(items) => items.iter_mut().for_each(escape_variables),
+        Value::Map(entries) => entries.iter_mut().for_each(|it| escape_variables(&mut it.value)),
+        Value::Null => {}
+    }
+}
+
+fn shell_line(words: &[&str]) -> String {
+    Vec::from_iter(words.iter().map(|word| jaco_kit::shell_quote(word))).join(" ")
+}

@@ -1,0 +1,50 @@
+//! Backups of a cluster: one file with the state, the data keys and the content (ADR 0048).
+//!
+//! ```text
+//! format, encryption   the file: tar, gzip and age
+//! take, schedule       a running member writes one, on request or by itself
+//! unpack               verifies a file, and fills a content store from it
+//! restore, extract     make a data directory or projects out of that
+//! ```
+
+#![forbid(unsafe_code)]
+
+mod encryption;
+mod extract;
+mod format;
+mod report;
+mod restore;
+mod schedule;
+mod take;
+mod unpack;
+
+pub use encryption::{Identities, check_recipient};
+pub use extract::extract;
+pub use report::{Report, WaitingData};
+pub use restore::{RestoreOptions, restore};
+pub use take::{Backups, Member, Parts, Source};
+pub use unpack::check;
+
+use jaco_model::{ErrorCode, Fault};
+use std::path::Path;
+
+/// Returns the error for a file that is no intact backup.
+fn invalid(reason: &str, message: impl Into<String>) -> Fault {
+    Fault::new(ErrorCode::BackupInvalid, message).with("reason", reason)
+}
+
+/// Converts the error of an operation on `path`.
+fn failed_at(path: &Path) -> impl Fn(std::io::Error) -> Fault {
+    move |error| {
+        let code = match error.kind() {
+            std::io::ErrorKind::PermissionDenied => ErrorCode::PermissionDenied,
+            std::io::ErrorKind::StorageFull => ErrorCode::StorageLow,
+            _ => ErrorCode::StorageFailed,
+        };
+        Fault::new(code, format!("{}: {error}", path.display()))
+    }
+}
+
+fn internal(error: impl std::error::Error) -> Fault {
+    Fault::new(ErrorCode::Internal, jaco_kit::error_chain(&error))
+}

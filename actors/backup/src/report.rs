@@ -1,0 +1,110 @@
+//! [`Report`]: the description of a backup, and what its user has to do after a restore.
+
+use crate::unpack::Head;
+use jaco_model::WallMs;
+use jaco_model::spec::Challenge;
+use jaco_state::{State, host_of};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The result of `jaco restore`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Report {
+    pub cluster_id: String,
+    /// The name of the cluster.
+    pub name: String,
+    pub snapshot_index: u64,
+    /// That of the backup; after a restore, the new one.
+    pub epoch: u64,
+    /// RFC 3339.
+    pub taken_at: String,
+    pub jaco_version: String,
+    pub deployments: Vec<String>,
+    /// The parts that the backup lacks.
+    pub missing: Vec<String>,
+    /// After a restore, the data that replicas wait for.
+    pub waiting: Vec<WaitingData>,
+    /// After a restore, the services with anonymous volumes, which no record ties to a host.
+    pub starts_empty: Vec<String>,
+    /// After a restore, the names of the valid tokens.
+    pub tokens: Vec<String>,
+    /// After a restore, what the old hosts had in `jacod.yaml` or as labels.
+    pub settings: Vec<String>,
+    /// After an extraction, the shell commands that bring the projects into a cluster.
+    pub steps: Vec<String>,
+}
+
+/// A volume or a host directory of an old host.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct WaitingData {
+    pub name: String,
+    pub deployment: String,
+    pub host: String,
+}
+
+impl Report {
+    pub(crate) fn of(Head { meta, state, cluster }: &Head) -> Report {
+        Report {
+            cluster_id: meta.cluster_id.clone(),
+            name: cluster.name.clone(),
+            snapshot_index: meta.snapshot_index,
+            epoch: cluster.epoch,
+            taken_at: meta.taken_at.clone(),
+            jaco_version: meta.jaco_version.clone(),
+            deployments: state.deployments.keys().map(ToString::to_string).collect(),
+            missing: meta.missing.clone(),
+            ..Report::default()
+        }
+    }
+
+    /// Describes the restore that has turned the backup's state into `state`.
+    pub(crate) fn of_restore(head: &Head, state: &State, now: WallMs) -> Report {
+        let waiting = state.lost_data().into_iter().map(|it| WaitingData {
+            host: host_of(state, &it.node),
+            deployment: it.deployment.to_string(),
+            name: it.name,
+        });
+        let current = state.deployments.keys().filter_map(|name| state.current(name));
+        let anonymous = current.flat_map(|record| {
+            record.with_anonymous_volumes.iter().map(|it| format!("{}/{it}", record.spec.name))
+        });
+        let tokens = state.tokens.values().filter(|it| it.is_live(now));
+        Report {
+            epoch: state.lineage().epoch,
+            waiting: waiting.collect(),
+            starts_empty: anonymous.collect(),
+            tokens: tokens.map(|it| it.identity.to_string()).collect(),
+            settings: Vec::from_iter(settings(head)),
+            ..Report::of(head)
+        }
+    }
+}
+
+/// Lists the settings that the state depends on and does not hold.
+fn settings(Head { state, cluster, .. }: &Head) -> BTreeSet<String> {
+    let mut settings = BTreeSet::new();
+    for account in state.acme_accounts.values() {
+        let directory = &account.directory;
+        if !directory.contains(".letsencrypt.org/") {
+            settings.extend(
+                (!cluster.settings.contains_key("acme_ca"))
+                    .then(|| format!("acme_ca: {directory}")),
+            );
+            settings.insert(format!("the account binding for {directory}, if that CA needs one"));
+        }
+    }
+    for (domain, certificate) in jaco_state::acme_domains(state) {
+        if let Challenge::Dns(name) = &certificate.challenge
+            && jaco_state::deployment_dns_provider(state, name).is_none()
+        {
+            settings.insert(format!("acme_dns.{name}, for {domain}"));
+        }
+    }
+    for node in state.nodes.values() {
+        let labels = node.facts.labels.keys().chain(node.labels.keys());
+        settings.extend(
+            labels.map(|key| format!("the label {key}={} of {}", node.label(key), node.name)),
+        );
+    }
+    settings
+}

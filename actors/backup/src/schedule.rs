@@ -1,0 +1,356 @@
+//! The backups that a node takes by itself, on `backup.schedule`.
+
+use crate::encryption::Identities;
+use crate::take::{Backups, Parts};
+use crate::{failed_at, internal};
+use age::x25519::{Identity, Recipient};
+use croner::Cron;
+use futures_util::TryStreamExt;
+use jaco_kit::task;
+use jaco_model::command::Command;
+use jaco_model::entity::BackupSchedule;
+use jaco_model::view::{BackupImages, BackupRequest};
+use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_state::{State, host_of};
+use jiff::civil::DateTime;
+use jiff::{SignedDuration, civil};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+
+/// The file in the data directory that has the outcome of the last backup.
+const STATUS: &str = "backups.json";
+
+const EXTENSION: &str = ".tar.gz.age";
+
+/// Takes the place of the time in the name of a backup that lacks a part, so that it displaces no
+/// complete one.
+const INCOMPLETE: &str = "incomplete";
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+const REPORT_EVERY: Duration = Duration::from_secs(2);
+
+/// A failed backup is repeated after this time, unless the schedule is earlier.
+const RETRY_MS: u64 = 10 * 60 * 1_000;
+
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(6 * 60 * 60);
+
+impl Backups {
+    /// Returns the state of this node's schedule, which is newer than the replicated one.
+    pub fn schedule(&self) -> Option<BackupSchedule> {
+        self.schedule.borrow().clone()
+    }
+
+    /// Follows the schedule and reports its state. It never returns.
+    pub async fn run(&self) {
+        tokio::join!(self.follow_schedule(), self.report());
+    }
+
+    async fn follow_schedule(&self) {
+        let text = self.host.config.backup.schedule.trim();
+        if text.is_empty() {
+            return;
+        }
+        let stored = fs::read(self.host.config.data_dir.join(STATUS)).unwrap_or_default();
+        let mut last: BackupSchedule = serde_json::from_slice(&stored).unwrap_or_default();
+        last.cron = text.to_owned();
+        let cron = match parse(text, self.now()) {
+            Ok(cron) => cron,
+            Err(fault) => return self.publish(&last, Some(fault)),
+        };
+        let mut due = first_due(&cron, &last, self.now());
+        let (daemon, mut checks) = (Arc::new(()), tokio::time::interval(CHECK_EVERY));
+        checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            checks.tick().await;
+            let state = self.member.states().borrow().clone();
+            let obstacle = self.scheduled_recipients(&state).err();
+            let may_run = obstacle.is_none() && self.member.me().is_some() && !state.is_paused();
+            self.publish(&last, obstacle.filter(|_| state.cluster.is_some()));
+            // A clock that was set back must not suspend the backups.
+            due = due.min(next_after(&cron, self.now()));
+            if !may_run || self.now() < due {
+                continue;
+            }
+            let outcome =
+                self.take_scheduled(last_due(&cron, self.now()), Arc::downgrade(&daemon)).await;
+            due = next_after(&cron, self.now());
+            last.failure = outcome.err().map(|fault| fault.message);
+            match last.failure {
+                Some(_) => due = due.min(WallMs(self.now().0 + RETRY_MS)),
+                None => last.succeeded_at = Some(self.now()),
+            }
+            self.store_status(&last);
+            self.publish(&last, None);
+        }
+    }
+
+    fn now(&self) -> WallMs {
+        WallMs(self.host.clock.wall().0)
+    }
+
+    /// Publishes the last outcome, or the reason why no backup can be taken.
+    fn publish(&self, last: &BackupSchedule, obstacle: Option<Fault>) {
+        let failure = obstacle.map(|it| it.message).or_else(|| last.failure.clone());
+        let before = self
+            .schedule
+            .send_replace(Some(BackupSchedule { failure: failure.clone(), ..last.clone() }));
+        if let Some(error) =
+            failure.filter(|it| before.and_then(|it| it.failure).as_ref() != Some(it))
+        {
+            tracing::error!(error, "scheduled backups fail");
+        }
+    }
+
+    fn store_status(&self, last: &BackupSchedule) {
+        let (path, bytes) = (self.host.config.data_dir.join(STATUS), serde_json::to_vec(last));
+        if let Err(error) = jaco_kit::write_atomic(&path, &bytes.unwrap_or_default()) {
+            tracing::warn!(%error, "cannot store the outcome of the last backup");
+        }
+    }
+
+    /// Keeps this node's record in the state equal to its schedule.
+    async fn report(&self) {
+        loop {
+            tokio::time::sleep(REPORT_EVERY).await;
+            let (state, schedule) = (self.member.states().borrow().clone(), self.schedule());
+            let Some(node) = self.member.me().and_then(|me| state.nodes.get(&me)) else { continue };
+            if state.feature_level() >= level::RECOVERY && node.backups != schedule {
+                // The next round repeats it.
+                let _ = self
+                    .member
+                    .propose(Command::ReportBackups { node: node.id.clone(), schedule })
+                    .await;
+            }
+        }
+    }
+
+    fn scheduled_recipients(&self, state: &State) -> Result<Vec<Recipient>, Fault> {
+        let recipients = self.recipients(state, &BackupRequest::default())?;
+        if recipients.is_empty() {
+            let message = "there is no key to encrypt to; run `jaco cluster recovery-key create`";
+            return Err(Fault::new(ErrorCode::ValidationFailed, message));
+        }
+        Ok(recipients)
+    }
+
+    /// Writes a backup, reads it back, removes the oldest ones and runs `backup.command`. The file is
+    /// named after the time at which it was due, so that a repeated attempt displaces no earlier one.
+    async fn take_scheduled(&self, due: WallMs, daemon: Weak<()>) -> Result<(), Fault> {
+        let (config, source) = (&self.host.config, self.member.source().await?);
+        let recipients = self.scheduled_recipients(&source.state)?;
+        let host = String::from_iter(self.member.me().map(|me| host_of(&source.state, &me)));
+        let prepared = self.prepare(source, recipients, BackupImages::Needed).await?;
+        let (meta, directory) = (prepared.meta.clone(), self.directory()?);
+        jaco_content::check_space(&directory, meta.content_bytes)?;
+        let cluster = meta.cluster_id.split('-').next().unwrap_or_default();
+        let prefix = format!("jaco-{cluster}-{host}_");
+        let time = if meta.missing.is_empty() { &file_time(due) } else { INCOMPLETE };
+        let path = directory.join(format!("{prefix}{time}{EXTENSION}"));
+        // This node has no private key, so the file gets one that is dropped after the check.
+        let (partial, key) = (directory.join(format!(".{prefix}partial")), Identity::generate());
+        let written = async {
+            write(prepared.stream(Some(key.to_public())), &partial).await?;
+            let file = File::open(&partial).map_err(failed_at(&partial))?;
+            task::blocking(move || crate::check(While(daemon, file), &Identities(vec![key])))
+                .await?;
+            let renamed =
+                fs::rename(&partial, &path).and_then(|()| File::open(&directory)?.sync_all());
+            renamed.map_err(failed_at(&path))
+        };
+        written.await.inspect_err(|_| _ = fs::remove_file(&partial))?;
+        tracing::info!(path = %path.display(), "a backup was written");
+        prune(&directory, &prefix, (&path, config.backup.keep)).map_err(failed_at(&directory))?;
+        let outcome = run_command(&config.backup.command, &path).await;
+        let complete = outcome.is_ok() && meta.missing.is_empty();
+        self.record(meta.snapshot_index, complete).await;
+        match meta.missing.as_slice() {
+            [] => outcome,
+            [first, rest @ ..] => {
+                let more = if rest.is_empty() {
+                    String::new()
+                } else {
+                    format!(" and {} more", rest.len())
+                };
+                Err(Fault::new(
+                    ErrorCode::BackupIncomplete,
+                    format!("the backup lacks {first}{more}"),
+                ))
+            }
+        }
+    }
+
+    fn directory(&self) -> Result<PathBuf, Fault> {
+        let config = &self.host.config;
+        let own = Some(config.backup.dir.as_path()).filter(|it| !it.as_os_str().is_empty());
+        let directory = config.data_dir.join(own.unwrap_or("backups".as_ref()));
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+        created.map_err(failed_at(&directory))?;
+        Ok(directory)
+    }
+
+    /// Audits a backup, if the cluster can write.
+    async fn record(&self, index: u64, complete: bool) {
+        let is_known = self.member.states().borrow().feature_level() >= level::RECOVERY;
+        let Some(node) = self.member.me().filter(|_| is_known) else { return };
+        let command = Command::RecordBackup { node, index, encrypted: true, complete };
+        if let Err(fault) = self.member.propose(command).await {
+            tracing::warn!(%fault, "the backup is not in the audit log");
+        }
+    }
+}
+
+/// Parses a cron expression that has a next time.
+fn parse(text: &str, now: WallMs) -> Result<Cron, Fault> {
+    let cron = text.parse().ok().filter(|cron| next_after(cron, now) != WallMs(u64::MAX));
+    cron.ok_or_else(|| {
+        let message =
+            format!("backup.schedule: \"{text}\" is no cron expression such as \"30 2 * * *\"");
+        Fault::new(ErrorCode::ValidationFailed, message)
+    })
+}
+
+/// Returns the time of the first backup after a start. One that was missed or has failed is due.
+fn first_due(cron: &Cron, last: &BackupSchedule, now: WallMs) -> WallMs {
+    match last.failure {
+        Some(_) => now,
+        None => next_after(cron, last.succeeded_at.unwrap_or(now)),
+    }
+}
+
+const UNIX_EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
+
+fn next_after(cron: &Cron, time: WallMs) -> WallMs {
+    search(time, |time| cron.find_next_occurrence(time, false).ok()).unwrap_or(WallMs(u64::MAX))
+}
+
+fn last_due(cron: &Cron, now: WallMs) -> WallMs {
+    search(now, |time| cron.find_previous_occurrence(time, true).ok()).unwrap_or(now)
+}
+
+/// Runs a search in the calendar of UTC.
+fn search(from: WallMs, find: impl Fn(&DateTime) -> Option<DateTime>) -> Option<WallMs> {
+    let from = UNIX_EPOCH.checked_add(SignedDuration::from_secs((from.0 / 1_000).cast_signed()));
+    find(&from.ok()?)?.duration_since(UNIX_EPOCH).as_millis().try_into().ok().map(WallMs)
+}
+
+/// Formats a time for a file name, such as `20260131T023000Z`.
+fn file_time(time: WallMs) -> String {
+    time.to_string().chars().take(19).filter(|it| !"-:".contains(*it)).chain(['Z']).collect()
+}
+
+async fn write(mut parts: Parts, path: &Path) -> Result<(), Fault> {
+    // The rest of an interrupted backup.
+    let _ = fs::remove_file(path);
+    let file = tokio::fs::File::options().write(true).create_new(true).mode(0o600).open(path).await;
+    let mut file = file.map_err(failed_at(path))?;
+    while let Some(part) = parts.try_next().await? {
+        file.write_all(&part).await.map_err(failed_at(path))?;
+    }
+    file.flush().await.map_err(failed_at(path))?;
+    file.sync_all().await.map_err(failed_at(path))
+}
+
+/// Keeps `newest`, and as many of the latest complete backups as make `keep` such files.
+fn prune(directory: &Path, prefix: &str, (newest, keep): (&Path, usize)) -> io::Result<()> {
+    let incomplete = directory.join(format!("{prefix}{INCOMPLETE}{EXTENSION}"));
+    if newest == incomplete {
+        return Ok(());
+    }
+    let is_own = |path: &PathBuf| {
+        let name = path.file_name().and_then(|it| it.to_str()).unwrap_or_default();
+        let time = name.strip_prefix(prefix).and_then(|it| it.strip_suffix(EXTENSION));
+        time.is_some_and(|it| it.len() == file_time(WallMs(0)).len()) && path != newest
+    };
+    let paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
+    let mut paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
+    let has_incomplete = paths.contains(&incomplete);
+    paths.retain(is_own);
+    paths.sort();
+    paths.truncate((paths.len() + 1).saturating_sub(keep));
+    paths.iter().chain(has_incomplete.then_some(&incomplete)).try_for_each(fs::remove_file)
+}
+
+/// Runs `backup.command`. Its output goes to the daemon's log, and not into the replicated state.
+async fn run_command(command: &[String], file: &Path) -> Result<(), Fault> {
+    let [program, arguments @ ..] = command else { return Ok(()) };
+    let mut command = tokio::process::Command::new(program);
+    command.args(arguments).arg(file).stdin(Stdio::null()).kill_on_drop(true);
+    let cause = match tokio::time::timeout(COMMAND_TIMEOUT, command.status()).await {
+        Ok(Ok(status)) if status.success() => return Ok(()),
+        Ok(Ok(status)) => status.to_string(),
+        Ok(Err(error)) => error.to_string(),
+        Err(elapsed) => internal(elapsed).message,
+    };
+    Err(Fault::new(ErrorCode::BackupIncomplete, format!("backup.command: {program}: {cause}")))
+}
+
+/// A file that fails once the daemon stops, which waits for its blocking threads.
+struct While(Weak<()>, File);
+
+impl Read for While {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.upgrade().ok_or(io::ErrorKind::BrokenPipe).map(|_| self.1.read(buffer))?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY: u64 = 86_400_000;
+
+    #[test]
+    fn a_missed_or_failed_backup_is_due_at_the_start() {
+        let (now, at_two) = (WallMs(10 * DAY), 2 * 3_600_000);
+        let cron = parse("0 2 * * *", now).unwrap();
+        let due = |succeeded_at, failure| {
+            first_due(&cron, &BackupSchedule { cron: String::new(), succeeded_at, failure }, now).0
+        };
+        assert_eq!(due(None, None), 10 * DAY + at_two);
+        assert_eq!(due(Some(WallMs(9 * DAY + at_two + 5)), None), 10 * DAY + at_two);
+        assert_eq!(due(Some(WallMs(7 * DAY + at_two)), None), 8 * DAY + at_two);
+        assert_eq!(due(Some(WallMs(9 * DAY + at_two)), Some("no space".into())), now.0);
+    }
+
+    #[test]
+    fn all_attempts_of_one_day_write_one_file() {
+        let cron = parse("@daily", WallMs(0)).unwrap();
+        let name = |time| file_time(last_due(&cron, WallMs(time)));
+        assert_eq!([DAY, DAY + RETRY_MS, 2 * DAY - 1].map(name), ["19700102T000000Z"; 3]);
+    }
+
+    #[test]
+    fn a_schedule_needs_a_next_time() {
+        let is_valid = |text| parse(text, WallMs(DAY)).is_ok();
+        assert_eq!(
+            ["@daily", "*/5 * * * * *", "daily", "0 0 30 2 *"].map(is_valid),
+            [true, true, false, false]
+        );
+    }
+
+    #[test]
+    fn only_the_oldest_own_backups_are_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let name = |time: &str| format!("jaco-c-a_{time}{EXTENSION}");
+        // The clock was set back, so the newest file has the earliest name.
+        let times = [1, 2, 3, 4].map(|day| name(&file_time(WallMs(day * DAY))));
+        let others = ["notes.txt".to_owned(), name("kept"), times[1].replace("-a_", "-b_")];
+        let remaining = |newest: &String| {
+            prune(directory.path(), "jaco-c-a_", (&directory.path().join(newest), 2)).unwrap();
+            let names = fs::read_dir(&directory).unwrap().map(|it| it.unwrap().file_name());
+            names.map(|it| it.into_string().unwrap()).collect::<std::collections::BTreeSet<_>>()
+        };
+        for name in times.iter().chain(&others).chain([&name(INCOMPLETE)]) {
+            fs::write(directory.path().join(name), "").unwrap();
+        }
+        assert_eq!(remaining(&name(INCOMPLETE)).len(), 8);
+        let expected = others.iter().chain([&times[0], &times[3]]).cloned().collect();
+        assert_eq!(remaining(&times[0]), expected);
+    }
+}

@@ -1,0 +1,317 @@
+//! Takes a backup on a running member.
+//!
+//! All parts are first brought to this node and verified, so that `meta.json` can list what is
+//! missing. Then a thread writes them into a stream, as fast as that is read.
+
+use crate::encryption::{RECIPIENTS_MAX, encrypt, parse_recipient};
+use crate::format::{self, Meta, Writer};
+use crate::{failed_at, internal};
+use age::x25519::Recipient;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use jaco_content::{Cluster, Local, Store};
+use jaco_images::Images;
+use jaco_kit::{Entropy, task};
+use jaco_membership::Host;
+use jaco_model::entity::{BackupSchedule, ClusterMeta, ImagePin, StoredImage};
+use jaco_model::view::{BackupImages, BackupRequest, BackupView};
+use jaco_model::{ContentId, ErrorCode, Fault, NodeId, WallMs};
+use jaco_raft_core::{Members, Position};
+use jaco_state::{State, host_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Seek, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::sync::Arc;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::{Semaphore, mpsc, watch};
+
+/// The most requested backups that a node writes at a time.
+const RUNNING_MAX: usize = 4;
+
+/// The number of missing parts that a [`BackupView`] names. It travels in a header.
+const NAMED_MAX: usize = 20;
+
+const PART: usize = 256 << 10;
+
+/// The bytes of a backup. After an error, those so far are no backup.
+pub type Parts = BoxStream<'static, Result<Vec<u8>, Fault>>;
+
+/// A state to back up.
+#[derive(Debug)]
+pub struct Source {
+    pub state: Arc<State>,
+    /// The term of the last applied entry.
+    pub term: u64,
+    /// The leader that has confirmed that the state has all acknowledged writes.
+    pub leader: Option<NodeId>,
+}
+
+/// The member whose cluster is backed up.
+pub trait Member: Cluster {
+    /// Returns the newest state that this node can get, also without a leader.
+    fn source(&self) -> BoxFuture<'static, Result<Source, Fault>>;
+}
+
+/// The backups of one node.
+pub struct Backups {
+    pub(crate) host: Host,
+    pub(crate) member: Box<dyn Member>,
+    store: Arc<Store>,
+    images: Arc<Images>,
+    permits: Arc<Semaphore>,
+    /// `None` without `backup.schedule`.
+    pub(crate) schedule: watch::Sender<Option<BackupSchedule>>,
+}
+
+impl std::fmt::Debug for Backups {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Backups").field("schedule", &self.schedule).finish_non_exhaustive()
+    }
+}
+
+/// A backup whose parts are all on this node.
+pub(crate) struct Prepared {
+    pub(crate) meta: Meta,
+    source: Source,
+    recipients: Vec<Recipient>,
+    local: Option<Local>,
+    /// The size of each.
+    content: BTreeMap<ContentId, u64>,
+    exports: Vec<File>,
+}
+
+impl Backups {
+    pub fn new(host: Host, member: impl Member, store: Arc<Store>, images: Arc<Images>) -> Backups {
+        let (permits, schedule) = (Arc::new(Semaphore::new(RUNNING_MAX)), watch::Sender::new(None));
+        Backups { host, member: Box::new(member), store, images, permits, schedule }
+    }
+
+    /// Takes a backup for a caller of the API.
+    pub async fn take(&self, request: &BackupRequest) -> Result<(BackupView, Parts), Fault> {
+        let permit = self.permits.clone().try_acquire_owned().map_err(|_| {
+            let message = format!("this node is writing {RUNNING_MAX} backups already");
+            Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 5)
+        })?;
+        let source = self.member.source().await?;
+        let recipients = self.recipients(&source.state, request)?;
+        let prepared = self.prepare(source, recipients, request.images).await?;
+        let view = prepared.view();
+        Ok((view, prepared.stream(None).inspect(move |_| _ = permit.num_permits()).boxed()))
+    }
+
+    /// Returns the public keys of the cluster, of this node and of the request.
+    pub(crate) fn recipients(
+        &self,
+        state: &State,
+        request: &BackupRequest,
+    ) -> Result<Vec<Recipient>, Fault> {
+        let refuse = |message: String| {
+            Err(Fault::new(ErrorCode::ValidationFailed, message).with("field", "recipients"))
+        };
+        match (request.plaintext, request.recipients.is_empty()) {
+            (true, true) => return Ok(Vec::new()),
+            (true, false) => {
+                return refuse("--plaintext and --recipient exclude each other".into());
+            }
+            (false, _) => {}
+        }
+        let field = ClusterMeta::RECOVERY_KEY;
+        let own =
+            state.cluster.iter().filter_map(|it| it.settings.get(field)).map(|it| (it, field));
+        let configured =
+            self.host.config.backup.recipients.iter().map(|it| (it, "backup.recipients"));
+        let requested = request.recipients.iter().map(|it| (it, "recipient"));
+        let all: BTreeMap<_, _> = own.chain(configured).chain(requested).collect();
+        if all.len() > RECIPIENTS_MAX {
+            return refuse(format!("a backup can have at most {RECIPIENTS_MAX} recipients"));
+        }
+        all.into_iter().map(|(text, field)| parse_recipient(field, text)).collect()
+    }
+
+    pub(crate) async fn prepare(
+        &self,
+        source: Source,
+        recipients: Vec<Recipient>,
+        images: BackupImages,
+    ) -> Result<Prepared, Fault> {
+        let (state, local) = (source.state.clone(), self.store.local().await);
+        let (mut content, mut lacking) = (BTreeMap::new(), BTreeSet::new());
+        for (id, is_required) in wanted_content(&state, images) {
+            let size = if local.is_some() { self.verify(id).await? } else { None };
+            content.extend(size.map(|size| (id.clone(), size)));
+            lacking.extend((size.is_none() && is_required).then_some(id));
+        }
+        let (mut meta, mut exports) = (self.describe(&source), Vec::new());
+        for pin in wanted_pins(&state, images) {
+            let stored = state.images.get(&pin.digest);
+            if stored.is_some_and(|it| content.contains_key(&it.content)) {
+                continue;
+            }
+            if let Some((image, file)) = self.export(&pin).await? {
+                meta.content_bytes += file.metadata().map_err(internal)?.len();
+                meta.images.push(stored.map_or(image, |it| StoredImage::clone(it)));
+                exports.push(file);
+                lacking.retain(|id| stored.is_none_or(|it| it.content != **id));
+            } else if stored.is_none() {
+                meta.missing.push(format!("image {}", pin.reference));
+            }
+        }
+        meta.content_bytes += content.values().sum::<u64>();
+        if !lacking.is_empty() {
+            meta.missing.extend(state.content_names(|id| lacking.contains(id)));
+        }
+        Ok(Prepared { meta, source, recipients, local, content, exports })
+    }
+
+    fn describe(&self, Source { state, term, leader }: &Source) -> Meta {
+        Meta {
+            schema_version: format::SCHEMA,
+            cluster_id: state.cluster.iter().map(|it| it.cluster_id.as_str()).collect(),
+            epoch: state.lineage().epoch,
+            snapshot_index: state.applied_index,
+            snapshot_term: *term,
+            jaco_version: self.host.version.to_owned(),
+            feature_level: state.feature_level(),
+            taken_at: WallMs(self.host.clock.wall().0).to_string(),
+            leader_at_snapshot: leader.iter().map(|node| host_of(state, node)).collect(),
+            ..Meta::default()
+        }
+    }
+
+    /// Returns the size of some content, or `None` if no reachable node has it intact.
+    async fn verify(&self, id: &ContentId) -> Result<Option<u64>, Fault> {
+        match self.store.verify(id).await.map_err(Fault::from) {
+            Err(fault) if fault.code == ErrorCode::StorageLow => Err(fault),
+            outcome => Ok(outcome.ok()),
+        }
+    }
+
+    /// Exports an image into a file without a name, because tar needs the size first. Returns `None`
+    /// if no engine delivers it.
+    async fn export(&self, pin: &ImagePin) -> Result<Option<(StoredImage, File)>, Fault> {
+        let Ok((image, mut archive)) = self.images.archive_from_engine(pin).await else {
+            return Ok(None);
+        };
+        let directory = &self.host.config.data_dir;
+        jaco_content::check_space(directory, image.size)?;
+        let path = directory.join(format!("export-{:x}.tmp", Entropy.seed().map_err(internal)?));
+        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
+        let file = file.and_then(|file| fs::remove_file(&path).map(|()| file));
+        let mut file = tokio::fs::File::from_std(file.map_err(failed_at(&path))?);
+        loop {
+            match archive.try_next().await {
+                Ok(Some(part)) => file.write_all(&part).await.map_err(failed_at(directory))?,
+                Ok(None) => break,
+                Err(_) => return Ok(None),
+            }
+        }
+        file.flush().await.map_err(failed_at(directory))?;
+        Ok(Some((image, file.into_std().await)))
+    }
+}
+
+/// Returns the content to include. The flag is false for the files of earlier revisions, which only
+/// a rollback needs, and which `cluster reset-keys` may have given up.
+fn wanted_content(state: &State, images: BackupImages) -> BTreeMap<&ContentId, bool> {
+    let used: BTreeSet<_> = current_pins(state).map(|pin| pin.digest).collect();
+    let stored = state.images.values().filter(|it| match images {
+        BackupImages::None => false,
+        BackupImages::Needed => used.contains(&it.digest) || it.pushed && !it.references.is_empty(),
+        BackupImages::All => true,
+    });
+    let earlier = state.revisions.values().flat_map(|it| it.spec.files());
+    let current = state.deployments.keys().filter_map(|name| state.current(name));
+    let required = (current.flat_map(|it| it.spec.files()).map(|it| &it.content))
+        .chain(state.objects.values().map(|it| &it.content))
+        .chain(state.credentials.values().map(|it| &it.content))
+        .chain(stored.map(|it| &it.content));
+    earlier.map(|it| (&it.content, false)).chain(required.map(|id| (id, true))).collect()
+}
+
+/// Returns the images that must come from an engine unless the store has them.
+fn wanted_pins(state: &State, images: BackupImages) -> Vec<ImagePin> {
+    let pins = current_pins(state).filter(|pin| match images {
+        BackupImages::None => false,
+        BackupImages::Needed => pin.local || state.images.contains_key(&pin.digest),
+        BackupImages::All => true,
+    });
+    BTreeMap::from_iter(pins.map(|pin| (pin.digest.clone(), pin))).into_values().collect()
+}
+
+/// Returns the images of the current revisions, with a pin for each architecture.
+fn current_pins(state: &State) -> impl Iterator<Item = ImagePin> {
+    let current = state.deployments.keys().filter_map(|name| state.current(name));
+    current.flat_map(|it| it.images.values()).flat_map(|pin| {
+        let plain = pin.for_arch("");
+        pin.digests().map(move |digest| ImagePin { digest: digest.clone(), ..plain.clone() })
+    })
+}
+
+impl Prepared {
+    fn view(&self) -> BackupView {
+        let named = self.meta.missing.iter().take(NAMED_MAX);
+        BackupView {
+            cluster_id: self.meta.cluster_id.clone(),
+            snapshot_index: self.meta.snapshot_index,
+            recipients: self.recipients.iter().map(ToString::to_string).collect(),
+            missing: named.map(|name| name.chars().take(200).collect()).collect(),
+            missing_count: self.meta.missing.len() as u64,
+            stale: self.source.leader.is_none(),
+        }
+    }
+
+    /// Writes the backup on another thread, which ends when the stream is dropped. `unlisted` is a
+    /// further key that opens it.
+    pub(crate) fn stream(self, unlisted: Option<Recipient>) -> Parts {
+        let (sender, mut parts) = mpsc::channel(4);
+        let writer = tokio::spawn(task::connection(task::blocking(move || {
+            let mut output = BufWriter::with_capacity(PART, Channel(sender));
+            encrypt(&mut output, (&self.recipients, unlisted.as_ref()), |it| self.write(it))?;
+            output.flush()
+        })));
+        let failure = stream::once(writer).filter_map(async |outcome| {
+            let error = outcome.unwrap_or_else(|panic| Err(io::Error::other(panic))).err()?;
+            tracing::warn!(%error, "a backup was not finished");
+            let message = format!("cannot write the backup: {error}");
+            Some(Err(Fault::new(ErrorCode::StorageFailed, message)))
+        });
+        stream::poll_fn(move |cx| parts.poll_recv(cx)).map(Ok).chain(failure).boxed()
+    }
+
+    fn write(&self, output: &mut dyn Write) -> io::Result<()> {
+        let Source { state, term, .. } = &self.source;
+        let mut writer = Writer::new(output, state.cluster_time().0 / 1_000);
+        writer.add_bytes(format::META, &serde_json::to_vec_pretty(&self.meta)?)?;
+        let at = Position { index: state.applied_index, term: *term };
+        let snapshot = jaco_wiring::encode_state(state, at, &Members::default());
+        writer.add_bytes(format::STATE, &snapshot.map_err(io::Error::other)?)?;
+        writer
+            .add_bytes(format::KEYS, &self.local.as_ref().map(Local::keys).unwrap_or_default())?;
+        if let Some(local) = &self.local {
+            for (id, size) in &self.content {
+                let reader = local.reader(id).map_err(io::Error::other)?;
+                writer.add(&format!("{}{id}", format::CONTENT), *size, reader)?;
+            }
+        }
+        for (number, mut file) in self.exports.iter().enumerate() {
+            file.rewind()?;
+            writer.add(&format::image_name(number), file.metadata()?.len(), file)?;
+        }
+        writer.finish()
+    }
+}
+
+struct Channel(mpsc::Sender<Vec<u8>>);
+
+impl Write for Channel {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.blocking_send(bytes.to_vec()).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,90 @@
+//! Queries for backups and rescues: the lineage, the users' commands, and the names of content.
+
+use crate::State;
+use jaco_model::entity::{AuditEvent, AuditType, Lineage, Node, Recovery};
+use jaco_model::{ContentId, DeploymentName};
+use std::collections::BTreeSet;
+
+impl State {
+    /// Returns true between `restore --paused` and `cluster resume`.
+    pub fn is_paused(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.paused)
+    }
+
+    pub fn last_recovery(&self) -> Option<&Recovery> {
+        self.recoveries.get_max().map(|(_, recovery)| recovery.as_ref())
+    }
+
+    pub fn lineage(&self) -> Lineage {
+        self.last_recovery().map_or(Lineage::FIRST, |recovery| recovery.lineage)
+    }
+
+    /// Returns true if a member has not followed the last rescue yet.
+    pub fn is_absent(&self, node: &Node) -> bool {
+        self.last_recovery().is_some_and(|it| it.absent.get(&node.id) == Some(&node.raft_id))
+    }
+
+    /// Returns the number of the last audit event.
+    pub fn audited(&self) -> u64 {
+        self.audit.get_max().map_or(0, |(number, _)| *number)
+    }
+
+    /// Describes the changes that users made after a log index, oldest first. They are taken from
+    /// the audit log, which outlasts the entries and omits commands without effect. The events up
+    /// to the number `audited` are known to precede the index.
+    pub fn user_commands_after(&self, index: u64, audited: u64) -> Vec<String> {
+        let is_users = |event: &&AuditEvent| match event.kind {
+            AuditType::BackupTaken | AuditType::ClusterRecover => false,
+            AuditType::NodeDown | AuditType::NodeReturned => false,
+            // The leader proposes a join on behalf of a user.
+            AuditType::NodeJoin => true,
+            _ => event.identity.as_str() != "system",
+        };
+        let later = self.audit().filter(|event| event.raft_index > index).filter(is_users);
+        let oldest = self.audit.values().next();
+        let cut = oldest.filter(|it| it.number > audited + 1 && it.event.raft_index > index);
+        let cut = cut.map(|it| format!("any before {}, which the audit log lacks", it.event.ts));
+        cut.into_iter().chain(later.map(describe)).collect()
+    }
+
+    /// Names what the state stores under the content ids that `is_meant` accepts.
+    pub fn content_names(&self, is_meant: impl Fn(&ContentId) -> bool) -> BTreeSet<String> {
+        let of = |name: Option<&DeploymentName>| name.map(|it| format!(" of {it}"));
+        let of = |name| of(name).unwrap_or_default();
+        let objects = self.objects.values().filter(|it| is_meant(&it.content)).map(|it| &it.key);
+        let objects =
+            objects.map(|it| format!("{} {}{}", it.kind, it.name, of(it.deployment.as_ref())));
+        let logins = self.credentials.values().filter(|it| is_meant(&it.content)).map(|it| &it.key);
+        let logins =
+            logins.map(|it| format!("login for {}{}", it.registry, of(it.deployment.as_ref())));
+        let images = self.images.values().filter(|it| is_meant(&it.content));
+        let images =
+            images.map(|it| format!("image {}", it.references.first().unwrap_or(&it.digest)));
+        let is_current = |id: &ContentId| self.objects.values().any(|it| it.content == *id);
+        let files = self.revisions.values().flat_map(|record| {
+            let files = record.spec.files().filter(|file| is_meant(&file.content));
+            let own = files.filter(|it| it.source.external().is_none() || !is_current(&it.content));
+            own.map(|file| format!("{} of {}", file.source, record.spec.name))
+        });
+        objects.chain(logins).chain(images).chain(files).collect()
+    }
+
+    /// Returns the deployments whose current revision needs content that `is_meant` accepts.
+    pub fn content_users(&self, is_meant: impl Fn(&ContentId) -> bool) -> Vec<&DeploymentName> {
+        let needs = |name: &&DeploymentName| {
+            self.current(name).is_some_and(|record| {
+                let digests = record.images.values().flat_map(|pin| pin.digests());
+                let images = digests.filter_map(|it| self.images.get(it)).map(|it| &it.content);
+                record.spec.files().map(|file| &file.content).chain(images).any(&is_meant)
+            })
+        };
+        self.deployments.keys().filter(needs).collect()
+    }
+}
+
+/// Formats an event, such as `2026-01-02T03:04:05Z apply deployment=shop revision=2 by local`.
+fn describe(event: &AuditEvent) -> String {
+    let facts = event.payload.iter().filter(|(key, _)| *key != "os_user");
+    let facts: String = facts.map(|(key, value)| format!(" {key}={value}")).collect();
+    format!("{} {}{facts} by {}", event.ts, event.kind.as_str(), event.identity)
+}

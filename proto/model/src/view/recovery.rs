@@ -1,0 +1,120 @@
+//! Requests and responses of backups and of the rescue of a lost majority.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Body of `POST /v1/backup`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct BackupRequest {
+    /// Public age keys that open the backup, besides the recovery key and `backup.recipients`.
+    pub recipients: Vec<String>,
+    /// Do not encrypt, although there are keys.
+    pub plaintext: bool,
+    pub images: BackupImages,
+}
+
+/// The images that a backup includes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupImages {
+    None,
+    /// Those of the current revisions that no registry serves, and those that were pushed.
+    #[default]
+    Needed,
+    /// All stored images, and those of the current revisions.
+    All,
+}
+
+/// The description of a backup, which is known before its first byte.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupView {
+    pub cluster_id: String,
+    /// The log index of the state in it.
+    pub snapshot_index: u64,
+    /// The public keys that open it; empty if it is not encrypted.
+    pub recipients: Vec<String>,
+    /// The first of the parts that no reachable node has.
+    pub missing: Vec<String>,
+    /// The number of all such parts.
+    pub missing_count: u64,
+    /// True if the node had no leader, so that the state may lack the latest changes.
+    pub stale: bool,
+}
+
+/// The scheduled backups of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupRow {
+    pub host: String,
+    /// A cron expression.
+    pub schedule: String,
+    /// RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<String>,
+    /// The reason why the last backup failed, or why none can be taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// Response to `cluster resume`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ResumedView {
+    pub was_paused: bool,
+}
+
+/// Body of `POST /v1/cluster/recover`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RecoverRequest {
+    /// The name of the cluster. Without it, the survivors are only inspected.
+    pub confirm: Option<String>,
+    /// Continue from this node, although another survivor may have a better log.
+    pub force: bool,
+}
+
+/// Response to `cluster recover`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecoveryView {
+    /// The name of the cluster.
+    pub name: String,
+    /// The responding node.
+    pub host: String,
+    /// Its epoch; after a rescue, the new one.
+    pub epoch: u64,
+    /// The end of its log.
+    pub last_index: u64,
+    /// The members that respond, this node included.
+    pub survivors: Vec<SurvivorView>,
+    /// The survivor with the highest last term, and then the highest last index.
+    pub best: String,
+    /// The members that respond, but are too old to describe their log or have a closed peer port.
+    pub undescribed: Vec<String>,
+    /// The members that do not respond.
+    pub absent: Vec<String>,
+    /// The user commands in this node's log that a rescue commits.
+    pub uncommitted: Vec<String>,
+    /// The secrets, configs, files and images that no survivor holds.
+    pub lost_content: Vec<String>,
+    /// The deployments that use lost content.
+    pub apply_again: Vec<String>,
+    pub recovered: bool,
+}
+
+/// The log of one survivor.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SurvivorView {
+    pub host: String,
+    pub epoch: u64,
+    /// The newest raft term that it has seen.
+    pub term: u64,
+    pub last_term: u64,
+    pub last_index: u64,
+    /// The index up to which it knows the log to be committed.
+    pub commit: u64,
+    /// The index of its last committed command.
+    pub applied: u64,
+    /// The hash of the state at `applied`, in hex.
+    pub state_hash: String,
+    /// The time of that command, RFC 3339.
+    pub changed_at: String,
+}

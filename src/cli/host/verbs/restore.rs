@@ -1,0 +1,170 @@
+//! `jaco restore`, and `jaco cluster recover` while the daemon is stopped. Both work on this host's
+//! data directory.
+
+use crate::output::{list, show};
+use crate::verbs::file_fault;
+use crate::{Failure, Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_backup::{Identities, Report, RestoreOptions};
+use jaco_daemon::{config, find_id};
+use jaco_membership::Host;
+use jaco_model::view::{RecoverRequest, RecoveryView};
+use jaco_model::{ErrorCode, Fault};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::PathBuf;
+
+/// The largest key file, in bytes.
+const KEY_FILE_MAX: u64 = 1 << 20;
+
+/// make this host the only node of a cluster from a backup
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "restore")]
+pub(crate) struct Restore {
+    /// the backup; - is standard input
+    #[argh(option)]
+    input: String,
+    /// hostname of this node in the cluster (default: this host's name)
+    #[argh(option)]
+    name: Option<String>,
+    /// file with the private key that opens the backup
+    #[argh(option)]
+    key_file: Option<String>,
+    /// only verify the backup
+    #[argh(switch)]
+    check: bool,
+    /// start no container, backup or certificate order until `jaco cluster resume`
+    #[argh(switch)]
+    paused: bool,
+    /// revoke all tokens, because the backup lacks later revocations
+    #[argh(switch)]
+    revoke_tokens: bool,
+    /// only write the deployments into this new directory, as projects for `jaco apply`
+    #[argh(option, arg_name = "DIR")]
+    extract: Option<PathBuf>,
+}
+
+pub(crate) fn run(globals: &Globals, verb: &Restore) -> Outcome {
+    let modes = [verb.check, verb.extract.is_some(), verb.paused || verb.revoke_tokens];
+    if modes.iter().filter(|it| **it).count() > 1 {
+        return Err(Failure::usage(
+            "--check and --extract restore nothing, and exclude each other, --paused and --revoke-tokens",
+        ));
+    }
+    let identities = verb.key_file.as_deref().map(read_identities).transpose()?.unwrap_or_default();
+    let input: Box<dyn Read> = match verb.input.as_str() {
+        "-" => Box::new(io::stdin()),
+        path => Box::new(File::open(path).map_err(|error| file_fault(path, &error))?),
+    };
+    let (report, outcome) = if verb.check {
+        (jaco_backup::check(input, &identities)?, "The backup is intact.\n".to_owned())
+    } else if let Some(directory) = &verb.extract {
+        let report = jaco_backup::extract(input, &identities, directory)?;
+        let steps = list("To bring the deployments into a cluster", &report.steps);
+        (
+            report,
+            format!("Extracted to {}, with the secrets in clear.\n{steps}", directory.display()),
+        )
+    } else {
+        let host = host(verb.name.as_deref())?;
+        let report = jaco_backup::restore(input, &identities, &host, &options(verb))?;
+        let text = restored(&report, &host, verb.paused);
+        (report, text)
+    };
+    show(globals, &report, || describe(&report) + &outcome);
+    if verb.check && !report.missing.is_empty() {
+        return Err(Fault::new(
+            ErrorCode::BackupIncomplete,
+            "the backup was taken without some parts",
+        )
+        .into());
+    }
+    Ok(())
+}
+
+/// Runs `cluster recover` on the files of a stopped daemon.
+pub(crate) fn recover(request: &RecoverRequest) -> Result<RecoveryView, Failure> {
+    let host = host(None)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::internal(error.to_string()))?;
+    Ok(runtime.block_on(jaco_membership::recover(&host, None, request))?)
+}
+
+/// Returns this host as its daemon sees it, under `name` if that is given.
+fn host(name: Option<&str>) -> Result<Host, Failure> {
+    if !rustix::process::geteuid().is_root() {
+        let message = "this command works on the daemon's files, and needs root";
+        return Err(Fault::new(ErrorCode::PermissionDenied, message)
+            .with("hint", "use sudo")
+            .into());
+    }
+    let mut variables = jaco_daemon::variables();
+    variables.extend(name.map(|name| ("JACO_NODE_NAME".to_owned(), name.to_owned())));
+    let origin = if name.is_some() { "--name" } else { "JACO_NODE_NAME" };
+    let loaded = config::load(None, &variables).map_err(|faults| {
+        Failure::manifest(
+            faults
+                .into_iter()
+                .map(|it| {
+                    Fault::new(ErrorCode::ValidationFailed, it.replace("JACO_NODE_NAME", origin))
+                })
+                .collect(),
+        )
+    })?;
+    let (version, clock) = (jaco_version::VERSION, jaco_kit::Clock::new());
+    Ok(Host { config: loaded.config, version, opens_ports: true, clock })
+}
+
+fn options(verb: &Restore) -> RestoreOptions {
+    let id = |file: &str| find_id(&fs::read_to_string(file).ok()?, "jaco");
+    RestoreOptions {
+        paused: verb.paused,
+        revoke_tokens: verb.revoke_tokens,
+        in_use: jaco_netmesh::host_networks().unwrap_or_default(),
+        owner: id("/etc/passwd").zip(id("/etc/group")),
+    }
+}
+
+fn read_identities(path: &str) -> Result<Identities, Fault> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(KEY_FILE_MAX).read_to_end(&mut bytes));
+    read.map_err(|error| file_fault(path, &error))?;
+    Identities::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(|| {
+        let message = format!(
+            "{path} has no private age key, which is a line that begins with AGE-SECRET-KEY-1"
+        );
+        Fault::new(ErrorCode::ValidationFailed, message).with("field", "key-file")
+    })
+}
+
+fn describe(report: &Report) -> String {
+    let Report { name, cluster_id, taken_at, jaco_version, snapshot_index, .. } = report;
+    format!(
+        "Cluster:     {name} ({cluster_id})\nTaken:       {taken_at} by {jaco_version}, at index \
+         {snapshot_index}\nDeployments: {}\n{}",
+        if report.deployments.is_empty() {
+            "none".to_owned()
+        } else {
+            report.deployments.join(", ")
+        },
+        list("Missing from the backup", &report.missing),
+    )
+}
+
+fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
+    let name = jaco_membership::node_name(&host.config);
+    let waiting =
+        report.waiting.iter().map(|it| format!("{} of {}, on {}", it.name, it.deployment, it.host));
+    let data = "Replicas wait for this data until its host is a member. `jaco volume adopt` takes \
+                a copy, and `jaco volume rm` starts empty";
+    let resume = if is_paused { "Nothing runs until: jaco cluster resume\n" } else { "" };
+    [
+        format!("Restored as {name}, the only node, in epoch {}.\n", report.epoch),
+        list(data, waiting),
+        list("These services have anonymous volumes, which start empty", &report.starts_empty),
+        list("These tokens are valid, also if they were revoked after the backup", &report.tokens),
+        list("The old hosts had these settings, which no backup restores", &report.settings),
+        format!("Start the daemon: systemctl start jaco\n{resume}"),
+    ]
+    .concat()
+}

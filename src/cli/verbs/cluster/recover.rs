@@ -1,0 +1,146 @@
+//! `jaco cluster recover`: rescues a cluster that has lost its majority.
+
+use crate::client::Client;
+use crate::output::{Table, eprint_line, list, notice, show};
+use crate::prompt::{has_terminal, require_yes};
+use crate::verbs::node::join;
+use crate::{Failure, Globals, Outcome, host};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{DiscardLog, GetCluster, RecoverCluster};
+use jaco_kit::Clock;
+use jaco_model::view::{RecoverRequest, RecoveryView};
+use jaco_model::{ErrorCode, Fault, Millis};
+use std::time::Duration;
+
+/// rescue a cluster whose majority is lost for good; run it as root on a surviving node
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "recover")]
+pub(super) struct Recover {
+    /// only compare the logs of the survivors; this is the default
+    #[argh(switch)]
+    inspect: bool,
+    /// the cluster's name: makes this node the only voter
+    #[argh(option, arg_name = "NAME")]
+    confirm: Option<String>,
+    /// with --confirm: continue from this node although another survivor has a better log
+    #[argh(switch)]
+    force: bool,
+    /// on a node with epoch_conflict: give up the commands that it lists, and follow the rescue
+    #[argh(switch)]
+    discard: bool,
+}
+
+const RESTART_TIMEOUT: Millis = Millis::secs(120);
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome {
+    let Recover { inspect, confirm, force, discard } = verb;
+    if [inspect, confirm.is_some(), discard].iter().filter(|it| **it).count() > 1 {
+        return Err(Failure::usage("--inspect, --confirm and --discard are mutually exclusive"));
+    } else if force && confirm.is_none() {
+        return Err(Failure::usage("--force needs --confirm"));
+    } else if discard {
+        return discard_log(globals, client);
+    }
+    let first = client.call_once(RecoverCluster { body: RecoverRequest::default() });
+    let is_stopped = first.as_ref().is_err_and(|it| it.is(ErrorCode::Unreachable));
+    let view = if is_stopped { host::recover(&RecoverRequest::default()) } else { first }?;
+    if confirm.is_none() {
+        let (best, name) = (&view.best, &view.name);
+        let next = format!(
+            "If the absent hosts are off for good, run on {best}:\n  jaco cluster recover --confirm {name}\n"
+        );
+        show(globals, &view, || text(&view) + &next);
+        return Ok(());
+    }
+    notice(globals, text(&view).trim_end());
+    // The node refuses any other request, and says why.
+    if confirm.as_ref() == Some(&view.name) && (force || view.best == view.host) {
+        ask(
+            globals,
+            "Nothing prevents two clusters while a lost host runs and cannot reach this one. \
+                      Are the absent hosts off?",
+        )?;
+    }
+    let body = RecoverRequest { confirm, force };
+    let view =
+        if is_stopped { host::recover(&body) } else { client.call_once(RecoverCluster { body }) }?;
+    if !is_stopped {
+        wait_for_epoch(client, view.epoch)?;
+    }
+    show(globals, &view, || {
+        let (host, epoch) = (&view.host, view.epoch);
+        let start = if is_stopped {
+            "Start the daemon within 15 minutes: systemctl start jaco\n"
+        } else {
+            ""
+        };
+        let remove = view.absent.iter().map(|it| format!("jaco node remove --force {it}"));
+        let remove =
+            list("Nodes that return follow by themselves. For those that will not", remove);
+        format!("{host} continues the cluster in epoch {epoch}.\n{start}{remove}")
+    });
+    Ok(())
+}
+
+fn discard_log(globals: &Globals, client: &Client) -> Outcome {
+    let state = client.call_once(GetCluster {}).map(drop);
+    let conflict = state.as_ref().err().and_then(Failure::fault);
+    let Some(conflict) = conflict.filter(|it| it.code == ErrorCode::EpochConflict) else {
+        state?;
+        let message = "this node is in no conflict with a rescue, so there is nothing to discard";
+        return Err(Fault::new(ErrorCode::Conflict, message).into());
+    };
+    let commands = conflict.detail("commands").unwrap_or_default().lines();
+    eprint_line(
+        format!("{}\n{}", conflict.message, list("Commands to give up", commands)).trim_end(),
+    );
+    ask(globals, "Give up this node's log, and follow the rescued cluster?")?;
+    join::finish(globals, client.call(DiscardLog {})?, RESTART_TIMEOUT)
+}
+
+fn ask(globals: &Globals, question: &str) -> Outcome {
+    match (globals.yes, has_terminal()) {
+        (true, _) => Ok(()),
+        (false, true) => require_yes(question).inspect_err(|_| eprint_line("Nothing was changed.")),
+        (false, false) => {
+            Err(Failure::usage(format!("{question} Without a terminal, --yes confirms that")))
+        }
+    }
+}
+
+fn wait_for_epoch(client: &Client, epoch: u64) -> Outcome {
+    let clock = Clock::new();
+    while clock.mono().0 < RESTART_TIMEOUT.0 {
+        if client
+            .call_once(GetCluster {})
+            .is_ok_and(|it| it.epoch == Some(epoch) && it.leader.is_some())
+        {
+            return Ok(());
+        }
+        client.pause(POLL_EVERY);
+    }
+    let message = "the rescue takes effect when the daemon starts again, which it has not yet";
+    Err(Fault::new(ErrorCode::WaitTimeout, message).with("hint", "systemctl restart jaco").into())
+}
+
+fn text(view: &RecoveryView) -> String {
+    let table = Table::of(&view.survivors)
+        .column("SURVIVOR", |it| &it.host)
+        .column("EPOCH", |it| it.epoch)
+        .column("TERM", |it| it.term)
+        .column("LAST_TERM", |it| it.last_term)
+        .column("LAST_INDEX", |it| it.last_index)
+        .column("COMMIT", |it| it.commit)
+        .column("STATE_HASH", |it| it.state_hash.get(..12).unwrap_or_default())
+        .column("AGE", |it| crate::time::format_elapsed(&it.changed_at, crate::time::now()));
+    [
+        format!("{}Best log: {}\n", table.text(), view.best),
+        list("Absent", &view.absent),
+        list("Up, but with an old JACO or a closed peer port", &view.undescribed),
+        list(&format!("Commands that a rescue on {} commits", view.host), &view.uncommitted),
+        list("Content that no survivor holds", &view.lost_content),
+        list("Deployments to apply again", &view.apply_again),
+    ]
+    .concat()
+}

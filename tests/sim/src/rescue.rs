@@ -1,0 +1,252 @@
+//! The scenario of a lost majority: hosts go off, an operator rescues the cluster on one survivor or
+//! on two, and the lost hosts return together, within reach of the survivors or apart from them.
+//!
+//! Each write of a client creates a deployment of its own, so that it can be found at the end.
+
+use crate::bootstrap::first_log;
+use crate::disk::Disk;
+use crate::event::HostId;
+use crate::plan::{FAULTS, Fault, Plan};
+use crate::queue::{MILLI, Micros, SECOND};
+use crate::random::Random;
+use crate::world::World;
+use jaco_membership_core::messages::LogReport;
+use jaco_membership_core::rescue::{Contact, Survey};
+use jaco_model::entity::Lineage;
+use jaco_model::view::RecoverRequest;
+use jaco_model::{DeploymentName, WallMs, level};
+use jaco_wiring::{Replayed, decode_state};
+use std::collections::BTreeSet;
+
+/// The seeds from this one on run the scenario.
+pub const RESCUE_SEEDS: u64 = 1_000_000_000;
+
+/// The faults before the loss, which make the logs differ.
+const EARLY_FAULTS: [Fault; 7] = [
+    Fault::Crash,
+    Fault::Stop,
+    Fault::Pause,
+    Fault::Halves,
+    Fault::Isolate,
+    Fault::HealNetwork,
+    Fault::SlowDisk,
+];
+
+/// The next step of the scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Lose,
+    Rescue,
+    Return,
+    /// All hosts hear each other again.
+    Meet,
+}
+
+/// The progress of the scenario.
+#[derive(Debug)]
+pub(crate) struct Rescue {
+    next: Option<(Micros, Step)>,
+    lost: Vec<HostId>,
+    has_two_rescuers: bool,
+    /// The number of leaders of the first lineage, if the lost hosts have returned within reach.
+    leaders_at_return: Option<usize>,
+    /// The deployments whose apply was acknowledged.
+    pub(crate) acknowledged: BTreeSet<DeploymentName>,
+    /// The commands that nodes have listed under `epoch_conflict`.
+    pub(crate) listed: BTreeSet<String>,
+}
+
+impl Rescue {
+    pub(crate) fn new(random: &mut Random) -> Rescue {
+        Rescue {
+            next: Some((random.between(4 * SECOND, 12 * SECOND), Step::Lose)),
+            lost: Vec::new(),
+            has_two_rescuers: random.chance(500),
+            leaders_at_return: None,
+            acknowledged: BTreeSet::new(),
+            listed: BTreeSet::new(),
+        }
+    }
+}
+
+impl Plan {
+    /// Turns a drawn plan into one of this scenario.
+    pub(crate) fn with_rescue(self, random: &mut Random) -> Plan {
+        let founders = [2, 3, 4, 5][random.weighted(&[2, 4, 1, 3])];
+        Plan {
+            hosts: founders,
+            founders,
+            is_old_format: false,
+            grows_first: false,
+            // The scenario ends the faults.
+            chaos: 3_600 * SECOND,
+            faults: FAULTS
+                .map(|(it, weight)| weight * u64::from(EARLY_FAULTS.contains(&it)))
+                .into(),
+            has_readers: false,
+            clients: 3,
+            think: (200 * MILLI, 1_500 * MILLI),
+            level: [5, level::NEWEST][random.weighted(&[1, 1])],
+            old_hosts: 0,
+            runs_ahead: false,
+            has_hopeless: false,
+            loses_data_host: false,
+            ..self
+        }
+    }
+}
+
+impl World {
+    /// Takes the next step if it is due.
+    pub(crate) fn advance_rescue(&mut self) {
+        let Some(mut rescue) = self.rescue.take() else { return };
+        if let Some((_, step)) = rescue.next.filter(|(at, _)| *at <= self.now) {
+            self.trace.note(self.now, &[16, step as u64], || format!("--- {step:?}"));
+            let next = match step {
+                Step::Lose => Some(self.lose_majority(&mut rescue)),
+                Step::Rescue => Some(self.rescue_cluster(&rescue)),
+                Step::Return => Some(self.return_lost(&mut rescue)),
+                Step::Meet => None,
+            };
+            rescue.next =
+                next.map(|step| (self.now + self.random.between(SECOND, 12 * SECOND), step));
+            self.chaos_ends = if next.is_none() { self.now } else { self.chaos_ends };
+        }
+        self.rescue = Some(rescue);
+        self.follow_rescues();
+    }
+
+    fn lose_majority(&mut self, rescue: &mut Rescue) -> Step {
+        let voters = self.ledger.members().voters;
+        let votes = |disk: &Disk| voters.contains(&disk.raft_id);
+        let hosts = self.hosts.iter().filter(|host| host.disk.as_ref().is_some_and(votes));
+        rescue.lost = hosts.map(|host| host.id).collect();
+        while rescue.lost.len() > voters.len() / 2 + 1 {
+            let survivor = self.random.pick(&rescue.lost);
+            rescue.lost.retain(|host| Some(*host) != survivor);
+        }
+        rescue.lost.iter().for_each(|host| self.turn_off(*host));
+        // From now on, daemons only crash.
+        self.plan.faults.fill(0);
+        self.plan.fault_every = 6 * SECOND;
+        self.cuts.clear();
+        Step::Rescue
+    }
+
+    /// Ends a daemon, and cancels a start that is on its way.
+    pub(crate) fn turn_off(&mut self, host: HostId) {
+        self.kill(host);
+        self.host_mut(host).incarnation += 1;
+    }
+
+    fn survivors(&self, rescue: &Rescue) -> Vec<HostId> {
+        self.hosts.iter().map(|host| host.id).filter(|it| !rescue.lost.contains(it)).collect()
+    }
+
+    fn rescue_cluster(&mut self, rescue: &Rescue) -> Step {
+        let survivors = self.survivors(rescue);
+        let sides = match survivors.split_first() {
+            Some((one, others)) if rescue.has_two_rescuers && !others.is_empty() => {
+                self.separate(&[*one], others);
+                vec![std::slice::from_ref(one), others]
+            }
+            _ => vec![&survivors[..]],
+        };
+        for side in sides {
+            let Some(host) = self.random.pick(side) else { continue };
+            let rescued = self.rescue_on(host, side);
+            self.require(rescued);
+        }
+        Step::Return
+    }
+
+    fn separate(&mut self, one: &[HostId], other: &[HostId]) {
+        for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
+            self.cuts.extend([(a, b), (b, a)]);
+        }
+    }
+
+    /// Runs `cluster recover --confirm --force`, and restarts the daemon.
+    fn rescue_on(&mut self, host: HostId, reachable: &[HostId]) -> Result<(), String> {
+        self.turn_off(host);
+        let describe = |host: HostId| {
+            let (log, this) = (self.replay(host)?, self.host(host));
+            let node = this.node.clone().ok_or("a survivor is no member")?;
+            let report =
+                LogReport { log: log.describe(&node, this.lineage), ..LogReport::default() };
+            Ok::<_, String>((node, report, log))
+        };
+        let (node, own, log) = describe(host)?;
+        let others = reachable.iter().filter(|it| **it != host).map(|it| describe(*it));
+        let others = others.map(|it| it.map(|(node, report, _)| (node, Contact::Survivor(report))));
+        let others = others.collect::<Result<_, _>>()?;
+        let survey = Survey { state: &log.state, own, uncommitted: log.uncommitted(), others };
+        let request = RecoverRequest { confirm: Some("sim".to_owned()), force: true };
+        let epoch = survey.confirm(&request, None).map_err(|fault| fault.to_string())?;
+        let (lineage, raft_id) =
+            (Lineage { epoch, id: self.random.next().max(1) }, self.random.next().max(1));
+        let now = WallMs(self.clock(host).wall.0);
+        let file = log.rescue((node, raft_id), lineage, survey.reachable(), now);
+        let file = file.map_err(|fault| fault.to_string())?;
+        let state = decode_state(file.meta.at.index, &file.data).map_err(|it| it.to_string())?;
+        self.begin_lineage(&state, file.meta.members.clone());
+        let log = first_log(file.meta.at, &file.meta.members);
+        self.replace_log(host, lineage, Disk::with_snapshot(raft_id, log, file.data));
+        self.boot_later(host);
+        Ok(())
+    }
+
+    /// Reads a host's log as `cluster recover` does.
+    pub(crate) fn replay(&self, host: HostId) -> Result<Replayed, String> {
+        let disk = self.host(host).disk.as_ref().ok_or("a member has no disk")?;
+        let snapshot = disk.snapshot(disk.durable.snapshot.at).unwrap_or_default();
+        Replayed::new(&disk.durable, &snapshot).map_err(|error| error.to_string())
+    }
+
+    fn return_lost(&mut self, rescue: &mut Rescue) -> Step {
+        let survivors = self.survivors(rescue);
+        let answers = |host: &HostId| {
+            let host = self.host(*host);
+            let is_loaded = host.running().is_some_and(|it| it.member.state().cluster.is_some());
+            host.lineage != Lineage::FIRST && is_loaded && host.paused_until.is_none()
+        };
+        let is_heard = survivors.iter().any(answers);
+        if self.random.chance(500) {
+            self.separate(&rescue.lost, &survivors);
+        } else if is_heard {
+            // Nothing keeps the returning hosts from hearing of the rescue.
+            self.network = crate::plan::NetworkConditions::healthy();
+            self.plan.faults = FAULTS.map(|(it, _)| u64::from(it == Fault::SlowDisk)).into();
+            rescue.leaders_at_return = Some(self.ledger_of(Lineage::FIRST).leader_count());
+        }
+        for host in &rescue.lost {
+            let delay = self.random.between(0, 300 * MILLI);
+            self.boot_after(*host, delay);
+        }
+        Step::Meet
+    }
+
+    /// Invariants 200 and 201, once all hosts are in one lineage again.
+    pub(crate) fn check_rescue(&self, rescue: &Rescue) -> Result<(), String> {
+        let leaders = self.ledger_of(Lineage::FIRST).leader_count();
+        if rescue.leaders_at_return.is_some_and(|before| leaders > before) {
+            return Err(
+                "invariant 200: hosts that could hear of the rescue have elected a leader".into()
+            );
+        }
+        let is_listed = |name: &DeploymentName| {
+            rescue.listed.iter().any(|line| line.contains(&format!(" deployment={name} ")))
+        };
+        let state = &self.ledger.newest;
+        match rescue
+            .acknowledged
+            .iter()
+            .find(|it| !state.deployments.contains_key(*it) && !is_listed(it))
+        {
+            Some(name) => {
+                Err(format!("invariant 201: {name} was acknowledged, and is dropped unlisted"))
+            }
+            None => state.check().map_err(|violation| format!("{violation:?}")),
+        }
+    }
+}
