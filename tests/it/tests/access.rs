@@ -88,6 +88,9 @@ fn commands_work_over_one_login(c: &Cluster, user: &User) -> Result<()> {
     ensure!(rows[0]["id"] == "shop-web-0", "{rows:#}");
     ensure!(host.ssh_logins()? == before + 2, "{} logins", host.ssh_logins()? - before);
     user.fails("--server ssh://node-1 history shp", "deployment_not_found", "shop")?;
+    let backup = stack.dir().join("backup").display().to_string();
+    user.ok(&format!("--server ssh://node-1 backup --output {backup}"))?;
+    ensure!(user.ok(&format!("restore --check --input {backup}"))?.stdout.contains("shop"));
 
     let ids = |line| -> Result<Vec<String>> {
         let report = Run::of(&mut user.command(line)?)?.json()?;

@@ -9,9 +9,8 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::image_builds::build;
 use jaco_it::{
-    Cluster, Run, Stack, checked, jaco_binary, node_identity, resident, with_cluster_of,
+    Cluster, Run, Stack, checked, jaco_binary, node_identity, resident, shop, with_cluster_of,
 };
 use jaco_lab::{Release, until};
 use serde_json::{Value, json};
@@ -31,15 +30,6 @@ const READS: [&[&str]; 8] = [
     &["get", "routes"],
     &["get", "volumes"],
     &["get", "networks"],
-];
-
-/// The files of a container of `web` from the second release on, and their contents.
-const FILES: [(&str, &str); 5] = [
-    ("/www/index.html", "a project's directory"),
-    ("/etc/web.conf", "a project's file"),
-    ("/motd", "an inline config"),
-    ("/run/secrets/password", "a project's secret"),
-    ("/run/secrets/token", "a secret of the cluster"),
 ];
 
 #[test]
@@ -130,7 +120,7 @@ impl Trial {
         let stack = Stack::new("shop", json!({}))?;
         let has_content = release != Release::FIRST;
         if has_content {
-            add_content(c, stack.dir(), &mut compose)?;
+            shop::add_content(c, &stack, &mut compose)?;
         }
         stack.write(compose)?;
         c.node(0).ok(&["apply", &stack.path()])?;
@@ -178,15 +168,7 @@ impl Trial {
 
     fn content_is_readable(&self, c: &Cluster) -> Result<()> {
         for node in c.nodes().iter().filter(|_| self.has_content) {
-            let banner = node.jaco(&["config", "cat", "banner"])?.exits(0)?.stdout;
-            ensure!(banner == FILES[4].1, "{}: {banner}", node.name());
-            for web in node.containers("shop")?.iter().filter(|it| it.service == "web") {
-                let pid = node.engine().inspect(&web.id)?["State"]["Pid"].take();
-                for (file, expected) in FILES {
-                    let found = fs::read_to_string(format!("/proc/{pid}/root{file}"))?;
-                    ensure!(found == expected, "{file} of {}: {found}", web.replica);
-                }
-            }
+            shop::check_content(node)?;
         }
         Ok(())
     }
@@ -211,27 +193,6 @@ impl Trial {
         ensure!(c.nodes_running("shop", "web")?.len() == 3);
         self.content_is_readable(c)
     }
-}
-
-/// Gives `web` an image that one engine built, and each kind of file.
-fn add_content(c: &Cluster, directory: &Path, compose: &mut Value) -> Result<()> {
-    build(c, 0, "shop-web:1", "one")?;
-    fs::create_dir(directory.join("site"))?;
-    for (file, index) in [("site/index.html", 0), ("web.conf", 1), ("password", 3), ("token", 4)] {
-        fs::write(directory.join(file), FILES[index].1)?;
-    }
-    let token = directory.join("token").display().to_string();
-    c.node(1).ok(&["secret", "create", "token", &token])?;
-    c.node(1).ok(&["config", "create", "banner", &token])?;
-    let web = &mut compose["services"]["web"];
-    web["image"] = json!("shop-web:1");
-    web["volumes"] = json!(["./site:/www:ro", "./web.conf:/etc/web.conf"]);
-    web["configs"] = json!(["motd"]);
-    web["secrets"] = json!(["password", "token"]);
-    compose["configs"] = json!({ "motd": { "content": FILES[2].1 } });
-    compose["secrets"] =
-        json!({ "password": { "file": "password" }, "token": { "external": true } });
-    Ok(())
 }
 
 /// Runs the command line `client` against a node's daemon.

@@ -34,7 +34,8 @@ const PROGRAMS: [(&str, &str); 16] = [
 
 /// Programs that only tests need. They are separate because the registry package starts a systemd
 /// service, which the demo must not do.
-const TEST_PROGRAMS: [(&str, &str); 6] = [
+const TEST_PROGRAMS: [(&str, &str); 7] = [
+    ("age", "age"),
     (apt::KEYS, "debian-archive-keyring"),
     ("dig", "bind9-dnsutils"),
     ("docker-registry", "docker-registry"),

@@ -1,0 +1,135 @@
+//! Runs the commands of the manual as they are written.
+//!
+//! A comment such as `# on a node` selects the host of the next lines. The harness stands in for
+//! systemd, answers each question with yes, and fills in the peer and the token that were printed.
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use jaco_lab::until;
+use tempfile::TempDir;
+
+use crate::cluster::{Cluster, jaco_binary};
+use crate::run::Run;
+
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manual");
+
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Exit code of a daemon that asks for a restart.
+const EXIT_RESTART: i32 = 75;
+
+/// An operator, with one working directory on all hosts.
+#[derive(Debug)]
+pub struct Runbook {
+    directory: TempDir,
+}
+
+impl Runbook {
+    pub fn new() -> Result<Runbook> {
+        let directory = tempfile::tempdir()?;
+        let jaco = format!("exec '{}' --yes \"$@\"", jaco_binary()?.display());
+        fs::create_dir(directory.path().join("bin"))?;
+        for (name, script) in [("jaco", jaco.as_str()), ("sudo", "exec \"$@\""), ("systemctl", "")]
+        {
+            let path = directory.path().join("bin").join(name);
+            fs::write(&path, format!("#!/bin/sh\n{script}\n"))?;
+            fs::set_permissions(path, fs::Permissions::from_mode(0o755))?;
+        }
+        Ok(Runbook { directory })
+    }
+
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Runs a block of commands, such as `recovery.md#Drill#2`. `hosts` has a node for each comment in
+    /// it. Returns all output.
+    pub fn run(&self, c: &mut Cluster, block: &str, hosts: &[usize]) -> Result<String> {
+        let (mut hosts, mut node, mut output) = (hosts.iter(), None, String::new());
+        for line in commands(block).with_context(|| format!("the manual has no {block}"))?.lines() {
+            if line.starts_with("# on ") {
+                node = hosts.next().copied();
+                continue;
+            }
+            let node = node.with_context(|| format!("{block}: no host for {line}"))?;
+            match line {
+                "sudo systemctl stop jaco" => c.node_mut(node).daemon().stop()?,
+                "sudo systemctl start jaco" => c.node_mut(node).daemon().start_again()?,
+                _ => {
+                    let Run { stdout, stderr, .. } =
+                        self.shell(c, node, &fill(line, &output))?.exits(0)?;
+                    output += &(stdout + &stderr);
+                }
+            }
+        }
+        ensure!(hosts.next().is_none(), "{block} has fewer hosts");
+        Ok(output)
+    }
+
+    /// Runs one line on a host, and restarts the daemons that ask for it meanwhile.
+    pub fn shell(&self, c: &mut Cluster, node: usize, line: &str) -> Result<Run> {
+        let [stdout, stderr] = ["stdout", "stderr"].map(|name| self.dir().join("bin").join(name));
+        let mut command = self.command(c, node)?;
+        command.args(["-c", line]).stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);
+        let mut child = command.stdin(Stdio::null()).spawn()?;
+        let status = c.supervise(line, |_| Ok(child.try_wait()?));
+        let code = status.inspect_err(|_| _ = child.kill())?.code();
+        let (stdout, stderr) = (fs::read_to_string(stdout)?, fs::read_to_string(stderr)?);
+        Ok(Run { args: line.to_owned(), code, stdout, stderr })
+    }
+
+    fn command(&self, c: &Cluster, node: usize) -> Result<Command> {
+        let (node, path) = (c.node(node), std::env::var("PATH")?);
+        let mut command = node.host().command("sh");
+        command.current_dir(self.dir()).env("PATH", format!("{}/bin:{path}", self.dir().display()));
+        command.env("JACO_SOCKET", node.socket()).env("JACO_DATA_DIR", node.daemon_dir());
+        command.env_remove("JACO_OUTPUT");
+        Ok(command)
+    }
+}
+
+impl Cluster {
+    /// Polls until there is a value, and restarts the daemons that ask for it, as systemd does.
+    pub fn supervise<T>(
+        &mut self,
+        what: &str,
+        mut poll: impl FnMut(&Cluster) -> Result<Option<T>>,
+    ) -> Result<T> {
+        until(what, TIMEOUT, || {
+            for node in 0..self.nodes().len() {
+                let daemon = self.node_mut(node).daemon();
+                if let Some(code) = daemon.pid().and_then(|_| daemon.exit_code().ok()?) {
+                    ensure!(code == EXIT_RESTART, "the daemon of node {node} ended with {code}");
+                    daemon.spawn()?;
+                }
+            }
+            poll(self)
+        })
+    }
+}
+
+fn commands(block: &str) -> Option<String> {
+    let mut parts = block.split('#');
+    let (page, heading) = (parts.next()?, parts.next()?);
+    let number = parts.next().map_or(Some(1), |it| it.parse().ok())?;
+    let page = fs::read_to_string(Path::new(MANUAL).join(page)).ok()?;
+    let section = page.split_once(&format!("\n## {heading}\n"))?.1.split("\n## ").next()?;
+    Some(section.split("```sh\n").nth(number)?.split_once("```")?.0.to_owned())
+}
+
+/// Replaces `PEER` and `TOKEN` by their values in the output of `node issue-join-token`.
+fn fill(line: &str, output: &str) -> String {
+    [("--peer=", "PEER"), ("--token=", "TOKEN")].iter().fold(
+        line.to_owned(),
+        |line, (flag, word)| {
+            let printed = output.split_whitespace().find(|it| it.starts_with(flag));
+            line.replace(&format!("{flag}{word}"), printed.unwrap_or_default())
+        },
+    )
+}
