@@ -55,6 +55,7 @@ enum Suite {
     Network(network::Network),
     DnsHost(network::ResponderProcess),
     Raft(raft::Raft),
+    Recovery(raft::recovery::Recovery),
     Scheduling(scheduling::Scheduling),
 }
 
@@ -69,6 +70,7 @@ fn main() -> ExitCode {
         Suite::Network(suite) => suite.run(write),
         Suite::DnsHost(suite) => suite.run(),
         Suite::Raft(suite) => suite.run(write),
+        Suite::Recovery(suite) => suite.run(write),
         Suite::Scheduling(suite) => suite.run(write),
     };
     outcome.unwrap_or_else(|error| {

@@ -1,9 +1,11 @@
 //! Timers, percentiles and process statistics from /proc.
 
 use std::fs;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use jaco_lab::until_every;
 
 /// The pause between polls of a timed wait, and so the resolution of its figure.
 pub(crate) const TIMED_POLL: Duration = Duration::from_millis(10);
@@ -14,6 +16,27 @@ pub(crate) fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(Duration, T)
     let start = Instant::now();
     let value = work()?;
     Ok((start.elapsed(), value))
+}
+
+/// The duration and the peak memory of one command.
+pub(crate) struct Cost {
+    pub(crate) time: Duration,
+    pub(crate) memory_mb: f64,
+}
+
+/// Runs a command, which must succeed within ten minutes.
+pub(crate) fn cost_of(command: &mut Command) -> Result<Cost> {
+    let (limit, poll, mut memory_mb) = (Duration::from_secs(600), Duration::from_millis(2), 0.0);
+    let (time, status) = timed(|| {
+        let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
+        until_every("the command to exit", limit, poll, || {
+            // The peak is gone once the process has exited.
+            memory_mb = peak_rss_mb(child.id()).unwrap_or(memory_mb);
+            Ok(child.try_wait()?)
+        })
+    })?;
+    ensure!(status.success(), "{command:?}: {status}");
+    Ok(Cost { time, memory_mb })
 }
 
 /// Returns a function that gives the time elapsed since this call.

@@ -5,17 +5,17 @@ mod relay;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use argh::FromArgs;
 use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::{Host, Laptop, ensure_ssh_tools, until_every};
+use jaco_lab::{Host, Laptop, ensure_ssh_tools};
 use serde_json::json;
 
 use crate::images::random;
-use crate::measure::{median, ms, peak_rss_mb, reset_peak, timed};
+use crate::measure::{Cost, cost_of, median, ms, peak_rss_mb, reset_peak};
 use crate::raft::jaco::Jaco;
 use crate::{Figure, Goal, Reporter, on_lab};
 
@@ -31,8 +31,6 @@ const ROUND_TRIP: Duration = Duration::from_millis(50);
 /// The laptop's name for the first node behind the relay.
 const FAR: &str = "far";
 const MEMORY: Goal = Goal::AtMost(64.0);
-const COMMAND_LIMIT: Duration = Duration::from_secs(600);
-const POLL: Duration = Duration::from_millis(2);
 
 /// Use a cluster over SSH with 50 ms of delay, compared with Docker's own commands.
 #[derive(Debug, FromArgs)]
@@ -54,12 +52,6 @@ struct Testbed<'a> {
     laptop: Laptop,
     node: &'a Host,
     is_quick: bool,
-}
-
-/// The duration and the peak memory of one command.
-struct Cost {
-    time: Duration,
-    memory_mb: f64,
 }
 
 impl Access {
@@ -102,7 +94,7 @@ impl<'a> Testbed<'a> {
         for _ in 0..if self.is_quick { 3 } else { 9 } {
             own.push(ms(self.jaco(&["ps"])?.time));
             let mut command = self.laptop.command("docker");
-            docker.push(ms(run(command.args(["-H", &format!("ssh://{FAR}"), "ps"]))?.time));
+            docker.push(ms(cost_of(command.args(["-H", &format!("ssh://{FAR}"), "ps"]))?.time));
         }
         let peer = Some(("docker -H ssh://… ps", median(&mut docker)));
         let goal = Goal::RatioAtMost(1.0);
@@ -121,7 +113,7 @@ impl<'a> Testbed<'a> {
         for _ in 0..if self.is_quick { 1 } else { 3 } {
             self.build_image()?;
             let script = format!("docker save app | ssh {FAR} docker load");
-            let loaded = run(self.laptop.command("sh").args(["-c", &script]))?;
+            let loaded = cost_of(self.laptop.command("sh").args(["-c", &script]))?;
             self.remove_image()?;
             let pushed = self.jaco(&["image", "push", "app"])?;
             self.remove_image()?;
@@ -180,33 +172,19 @@ impl<'a> Testbed<'a> {
     fn build_image(&self) -> Result<()> {
         self.laptop.host().build_image("app", PROBE_IMAGE, "data", &random(self.size(200))?)?;
         // Flush the build's writes so that they do not slow the transfer down.
-        run(&mut Command::new("sync")).map(drop)
+        cost_of(&mut Command::new("sync")).map(drop)
     }
 
     /// Fails unless the node's engine has received the image.
     fn remove_image(&self) -> Result<()> {
         self.node.run_docker(&["rmi", "app"])?;
-        run(&mut Command::new("sync")).map(drop)
+        cost_of(&mut Command::new("sync")).map(drop)
     }
 
     fn jaco(&self, args: &[&str]) -> Result<Cost> {
         let mut command = self.laptop.command(&self.binary);
-        run(command.args(["--quiet", "--server", &format!("ssh://{FAR}")]).args(args))
+        cost_of(command.args(["--quiet", "--server", &format!("ssh://{FAR}")]).args(args))
     }
-}
-
-fn run(command: &mut Command) -> Result<Cost> {
-    let mut memory_mb = 0.0;
-    let (time, status) = timed(|| {
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
-        until_every("the command to exit", COMMAND_LIMIT, POLL, || {
-            // The peak is gone once the process has exited.
-            memory_mb = peak_rss_mb(child.id()).unwrap_or(memory_mb);
-            Ok(child.try_wait()?)
-        })
-    })?;
-    ensure!(status.success(), "{command:?}: {status}");
-    Ok(Cost { time, memory_mb })
 }
 
 fn alone(name: String, value: f64, unit: &'static str, goal: Goal) -> Figure {

@@ -67,6 +67,22 @@ impl Etcd {
         Ok(leads)
     }
 
+    /// Returns the address of the first member.
+    pub(super) fn endpoint(&self) -> String {
+        self.members[0].address.to_string()
+    }
+
+    /// Connects to the first member, and returns a function that stores a key and its value.
+    pub(super) fn putter(&self) -> Result<impl FnMut(&str, &str) -> Result<()> + use<>> {
+        let mut connection = Grpc::connect(self.members[0].address)?;
+        Ok(move |key: &str, value: &str| {
+            let mut put = Vec::new();
+            put_bytes(&mut put, 1, key.as_bytes());
+            put_bytes(&mut put, 2, value.as_bytes());
+            connection.call("/etcdserverpb.KV/Put", &put).map(drop)
+        })
+    }
+
     /// Connects clients to the leader, or to a follower.
     pub(super) fn writers(
         &self,

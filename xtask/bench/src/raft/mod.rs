@@ -14,6 +14,7 @@ pub(crate) mod jaco;
 mod load;
 pub(crate) mod members;
 mod overload;
+pub(crate) mod recovery;
 mod resource_usage;
 pub(crate) mod swarm;
 
