@@ -88,17 +88,20 @@ fn a_power_cut_on_the_way_leaves_the_old_files_or_the_new_ones() {
 fn what_a_newer_version_wrote_is_not_called_damaged() {
     let disk = SimDisk::default();
     Scenario::new(1).run(&disk).1.unwrap();
-    let refused = |disk: SimDisk, path: &Path| match Store::open(Arc::new(disk), &data_dir()) {
-        Err(Error::NeedsNewer { path: named, found: 2, supported: 1 }) => assert_eq!(named, path),
-        other => panic!("{other:?}"),
-    };
+    let refused =
+        |disk: SimDisk, path: &Path, formats| match Store::open(Arc::new(disk), &data_dir()) {
+            Err(Error::NeedsNewer { path: named, found, supported }) => {
+                assert_eq!((named.as_path(), (found, supported)), (path, formats));
+            }
+            other => panic!("{other:?}"),
+        };
     let marker = Path::new("/data/node/id");
     let mut image = disk.image();
-    *image.file_mut(marker) = br#"{ "format": 2, "site": "a field of the future" }"#.to_vec();
+    *image.file_mut(marker) = br#"{ "format": 3, "site": "a field of the future" }"#.to_vec();
     let newer = SimDisk::from_image(image);
     assert!(matches!(check_formats(&newer, &data_dir()), Err(Error::NeedsNewer { .. })));
     assert!(check_formats(&disk, &data_dir()).is_ok());
-    refused(newer, marker);
+    refused(newer, marker, (3, 2));
 
     let disk = SimDisk::from_image(disk.image());
     let log = disk.database_of(&database_path());
@@ -113,5 +116,5 @@ fn what_a_newer_version_wrote_is_not_called_damaged() {
     }
     write.commit().unwrap();
     drop(database);
-    refused(disk, &database_path());
+    refused(disk, &database_path(), (2, 1));
 }
