@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 const INVENTORY: &str = r#"
 find /etc /home /root /usr/local /var/lib /run \( -name jaco-lab -o -path '/var/lib/jaco/*' \) -prune -o \
     -type d -printf '%p %m %U:%G\n' -o -printf '%p %m %U:%G %s %T@\n' | sort
-find /tmp /var/tmp -maxdepth 1 -name 'jaco.????????'
+echo /tmp/jaco.???????? /var/tmp/jaco.????????
 systemctl show --property MainPID --value jaco
 "#;
 
