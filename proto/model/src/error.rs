@@ -123,6 +123,8 @@ error_codes! {
     BackupInvalid "backup_invalid" 422 1 false,
     BackupIncomplete "backup_incomplete" 500 1 false,
     UpgradeRequired "upgrade_required" 503 1 false,
+    UpgradeVerificationFailed "upgrade_verification_failed" 422 1 false,
+    UpgradeFailed "upgrade_failed" 500 4 false,
     LimitExceeded "limit_exceeded" 413 1 false,
     TooManyRequests "too_many_requests" 429 1 true,
     RolloutFailed "rollout_failed" 200 1 false,

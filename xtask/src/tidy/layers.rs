@@ -46,6 +46,8 @@ enum Layer<'a> {
     Bench,
     /// The writer of docs/benchmarks.md.
     Report,
+    /// The form of a release, which the command line verifies and `xtask` packs.
+    Release,
     Version,
     Daemon,
     Cli,
@@ -62,6 +64,7 @@ impl<'a> Layer<'a> {
             [] => Self::Root,
             ["src", "cli"] => Self::Cli,
             ["src", "daemon"] => Self::Daemon,
+            ["src", "release"] => Self::Release,
             ["src", "version"] => Self::Version,
             ["actors", "pki"] => Self::Pki,
             ["proto", "codegen"] => Self::Codegen,
@@ -96,7 +99,7 @@ impl<'a> Layer<'a> {
             Self::Model | Self::Wire | Self::Manifest | Self::KitCore | Self::State => true,
             Self::Endpoints | Self::Core(_) | Self::Wiring => true,
             Self::Config | Self::Kit | Self::Shell(_) | Self::Api | Self::Pki => false,
-            Self::Version | Self::Daemon | Self::Cli | Self::Root => false,
+            Self::Release | Self::Version | Self::Daemon | Self::Cli | Self::Root => false,
             Self::Archive | Self::Simulator | Self::It | Self::Lab | Self::Probe => false,
             Self::Xtask | Self::Bench | Self::Report | Self::Codegen | Self::Fixtures => false,
         }
@@ -113,7 +116,7 @@ impl<'a> Layer<'a> {
         match self {
             Self::Model | Self::KitCore if other == Self::Model => self == Self::KitCore,
             Self::Model | Self::KitCore | Self::Lab | Self::Probe => false,
-            Self::Codegen | Self::Report => false,
+            Self::Codegen | Self::Report | Self::Release => false,
             Self::Fixtures => matches!(other, Self::Model | Self::State | Self::Manifest),
             Self::Wire | Self::Endpoints | Self::Manifest | Self::State => other == Self::Model,
             Self::Archive | Self::Version => other == Self::Model,
@@ -167,7 +170,7 @@ impl<'a> Layer<'a> {
             Self::Wiring | Self::Simulator => other.is_pure(),
             Self::It => other == Self::Lab,
             // Linking the product would delay every task by its build time.
-            Self::Xtask => matches!(other, Self::It | Self::Lab | Self::Report),
+            Self::Xtask => matches!(other, Self::It | Self::Lab | Self::Report | Self::Release),
             // These drivers are benchmarked without a daemon.
             Self::Bench => {
                 let measured = ["firewall", "dns", "ingress"].map(Self::Shell);
@@ -176,7 +179,7 @@ impl<'a> Layer<'a> {
             }
             Self::Daemon => other.is_product(),
             // `cargo xtask client` has the narrower rule for the client form.
-            Self::Cli => other.is_product() || other == Self::Daemon,
+            Self::Cli => other.is_product() || matches!(other, Self::Daemon | Self::Release),
             Self::Root => other == Self::Cli,
         }
     }

@@ -1,0 +1,101 @@
+//! The signed list of a release's files.
+
+use crate::Error;
+use minisign_verify::{PublicKey, Signature};
+use sha2::{Digest, Sha256};
+
+/// The file with the digests, as `sha256sum` writes it.
+pub const SUMS: &str = "SHA256SUMS";
+
+/// The file with the signature of [`SUMS`].
+pub const SIGNATURE: &str = "SHA256SUMS.minisig";
+
+/// A public key of minisign.
+#[derive(Debug)]
+pub struct Key(PublicKey);
+
+impl Key {
+    /// Parses a key file, or its last line alone.
+    pub fn parse(text: &str) -> Option<Key> {
+        PublicKey::from_base64(text.trim().lines().last()?).ok().map(Key)
+    }
+}
+
+/// Returns the SHA-256 digest in lower-case hexadecimal.
+pub fn digest(bytes: &[u8]) -> String {
+    hex::encode(Sha256::digest(bytes))
+}
+
+/// Checks that one of `keys` has signed `sums`, and that it lists `file` with this `digest`.
+pub fn verify(
+    file: &str,
+    digest: &str,
+    sums: &[u8],
+    signature: &[u8],
+    keys: &[Key],
+) -> Result<(), Error> {
+    let signature = Signature::decode(&String::from_utf8_lossy(signature));
+    let signature = signature.map_err(|_| Error::NoSignature)?;
+    // The legacy form, which signs the file without hashing it first, is as strong.
+    let results: Vec<_> = keys.iter().map(|key| key.0.verify(sums, &signature, true)).collect();
+    if !results.iter().any(Result::is_ok) {
+        let is_other_key = |it: &_| matches!(it, Err(minisign_verify::Error::UnexpectedKeyId));
+        let is_unknown = results.iter().all(is_other_key);
+        return Err(if is_unknown { Error::UnknownKey } else { Error::Altered });
+    }
+    let sums = String::from_utf8_lossy(sums);
+    let mut lines = sums.lines().filter_map(|line| line.split_once(' '));
+    match lines.find(|(_, name)| name.strip_prefix([' ', '*']) == Some(file)) {
+        Some((listed, _)) if listed == digest => Ok(()),
+        Some(_) => Err(Error::Digest(digest.to_owned())),
+        None => Err(Error::Unlisted),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // Made with minisign 0.11.
+    const KEY: &str = "RWToepnxj6ciG4V4hCO0YLwdzGK8oN4N9YMTFWbZtvzXbmBvVFXmmmth";
+    const OTHER_KEY: &str = "RWRh7nw4+m8kTs+Lmw66yW2vs0I4bAaMzrF/rl7zhtb/VjL4M4/n4Oxr";
+    const LIST: &str = "aa  one.tar.gz\nbb *two.tar.gz\n";
+    const SIGNED: &str = "\
+untrusted comment: test
+RUToepnxj6ciG4AoUWXhoRtiFznng/Ro9cRBDWWvww6j4QlLBH\
+yxQLc+P5PSwY4QtC4FxuZmuojtmUf1MsIUR/5sYlvEbd4kZgA=
+trusted comment: release
+4GJpCQb6to9G4V8mvKz8stjP6u+GZiMMXadqF6ClFBwZniPS7RCVwX3nOr77Mm75y/PdgGwJhlJ4PUq84iyWAQ==
+";
+
+    fn check(file: &str, digest: &str, sums: &str, keys: &[&str]) -> Result<(), Error> {
+        let keys: Vec<Key> = keys.iter().map(|key| Key::parse(key).unwrap()).collect();
+        verify(file, digest, sums.as_bytes(), SIGNED.as_bytes(), &keys)
+    }
+
+    #[test]
+    fn any_trusted_key_vouches_for_the_listed_files() {
+        assert_eq!(check("one.tar.gz", "aa", LIST, &[OTHER_KEY, KEY]), Ok(()));
+        let file = format!("untrusted comment: a key\r\n{KEY}\r\n\r\n");
+        assert_eq!(check("two.tar.gz", "bb", LIST, &[&file]), Ok(()));
+    }
+
+    #[test]
+    fn each_refusal_names_its_cause() {
+        assert_eq!(check("one.tar.gz", "aa", LIST, &[]), Err(Error::UnknownKey));
+        assert_eq!(check("one.tar.gz", "aa", LIST, &[OTHER_KEY]), Err(Error::UnknownKey));
+        let altered = LIST.replace("aa", "cc");
+        assert_eq!(check("one.tar.gz", "cc", &altered, &[OTHER_KEY, KEY]), Err(Error::Altered));
+        assert_eq!(check("one.tar.gz", "bb", LIST, &[KEY]), Err(Error::Digest("bb".into())));
+        assert_eq!(check("ne.tar.gz", "aa", LIST, &[KEY]), Err(Error::Unlisted));
+    }
+
+    #[test]
+    fn no_part_of_a_signature_passes() {
+        let keys = [Key::parse(KEY).unwrap()];
+        for end in 0..SIGNED.trim_end().len() {
+            let part = &SIGNED.as_bytes()[..end];
+            assert!(verify("one.tar.gz", "aa", LIST.as_bytes(), part, &keys).is_err(), "{end}");
+        }
+    }
+}
