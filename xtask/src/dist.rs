@@ -1,30 +1,63 @@
-//! `cargo xtask dist`: builds the static release binary and checks that it runs without libraries.
+//! `cargo xtask dist`: builds the static release binary, and with `--packages` a signed release.
+
+mod binary;
+mod inventory;
+mod license;
+mod man_page;
+mod package;
+mod signing;
+mod source;
+mod toolchain;
+
+pub(crate) use binary::Binary;
+pub(crate) use package::{Contents, Format};
+pub(crate) use signing::SigningKey;
 
 use std::fs;
-use std::os::unix::fs::symlink;
-use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::thread;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use argh::FromArgs;
-use jaco_lab::site::output;
-use jaco_lab::{build_release, ensure_tools};
+use jaco_lab::{ensure_programs, ensure_tools};
+use jaco_release::Processor;
 use xtask_report::{Figure, Goal, Section};
 
-use crate::elf;
-use crate::workspace::{root, target_dir};
+use crate::workspace::{empty_directory, target_dir};
+use binary::MEGABYTES_MAX;
+use inventory::Inventory;
+use source::Source;
+use toolchain::Toolchain;
 
 const METHOD: &str = "The binary is statically linked, optimised at link time and stripped.";
 
-const MEGABYTES_MAX: f64 = 36.0;
-
-/// The two names under which the binary is called.
-const NAMES: [&str; 2] = ["jaco", "jacod"];
+/// The programs that make and check packages, and the Debian packages that have them.
+const PROGRAMS: [(&str, &str); 5] = [
+    ("dpkg-deb", "dpkg"),
+    ("lintian", "lintian"),
+    ("minisign", "minisign"),
+    ("qemu-aarch64", "qemu-user"),
+    ("rpmbuild", "rpm"),
+];
 
 /// Build the static release binary into target/dist and check that it runs in an empty chroot.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "dist")]
 pub(crate) struct Dist {
+    /// make, sign and check tar.gz, deb, rpm and apk in target/dist/packages
+    #[argh(switch)]
+    packages: bool,
+    /// with --packages: only for amd64 or arm64 (default: both)
+    #[argh(option, from_str_fn(processor))]
+    arch: Option<Processor>,
+    /// with --packages: minisign's secret key (default: one that is made once in
+    /// ~/.local/share/jaco-release)
+    #[argh(option)]
+    key: Option<PathBuf>,
+    /// with --packages: pack this static binary instead of building; once for each processor
+    #[argh(option)]
+    binary: Vec<PathBuf>,
     /// record the size in docs/benchmarks.md
     #[argh(switch)]
     write: bool,
@@ -32,71 +65,100 @@ pub(crate) struct Dist {
 
 impl Dist {
     pub(crate) fn run(self) -> Result<ExitCode> {
-        ensure_tools()?;
-        println!("==> build the release binary");
-        let commit = commit()?;
-        let built = build_release(&[("JACO_COMMIT", &commit), ("JACO_BUILT", &today()?)])?;
-        let directory = target_dir()?.join("dist");
-        fs::create_dir_all(&directory)?;
-        let binary = directory.join("jaco");
-        fs::copy(&built, &binary).with_context(|| format!("{}", binary.display()))?;
-
-        let content = fs::read(&binary)?;
-        ensure!(!elf::has_interpreter(&content)?, "{} is not static", binary.display());
-        ensure!(!elf::has_symbols(&content)?, "{} is not stripped", binary.display());
-        println!("==> run it in an empty chroot");
-        check_in_chroot(&binary, &directory.join("chroot"))?;
-        let megabytes = content.len() as f64 / 1e6;
-        println!("{}: {} bytes ({megabytes:.1} MB), static", binary.display(), content.len());
-        ensure!(megabytes <= MEGABYTES_MAX, "the binary is larger than {MEGABYTES_MAX} MB");
-        let version =
-            output(Command::new(&binary).args(["version", "--full"])).context("version --full")?;
-        ensure!(version.contains(&commit), "`version --full` lacks commit {commit}: {version}");
+        let is_plain = self.arch.is_none() && self.key.is_none() && self.binary.is_empty();
+        ensure!(self.packages || is_plain, "--arch, --key and --binary need --packages");
+        let builds = self.arch.is_some() || self.write;
+        ensure!(self.binary.is_empty() || !builds, "--binary excludes --arch and --write");
+        let binaries = if self.packages {
+            self.release()?
+        } else {
+            ensure_tools()?;
+            println!("==> build the release binary");
+            vec![Binary::build(&Toolchain::of(Processor::Amd64)?, &Source::today()?, None)?]
+        };
         if self.write {
-            let mut section = Section::new("dist", std::env::args().skip(1), METHOD);
-            let goal = Goal::AtMost(MEGABYTES_MAX);
-            section.add(&Figure::new("binary size", megabytes, "MB", goal), Some("29.3 MB"));
-            section.write()?;
+            record_sizes(&binaries)?;
         }
         Ok(ExitCode::SUCCESS)
     }
-}
 
-/// Returns the commit of the sources, with `-dirty` if they differ from it.
-fn commit() -> Result<String> {
-    let mut git = Command::new("git");
-    git.current_dir(root()?).args(["describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]);
-    // An archive of the sources has no history.
-    Ok(output(&mut git).as_deref().map_or("unknown", str::trim).to_owned())
-}
-
-fn today() -> Result<String> {
-    Ok(output(Command::new("date").args(["--utc", "+%F"])).context("date")?.trim().to_owned())
-}
-
-/// Runs the binary under both names in a directory that holds nothing else.
-fn check_in_chroot(binary: &Path, root: &Path) -> Result<()> {
-    if root.is_dir() {
-        fs::remove_dir_all(root)?;
+    /// Makes a release and returns its binaries.
+    fn release(&self) -> Result<Vec<Binary>> {
+        let given = self.binary.iter().map(|path| Binary::open(path));
+        let mut binaries = given.collect::<Result<Vec<_>>>()?;
+        let processors = match self.arch {
+            Some(processor) => vec![processor],
+            None if binaries.is_empty() => Processor::ALL.to_vec(),
+            None => binaries.iter().map(|binary| binary.processor).collect(),
+        };
+        let is_repeated = |it| processors.iter().filter(|other| **other == it).count() > 1;
+        ensure!(!Processor::ALL.into_iter().any(is_repeated), "--binary: two for one processor");
+        ensure_programs(&PROGRAMS)?;
+        let key = self.key.as_deref().map_or_else(SigningKey::of_user, SigningKey::open)?;
+        let toolchains = processors.into_iter().map(Toolchain::of).collect::<Result<Vec<_>>>()?;
+        // A licence that is not allowed stops the release before its longest step.
+        println!("==> list the licences");
+        let inventory = Inventory::of(&toolchains)?;
+        if binaries.is_empty() {
+            println!("==> build the release binaries");
+            binaries = build(&toolchains, &key)?;
+        }
+        let directory = target_dir()?.join("dist");
+        pack(&binaries, &inventory, &key, &directory)?;
+        Ok(binaries)
     }
-    fs::create_dir_all(root)?;
-    fs::copy(binary, root.join(NAMES[0]))?;
-    symlink(NAMES[0], root.join(NAMES[1]))?;
-    for name in NAMES {
-        let version = version_inside(root, name)?;
-        println!("/{name} --version: {version}");
-    }
-    fs::remove_dir_all(root).context("cannot remove the chroot")
 }
 
-/// Returns the version that the binary prints, after checking it against the workspace's.
-fn version_inside(root: &Path, name: &str) -> Result<String> {
-    let mut chroot = Command::new("chroot");
-    chroot.arg(root).args([&format!("/{name}"), "--version"]);
-    chroot.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
-    let printed = output(&mut chroot).with_context(|| format!("{name} in the chroot"))?;
-    let printed = printed.trim().to_owned();
-    let version = env!("CARGO_PKG_VERSION");
-    ensure!(printed.contains(version), "{name} --version printed {printed:?}, not {version}");
-    Ok(printed)
+fn processor(name: &str) -> Result<Processor, String> {
+    let found = Processor::ALL.into_iter().find(|it| it.as_str() == name);
+    found.ok_or_else(|| "expected amd64 or arm64".to_owned())
+}
+
+/// Builds all binaries at once, because optimisation at link time uses only one core.
+fn build(toolchains: &[Toolchain], key: &SigningKey) -> Result<Vec<Binary>> {
+    let source = &Source::of_commit()?;
+    thread::scope(|scope| {
+        let start = |toolchain| scope.spawn(move || Binary::build(toolchain, source, Some(key)));
+        let builds: Vec<_> = toolchains.iter().map(start).collect();
+        builds.into_iter().map(|it| it.join().map_err(|_| anyhow!("a build panicked"))?).collect()
+    })
+}
+
+/// Makes the files of a release. They appear in `packages` only after all checks have passed.
+fn pack(binaries: &[Binary], all: &Inventory, key: &SigningKey, directory: &Path) -> Result<()> {
+    let (work, packages) = (directory.join("work"), directory.join("packages"));
+    empty_directory(&work)?;
+    empty_directory(&packages)?;
+    let staged = work.join("packages");
+    fs::create_dir(&staged)?;
+    for binary in binaries {
+        let contents = Contents::assemble(binary, &work)?;
+        for format in Format::ALL {
+            println!("==> make and check {}", contents.file_name(format));
+            contents.pack(format, &staged)?;
+            contents.check(format, &staged)?;
+        }
+    }
+    let spdx = all.spdx(&Source::of_commit()?);
+    fs::write(staged.join(format!("jaco-v{}.spdx.json", source::VERSION)), spdx)?;
+    fs::write(staged.join("THIRD_PARTY_LICENSES"), all.licenses())?;
+    println!("==> sign and verify");
+    key.sign(&staged)?;
+    fs::rename(&staged, &packages).with_context(|| packages.display().to_string())?;
+    fs::remove_dir_all(&work)?;
+    println!("{}: signed with the key {}", packages.display(), key.public());
+    Ok(())
+}
+
+fn record_sizes(binaries: &[Binary]) -> Result<()> {
+    let mut section = Section::new("dist", std::env::args().skip(1), METHOD);
+    for binary in binaries {
+        let (name, first_release) = match binary.processor {
+            Processor::Amd64 => ("binary size", Some("29.3 MB")),
+            Processor::Arm64 => ("binary size for arm64", None),
+        };
+        let figure = Figure::new(name, binary.megabytes(), "MB", Goal::AtMost(MEGABYTES_MAX));
+        section.add(&figure, first_release);
+    }
+    section.write()
 }

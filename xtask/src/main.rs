@@ -1,7 +1,7 @@
 //! Developer tasks of JACO: `cargo xtask <task>`, one file per task.
 //!
-//! It builds on a bare machine, without any of the tools that it installs. It links nothing of the
-//! product, so it builds in seconds.
+//! It builds on a bare machine, without any of the tools that it installs. Of the product it links
+//! only the form of a release, so it builds in seconds.
 
 #![forbid(unsafe_code)]
 #![expect(

@@ -1,5 +1,6 @@
 //! Workspace paths and cargo commands.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, ExitStatus};
 
@@ -24,6 +25,12 @@ pub(crate) fn step(name: &str, command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("cannot start {name}"))?;
     ensure!(status.success(), "{name} failed: {status}");
     Ok(())
+}
+
+/// Creates a directory, or empties an existing one.
+pub(crate) fn empty_directory(directory: &Path) -> Result<()> {
+    let emptied = if directory.is_dir() { fs::remove_dir_all(directory) } else { Ok(()) };
+    emptied.and_then(|()| fs::create_dir_all(directory)).context(directory.display().to_string())
 }
 
 /// Converts a child's exit status to an exit code. A signal counts as failure.

@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::build_paths::BuildPaths;
+
 /// Target of static binaries. It is passed even when it equals the host, because otherwise
 /// `crt-static` would also apply to procedural macros, which cannot be static.
 pub const STATIC_TARGET: &str = "x86_64-unknown-linux-gnu";
@@ -48,13 +50,22 @@ pub fn probe_binary() -> Result<PathBuf> {
 
 /// Builds a binary of this workspace and returns its path. Diagnostics go to stderr.
 pub fn build_binary(artifact: Artifact<'_>) -> Result<PathBuf> {
-    run_build(&mut binary_command(Path::new(WORKSPACE), artifact), artifact.package)
+    run_build(&mut binary_command(Path::new(WORKSPACE), artifact)?, artifact.package)
 }
 
 /// Builds the static release of `jaco`, with variables for the compiler, and returns its path.
 pub fn build_release(env: &[(&str, &str)]) -> Result<PathBuf> {
     let artifact = Artifact { package: "jaco", is_static: true, is_release: true };
-    run_build(binary_command(Path::new(WORKSPACE), artifact).envs(env.iter().copied()), "jaco")
+    run_build(binary_command(Path::new(WORKSPACE), artifact)?.envs(env.iter().copied()), "jaco")
+}
+
+/// Returns the command that builds the static release of `jaco` for another processor.
+pub fn release_command(target: &str) -> Result<Command> {
+    let mut command = cargo();
+    command.current_dir(WORKSPACE).args(["build", "--quiet", "--release", "--package=jaco"]);
+    command.args(["--bin=jaco", "--target", target]);
+    command.env("CARGO_ENCODED_RUSTFLAGS", release_flags("")?);
+    Ok(command)
 }
 
 /// Builds all programs and tests of the workspace and returns the path of `jaco`. A separate build
@@ -81,14 +92,14 @@ fn run_build(command: &mut Command, binary: &str) -> Result<PathBuf> {
 /// Builds `jaco` of another checkout into the given target directory.
 pub(crate) fn build_in(workspace: &Path, target: &Path) -> Result<PathBuf> {
     let artifact = Artifact { package: "jaco", is_static: false, is_release: false };
-    let mut command = binary_command(workspace, artifact);
+    let mut command = binary_command(workspace, artifact)?;
     command.env("CARGO_TARGET_DIR", target);
     // Match this workspace's profile so that compiled dependencies are shared.
     command.env("CARGO_PROFILE_DEV_LTO", "off").env("CARGO_PROFILE_DEV_DEBUG", "0");
     run_build(&mut command, "jaco")
 }
 
-fn binary_command(workspace: &Path, artifact: Artifact<'_>) -> Command {
+fn binary_command(workspace: &Path, artifact: Artifact<'_>) -> Result<Command> {
     let mut command = build_command(workspace);
     command.args(["--package", artifact.package, "--bin", artifact.package]);
     if artifact.is_release {
@@ -96,10 +107,20 @@ fn binary_command(workspace: &Path, artifact: Artifact<'_>) -> Command {
     }
     if artifact.is_static {
         command.args(["--target", STATIC_TARGET]);
-        let extra = if artifact.is_release { size_flags(glibc_version()) } else { String::new() };
-        command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags() + &extra);
+        if artifact.is_release {
+            command.env("CARGO_ENCODED_RUSTFLAGS", release_flags(&size_flags(glibc_version()))?);
+        } else {
+            command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags());
+        }
     }
-    command
+    Ok(command)
+}
+
+/// Returns the flags of a static release in cargo's encoded form, which allows spaces in paths.
+fn release_flags(extra: &str) -> Result<String> {
+    let words = static_flags() + extra;
+    let flags = words.split_whitespace().map(str::to_owned).chain(BuildPaths::find()?.flags());
+    Ok(flags.collect::<Vec<_>>().join("\x1f"))
 }
 
 /// Returns the caller's `RUSTFLAGS` plus the flags for static linking.

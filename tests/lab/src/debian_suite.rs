@@ -57,6 +57,15 @@ pub(crate) fn usr(release: EngineRelease) -> Result<Option<PathBuf>> {
     Ok(Some(usr))
 }
 
+/// Returns a root directory with `packages` of a suite and their dependencies, unpacking it on
+/// first use. A package for another processor is written as `name:arm64`.
+pub fn unpack_packages(name: &str, suite: &str, packages: &[&str]) -> Result<PathBuf> {
+    let root = Path::new(DATA_ROOT).join(format!("packages/{name}-{suite}"));
+    let what = format!("{} of Debian {suite}", packages.join(", "));
+    once(&root, &what, || root.is_dir(), |staging| unpack(staging, suite, packages))?;
+    Ok(root)
+}
+
 /// Creates `root` atomically unless `is_made`. Concurrent processes wait for the first one.
 pub(crate) fn once(
     root: &Path,
@@ -90,10 +99,13 @@ fn remove(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-fn make(root: &Path, suite: &str, version: &str) -> Result<()> {
+fn unpack(root: &Path, suite: &str, packages: &[&str]) -> Result<()> {
     let apt = Apt::new(root, suite)?;
-    apt.run(&["update"])?;
-    apt.run(&[&["install", "--yes", "--download-only"], &PACKAGES[..]].concat())?;
+    let foreign = packages.iter().filter_map(|package| package.split_once(':'));
+    let options: Vec<_> = foreign.map(|(_, it)| format!("-oAPT::Architectures::={it}")).collect();
+    let options: Vec<_> = options.iter().map(String::as_str).collect();
+    apt.run(&[&options, &["update"][..]].concat())?;
+    apt.run(&[&options, &["install", "--yes", "--download-only"][..], packages].concat())?;
     for name in ["bin", "sbin", "lib", "lib64"] {
         fs::create_dir_all(root.join("usr").join(name))?;
         std::os::unix::fs::symlink(format!("usr/{name}"), root.join(name))?;
@@ -101,11 +113,16 @@ fn make(root: &Path, suite: &str, version: &str) -> Result<()> {
     for package in apt.downloaded()? {
         run(Command::new("dpkg-deb").arg("--extract").args([&package, &root.to_path_buf()]))?;
     }
+    remove(&root.join("apt"))
+}
+
+fn make(root: &Path, suite: &str, version: &str) -> Result<()> {
+    unpack(root, suite, &PACKAGES)?;
     for name in IPTABLES {
         let link = root.join("usr/sbin").join(name);
         std::os::unix::fs::symlink("xtables-nft-multi", link).with_context(|| name.to_owned())?;
     }
-    for needless in ["apt", "usr/share/doc", "usr/share/man", "usr/share/locale"] {
+    for needless in ["usr/share/doc", "usr/share/man", "usr/share/locale"] {
         remove(&root.join(needless))?;
     }
     let found =

@@ -36,6 +36,7 @@ mod teardown;
 // Programs that run in a lab.
 mod apt;
 mod artifacts;
+mod build_paths;
 mod daemon;
 mod debian;
 mod engine_api;
@@ -57,10 +58,12 @@ mod wait;
 
 pub use artifacts::{
     Artifact, STATIC_TARGET, build_binary, build_jaco_and_tests, build_release, cargo,
-    probe_binary, static_flags,
+    probe_binary, release_command, static_flags,
 };
+pub use build_paths::BuildPaths;
 pub use daemon::Daemon;
 pub use debian::Program;
+pub use debian_suite::unpack_packages;
 pub use disk::SmallDisk;
 pub use engine_api::{Engine, Response};
 pub use engine_release::EngineRelease;
@@ -77,5 +80,5 @@ pub use release::Release;
 pub use server::Server;
 pub use service_user::SERVICE_USER;
 pub use ssh::SUDO_USER;
-pub use tools::{ensure_ssh_tools, ensure_test_tools, ensure_tools};
+pub use tools::{ensure_programs, ensure_ssh_tools, ensure_test_tools, ensure_tools};
 pub use wait::{until, until_every};

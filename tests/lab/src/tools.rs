@@ -61,18 +61,18 @@ const UNPACKED: [(&str, &str); 3] =
 
 /// Installs missing lab tools with apt, which requires root. Does nothing if none is missing.
 pub fn ensure_tools() -> Result<()> {
-    ensure(&PROGRAMS)
+    ensure_programs(&PROGRAMS)
 }
 
 /// Installs the tools that hosts with sshd need in addition to [`ensure_tools`].
 pub fn ensure_ssh_tools() -> Result<()> {
-    ensure(&SSH_PROGRAMS)?;
+    ensure_programs(&SSH_PROGRAMS)?;
     Program::sshd().map(drop)
 }
 
 /// Installs the tools that tests need in addition to [`ensure_tools`].
 pub fn ensure_test_tools() -> Result<()> {
-    ensure(&TEST_PROGRAMS)?;
+    ensure_programs(&TEST_PROGRAMS)?;
     ensure_ssh_tools()?;
     // Fill the cache in advance; otherwise the first test would download these.
     Program::pebble()?;
@@ -82,7 +82,7 @@ pub fn ensure_test_tools() -> Result<()> {
 }
 
 /// Installs the packages of those `programs` that are missing.
-fn ensure(programs: &[(&'static str, &'static str)]) -> Result<()> {
+pub fn ensure_programs(programs: &[(&'static str, &'static str)]) -> Result<()> {
     let search = env::var("PATH").unwrap_or_default();
     let confined = fs::read_to_string(APPARMOR).is_ok_and(|enabled| enabled.trim() == "Y");
     let packages = missing(programs, confined, |program| is_installed(&search, program));

@@ -1,0 +1,11 @@
+# The tar.gz archive.
+
+build() {
+    fixed_tar --format=ustar --mode=u=rwX,go=rX -C "$CONTENTS/.." -c "${CONTENTS##*/}" |
+        gzip --no-name >"$OUTPUT"
+}
+
+check() {
+    tar -xf "$OUTPUT"
+    diff --recursive --no-dereference "${CONTENTS##*/}" "$CONTENTS"
+}

@@ -1,0 +1,93 @@
+# The functions that the scripts of the deb, the rpm and the apk call. Each may be run again.
+set -e
+
+config=/etc/jaco/jacod.yaml
+# Exists from the first configuration of the package until its removal. dpkg's arguments do not tell
+# an upgrade from an installation that follows a removal.
+configured=/etc/jaco/.packaged
+
+after_install() {
+    is_upgrade=false
+    if [ -e $configured ] || [ -f /etc/systemd/system/jaco.service ]; then is_upgrade=true; fi
+    create_user
+    [ -d /var/lib/jaco ] || install -d -o jaco -g jaco -m 711 /var/lib/jaco
+    [ -d /etc/jaco ] || install -d -m 755 /etc/jaco
+    [ -e $config ] || [ -L $config ] || install -g jaco -m 640 /usr/share/jaco/jacod.yaml $config
+    [ -e $configured ] || take_over
+    touch $configured
+    if systemd_runs; then systemctl daemon-reload; fi
+    if $is_upgrade; then upgrade; fi
+}
+
+before_removal() {
+    # A unit that is masked or fails to stop must not prevent the removal.
+    if systemd_runs; then systemctl stop jaco.socket jaco.service || true; fi
+    if has systemctl; then systemctl --quiet disable jaco.service jaco.socket || true; fi
+}
+
+after_removal() {
+    rm -f $configured
+    # dpkg removes the directory if it is empty, because no other package has it.
+    [ -d /usr/local/bin ] || install -d -m 755 /usr/local/bin
+    if systemd_runs; then systemctl daemon-reload || true; fi
+}
+
+# The unit does not start without group docker. A Docker that is installed later adopts the group.
+create_user() {
+    if has useradd; then
+        for group in jaco docker; do
+            getent group $group >/dev/null || groupadd --system $group
+        done
+        getent passwd jaco >/dev/null || useradd --system --gid jaco --home-dir /var/lib/jaco \
+            --shell /sbin/nologin --comment 'JACO container orchestrator' jaco
+        usermod --append --groups docker jaco
+    else
+        for group in jaco docker; do
+            getent group $group >/dev/null || addgroup -S $group
+        done
+        getent passwd jaco >/dev/null ||
+            adduser -S -D -H -G jaco -h /var/lib/jaco -s /sbin/nologin jaco
+        id -Gn jaco | grep -qw docker || addgroup jaco docker
+    fi
+}
+
+# Removes what `jaco install` has left. Its units would hide those of the package.
+take_over() {
+    for unit in jaco.service jaco.socket; do
+        old=/etc/systemd/system/$unit
+        for link in /etc/systemd/system/*/$unit /etc/systemd/system/jacod.service; do
+            if [ "$(readlink "$link")" = $old ]; then ln -sf /usr/lib/systemd/system/$unit "$link"; fi
+        done
+        # A link is the administrator's: it masks the unit.
+        [ -L $old ] || rm -f $old $old.undo
+    done
+    rm -f /usr/local/bin/jaco.prev /usr/local/bin/jaco.undo
+}
+
+upgrade() {
+    if ! /usr/local/bin/jaco --quiet install --check >/dev/null; then
+        echo 'jaco: the daemon was not restarted; install the previous version again' >&2
+        exit 1
+    fi
+    if ! systemd_runs; then
+        echo 'jaco: if jacod runs, restart it to complete the upgrade'
+        return
+    fi
+    if is_member && [ "$(systemctl is-enabled jaco.service)" = disabled ]; then
+        systemctl --quiet enable jaco.service
+    fi
+    # Unlike a stop and a start, a restart keeps the sockets that systemd holds for the daemon.
+    if systemctl --quiet is-active jaco.service && ! systemctl try-restart jaco.service; then
+        echo 'jaco: the new daemon does not start; install the previous version again' >&2
+        exit 1
+    fi
+}
+
+is_member() {
+    data=$(sed -n 's/[[:space:]]#.*//; s/^data_dir: *//p' $config | tr -d "\"'" | sed 's/ *$//')
+    [ -s "${data:-/var/lib/jaco}/node/id" ]
+}
+
+systemd_runs() { [ -d /run/systemd/system ]; }
+
+has() { command -v "$1" >/dev/null; }
