@@ -2,9 +2,12 @@
 //!
 //! A guest boots Debian's kernel in qemu without hardware virtualisation, so it runs anywhere. Its
 //! only file system is an initramfs with the ordinary test binaries. Packages are unpacked below
-//! the target directory, not installed. A second guest, a full Debian, tests the systemd unit.
+//! the target directory, not installed. A second guest, a full Debian, tests the systemd unit
+//! and the deb.
 
 mod cpio;
+mod deb;
+mod debian;
 mod guest;
 mod initramfs;
 mod packages;
@@ -26,13 +29,18 @@ pub(crate) fn test(filters: &[String]) -> Result<ExitCode> {
     let cache = target_dir()?.join("kernel");
     println!("==> unpack qemu and a kernel");
     let system = packages::fetch(&cache)?;
-    let others: Vec<String> = filters.iter().filter(|it| *it != systemd::RUN).cloned().collect();
+    let is_other = |filter: &&String| ![systemd::RUN, deb::RUN].contains(&filter.as_str());
+    let others: Vec<String> = filters.iter().filter(is_other).cloned().collect();
+    let is_selected = |run| filters.is_empty() || filters.iter().any(|it| it == run);
     let mut is_success = true;
     if filters.is_empty() || !others.is_empty() {
         is_success &= drivers(&cache, &system, &others)?;
     }
-    if filters.is_empty() || others != filters {
+    if is_selected(systemd::RUN) {
         is_success &= systemd::test(&cache, &system)?;
+    }
+    if is_selected(deb::RUN) {
+        is_success &= deb::test(&cache, &system)?;
     }
     Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,46 +1,5 @@
 # The steps of the guest with systemd. A disk starts with iptables-legacy, and has iptables-nft
-# after its reboot. /opt/boots lists the remaining boots of the disk.
-
-export HOME=/root SYSTEMD_PAGER=
-
-# Repeats a command until it succeeds, for at most two minutes.
-retry() {
-    local end=$((SECONDS + 120))
-    until "$@"; do
-        ((SECONDS < end))
-        sleep 2
-    done
-}
-prints() { grep -- "$1" <<<"$("${@:2}" 2>&1 | tee /tmp/output)"; }
-container() { docker ps --quiet --filter "label=jaco.service=$1"; }
-inside() { docker exec "$(container "$1")" /busybox "${@:2}"; }
-from_outside() { ip netns exec outside timeout 3 busybox wget -qO- http://192.168.7.1:8080/page; }
-
-the_host_has_a_network() {
-    ip netns add outside
-    ip link add eth0 type veth peer name eth0 netns outside
-    ip address add 192.168.7.1/24 dev eth0
-    ip link set eth0 up
-    ip -n outside address add 192.168.7.9/24 dev eth0
-    ip -n outside link set eth0 up
-}
-
-# Imports the image, and writes a project that serves a page into the directory $1.
-make_shop() {
-    mkdir -p /root/image "$1"
-    cp /bin/busybox /root/image
-    echo served >/root/image/page
-    tar -C /root/image -c . | docker import - box:1
-    cat >"$1/compose.yaml" <<END
-services:
-  web:
-    image: box:1
-    pull_policy: never
-    command: [/busybox, httpd, -f]
-    stop_signal: SIGKILL
-    ports: ["8080:80"]
-END
-}
+# after its reboot.
 
 # The laptop is another user in another network namespace, who cannot use the host's socket.
 on_laptop() { ip netns exec outside runuser -u laptop -- "$@"; }
@@ -159,10 +118,6 @@ names_and_ports_work_behind_ufw() {
     if prints 'WARN\|FAIL' jaco doctor; then false; fi
 }
 
-the_daemon_never_crashed() {
-    if prints 'code=killed\|code=dumped\|panicked' journalctl -b -u jaco; then false; fi
-}
-
 another_name_server_is_reported() {
     systemctl stop jaco
     systemd-run --unit names --service-type exec busybox httpd -f -p 0.0.0.0:53
@@ -185,29 +140,6 @@ this_version_installs_before_docker() {
     systemctl is-active jaco
 }
 
-run() {
-    local passed=0 failed=0
-    printf '\nguest: begin %s\n' "$1"
-    for step in "${@:2}"; do
-        # Run outside the `if`, because the shell ignores `set -e` in a condition.
-        (set -ex; "$step") </dev/null &>/tmp/step
-        if (($? == 0)); then
-            echo "test $step ... ok (at $SECONDS s)"
-            ((++passed))
-        else
-            echo "test $step ... FAILED"
-            tail -n 25 /tmp/step /tmp/output
-            journalctl -b -u jaco -n 20 -o cat
-            ((++failed))
-        fi
-    done
-    printf 'test result: %s passed; %s failed\n' $passed $failed
-    printf 'guest: end %s %s\nguest: done\n' "$1" $failed
-}
-
-dmesg --console-level err
-boot=$(head -n 1 /opt/boots)
-sed -i 1d /opt/boots
 if [[ $boot == ssh ]]; then
     run ssh the_host_has_a_network a_laptop_logs_in a_host_without_a_running_docker_is_untouched \
         init_over_ssh_starts_the_unit apply_over_ssh_runs_a_service a_second_run_changes_nothing \

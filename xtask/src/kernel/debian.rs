@@ -1,0 +1,107 @@
+//! A Debian guest with systemd, Docker and ufw, which runs a script at each boot.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use jaco_lab::Release;
+
+use super::guest::{self, Root};
+use super::packages::{System, output};
+
+const PACKAGES: &str =
+    "systemd-sysv,dbus,kmod,iproute2,docker.io,apparmor,ufw,busybox-static,openssh-server,sudo";
+
+const UNIT: &str = "[Unit]
+After=docker.service ufw.service ssh.service systemd-user-sessions.service
+SuccessAction=reboot
+FailureAction=reboot
+[Service]
+ExecStart=/bin/bash /opt/test.sh
+StandardOutput=tty
+";
+
+/// The files of a guest. Those of Debian are hard links into the cache.
+pub(super) struct Debian<'a> {
+    pub(super) root: PathBuf,
+    system: &'a System,
+}
+
+impl<'a> Debian<'a> {
+    /// Stages a guest with `script`, an earlier release as /opt/jaco-old and this version as
+    /// /opt/jaco-new.
+    pub(super) fn stage(
+        cache: &Path,
+        system: &'a System,
+        old: Release,
+        script: &str,
+    ) -> Result<Self> {
+        println!("==> make a disk with Debian and JACO");
+        let (base, root) = (bootstrap(cache, system)?, cache.join("staged"));
+        output(Command::new("rm").arg("-rf").arg(&root))?;
+        output(Command::new("cp").arg("-al").args([&base, &root]))?;
+        populate_root(&root, system, old)?;
+        fs::write(root.join("opt/test.sh"), [include_str!("debian.sh"), script].concat())?;
+        Ok(Self { root, system })
+    }
+
+    /// Makes a new disk and boots it once for each name. Returns true if all steps passed.
+    pub(super) fn boot(&self, boots: &[&str]) -> Result<bool> {
+        let disk = self.root.with_file_name("debian.ext4");
+        fs::write(self.root.join("opt/boots"), boots.join("\n") + "\n")?;
+        output(Command::new("rm").arg("-f").arg(&disk))?;
+        output(Command::new("mkfs.ext4").arg("-d").args([&self.root, &disk]).arg("4G"))?;
+        let mut is_success = true;
+        for boot in boots {
+            let log = self.root.with_file_name(format!("serial-{boot}.log"));
+            is_success &= guest::boot(&log, self.system, Root::Disk(&disk))?.print_results(&[boot]);
+        }
+        Ok(is_success)
+    }
+}
+
+/// Installs Debian into a directory, unless it is there with these packages.
+fn bootstrap(cache: &Path, system: &System) -> Result<PathBuf> {
+    let (root, marker) = (cache.join("debian"), cache.join("debian.complete"));
+    if !fs::read_to_string(&marker).is_ok_and(|packages| packages == PACKAGES) {
+        output(Command::new("rm").arg("-rf").arg(&root))?;
+        let mut unpack = Command::new(system.file("usr/sbin/debootstrap")?);
+        unpack.env("DEBOOTSTRAP_DIR", system.directory("usr/share/debootstrap"));
+        unpack.args(["--foreign", "--variant=minbase", &format!("--include={PACKAGES}")]);
+        output(unpack.arg("bookworm").arg(&root))?;
+        // Package scripts must not touch the host's firewall, mounts or processes.
+        let mut configure = Command::new("unshare");
+        configure.args(["--net", "--mount", "--pid", "--fork", "chroot"]).arg(&root);
+        output(configure.args(["/debootstrap/debootstrap", "--second-stage"]))?;
+        fs::write(marker, PACKAGES)?;
+    }
+    Ok(root)
+}
+
+/// Adds modules, both versions of JACO and the unit of the test.
+fn populate_root(root: &Path, system: &System, old: Release) -> Result<()> {
+    let modules = root.join("usr/lib/modules");
+    fs::create_dir_all(&modules)?;
+    output(Command::new("cp").arg("-al").args([system.modules(), modules]))?;
+    output(Command::new("chroot").arg(root).args(["depmod", &system.version]))?;
+    let legacy = ["update-alternatives", "--set", "iptables", "/usr/sbin/iptables-legacy"];
+    output(Command::new("chroot").arg(root).args(legacy))?;
+    let old = old.binary()?.with_context(|| format!("the history lacks {}", old.commit))?;
+    let new = match std::env::var_os("JACO_TEST_BIN") {
+        Some(built) => built.into(),
+        None => jaco_lab::build_jaco_and_tests(&[])?,
+    };
+    for (binary, place) in [(old, "opt/jaco-old"), (new, "opt/jaco-new")] {
+        output(Command::new("strip").arg("-o").args([root.join(place), binary]))?;
+    }
+    fs::write(root.join("etc/hostname"), "guest\n")?;
+    let units = root.join("etc/systemd/system");
+    fs::write(units.join("test.service"), UNIT)?;
+    symlink("../test.service", units.join("multi-user.target.wants/test.service"))?;
+    for masked in ["getty.target", "timers.target"] {
+        symlink("/dev/null", units.join(masked))?;
+    }
+    Ok(())
+}
