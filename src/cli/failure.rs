@@ -58,6 +58,11 @@ impl Failure {
         self.fault().is_some_and(|fault| fault.code == code)
     }
 
+    /// Returns true for a failed installation after which the previous daemon runs again.
+    pub(crate) fn is_rolled_back(&self) -> bool {
+        self.fault().is_some_and(|fault| fault.detail("rolled_back") == Some("true"))
+    }
+
     /// Prints the failure to standard error and returns the exit code.
     pub(crate) fn report(self, format: Format) -> ExitCode {
         let body = match self {

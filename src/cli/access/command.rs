@@ -11,6 +11,7 @@ const ON_THIS_HOST: &[&str] = &[
     "node join",
     "node rejoin",
     "restore",
+    "self-upgrade",
     "uninstall",
     "up",
 ];

@@ -10,8 +10,9 @@ use std::process::ExitCode;
 pub(crate) const HAS_DAEMON: bool = false;
 
 /// The commands that are rejected before their flags are parsed.
-const COMMANDS: [&str; 9] = [
+const COMMANDS: [&str; 10] = [
     "install",
+    "self-upgrade",
     "uninstall",
     "up",
     "daemon",
@@ -51,6 +52,7 @@ macro_rules! absent_verb {
 }
 
 absent_verb!(Install, "install", install);
+absent_verb!(SelfUpgrade, "self-upgrade", self_upgrade);
 absent_verb!(Uninstall, "uninstall", uninstall);
 absent_verb!(Restore, "restore", restore);
 absent_verb!(Up, "up", up);

@@ -18,6 +18,9 @@ pub(crate) use verbs::daemon::{Daemon, run as daemon};
 pub(crate) use verbs::install::{Install, Uninstall, install, uninstall};
 pub(crate) use verbs::node_check::{CheckHost, run as check_host};
 pub(crate) use verbs::restore::{Restore, recover, run as restore};
+#[cfg(test)]
+pub(crate) use verbs::self_upgrade::Upgraded;
+pub(crate) use verbs::self_upgrade::{SelfUpgrade, run as self_upgrade};
 pub(crate) use verbs::up::{Up, run as up};
 
 /// True if this binary can run a node.

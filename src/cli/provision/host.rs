@@ -1,13 +1,14 @@
 //! The steps on a host: connect, check, install, and run its `jaco`.
 
 use super::Options;
-use super::binary::{Binary, Program, USE_NEWER};
+use super::binary::{Program, USE_NEWER};
 use super::session::Session;
 use super::system::{INSTALLED, System};
 use crate::check::Check;
 use crate::output::notice;
 use crate::progress::parse_timeout;
 use crate::prompt::{has_terminal, require_yes};
+use crate::release::Binary;
 use crate::ssh::{Destination, printable};
 use crate::{Failure, Globals, Outcome};
 use jaco_model::view::ClusterView;
@@ -47,9 +48,9 @@ pub(super) struct Host<'a> {
     pub(super) timeout: Millis,
     /// The `--set` flags for `node check` and `install`.
     settings: Vec<String>,
-    system: System,
+    pub(super) system: System,
     // Declared before `session`, so that a temporary copy is removed before the connection ends.
-    program: Program,
+    pub(super) program: Program,
     session: Session,
 }
 
@@ -59,14 +60,26 @@ impl<'a> Host<'a> {
         let destination = options.host.parse::<Destination>();
         let destination =
             destination.map_err(|it| it.with("hint", "write ssh://[user@]host[:port]"))?;
-        let timeout = parse_timeout(options.timeout.as_deref().unwrap_or("2m"))?;
         let file = options.file.as_deref().map(Binary::read).transpose()?;
+        Host::open(globals, options, destination, |name, system| {
+            system.check(name).map(|()| file.as_ref())
+        })
+    }
+
+    /// Logs in, and provides the binary that `choose` returns for the host's name and system.
+    pub(super) fn open<'b>(
+        globals: &'a Globals,
+        options: &'a Options,
+        destination: Destination,
+        choose: impl FnOnce(&str, &System) -> Result<Option<&'b Binary>, Fault>,
+    ) -> Result<Self, Failure> {
+        let timeout = parse_timeout(options.timeout.as_deref().unwrap_or("2m"))?;
         let name = destination.host.clone();
         let say = |text: &str| notice(globals, &format!("{name}: {text}"));
         say("connecting");
         let mut session = Session::open(destination, globals.request_timeout)?;
         let system = System::of(&session)?;
-        system.check(&name)?;
+        let file = choose(&name, &system)?;
         if let Some(user) = system.unprivileged_user() {
             session.use_sudo(&user)?;
         }
@@ -125,7 +138,7 @@ impl<'a> Host<'a> {
 
     /// Installs or repairs JACO, starts the daemon, and lets the user use its socket.
     pub(super) fn install(&self, report: &HostReport) -> Outcome {
-        let Program { path, version, .. } = &self.program;
+        let version = &self.program.version;
         let is_member = report.cluster_id.is_some();
         if is_member && !self.program.is_installed() {
             self.confirm_update(report)?;
@@ -140,20 +153,27 @@ impl<'a> Host<'a> {
             true => format!("checking the installation of {version}"),
             false => format!("installing {version}"),
         });
-        let mut words = vec![path, "--output=json", "--quiet", "install"];
         // The check has shown that a member has these settings.
-        words.extend(self.settings.iter().filter(|_| !is_member).map(String::as_str));
-        self.session.run(&words, "")?;
-        // An interrupted run may have replaced files without restarting the daemon.
-        let is_stale = |running: &String| !is_member || running != version;
-        if self.program.is_installed() && report.daemon_version.as_ref().is_some_and(is_stale) {
-            self.session.run(&["systemctl", "restart", "jaco.service"], "")?;
+        let settings = if is_member { &[] } else { self.settings.as_slice() };
+        match self.system.package_manager() {
+            Some(_) if settings.is_empty() => {
+                self.session.run(&["systemctl", "start", "jaco.socket", "jaco.service"], "")?;
+            }
+            _ => drop(self.run_install(settings)?),
         }
         if !self.options.no_systemd_enable {
             self.session.run(&["systemctl", "enable", "jaco.service"], "")?;
         }
         let Some(user) = self.system.unprivileged_user() else { return Ok(()) };
         self.grant_access(&user, report)
+    }
+
+    /// Runs the program's `install`. Returns true if that has replaced a running daemon.
+    pub(super) fn run_install(&self, flags: &[String]) -> Result<bool, Failure> {
+        let mut words = vec![&self.program.path, "--output=json", "--quiet", "install"];
+        words.extend(flags.iter().map(String::as_str));
+        let done = document::<serde_json::Value>(&self.session.run(&words, "")?);
+        Ok(done.is_ok_and(|it| it["restarted"] == true))
     }
 
     fn confirm_update(&self, report: &HostReport) -> Outcome {
@@ -195,14 +215,15 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// Runs the installed `jaco` against the host's daemon, and decodes its output.
+    /// Runs the program against the host's daemon, and decodes its output.
     pub(super) fn jaco<T: DeserializeOwned>(
         &self,
         report: &HostReport,
         words: &[&str],
         input: &str,
     ) -> Result<T, Failure> {
-        let words = [&[INSTALLED, "--output=json", "--socket", &report.socket], words].concat();
+        let start = [&self.program.path, "--output=json", "--socket", &report.socket];
+        let words = [&start, words].concat();
         document(&self.session.run(&words, input)?).map_err(|error| {
             let name = &self.destination().host;
             Failure::internal(format!("{name}: cannot decode the output of jaco: {error}"))

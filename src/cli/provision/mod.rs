@@ -7,6 +7,7 @@
 //! host      the steps on the host: check, install, run jaco
 //! verify    the final checks of the node and its connections
 //! context   the cluster's context
+//! upgrade   `cluster upgrade`: the same steps, for each member in turn
 //! ```
 //!
 //! Nothing on the host changes until all checks have passed. Each step looks at the host and not at
@@ -17,6 +18,7 @@ mod context;
 mod host;
 mod session;
 mod system;
+pub(crate) mod upgrade;
 mod verify;
 
 pub(crate) use host::HostReport;

@@ -1,6 +1,7 @@
 //! Facts about a host that a shell can gather, and the checks that come before a binary is copied.
 
 use super::session::Session;
+use crate::release::PACKAGE_MARKER;
 use crate::ssh::printable;
 use crate::{Failure, time};
 use jaco_model::{ErrorCode, Fault};
@@ -8,7 +9,8 @@ use jaco_model::{ErrorCode, Fault};
 /// The installed binary.
 pub(super) const INSTALLED: &str = "/usr/local/bin/jaco";
 
-/// Prints the facts as `key=value`. It needs no privileges; `$1` is the installed binary.
+/// Prints the facts as `key=value`. It needs no privileges; `$1` is the installed binary, and `$2`
+/// the marker of a package.
 const SCRIPT: &str = r#"echo
 echo "system=$(uname -s)"
 echo "processor=$(uname -m)"
@@ -18,6 +20,7 @@ echo "distribution=$(. /etc/os-release && echo "$ID $ID_LIKE")"
 if test -d /run/systemd/system; then echo systemd=yes; fi
 if command -v dockerd || test -S /var/run/docker.sock; then echo docker=yes; fi
 if test -x "$1"; then echo "version=$("$1" --version)"; echo "checksum=$(sha256sum <"$1")"; fi
+if test -f "$2"; then echo "package=$(cat "$2")"; fi
 echo "time=$(date +%s)""#;
 
 /// A cluster refuses a node whose clock differs by more.
@@ -46,7 +49,7 @@ pub(super) struct System {
 
 impl System {
     pub(super) fn of(session: &Session) -> Result<System, Failure> {
-        let facts = session.run(&["sh", "-c", SCRIPT, "sh", INSTALLED], "")?;
+        let facts = session.run(&["sh", "-c", SCRIPT, "sh", INSTALLED, PACKAGE_MARKER], "")?;
         Ok(System { facts, received_at: time::now() / 1_000 })
     }
 
@@ -68,6 +71,16 @@ impl System {
 
     pub(super) fn installed_version(&self) -> Option<String> {
         Some(self.fact("version")).filter(|version| !version.is_empty())
+    }
+
+    /// Returns true if systemd runs, and the binary is in its usual place.
+    pub(super) fn has_service(&self) -> bool {
+        !self.fact("systemd").is_empty() && !self.fact("checksum").is_empty()
+    }
+
+    /// Returns the package manager that has installed JACO, if any.
+    pub(super) fn package_manager(&self) -> Option<String> {
+        Some(self.fact("package")).filter(|manager| !manager.is_empty())
     }
 
     pub(super) fn has_installed(&self, checksum: &str) -> bool {

@@ -1,4 +1,4 @@
-//! `jaco cluster`: initialisation, status, settings, feature level and recovery.
+//! `jaco cluster`: initialisation, status, settings, upgrades and recovery.
 
 mod init;
 mod init_over_ssh;
@@ -6,12 +6,14 @@ mod recover;
 pub(super) mod recovery_key;
 mod reset_keys;
 mod settings;
+mod upgrade;
 
 pub(crate) use init::Initialized;
 #[cfg(test)]
 pub(super) use init::TlsAccess;
 
 use crate::client::Client;
+use crate::cluster_view::way_back;
 use crate::output::{show, upper};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -36,6 +38,7 @@ enum Verb {
     Status(Status),
     Get(Get),
     Set(Set),
+    Upgrade(upgrade::Upgrade),
     Feature(Feature),
     RecoveryKey(recovery_key::RecoveryKey),
     Recover(recover::Recover),
@@ -110,6 +113,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Cluster) -> Outcome 
         Verb::Get(get) => settings::get(globals, client, get),
         Verb::Set(set) => settings::set(globals, client, set),
         Verb::Feature(Feature { verb: FeatureVerb::Raise(Raise {}) }) => raise(globals, client),
+        Verb::Upgrade(verb) => upgrade::run(globals, client, verb),
         Verb::RecoveryKey(verb) => recovery_key::run(globals, client, verb),
         Verb::Recover(verb) => recover::run(globals, client, verb),
         Verb::Resume(Resume {}) => resume(globals, client),
@@ -136,17 +140,6 @@ fn resume(globals: &Globals, client: &Client) -> Outcome {
     Ok(())
 }
 
-/// Describes an upgrade in progress. Returns `None` at the daemon's newest feature level.
-fn upgrade(view: &ClusterView) -> Option<String> {
-    let features = view.features.as_ref().filter(|features| features.level < features.newest)?;
-    let downgrade = match (&features.rises_at, features.waits_for.as_slice()) {
-        (Some(at), _) => format!("members can go back to the older version until {at}"),
-        (None, []) => "members can go back until jaco cluster feature raise".to_owned(),
-        (None, old) => format!("older version on {}", old.join(", ")),
-    };
-    Some(format!("Upgrade:    {downgrade}\n"))
-}
-
 fn text(view: &ClusterView) -> String {
     if !view.initialized {
         return "Status:    uninitialized\nStart a cluster here with: jaco cluster init\n\
@@ -161,7 +154,7 @@ fn text(view: &ClusterView) -> String {
         }
         _ => String::new(),
     };
-    let upgrade = upgrade(view).unwrap_or_default();
+    let upgrade = way_back(view).map(|it| format!("Upgrade:    {it}\n")).unwrap_or_default();
     let backup =
         view.last_backup.as_ref().map(|at| format!("Backup:     {at}\n")).unwrap_or_default();
     let status = match (&view.leader, view.paused) {

@@ -189,6 +189,8 @@ fn list_resources_and_hosts(list: &mut List) {
     list.printed("doctor", Fill::make::<doctor::Report>);
     list.printed("doctor --config", Fill::make::<crate::host::Settings>);
     list.printed("install", Fill::make::<Installed>);
+    list.printed("self-upgrade", Fill::make::<crate::host::Upgraded>);
+    list.printed("cluster upgrade", Fill::make::<crate::provision::upgrade::Report>);
     list.printed("uninstall", Fill::make::<Removed>);
     for verb in ["add", "use", "show"] {
         list.printed(&format!("context {verb}"), Fill::make::<context::ContextView>);

@@ -1,71 +1,12 @@
 //! `jaco cluster init ssh://…` and `jaco node add ssh://…` on hosts with nothing but Docker and sshd.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Container, IMAGE, Run, Stack, jaco_binary, list, probe};
-use jaco_lab::{Host, Lab, LabOptions, Laptop, SUDO_USER, probe_binary};
+use jaco_it::site::{Site, inventory, is_unchanged, shell};
+use jaco_it::{Container, Stack, list, probe};
+use jaco_lab::{Host, Lab, LabOptions, SUDO_USER};
 use serde_json::{Value, json};
-
-/// Lists a host's files with their metadata, and its daemon's process. Logs, the daemon's own data
-/// and the times of directories change without an installation.
-const INVENTORY: &str = r#"
-find /etc /home /root /usr/local /var/lib /run \( -name jaco-lab -o -path '/var/lib/jaco/*' \) -prune -o \
-    -type d -printf '%p %m %U:%G\n' -o -printf '%p %m %U:%G %s %T@\n' | sort
-echo /tmp/jaco.???????? /var/tmp/jaco.????????
-systemctl show --property MainPID --value jaco
-"#;
-
-struct Site<'a> {
-    jaco: PathBuf,
-    laptop: Laptop,
-    servers: &'a [Host],
-}
-
-impl Site<'_> {
-    /// Runs `jaco -o json` on the laptop.
-    fn jaco(&self, line: &str) -> Result<Run> {
-        Run::of(self.laptop.command(&self.jaco).args(["-o", "json"]).args(line.split(' ')))
-    }
-
-    fn ok(&self, line: &str) -> Result<Value> {
-        self.jaco(line)?.exits(0)?.json()
-    }
-
-    /// Requires an error with this code and text, which leaves the host as it was.
-    fn refuses(&self, host: &Host, line: &str, code: &str, text: &str) -> Result<()> {
-        let before = inventory(host)?;
-        let error = self.jaco(line)?.exits(1)?.error()?;
-        ensure!(error["code"] == code && error.to_string().contains(text), "{line}: {error:#}");
-        is_unchanged(host, &before).with_context(|| line.to_owned())
-    }
-}
-
-fn shell(host: &Host, script: &str) -> Result<String> {
-    let mut command = host.command("sh");
-    command.env("PATH", "/usr/local/bin:/usr/sbin:/usr/bin").args(["-ec", script]);
-    Ok(Run::of(&mut command)?.exits(0)?.stdout)
-}
-
-fn inventory(host: &Host) -> Result<String> {
-    shell(host, INVENTORY)
-}
-
-fn is_unchanged(host: &Host, before: &str) -> Result<()> {
-    let after = inventory(host)?;
-    let only =
-        |a: &str, b: &str| a.lines().filter(|it| !b.contains(it)).collect::<Vec<_>>().join("\n");
-    ensure!(
-        after == before,
-        "{} had\n{}\nand has\n{}",
-        host.name(),
-        only(before, &after),
-        only(&after, before)
-    );
-    Ok(())
-}
 
 /// Replaces the rules of the host's own firewall for the chain `input` or `output`.
 fn firewall(host: &Host, hook: &str, rules: &str) -> Result<()> {
@@ -202,14 +143,7 @@ fn a_stack_runs_and_a_second_round_changes_nothing(site: &Site<'_>) -> Result<()
 #[test]
 fn three_commands_make_a_cluster_of_bare_hosts() -> Result<()> {
     let lab = Lab::up(LabOptions::new("provisioning", 4))?;
-    let (laptop, servers) = lab.hosts().split_last().context("no hosts")?;
-    servers.iter().try_for_each(Host::make_bare)?;
-    lab.import_probe_everywhere(&probe_binary()?, IMAGE)?;
-    // The binary is copied and hashed many times, and symbols are half of it.
-    let jaco = laptop.data_dir().join("stripped");
-    Run::of(Command::new("strip").arg("-o").arg(&jaco).arg(jaco_binary()?))?.exits(0)?;
-    let laptop = Laptop::new(laptop, &servers.iter().collect::<Vec<_>>())?;
-    let site = Site { jaco, laptop, servers };
+    let site = Site::of(&lab)?;
     let steps = [
         the_first_host_needs_one_login,
         a_host_that_fails_a_check_is_untouched,
@@ -217,9 +151,6 @@ fn three_commands_make_a_cluster_of_bare_hosts() -> Result<()> {
         closed_ports_are_named_and_the_next_run_completes,
         a_stack_runs_and_a_second_round_changes_nothing,
     ];
-    steps.iter().try_for_each(|step| step(&site)).with_context(|| {
-        let log = |host| shell(host, "hostname; tail -n 20 /var/log/jaco.log").unwrap_or_default();
-        servers.iter().map(log).collect::<String>()
-    })?;
+    steps.iter().try_for_each(|step| step(&site)).with_context(|| site.logs())?;
     lab.down()
 }

@@ -3,14 +3,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{
-    Cluster, Run, Stack, checked, jaco_binary, node_identity, resident, shop, with_cluster_of,
+    Cluster, Load, Run, Stack, checked, jaco_binary, node_identity, resident, shop, with_cluster_of,
 };
 use jaco_lab::{Release, until};
 use serde_json::{Value, json};
@@ -124,7 +122,7 @@ impl Trial {
         }
         stack.write(compose)?;
         c.node(0).ok(&["apply", &stack.path()])?;
-        until("an answer", TIMEOUT, || Ok(start_load(c, 0, "1")?.wait()?.success().then_some(())))?;
+        Load::until_served(c.node(0).host(), TIMEOUT)?;
         Ok(Trial { stack, has_content, clients, containers: c.start_times("shop")? })
     }
 
@@ -222,30 +220,13 @@ fn json_fields(c: &Cluster, client: &Path) -> Result<BTreeSet<String>> {
     Ok(paths)
 }
 
-/// Starts load on one node for `seconds`, or until `stop` is written to it.
-fn start_load(c: &Cluster, node: usize, seconds: &str) -> Result<Child> {
-    let mut command = c.node(node).host().command(c.probe());
-    command.args(["client", "load", "get", "10", "100", seconds, "http://127.0.0.1/", "shop.test"]);
-    command.env("PROBE_TIMEOUT_MS", "30000").stdin(Stdio::piped()).stdout(Stdio::piped());
-    command.stderr(Stdio::null()).spawn().context("cannot start a load")
-}
-
 /// Restarts a node's daemon with another binary. Requests to the next node must not fail.
 fn replace(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
-    let mut load = start_load(c, (node + 1) % 3, "300")?;
+    let load = Load::start(c.node((node + 1) % 3).host())?;
     let replaced = restart(c, node, binary).and_then(|()| c.healthy(&ALL));
     // The node's tunnel and ingress must carry requests again before the load ends.
-    let answers = replaced.and_then(|_| {
-        until("an answer", TIMEOUT, || {
-            Ok(start_load(c, node, "1")?.wait()?.success().then_some(()))
-        })
-    });
-    load.stdin.take().context("no stdin")?.write_all(b"stop\n")?;
-    let output = load.wait_with_output()?;
-    answers?;
-    let report = String::from_utf8_lossy(&output.stdout);
-    ensure!(report.contains(" failed 0") && !report.contains("good 0 "), "node {node}: {report}");
-    Ok(())
+    let answers = replaced.and_then(|_| Load::until_served(c.node(node).host(), TIMEOUT));
+    answers.and(load.finish())
 }
 
 fn restart(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {

@@ -7,7 +7,7 @@ set -eu
 unit=/etc/systemd/system/jaco.service
 enabled=/etc/systemd/system/multi-user.target.wants/jaco.service
 socket=/run/jaco/jaco.sock
-# Holds the supervisor's and the daemon's process IDs while they run.
+# Holds the supervisor's and the daemon's process IDs while they run, and `failed` after a crash.
 state=/run/systemd/jaco
 
 setting() { sed -n "s/^$1=//p" "$unit"; }
@@ -29,7 +29,10 @@ supervise() {
         daemon=$!
         echo "$daemon" >"$state/daemon"
         if wait "$daemon"; then return; fi
-        sleep "$(setting RestartSec)"
+        mv "$state/daemon" "$state/failed"
+        sleep "$(setting RestartSec)" &
+        daemon=$!
+        wait "$daemon"
     done
 }
 
@@ -42,6 +45,7 @@ start() {
     (cd / && setsid --fork "$0" supervise </dev/null >>/var/log/jaco.log 2>&1)
     for _ in $(seq 1200); do
         if test -S "$socket"; then return; fi
+        if test -e "$state/failed"; then break; fi
         sleep 0.05
     done
     fail "Job for jaco.service failed: $(tail -n 5 /var/log/jaco.log)"
@@ -59,7 +63,7 @@ fail() {
 
 case "$*" in
     supervise) supervise ;;
-    daemon-reload) ;;
+    daemon-reload | "reset-failed jaco"*) ;;
     is-system-running) echo running ;;
     "start jaco"*) start ;;
     "stop jaco"*) stop ;;

@@ -34,12 +34,14 @@ const PROGRAMS: [(&str, &str); 16] = [
 
 /// Programs that only tests need. They are separate because the registry package starts a systemd
 /// service, which the demo must not do.
-const TEST_PROGRAMS: [(&str, &str); 7] = [
+const TEST_PROGRAMS: [(&str, &str); 9] = [
     ("age", "age"),
     (apt::KEYS, "debian-archive-keyring"),
     ("dig", "bind9-dnsutils"),
     ("docker-registry", "docker-registry"),
+    ("minisign", "minisign"),
     ("musl-gcc", "musl-tools"),
+    ("pgrep", "procps"),
     // The first release needs it to build.
     ("protoc", "protobuf-compiler"),
     ("python3", "python3"),

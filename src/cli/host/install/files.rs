@@ -49,12 +49,14 @@ pub(super) enum Owner {
 /// Writes files into a target and records each change.
 pub(super) struct FileInstaller<'a> {
     target: &'a Target,
+    /// Only record what would change.
+    is_dry_run: bool,
     placed: Vec<InstalledPath>,
 }
 
 impl<'a> FileInstaller<'a> {
-    pub(super) fn new(target: &'a Target) -> FileInstaller<'a> {
-        FileInstaller { target, placed: Vec::new() }
+    pub(super) fn new(target: &'a Target, is_dry_run: bool) -> FileInstaller<'a> {
+        FileInstaller { target, is_dry_run, placed: Vec::new() }
     }
 
     /// Returns the installed paths in order.
@@ -107,7 +109,7 @@ impl<'a> FileInstaller<'a> {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Action::Updated,
             Err(error) => return Err(Error::file(at, error)),
         };
-        if action != Action::Kept {
+        if action != Action::Kept && !self.is_dry_run {
             let temp = at.with_added_extension("tmp");
             remove(&temp)?;
             symlink(to, &temp).map_err(|error| Error::file(&temp, error))?;
@@ -123,6 +125,10 @@ impl<'a> FileInstaller<'a> {
             Some(_) => Action::Updated,
             None => Action::Created,
         };
+        self.record(to, action);
+        if self.is_dry_run {
+            return Ok(());
+        }
         let group = self.group(owner)?;
         let set_ownership = |path: &Path| {
             fs::set_permissions(path, Permissions::from_mode(mode))?;
@@ -136,9 +142,7 @@ impl<'a> FileInstaller<'a> {
             fs::create_dir_all(parent).map_err(|error| Error::file(parent, error))?;
             jaco_kit::write_atomic_with(to, bytes, set_ownership)
         };
-        done.map_err(|error| Error::file(to, error))?;
-        self.record(to, action);
-        Ok(())
+        done.map_err(|error| Error::file(to, error))
     }
 
     /// Returns the group of a file that belongs to root, or `None` if owners are left as they are.

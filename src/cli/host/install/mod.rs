@@ -1,23 +1,33 @@
 //! Installs and removes the binary, the systemd units and the configuration.
 //!
 //! All files are embedded in the binary, so installation works offline. It is idempotent. Users and
-//! services are managed through the system's own tools.
+//! services are managed through the system's own tools. A running daemon is replaced only if the new
+//! one passes the `gate`; otherwise `undo` restores the files.
 
 mod containers;
 mod files;
+mod gate;
+mod health;
 mod network;
 mod preflight;
+mod process;
 mod remove;
+mod replace;
 mod settings;
+mod undo;
 mod user_and_service;
 
+pub(crate) use gate::Gate;
+pub(crate) use preflight::{data as check_data, has_systemd, refuse_package};
 #[cfg(test)]
 pub(crate) use remove::Removed;
 pub(crate) use remove::{Purge, is_member, remove};
 pub(crate) use settings::configure;
 pub(crate) use user_and_service::{enable, require_root};
 
-use files::{Action, FileInstaller, InstalledPath, Owner};
+use crate::{Failure, Globals, notice};
+use files::{FileInstaller, InstalledPath, Owner};
+use jaco_model::Fault;
 use serde::Serialize;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,6 +45,8 @@ pub(crate) const PREFIX: &str = "/usr/local/bin";
 
 /// A link to the binary for hosts whose sudo does not search its directory.
 const SUDO_LINK: &str = "/usr/bin/jaco";
+
+const UNITS: [&str; 2] = ["/etc/systemd/system/jaco.service", "/etc/systemd/system/jaco.socket"];
 
 const CONFIG_FILE: &str = "/etc/jaco/jacod.yaml";
 
@@ -58,6 +70,20 @@ impl Target {
         Target { root: "/".into(), prefix: PREFIX.into(), systemd: true }
     }
 
+    /// Returns the running system as it is installed: with the unit's prefix, or without systemd.
+    pub(crate) fn installed() -> Target {
+        let unit = std::fs::read_to_string(UNITS[0]).unwrap_or_default();
+        let prefix =
+            unit.lines().find_map(|it| it.strip_prefix("ExecStart=")?.strip_suffix("/jacod"));
+        let systemd = prefix.is_some() && has_systemd();
+        Target { prefix: prefix.unwrap_or(PREFIX).into(), systemd, ..Target::system() }
+    }
+
+    /// Returns the path of the installed binary.
+    pub(crate) fn binary(&self) -> PathBuf {
+        self.at(self.prefix.join("jaco"))
+    }
+
     /// Returns true for the running system, where users and services are changed too.
     pub(crate) fn is_live(&self) -> bool {
         self.root == Path::new("/")
@@ -78,6 +104,11 @@ pub(crate) struct Installed {
     pub(crate) installed: Vec<InstalledPath>,
     /// True if the service was started.
     pub(crate) started: bool,
+    /// True if a running daemon was replaced.
+    pub(crate) restarted: bool,
+    /// Says how long the older version can come back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) way_back: Option<String>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -109,6 +140,15 @@ pub(crate) enum Error {
     /// The node is in a cluster.
     #[error("this node is in a cluster; its state is in {0}")]
     Member(String),
+    /// An error that has its code already.
+    #[error("{0:?}")]
+    Coded(Failure),
+}
+
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Error {
+        Error::Coded(fault.into())
+    }
 }
 
 impl Error {
@@ -118,61 +158,78 @@ impl Error {
 }
 
 /// Installs, updates or repairs JACO by copying `binary`, and writes `settings` into its
-/// configuration. `step` is called with a description before each step.
+/// configuration.
 ///
 /// # Errors
-/// Fails if the host is unsuitable, the caller is not root, or a step fails. Completed steps are
-/// not undone, and running it again resumes the installation.
+/// Fails if the host is unsuitable, the caller is not root, or a step fails. An earlier
+/// installation is then restored, and a first one is resumed by running it again.
 pub(crate) fn install(
+    globals: &Globals,
     target: &Target,
     binary: &Path,
     settings: &[String],
     start: bool,
-    step: &mut dyn FnMut(&str),
 ) -> Result<Installed, Error> {
     let mut done = Installed::default();
+    // A package's own binary may still edit the configuration.
+    let is_packaged = preflight::package_manager(target).is_some();
+    if is_packaged
+        && (settings.is_empty() || files::read(binary)? != files::read(&target.binary())?)
+    {
+        refuse_package(target)?;
+    }
     preflight::data(target)?;
     if target.is_live() {
         require_root()?;
     }
     // Without settings an invalid file is no obstacle: another version may have written it.
     let configured = (!settings.is_empty()).then(|| configure(target, settings)).transpose()?;
-    if target.is_live() {
-        step("Checking the host");
-        done.warnings.extend(preflight::run(target)?);
-        step("Creating user and group jaco");
-        done.warnings.extend(user_and_service::create_user(dist::SYSUSERS)?);
+    let config = configured.as_ref().map(|(text, _)| text.as_str());
+    let contents = Contents { target, binary, config, is_packaged };
+    if !target.is_live() {
+        done.installed = contents.place(Some(globals))?;
+        return Ok(done);
     }
-    let mut installer = FileInstaller::new(target);
-    step("Copying the binary");
-    let prefix = target.at(&target.prefix);
-    installer.copy(binary, &prefix.join("jaco"))?;
-    installer.link("jaco", &prefix.join("jacod"))?;
-    if preflight::is_hidden_from_sudo(target) && !target.at(SUDO_LINK).is_file() {
-        installer.link(&target.prefix.join("jaco").to_string_lossy(), &target.at(SUDO_LINK))?;
-    }
-    step("Writing the configuration");
-    let edited = configured.as_ref().map(|(text, _)| text.as_str());
-    installer.write_default(CONFIG_FILE, dist::CONFIG, edited, 0o640, Owner::RootJaco)?;
-    if target.is_live() {
-        user_and_service::create_state_dir(Path::new(STATE_DIR))?;
-    }
-    if target.systemd {
-        step("Writing the units");
-        installer.write("/etc/systemd/system/jaco.service", &service(target), 0o644)?;
-        installer.write("/etc/systemd/system/jaco.socket", dist::SOCKET, 0o644)?;
-    }
-    done.installed = installer.done();
-    if target.systemd && target.is_live() {
-        user_and_service::systemctl(&["daemon-reload"])?;
-        if start {
-            step("Starting the service");
-            let changed = done.installed.iter().any(|placed| placed.action != Action::Kept);
-            user_and_service::start(changed)?;
-            done.started = true;
-        }
-    }
+    notice(globals, "Checking the host");
+    done.warnings.extend(preflight::run(target)?);
+    replace::replace(globals, &contents, start, &mut done)?;
     Ok(done)
+}
+
+/// The files of an installation.
+struct Contents<'a> {
+    target: &'a Target,
+    binary: &'a Path,
+    /// The text of the configuration, if `--set` has changed it.
+    config: Option<&'a str>,
+    /// A package owns all but the configuration.
+    is_packaged: bool,
+}
+
+impl Contents<'_> {
+    /// Writes the files and announces each step. Without `globals`, only says what would change.
+    fn place(&self, globals: Option<&Globals>) -> Result<Vec<InstalledPath>, Error> {
+        let target = self.target;
+        let step = |text| globals.into_iter().for_each(|globals| notice(globals, text));
+        let mut installer = FileInstaller::new(target, globals.is_none());
+        if !self.is_packaged {
+            step("Copying the binary");
+            installer.copy(self.binary, &target.binary())?;
+            installer.link("jaco", &target.binary().with_file_name("jacod"))?;
+            if preflight::is_hidden_from_sudo(target) && !target.at(SUDO_LINK).is_file() {
+                let binary = target.prefix.join("jaco");
+                installer.link(&binary.to_string_lossy(), &target.at(SUDO_LINK))?;
+            }
+        }
+        step("Writing the configuration");
+        installer.write_default(CONFIG_FILE, dist::CONFIG, self.config, 0o640, Owner::RootJaco)?;
+        if target.systemd && !self.is_packaged {
+            step("Writing the units");
+            installer.write(UNITS[0], &service(target), 0o644)?;
+            installer.write(UNITS[1], dist::SOCKET, 0o644)?;
+        }
+        Ok(installer.done())
+    }
 }
 
 /// Returns the service unit with the target's prefix substituted.

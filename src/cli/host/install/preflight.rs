@@ -1,12 +1,13 @@
 //! Preflight checks that run before the installation changes anything.
 
 use super::{CONFIG_FILE, Error, STATE_DIR, Target};
+use crate::release::{PACKAGE_MARKER, packaged_fault};
 use std::path::Path;
 
 /// Checks the host. Fails if JACO cannot run, and otherwise returns warnings.
 pub(super) fn run(target: &Target) -> Result<Vec<String>, Error> {
     let mut warnings = Vec::new();
-    if target.systemd && !Path::new("/run/systemd/system").is_dir() {
+    if target.systemd && !has_systemd() {
         return Err(Error::UnsupportedHost(
             "systemd does not run here; use --no-systemd".to_owned(),
         ));
@@ -31,9 +32,24 @@ pub(super) fn run(target: &Target) -> Result<Vec<String>, Error> {
     Ok(warnings)
 }
 
+/// Returns true if systemd runs: sd_booted(3).
+pub(crate) fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").is_dir()
+}
+
+/// Returns the package manager that has installed JACO, if any.
+pub(super) fn package_manager(target: &Target) -> Option<String> {
+    Some(std::fs::read_to_string(target.at(PACKAGE_MARKER)).ok()?.trim().to_owned())
+}
+
+/// Fails if a package owns the binary and the units.
+pub(crate) fn refuse_package(target: &Target) -> Result<(), Error> {
+    package_manager(target).map_or(Ok(()), |it| Err(packaged_fault("this host", &it).into()))
+}
+
 /// Checks that this binary can read the format of existing data. Corruption is ignored here,
 /// because the daemon reports it and offers recovery.
-pub(super) fn data(target: &Target) -> Result<(), Error> {
+pub(crate) fn data(target: &Target) -> Result<(), Error> {
     let directory = target.at(configured_data_dir(target).as_deref().unwrap_or(STATE_DIR));
     match jaco_raft::check_formats(&jaco_raft::HostDisk, &directory) {
         Err(error @ jaco_raft::Error::NeedsNewer { .. }) => Err(Error::Data(error.to_string())),

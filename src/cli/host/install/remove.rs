@@ -4,7 +4,8 @@
 //! interrupted run can be repeated.
 
 use super::files::remove as remove_file;
-use super::{Error, SUDO_LINK, Target, containers, network, user_and_service};
+use super::undo::Undo;
+use super::{Error, SUDO_LINK, Target, UNITS, containers, network, preflight, user_and_service};
 use serde::Serialize;
 use std::fs;
 use std::io;
@@ -39,6 +40,7 @@ pub(crate) fn is_member(data_dir: &Path) -> bool {
 
 /// Stops the service and removes the installed files. With `purge`, also removes the cluster's
 /// containers and networks on this host, the configuration, the data directory and the user.
+/// The files of a package stay.
 ///
 /// # Errors
 /// Fails if the caller is not root or a step fails. Running it again resumes the removal.
@@ -49,8 +51,9 @@ pub(crate) fn remove(
     step: &mut dyn FnMut(&str),
 ) -> Result<Removed, Error> {
     let mut done = Removed { uninstalled: true, purged: purge.is_some(), ..Removed::default() };
-    let units = ["/etc/systemd/system/jaco.service", "/etc/systemd/system/jaco.socket"];
-    let has_units = units.iter().any(|unit| target.at(unit).try_exists().unwrap_or(false));
+    let manager = preflight::package_manager(target);
+    let has_units =
+        manager.is_some() || UNITS.iter().any(|unit| target.at(unit).try_exists().unwrap_or(false));
     if target.is_live() {
         user_and_service::require_root()?;
         if target.systemd && has_units {
@@ -61,14 +64,20 @@ pub(crate) fn remove(
     if let Some(purge) = purge {
         remove_data(target, data_dir, purge, &mut done, step)?;
     }
+    if let Some(manager) = manager {
+        done.warnings
+            .push(format!("the package jaco is still installed; remove it with {manager}"));
+        return Ok(done);
+    }
     step("Removing the units and the binary");
+    Undo::of(target).discard()?;
     let prefix = target.prefix.display();
     let binaries = ["jacod", "jaco.prev", "jaco"].map(|name| format!("{prefix}/{name}"));
     let is_ours = |link: &&str| {
         fs::read_link(target.at(link)).is_ok_and(|to| to == target.prefix.join("jaco"))
     };
     let link = Some(SUDO_LINK).filter(is_ours);
-    for path in units.into_iter().chain(link).map(str::to_owned).chain(binaries) {
+    for path in UNITS.into_iter().chain(link).map(str::to_owned).chain(binaries) {
         if remove_file(&target.at(&path))? {
             done.removed.push(path);
         }

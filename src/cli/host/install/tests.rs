@@ -1,5 +1,7 @@
 //! Tests of installation, repair and removal in a staging directory.
 
+use super::files::Action;
+use super::undo::Undo;
 use super::*;
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,9 +11,15 @@ fn target(root: &Path) -> Target {
     Target { root: root.to_owned(), prefix: PathBuf::from(PREFIX), systemd: true }
 }
 
+fn install_with(target: &Target, binary: &Path, settings: &[String]) -> Result<Installed, Error> {
+    let mut globals = Globals::default();
+    globals.quiet = true;
+    install(&globals, target, binary, settings, true)
+}
+
 /// Installs `binary` and returns the action for each path.
 fn run(target: &Target, binary: &Path) -> BTreeMap<String, Action> {
-    let done = install(target, binary, &[], true, &mut |_| {}).unwrap();
+    let done = install_with(target, binary, &[]).unwrap();
     assert!(!done.started, "a packager's root starts nothing");
     done.installed.into_iter().map(|placed| (placed.path, placed.action)).collect()
 }
@@ -66,7 +74,7 @@ fn settings_are_written_once_and_only_if_all_are_valid() {
     fs::write(&binary, "binary").unwrap();
     let set = |last: &str| {
         let settings = ["node_name=a".to_owned(), last.to_owned()];
-        install(&target(&root), &binary, &settings, true, &mut |_| {})
+        install_with(&target(&root), &binary, &settings)
     };
     for bad in ["wg_port=0", "wg_prot=1", "wg_port", "wg_port=1\ndata_dir: /", "#=1"] {
         assert!(matches!(set(bad), Err(Error::Config(_))), "{bad}");
@@ -89,20 +97,17 @@ fn a_version_that_cannot_read_the_data_is_not_installed() {
     fs::create_dir_all(data.join("raft")).unwrap();
     fs::create_dir(data.join("node")).unwrap();
     fs::write(data.join("node/id"), r#"{ "format": 9 }"#).unwrap();
-    let error = install(&target(&root), &binary, &[], true, &mut |_| {}).unwrap_err();
+    let error = install_with(&target(&root), &binary, &[]).unwrap_err();
     assert!(matches!(&error, Error::Data(why) if why.contains("format 9")), "{error}");
     assert_eq!(files(&root).into_keys().collect::<Vec<_>>(), ["/var/lib/jaco/node/id"]);
     // Corrupt data must not block the installation, because a newer version may repair it.
     fs::write(data.join("node/id"), "damaged").unwrap();
-    assert!(install(&target(&root), &binary, &[], true, &mut |_| {}).is_ok());
+    assert!(install_with(&target(&root), &binary, &[]).is_ok());
     // A configured directory is checked too, even if this version rejects other keys.
     fs::write(data.join("node/id"), r#"{ "format": 9 }"#).unwrap();
     fs::rename(&data, root.join("moved")).unwrap();
     fs::write(target(&root).at(CONFIG_FILE), "data_dir: /moved\nnewer_key: 1\n").unwrap();
-    assert!(matches!(
-        install(&target(&root), &binary, &[], true, &mut |_| {}),
-        Err(Error::Data(_))
-    ));
+    assert!(matches!(install_with(&target(&root), &binary, &[]), Err(Error::Data(_))));
 }
 
 #[test]
@@ -180,4 +185,63 @@ fn the_binary_is_linked_where_sudo_would_not_find_it() {
     }
     remove(&target, Path::new(STATE_DIR), None, &mut |_| {}).unwrap();
     assert!(!target.at(SUDO_LINK).is_symlink());
+}
+
+#[test]
+fn replaced_files_come_back_or_leave_only_the_previous_binary() {
+    let dir = tempfile::tempdir().unwrap();
+    let (binary, root) = (dir.path().join("built"), dir.path().join("root"));
+    let target = target(&root);
+    let install = |text: &str| {
+        fs::write(&binary, text).unwrap();
+        install_with(&target, &binary, &[format!("node_name={text}")]).unwrap();
+    };
+    let read = |path: &str| fs::read_to_string(target.at(path)).unwrap();
+    install("old");
+    let (undo, before, config) = (Undo::of(&target), files(&root), read(CONFIG_FILE));
+
+    undo.save(None).unwrap();
+    install("new");
+    assert!(undo.is_pending());
+    undo.restore().unwrap();
+    assert_eq!((files(&root), read(CONFIG_FILE)), (before.clone(), config));
+    assert_eq!(read("/usr/local/bin/jaco"), "old");
+
+    undo.save(None).unwrap();
+    undo.finish().unwrap();
+    assert_eq!(files(&root), before, "an unchanged binary is no previous one");
+
+    fs::write(&binary, "running").unwrap();
+    undo.save(Some(&binary)).unwrap();
+    install("new");
+    undo.finish().unwrap();
+    let mut after = files(&root);
+    assert_eq!(after.remove("/usr/local/bin/jaco.prev"), Some(0o755));
+    assert_eq!((after, read("/usr/local/bin/jaco.prev")), (before, "running".to_owned()));
+}
+
+#[test]
+fn the_files_of_a_package_are_left_to_its_manager() {
+    let dir = tempfile::tempdir().unwrap();
+    let (other, root) = (dir.path().join("other"), dir.path().join("root"));
+    let (target, settings) = (target(&root), ["node_name=a".to_owned()]);
+    for (path, text) in [
+        (target.binary(), "packaged"),
+        (target.at(crate::release::PACKAGE_MARKER), "dnf\n"),
+        (other.clone(), "other"),
+    ] {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    let packaged = files(&root);
+    for (binary, settings) in [(&other, &settings[..]), (&other, &[]), (&target.binary(), &[])] {
+        let error = install_with(&target, binary, settings).unwrap_err();
+        assert!(error.to_string().contains("by dnf"), "{error}");
+    }
+    assert_eq!(files(&root), packaged);
+    let done = install_with(&target, &target.binary(), &settings).unwrap();
+    assert_eq!(done.installed.iter().map(|it| &it.path).collect::<Vec<_>>(), [CONFIG_FILE]);
+    let purge = Purge { docker_host: String::new(), volumes: false };
+    remove(&target, Path::new(STATE_DIR), Some(&purge), &mut |_| {}).unwrap();
+    assert_eq!(files(&root), packaged);
 }

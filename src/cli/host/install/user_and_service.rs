@@ -6,8 +6,9 @@ use jaco_daemon::find_id;
 use std::fs::Permissions;
 use std::io::{self, Write};
 use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 pub(crate) fn require_root() -> Result<(), Error> {
     if rustix::process::geteuid().is_root() { Ok(()) } else { Err(Error::NotRoot) }
@@ -89,12 +90,19 @@ pub(super) fn create_state_dir(dir: &Path) -> Result<(), Error> {
     chown(dir, user, Some(group_id("jaco")?)).map_err(|error| Error::file(dir, error))
 }
 
-/// Starts the daemon. A running daemon is restarted if any installed file `changed`.
-pub(super) fn start(changed: bool) -> Result<(), Error> {
-    if changed {
-        systemctl(&["try-restart", "jaco.service"])?;
-    }
+/// Starts the daemon unless it runs.
+pub(super) fn start() -> Result<(), Error> {
     systemctl(&["start", "jaco.socket", "jaco.service"])
+}
+
+/// Returns the output of a query, unless it fails.
+pub(super) fn systemctl_output(args: &[&str]) -> Option<String> {
+    let output = command("systemctl", args).stdout(Stdio::piped()).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+pub(super) fn spawn_systemctl(args: &[&str]) -> io::Result<Child> {
+    command("systemctl", args).spawn()
 }
 
 pub(super) fn systemctl(args: &[&str]) -> Result<(), Error> {
@@ -127,17 +135,19 @@ fn run_required(program: &str, args: &[&str]) -> Result<(), Error> {
     }
 }
 
+/// Builds a silent command, in a process group that Ctrl-C does not reach.
+fn command(program: &str, args: &[&str]) -> Command {
+    let mut command = Command::new(program);
+    command.args(args).process_group(0);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    command
+}
+
 /// Runs a tool to completion, with `input` on its standard input.
 fn run_tool(program: &str, args: &[&str], input: Option<&str>) -> Result<ToolStatus, Error> {
-    let command = || format!("{program} {}", args.join(" "));
-    let failed = |reason: String| Error::Tool { command: command(), reason };
+    let failed = |reason| Error::Tool { command: format!("{program} {}", args.join(" ")), reason };
     let stdin = if input.is_some() { Stdio::piped() } else { Stdio::null() };
-    let child = Command::new(program)
-        .args(args)
-        .stdin(stdin)
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn();
+    let child = command(program, args).stdin(stdin).stderr(Stdio::piped()).spawn();
     let mut child = match child {
         Ok(child) => child,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ToolStatus::Missing),

@@ -4,7 +4,7 @@
 mod leave_cluster;
 mod purge_plan;
 
-use crate::host::install::{self, Error, Purge, Target};
+use crate::host::install::{self, Error, Installed, Purge, Target};
 use crate::output::{eprint_line, notice, show};
 use crate::prompt::{ask_to_remove, has_terminal};
 use crate::{Failure, Globals, Outcome};
@@ -13,7 +13,7 @@ use jaco_daemon::config;
 use jaco_model::{ErrorCode, Fault};
 use std::path::{Path, PathBuf};
 
-/// install, update or repair JACO on this host, and start the daemon
+/// install, update or repair JACO on this host and start the daemon; an update that fails is undone
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "install")]
 pub(crate) struct Install {
@@ -23,7 +23,10 @@ pub(crate) struct Install {
     /// KEY=VALUE to write into jacod.yaml; may be repeated
     #[argh(option)]
     set: Vec<String>,
-    /// do not start the service
+    /// only check that this version can read the data on this host
+    #[argh(switch)]
+    check: bool,
+    /// do not start or restart the service
     #[argh(switch)]
     no_start: bool,
     /// do not write systemd units or run systemctl
@@ -63,10 +66,18 @@ pub(crate) struct Uninstall {
 /// Runs `jaco install`.
 pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
     let target = target(&verb.root, &verb.prefix, !verb.no_systemd)?;
+    if verb.check {
+        if target.is_live() {
+            install::require_root().map_err(failure)?;
+        }
+        install::check_data(&target).map_err(failure)?;
+        let text = || format!("{} can read the data on this host.\n", jaco_version::VERSION);
+        show(globals, &Installed::default(), text);
+        return Ok(());
+    }
     let binary = std::env::current_exe()
         .map_err(|error| Failure::internal(format!("cannot find this binary: {error}")))?;
-    let mut step = |text: &str| notice(globals, text);
-    let done = install::install(&target, &binary, &verb.set, !verb.no_start, &mut step);
+    let done = install::install(globals, &target, &binary, &verb.set, !verb.no_start);
     let done = done.map_err(failure)?;
     for warning in &done.warnings {
         notice(globals, &format!("warning: {warning}"));
@@ -75,9 +86,12 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
         let lines = done.installed.iter();
         let mut text: String =
             lines.map(|placed| format!("{} {}\n", placed.action.as_str(), placed.path)).collect();
-        if done.started {
-            text.push_str("Started jaco.service. Create a cluster with: jaco cluster init\n");
+        if done.restarted {
+            text += &format!("Restarted jaco.service with {}.\n", jaco_version::VERSION);
+        } else if done.started {
+            text += "Started jaco.service. Create a cluster with: jaco cluster init\n";
         }
+        text.extend(done.way_back.iter().map(|it| format!("Upgrade: {it}\n")));
         text
     });
     Ok(())
@@ -89,6 +103,9 @@ pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
         return Err(Failure::usage("--volumes requires --purge"));
     }
     let target = target(&verb.root, &verb.prefix, !verb.no_systemd)?;
+    if !verb.purge {
+        install::refuse_package(&target).map_err(failure)?;
+    }
     let file = target.at("/etc/jaco/jacod.yaml");
     let file = Some(file).filter(|file| file.try_exists().unwrap_or(false));
     let loaded = config::load(file.as_deref(), &jaco_daemon::variables());
@@ -127,7 +144,7 @@ pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
 }
 
 /// Builds the target with absolute paths, which do not depend on the working directory.
-fn target(root: &Path, prefix: &Path, systemd: bool) -> Result<Target, Failure> {
+pub(super) fn target(root: &Path, prefix: &Path, systemd: bool) -> Result<Target, Failure> {
     if !prefix.is_absolute() {
         return Err(Failure::usage("--prefix: expected an absolute path"));
     }
@@ -158,6 +175,7 @@ fn confirm(globals: &Globals, losses: &[String], data_dir: &Path) -> Result<bool
 pub(super) fn failure(error: Error) -> Failure {
     let message = error.to_string();
     let fault = match error {
+        Error::Coded(failure) => return failure,
         Error::NotRoot => {
             Fault::new(ErrorCode::PermissionDenied, message).with("hint", "run it with sudo")
         }

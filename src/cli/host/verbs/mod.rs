@@ -5,4 +5,5 @@ pub(super) mod daemon;
 pub(super) mod install;
 pub(super) mod node_check;
 pub(super) mod restore;
+pub(super) mod self_upgrade;
 pub(super) mod up;

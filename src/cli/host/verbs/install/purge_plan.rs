@@ -4,6 +4,7 @@
 //! Deployments are deleted only when the last member is purged.
 
 use crate::client::Client;
+use crate::cluster_view::own_node;
 use crate::host::install;
 use crate::{Failure, Globals};
 use jaco_daemon::config::Config;
@@ -66,7 +67,7 @@ pub(super) fn plan(globals: &Globals, config: &Config) -> Result<PurgePlan, Fail
         match client.call_once(GetCluster {}) {
             Ok(view) if !view.initialized => break Kind::NoCluster,
             Ok(view) if view.leader.is_some() || clock.mono().0 > ELECTION_TIMEOUT.0 => {
-                host = own_name(&view, &host).unwrap_or(host);
+                host = own_node(&view, &host).map_or(host, |node| node.hostname.clone());
                 break kind_of(&view, &host);
             }
             Ok(_) => {}
@@ -101,20 +102,11 @@ pub(super) fn plan(globals: &Globals, config: &Config) -> Result<PurgePlan, Fail
     Ok(purge_plan)
 }
 
-/// Finds this node's name in the cluster, which differs from `host` if the host was renamed after
-/// joining. The local node has no last contact time; if several nodes have none, `host` decides.
-fn own_name(view: &ClusterView, host: &str) -> Option<String> {
-    let uncontacted = || view.nodes.iter().filter(|node| node.last_contact_seconds.is_none());
-    let only = uncontacted().next().filter(|_| uncontacted().count() == 1);
-    only.or_else(|| uncontacted().find(|node| node.hostname == host))
-        .map(|node| node.hostname.clone())
-}
-
 fn kind_of(view: &ClusterView, host: &str) -> Kind {
     let has = |node: &NodeView, word: &str| node.conditions.iter().any(|known| known == word);
     let stays = |node: &&NodeView| node.hostname != host && !has(node, "leaving");
     let others: Vec<&NodeView> = view.nodes.iter().filter(stays).collect();
-    let is_known = own_name(view, host).is_some_and(|own| own == host);
+    let is_known = own_node(view, host).is_some_and(|own| own.hostname == host);
     let why = if others.is_empty() {
         return Kind::LastMember { deployments: Vec::new() };
     } else if !is_known {
@@ -223,7 +215,7 @@ mod tests {
     fn deployments_go_only_with_the_last_member_that_stays() {
         let kind = |leader, rows: &[_]| {
             let view = view(leader, rows);
-            let host = own_name(&view, "a").unwrap_or_default();
+            let host = own_node(&view, "a").map(|it| it.hostname.clone()).unwrap_or_default();
             format!("{host}: {:?}", kind_of(&view, &host))
         };
         let me = ("a", None, "");

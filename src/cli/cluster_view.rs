@@ -1,0 +1,70 @@
+//! Conclusions that several commands draw from a node's view of its cluster.
+
+use crate::prompt::{has_terminal, require_yes};
+use crate::{Globals, Outcome};
+use jaco_model::view::{ClusterView, NodeView};
+use jaco_model::{ErrorCode, Fault};
+
+/// Finds the responding node, whose name differs from `host` if the host was renamed after joining.
+/// It has no last contact time; if several nodes have none, `host` decides.
+pub(crate) fn own_node<'a>(view: &'a ClusterView, host: &str) -> Option<&'a NodeView> {
+    let uncontacted = || view.nodes.iter().filter(|node| node.last_contact_seconds.is_none());
+    let only = uncontacted().next().filter(|_| uncontacted().count() == 1);
+    only.or_else(|| uncontacted().find(|node| node.hostname == host))
+}
+
+/// Returns true if the cluster has a majority now, and would have none while `node` restarts. A
+/// single voter does not count, because there is no better time for it.
+pub(crate) fn restart_costs_majority(view: &ClusterView, node: &NodeView) -> bool {
+    let is_up = node.state != "down" && !node.conditions.iter().any(|it| it == "suspect");
+    let is_tight = view.quorum.is_some_and(|it| it.voters > 1 && it.healthy == it.voters / 2 + 1);
+    node.suffrage == "voter" && is_up && is_tight
+}
+
+/// Returns the error for a restart of `node` that would cost the majority.
+pub(crate) fn majority_fault(node: &str) -> Fault {
+    let message = format!("the cluster has no majority while {node} restarts");
+    Fault::new(ErrorCode::WouldLoseQuorum, message)
+        .with("hint", "start the voters that are down first, or accept the pause with --yes")
+}
+
+/// Asks before a restart of `node` that would cost the majority.
+pub(crate) fn confirm_loss_of_majority(globals: &Globals, node: &str) -> Outcome {
+    match (globals.yes, has_terminal()) {
+        (true, _) => Ok(()),
+        (false, true) => require_yes(&format!("{}. Go on?", majority_fault(node).message)),
+        (false, false) => Err(majority_fault(node).into()),
+    }
+}
+
+/// Describes an upgrade in progress. Returns `None` at the daemon's newest feature level.
+pub(crate) fn way_back(view: &ClusterView) -> Option<String> {
+    let features = view.features.as_ref().filter(|features| features.level < features.newest)?;
+    Some(match (&features.rises_at, features.waits_for.as_slice()) {
+        (Some(at), _) => format!("members can go back to the older version until {at}"),
+        (None, []) => "members can go back until jaco cluster feature raise".to_owned(),
+        (None, old) => format!("older version on {}", old.join(", ")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::view::QuorumView;
+
+    #[test]
+    fn only_a_needed_voter_among_several_costs_the_majority() {
+        let costs = |quorum: Option<(u32, u32)>, suffrage: &str, state: &str| {
+            let quorum =
+                quorum.map(|(voters, healthy)| QuorumView { voters, healthy, can_lose: 0 });
+            let (suffrage, state) = (suffrage.to_owned(), state.to_owned());
+            let node = NodeView { suffrage, state, ..NodeView::default() };
+            restart_costs_majority(&ClusterView { quorum, ..ClusterView::default() }, &node)
+        };
+        assert!(costs(Some((3, 2)), "voter", "ready") && costs(Some((5, 3)), "voter", "ready"));
+        for quorum in [None, Some((1, 1)), Some((3, 1)), Some((3, 3)), Some((5, 4))] {
+            assert!(!costs(quorum, "voter", "ready"), "{quorum:?}");
+        }
+        assert!(!costs(Some((3, 2)), "nonvoter", "ready") && !costs(Some((3, 2)), "voter", "down"));
+    }
+}

@@ -1,0 +1,165 @@
+//! Restarts the daemon, and decides whether the new one may stay.
+
+use super::health::{Health, Unmet};
+use super::process::{Activity, Process};
+use super::user_and_service::{spawn_systemctl, systemctl, systemctl_output};
+use super::{Error, Target, configure};
+use crate::client::Client;
+use crate::cluster_view::{own_node, restart_costs_majority};
+use crate::server::Server;
+use crate::{Failure, Globals};
+use jaco_endpoints::GetCluster;
+use jaco_kit::Clock;
+use jaco_membership::node_name;
+use jaco_model::view::ClusterView;
+use jaco_model::{ErrorCode, Millis};
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A starting daemon that shows no activity for this long hangs. Singletons stop after 10 s.
+const STALL_MAX: Millis = Millis(4_000);
+
+/// The time for a started daemon to do again what the old one did.
+const RECOVERY_MAX: Millis = Millis(45_000);
+
+/// The time for which it must then keep running.
+const PROBATION: Millis = Millis(2_000);
+
+/// The daemon before its restart.
+pub(crate) struct Gate {
+    client: Client,
+    /// The configured name of the node.
+    pub(crate) node: String,
+    pub(super) process: Option<Process>,
+    before: Health,
+}
+
+impl Gate {
+    /// Looks at the daemon that runs now, if any. It starts none.
+    pub(crate) fn observe(globals: &Globals, target: &Target) -> Result<Gate, Failure> {
+        // This version may reject the file. Its daemon then fails the gate.
+        let config = configure(target, &[]).map(|(_, loaded)| loaded.config).ok();
+        let socket = config.as_ref().map_or(globals.socket(), |it| it.unix_socket.clone());
+        let node = config.map_or("this host".to_owned(), |it| node_name(&it).to_string());
+        let mut globals = globals.with_server(Server::Socket(socket));
+        globals.request_timeout = REQUEST_TIMEOUT;
+        let is_active =
+            target.systemd && systemctl_output(&["is-active", "jaco.service"]).is_some();
+        let process = is_active.then(Process::of_service).flatten();
+        let mut gate =
+            Gate { client: Client::new(&globals)?, node, process, before: Health::Silent };
+        if process.is_some() {
+            gate.before = gate.health();
+        }
+        Ok(gate)
+    }
+
+    /// Returns true if the cluster would have no majority during the restart.
+    pub(crate) fn costs_majority(&self) -> bool {
+        self.before.view().is_some_and(|view| {
+            own_node(view, &self.node).is_some_and(|own| restart_costs_majority(view, own))
+        })
+    }
+
+    /// Lets this process outlive Ctrl-C and a lost terminal, so that no bad daemon is left behind.
+    pub(crate) fn ignore_signals(&self) {
+        let kinds = [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()];
+        // A handler stays for the life of the process. Without one, the next run continues.
+        self.client.block_on(async { kinds.into_iter().for_each(|kind| drop(signal(kind))) });
+    }
+
+    /// Restarts the service, and waits until the daemon does what the old one did.
+    pub(super) fn pass(&self) -> Result<Option<ClusterView>, Unmet> {
+        let process = self.start()?;
+        let (clock, mut healthy_at) = (Clock::new(), None);
+        loop {
+            let health = self.health();
+            if process.activity().is_none() {
+                return Err(Unmet::new("start", "has ended soon after its start"));
+            }
+            let now = clock.mono().0;
+            match health.matches(&self.before, &self.node, jaco_version::VERSION) {
+                Ok(()) if now >= *healthy_at.get_or_insert(now) + PROBATION.0 => {
+                    return Ok(health.view().cloned());
+                }
+                Err(unmet) if now > RECOVERY_MAX.0 => {
+                    if matches!(health, Health::Silent) {
+                        process.kill();
+                    }
+                    return Err(unmet);
+                }
+                Ok(()) | Err(_) => self.client.pause(POLL_INTERVAL),
+            }
+        }
+    }
+
+    /// Returns the new process once it has told systemd that it is ready.
+    fn start(&self) -> Result<Process, Unmet> {
+        let ended = || Unmet::new("start", "has ended before it was ready");
+        forget_failures();
+        let mut job = spawn_systemctl(&["restart", "jaco.service"])
+            .map_err(|error| Unmet::new("start", format!("cannot be started ({error})")))?;
+        let (clock, mut process) = (Clock::new(), None);
+        let (mut last, mut active_at) = (Activity::default(), 0);
+        let outcome = loop {
+            let status = job.try_wait().ok().flatten();
+            process =
+                process.or_else(|| Process::of_service().filter(|it| Some(*it) != self.process));
+            if let Some(status) = status {
+                break process.filter(|_| status.success()).ok_or_else(ended);
+            }
+            let now = clock.mono().0;
+            match process.map(|it| (it, it.activity())) {
+                None => active_at = now,
+                Some((_, None)) => break Err(ended()),
+                Some((_, Some(it))) if it.has_advanced_from(last) => (last, active_at) = (it, now),
+                Some((hung, Some(_))) if now > active_at + STALL_MAX.0 => {
+                    // It would not follow a request to stop.
+                    hung.kill();
+                    break Err(Unmet::new("progress", "has made no progress during its start"));
+                }
+                Some(_) => {}
+            }
+            self.client.pause(POLL_INTERVAL);
+        };
+        // This ends only the wait for the job, which the next job replaces.
+        let _ = job.kill().and_then(|()| job.wait());
+        outcome
+    }
+
+    /// Starts the daemon from the restored files, and waits until it serves again.
+    pub(super) fn restart_old(&self) -> Result<(), Error> {
+        systemctl(&["daemon-reload"])?;
+        forget_failures();
+        systemctl(&["restart", "jaco.service"])?;
+        let clock = Clock::new();
+        let has_leader = |health: &Health| health.view().map(|view| view.leader.is_some());
+        while has_leader(&self.health()) < has_leader(&self.before)
+            && clock.mono().0 < RECOVERY_MAX.0
+        {
+            self.client.pause(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    fn health(&self) -> Health {
+        match self.client.call_once(GetCluster {}) {
+            Ok(view) => Health::Serves(Box::new(view)),
+            Err(failure) => match failure.fault() {
+                Some(fault) if fault.code != ErrorCode::Unreachable => {
+                    Health::Refuses(fault.to_string())
+                }
+                _ => Health::Silent,
+            },
+        }
+    }
+}
+
+/// Resets the count of recent starts, at whose limit systemd would refuse the next one.
+fn forget_failures() {
+    // It fails if the unit is not loaded, and then there is nothing to reset.
+    let _ = systemctl(&["reset-failed", "jaco.service", "jaco.socket"]);
+}

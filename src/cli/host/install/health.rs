@@ -1,0 +1,152 @@
+//! What a daemon does for its node, and what a restarted one still owes.
+
+use crate::cluster_view::own_node;
+use jaco_model::view::ClusterView;
+
+/// A daemon's reply to the question for its cluster.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Health {
+    #[default]
+    Silent,
+    /// It responds with this error, as a fenced or starting node does.
+    Refuses(String),
+    Serves(Box<ClusterView>),
+}
+
+/// The first thing that held before a restart and does not hold after it.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Unmet {
+    /// A stable word for scripts.
+    pub(super) gate: &'static str,
+    /// Completes "the new daemon …".
+    pub(super) reason: String,
+}
+
+impl Unmet {
+    pub(super) fn new(gate: &'static str, reason: impl Into<String>) -> Unmet {
+        Unmet { gate, reason: reason.into() }
+    }
+}
+
+impl Health {
+    pub(super) fn view(&self) -> Option<&ClusterView> {
+        match self {
+            Health::Serves(view) => Some(view),
+            Health::Silent | Health::Refuses(_) => None,
+        }
+    }
+
+    /// Checks that all holds that held `before`. `host` is the configured name of the node.
+    pub(super) fn matches(&self, before: &Health, host: &str, version: &str) -> Result<(), Unmet> {
+        let (before, now) = match (before, self) {
+            (Health::Serves(before), Health::Serves(now)) => (before, now),
+            (Health::Serves(_), Health::Refuses(why)) => {
+                return Err(Unmet::new("api", format!("refuses requests ({why})")));
+            }
+            (Health::Serves(_) | Health::Refuses(_), Health::Silent) => {
+                return Err(Unmet::new("api", "does not respond"));
+            }
+            _ => return Ok(()),
+        };
+        let require = |holds: &dyn Fn(&ClusterView) -> bool, gate, reason: &str| {
+            if holds(before) && !holds(now) { Err(Unmet::new(gate, reason)) } else { Ok(()) }
+        };
+        require(&|view| view.initialized, "member", "has not found its cluster")?;
+        for child in now.children.iter().filter(|child| !child.running) {
+            let runs = |view: &ClusterView| view.children.iter().all(|it| it.running);
+            require(&runs, "children", &format!("has a failed {}", child.name))?;
+        }
+        require(&|view| view.key_error.is_none(), "content", "cannot open the content store")?;
+        // Without a majority, a node cannot report, and the state says nothing new about it.
+        let has_majority =
+            |view: &ClusterView| view.quorum.is_some_and(|it| it.healthy > it.voters / 2);
+        if !has_majority(before) {
+            return Ok(());
+        }
+        require(&|view| view.leader.is_some(), "leader", "finds no leader")?;
+        let Some(old) = own_node(before, host).filter(|node| node.state == "ready") else {
+            return Ok(());
+        };
+        let new = now.nodes.iter().find(|node| node.hostname == old.hostname);
+        let Some(new) = new.filter(|node| node.state == "ready" && node.version == version) else {
+            return Err(Unmet::new("ready", "does not become a ready node"));
+        };
+        let is_lost = |it: &&String| it.ends_with("_unavailable") && !old.conditions.contains(it);
+        if let Some(condition) = new.conditions.iter().find(is_lost) {
+            return Err(Unmet::new("conditions", format!("reports {condition}")));
+        }
+        let has_path = |view: &ClusterView| {
+            let mut paths = view.nodes.iter().filter_map(|it| it.wireguard.as_ref()?.path.as_ref());
+            paths.any(|path| path == "ok")
+        };
+        require(&has_path, "mesh", "reaches no other node through the mesh")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::view::{ChildView, MeshNodeView, NodeView, QuorumView};
+
+    fn healthy() -> ClusterView {
+        let node = |name: &str| NodeView {
+            hostname: name.to_owned(),
+            state: "ready".to_owned(),
+            version: "v2".to_owned(),
+            ..NodeView::default()
+        };
+        let wireguard = Some(MeshNodeView { path: Some("ok".into()), ..MeshNodeView::default() });
+        let other = NodeView { last_contact_seconds: Some(0), wireguard, ..node("b") };
+        ClusterView {
+            initialized: true,
+            leader: Some("b".to_owned()),
+            quorum: Some(QuorumView { voters: 1, healthy: 1, can_lose: 0 }),
+            nodes: vec![node("a"), other],
+            children: vec![ChildView { running: true, ..ChildView::default() }],
+            ..ClusterView::default()
+        }
+    }
+
+    fn with(change: fn(&mut ClusterView)) -> Health {
+        let mut view = healthy();
+        change(&mut view);
+        Health::Serves(Box::new(view))
+    }
+
+    fn unmet(before: &Health, now: &Health) -> Option<&'static str> {
+        now.matches(before, "renamed", "v2").err().map(|it| it.gate)
+    }
+
+    #[test]
+    fn a_fault_fails_the_gate_only_if_it_is_new() {
+        for (gate, faulty) in [
+            ("api", Health::Silent),
+            ("api", Health::Refuses("fenced".into())),
+            ("member", with(|view| *view = ClusterView::default())),
+            ("children", with(|view| view.children[0].running = false)),
+            ("leader", with(|view| (view.leader, view.quorum) = (None, None))),
+            ("ready", with(|view| view.nodes[0].state = "down".into())),
+            ("conditions", with(|view| view.nodes[0].conditions.push("engine_unavailable".into()))),
+            ("mesh", with(|view| view.nodes[1].wireguard = None)),
+        ] {
+            assert_eq!(unmet(&with(|_| {}), &faulty), Some(gate));
+            assert_eq!(unmet(&faulty, &faulty), None, "{gate}");
+            assert_eq!(unmet(&faulty, &with(|_| {})), None, "{gate}");
+        }
+    }
+
+    #[test]
+    fn the_cluster_must_learn_the_new_version_unless_it_has_no_majority() {
+        let old = with(|view| view.nodes[0].version = "v1".into());
+        assert_eq!(unmet(&old, &old), Some("ready"));
+        let cut_off =
+            with(|view| view.quorum = Some(QuorumView { voters: 3, healthy: 1, can_lose: 0 }));
+        assert_eq!(unmet(&cut_off, &old), None);
+    }
+
+    #[test]
+    fn conditions_of_the_host_are_not_blamed_on_the_daemon() {
+        let full = with(|view| view.nodes[0].conditions.push("disk_pressure".into()));
+        assert_eq!(unmet(&with(|_| {}), &full), None);
+    }
+}

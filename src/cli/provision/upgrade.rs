@@ -1,0 +1,219 @@
+//! Installs one binary on the members of a cluster, one after the other.
+//!
+//! Each node's own `install` decides whether the new daemon stays. This side only chooses the
+//! order, and needs no leader and nothing of the old version but its status.
+
+mod members;
+
+use super::Options;
+use crate::client::Client;
+use crate::cluster_view::{confirm_loss_of_majority, restart_costs_majority, way_back};
+use crate::output::{Table, notice};
+use crate::prompt::{has_terminal, require_yes};
+use crate::release::Binary;
+use crate::{Failure, Globals, Outcome};
+use jaco_model::view::{ClusterView, NodeView};
+use jaco_model::{ErrorCode, Fault};
+use jaco_release::Version;
+use members::Member;
+use serde::Serialize;
+use std::time::Duration;
+
+/// The cluster gets this many seconds to count a restarted voter again.
+const SETTLE_SECONDS: u32 = 30;
+
+/// What to install, and where.
+pub(crate) struct Request {
+    /// One for each processor; empty for the running binary.
+    pub(crate) binaries: Vec<Binary>,
+    /// Empty for all members.
+    pub(crate) nodes: Vec<String>,
+    pub(crate) allow_downgrade: bool,
+    pub(crate) dry_run: bool,
+}
+
+/// The result of `cluster upgrade`.
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(serde::Deserialize))]
+pub(crate) struct Report {
+    /// The oldest version among the nodes at the start.
+    from: String,
+    to: String,
+    /// In the order of the upgrade.
+    nodes: Vec<Row>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    way_back: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(serde::Deserialize))]
+struct Row {
+    host: String,
+    /// `upgraded`, `current`, `rolled_back`, `failed` or `pending`.
+    state: String,
+    /// The version that the node has now.
+    version: String,
+    error: Option<String>,
+}
+
+impl Report {
+    pub(crate) fn text(&self) -> String {
+        let mut text = Table::of(&self.nodes)
+            .column("NODE", |it| &it.host)
+            .column("STATE", |it| &it.state)
+            .column("VERSION", |it| &it.version)
+            .text();
+        text.extend(self.way_back.iter().map(|it| format!("Upgrade: {it}\n")));
+        text
+    }
+
+    fn add(&mut self, member: &Member<'_>, state: &str, version: String, error: Option<&Failure>) {
+        let error = error.and_then(Failure::fault).map(|fault| fault.message.clone());
+        self.nodes.push(Row { host: member.name.clone(), state: state.to_owned(), version, error });
+    }
+}
+
+/// Upgrades the nodes, and stops at the first that fails. No node is changed unless all have
+/// received their binary. After that, a failure is returned with the results.
+pub(crate) fn run(
+    globals: &Globals,
+    client: &Client,
+    request: &Request,
+) -> Result<(Report, Outcome), Failure> {
+    let options = Options::default();
+    let (mut waiting, view) = members::connect(globals, client, &options, request)?;
+    let mut report = plan(&mut waiting, &view)?;
+    let mut outcome = Ok(());
+    if !request.dry_run {
+        let may_pause = confirm(globals, &waiting, &view, &report.to)?;
+        outcome = upgrade(globals, client, &mut waiting, may_pause, &mut report);
+    }
+    for member in &waiting {
+        let state = if member.is_current() { "current" } else { "pending" };
+        report.add(member, state, member.old_version(), None);
+    }
+    Ok((report, outcome))
+}
+
+fn plan(members: &mut [Member<'_>], view: &ClusterView) -> Result<Report, Fault> {
+    members.sort_by_key(|member| rank(view, &member.name));
+    let from = members.iter().map(Member::old_version).min_by_key(|it| Version::parse(it));
+    let mut versions = members.iter().map(|member| member.host.program.version.clone());
+    let to = versions.next().unwrap_or_default();
+    if let Some(other) = versions.find(|version| *version != to) {
+        let message = format!("the files have different versions, {to} and {other}");
+        return Err(Fault::new(ErrorCode::VersionSkew, message));
+    }
+    Ok(Report { from: from.unwrap_or_default(), to, ..Report::default() })
+}
+
+/// Asks before the first change. Returns true if the cluster may be without a majority meanwhile.
+fn confirm(
+    globals: &Globals,
+    members: &[Member<'_>],
+    view: &ClusterView,
+    version: &str,
+) -> Result<bool, Failure> {
+    let outdated = members.iter().filter(|member| !member.is_current());
+    let names: Vec<&str> = outdated.map(|member| member.name.as_str()).collect();
+    let needed = names.iter().find(|name| costs_majority(view, name));
+    if let Some(name) = needed {
+        confirm_loss_of_majority(globals, name)?;
+    } else if !names.is_empty() && !globals.yes {
+        let question = format!("Install {version} on {}, in this order?", names.join(", "));
+        if !has_terminal() {
+            return Err(Failure::usage(format!("{question} Confirm with --yes.")));
+        }
+        require_yes(&question)?;
+    }
+    Ok(needed.is_some())
+}
+
+/// Takes one member after the other out of `waiting`.
+fn upgrade(
+    globals: &Globals,
+    client: &Client,
+    waiting: &mut Vec<Member<'_>>,
+    may_pause: bool,
+    report: &mut Report,
+) -> Outcome {
+    let mut waited = 0;
+    while !waiting.is_empty() {
+        // Leadership may have moved, and a voter may have failed.
+        let view = members::best_view(waiting).unwrap_or_default();
+        waiting.sort_by_key(|member| rank(&view, &member.name));
+        let next = &waiting[0];
+        if !may_pause && !next.is_current() && costs_majority(&view, &next.name) {
+            if waited == SETTLE_SECONDS {
+                let message = format!("a voter is down now, so {} was not restarted", next.name);
+                let fault = Fault::new(ErrorCode::WouldLoseQuorum, message);
+                return Err(fault
+                    .with("hint", "look at `jaco node list`, then run this again")
+                    .into());
+            }
+            if waited == 0 {
+                notice(globals, "Waiting for the other voters");
+            }
+            waited += 1;
+            client.pause(Duration::from_secs(1));
+            continue;
+        }
+        waited = 0;
+        let member = waiting.remove(0);
+        let installed = member.install();
+        let (state, version) = match &installed {
+            Ok(false) if member.is_current() => ("current", report.to.clone()),
+            Ok(_) => ("upgraded", report.to.clone()),
+            Err(failure) if failure.is_rolled_back() => ("rolled_back", member.old_version()),
+            Err(_) => ("failed", String::new()),
+        };
+        report.add(&member, state, version, installed.as_ref().err());
+        installed?;
+        if waiting.is_empty() {
+            report.way_back = member.view().ok().as_ref().and_then(way_back);
+        }
+    }
+    Ok(())
+}
+
+fn find<'a>(view: &'a ClusterView, name: &str) -> Option<&'a NodeView> {
+    view.nodes.iter().find(|node| node.hostname == name)
+}
+
+fn costs_majority(view: &ClusterView, name: &str) -> bool {
+    find(view, name).is_some_and(|node| restart_costs_majority(view, node))
+}
+
+/// Orders the nodes by what their restart costs: those that are down, learners, followers, leader.
+fn rank(view: &ClusterView, name: &str) -> u8 {
+    match find(view, name) {
+        _ if view.leader.as_deref() == Some(name) => 3,
+        Some(node) if node.state == "down" => 0,
+        Some(node) if node.suffrage == "voter" => 2,
+        _ => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_leader_comes_last_and_a_node_that_is_down_first() {
+        let nodes = [
+            ("a", "voter", "ready"),
+            ("b", "voter", "ready"),
+            ("c", "nonvoter", "ready"),
+            ("d", "voter", "down"),
+        ];
+        let nodes = nodes.map(|(name, suffrage, state)| NodeView {
+            hostname: name.to_owned(),
+            suffrage: suffrage.to_owned(),
+            state: state.to_owned(),
+            ..NodeView::default()
+        });
+        let leader = Some("a".to_owned());
+        let view = ClusterView { leader, nodes: nodes.into(), ..ClusterView::default() };
+        assert!(["d", "c", "b", "a"].map(|name| rank(&view, name)).is_sorted_by(|a, b| a < b));
+    }
+}
