@@ -55,13 +55,13 @@ create_user() {
 take_over() {
     for unit in jaco.service jaco.socket; do
         old=/etc/systemd/system/$unit
-        for link in /etc/systemd/system/*/$unit /etc/systemd/system/jacod.service; do
+        for link in /etc/systemd/system/*/"$unit" /etc/systemd/system/jacod.service; do
             if [ "$(readlink "$link")" = $old ]; then ln -sf /usr/lib/systemd/system/$unit "$link"; fi
         done
         # A link is the administrator's: it masks the unit.
         [ -L $old ] || rm -f $old $old.undo
     done
-    rm -f /usr/local/bin/jaco.prev /usr/local/bin/jaco.undo
+    rm -f /usr/local/bin/jaco.prev /usr/local/bin/jaco.undo $config.undo
 }
 
 upgrade() {
