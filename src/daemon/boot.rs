@@ -5,7 +5,7 @@ use crate::host_lock::HostLocked;
 use crate::hub::{Cores, Hub, HubParts, Mailboxes, StatusChannels, start_encoder};
 use crate::network_setup::NetworkSetup;
 use crate::peer_server::{self, PeerServer, PeerServerDeps};
-use crate::socket_activation::InheritedSockets;
+use crate::socket_store::SocketStore;
 use jaco_api::Membership;
 use jaco_kit::{Branch, Entropy, Mailbox, Supervisor, task};
 use jaco_membership::{Addresses, Cluster, PeerPort, Storage};
@@ -54,6 +54,7 @@ pub(crate) struct StartOptions<'a> {
     pub(crate) api: &'a jaco_api::Cluster,
     /// The main thread's queue of peer requests.
     pub(crate) requests: &'a super::hub::HubHandle,
+    pub(crate) sockets: &'a Arc<SocketStore>,
 }
 
 /// A running member.
@@ -88,9 +89,8 @@ impl RunningMember {
 pub(crate) fn start(
     options: &StartOptions<'_>,
     (store, loaded): Storage,
-    inherited: InheritedSockets,
 ) -> Result<RunningMember, Error> {
-    let StartOptions { host: local, supervisor, channels, .. } = *options;
+    let StartOptions { host: local, supervisor, channels, sockets, .. } = *options;
     let (config, opens_ports) = (&local.config, local.opens_ports);
     let mailboxes = Mailboxes::default();
     let addresses = if opens_ports { local.addresses() } else { None };
@@ -149,8 +149,8 @@ pub(crate) fn start(
     start_samplers(&hub, config, cluster.clone(), addresses);
     let cores = Cores::new(&hub, supervisor, config);
     let clock = supervisor.clock();
-    let network = NetworkSetup { config, clock, hub: &hub, node, cluster, opens_ports };
-    cores.start_all(raft, running.marker.raft_id, host, network.start(&cores, inherited)?)?;
+    let network = NetworkSetup { config, clock, hub: &hub, sockets, node, cluster, opens_ports };
+    cores.start_all(raft, running.marker.raft_id, host, network.start(&cores)?)?;
     hub.set_scheduling(scheduling(config));
     hub.publish_state();
     let supervisor = Supervisor::clone(supervisor);

@@ -21,6 +21,7 @@ mod releases;
 mod sd_notify;
 mod serve;
 mod socket_activation;
+mod socket_store;
 mod sys;
 mod witness;
 

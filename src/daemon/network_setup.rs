@@ -3,18 +3,19 @@
 
 use crate::config::{AccountBinding, Config};
 use crate::hub::{Cores, Hub};
-use crate::socket_activation::InheritedSockets;
+use crate::socket_store::SocketStore;
 use ipnet::IpNet;
 use jaco_ingress::ListenHost;
-use jaco_ingress_core::ListenKind;
+use jaco_ingress_core::{ListenKey, ListenKind};
 use jaco_kit::{Branch, Clock, Entropy, error_chain, task};
 use jaco_model::entity::MeshKind;
 use jaco_model::name::MESH_INTERFACE;
-use jaco_model::spec::{AccessLog, DnsProvider, SecretText};
+use jaco_model::spec::{AccessLog, DnsProvider, Protocol, SecretText};
 use jaco_model::{ClusterId, NodeId};
 use std::error::Error;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// BLAKE3 context for deriving the sticky-session cookie key, which all nodes must share.
@@ -28,6 +29,7 @@ pub(crate) struct NetworkSetup<'a> {
     pub(crate) config: &'a Config,
     pub(crate) clock: Clock,
     pub(crate) hub: &'a Hub,
+    pub(crate) sockets: &'a Arc<SocketStore>,
     pub(crate) node: NodeId,
     pub(crate) cluster: ClusterId,
     /// False if the node can never have peers and so needs no mesh.
@@ -47,11 +49,7 @@ impl NetworkSetup<'_> {
     ///
     /// # Errors
     /// Fails if random bytes cannot be read from the kernel.
-    pub(crate) fn start(
-        &self,
-        cores: &Cores,
-        inherited: InheritedSockets,
-    ) -> io::Result<NetworkSettings> {
+    pub(crate) fn start(&self, cores: &Cores) -> io::Result<NetworkSettings> {
         self.dns();
         if self.opens_ports {
             self.hub.expect_mesh();
@@ -62,7 +60,7 @@ impl NetworkSetup<'_> {
         actix::spawn(task::restarting(Branch::Network, "host-watch", watch));
         actix::spawn(task::restarting(Branch::Network, "drop-log", jaco_firewall::log_drops));
         let acme = self.certificates(Entropy.seed()?);
-        Ok(NetworkSettings { firewall: self.firewall(), ingress: self.ingress(inherited), acme })
+        Ok(NetworkSettings { firewall: self.firewall(), ingress: self.ingress(), acme })
     }
 
     fn firewall(&self) -> jaco_firewall_core::Options {
@@ -89,11 +87,12 @@ impl NetworkSetup<'_> {
     fn dns(&self) {
         let mut config = jaco_dns::Config::new(self.clock);
         config.forwarders = forwarders(&self.config.dns.forwarders);
+        config.store = self.sockets.for_drivers().map(|store| store as _);
         let driver = jaco_dns::DriverHandle::spawn(config, self.hub.mailboxes().dns.sender());
         self.hub.update_drivers(|drivers| drivers.dns = started("DNS responder", driver));
     }
 
-    fn ingress(&self, mut inherited: InheritedSockets) -> jaco_ingress_core::Settings {
+    fn ingress(&self) -> jaco_ingress_core::Settings {
         let keys = &self.config.ingress;
         let mut config = jaco_ingress::Config::new(self.clock);
         let host = rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase();
@@ -113,7 +112,8 @@ impl NetworkSetup<'_> {
         let file = &keys.access_log_file;
         config.access_log_file = Some(file.clone()).filter(|file| !file.as_os_str().is_empty());
         config.cookie_key = blake3::derive_key(COOKIE_KEY, self.cluster.as_str().as_bytes());
-        let host = ListenHost::new(&inherited.ingress);
+        let inherited = self.proxy_sockets();
+        let host = ListenHost::new(&inherited);
         let listen = |addresses: &[SocketAddr]| {
             if keys.enabled { host.addresses(addresses) } else { Vec::new() }
         };
@@ -123,22 +123,36 @@ impl NetworkSetup<'_> {
             https: listen(&keys.https_addr),
             retry: LISTEN_RETRY,
         };
-        inherited.retain_ingress(|key| match key.kind {
-            ListenKind::Http => settings.http.contains(&key.address),
-            ListenKind::Https => settings.https.contains(&key.address),
-            ListenKind::Port(_) => false,
-        });
-        let ports = started("port balancer", jaco_ingress::L4::start());
+        let ports = match self.sockets.for_drivers() {
+            Some(store) => jaco_ingress::L4::start_in(store),
+            None => jaco_ingress::L4::start(),
+        };
+        let ports = started("port balancer", ports);
         config.passthrough.clone_from(&ports);
         let proxy =
             jaco_ingress::DriverHandle::spawn(config, self.hub.mailboxes().ingress.sender());
         let proxy = started("HTTP proxy", proxy);
-        if let Some(proxy) = &proxy {
-            inherited.ingress.into_iter().for_each(|(key, socket)| proxy.adopt(key, socket));
+        for (key, socket) in inherited {
+            match &proxy {
+                Some(proxy) => proxy.adopt(key, socket),
+                None => self.sockets.remove((Protocol::Tcp, key.address)),
+            }
         }
+        self.hub.update_drivers(|drivers| drivers.sockets = Some(self.sockets.clone()));
         self.hub.update_drivers(|drivers| (drivers.ingress, drivers.ports) = (proxy, ports));
         self.hub.publish_meters();
         settings
+    }
+
+    /// Takes the inherited sockets at the proxy's addresses.
+    fn proxy_sockets(&self) -> Vec<(ListenKey, TcpListener)> {
+        let keys = &self.config.ingress;
+        let http = keys.http_addr.iter().map(|at| (ListenKind::Http, *at));
+        let https = keys.https_addr.iter().map(|at| (ListenKind::Https, *at));
+        let take = |(kind, address)| {
+            Some((ListenKey { kind, address }, self.sockets.take_for_proxy(address)?.into()))
+        };
+        http.chain(https).filter(|_| keys.enabled).filter_map(take).collect()
     }
 
     fn certificates(&self, seed: u64) -> jaco_acme_core::Settings {

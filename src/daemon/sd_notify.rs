@@ -1,14 +1,15 @@
 //! systemd integration: readiness, watchdog and the file descriptor store (sd_notify(3)). Without
 //! `NOTIFY_SOCKET`, notifications are skipped.
 
-use jaco_kit::Supervisor;
+use jaco_kit::{Branch, Supervisor, task};
 use rustix::net::{
     SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix, sendmsg_addr,
 };
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixDatagram;
+use std::sync::mpsc;
 use std::time::Duration;
 
 pub(crate) fn ready() {
@@ -39,14 +40,33 @@ pub(crate) async fn is_host_stopping() -> Option<bool> {
     }
 }
 
-/// Adds a socket to systemd's file descriptor store, which passes it to the next daemon.
-pub(crate) fn store_socket(name: &str, socket: BorrowedFd<'_>) {
-    send(&format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}"), Some(socket));
+/// A change to the socket with this name in systemd's file descriptor store.
+#[derive(Debug)]
+pub(crate) enum StoreRequest {
+    Add(String, OwnedFd),
+    Remove(String),
 }
 
-/// Removes a socket from the file descriptor store.
-pub(crate) fn remove_socket(name: &str) {
-    send(&format!("FDSTOREREMOVE=1\nFDNAME={name}"), None);
+/// Starts a thread that sends requests in order, because a burst of them fills systemd's queue and
+/// blocks the sender. Returns `None` without systemd.
+pub(crate) fn start_store_writer() -> io::Result<Option<mpsc::Sender<StoreRequest>>> {
+    if service_manager().is_none() {
+        return Ok(None);
+    }
+    let (requests, inbox) = mpsc::channel();
+    task::thread(Branch::Root, "socket-store", move || {
+        for request in inbox {
+            match request {
+                StoreRequest::Add(name, socket) => {
+                    send(&format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}"), Some(socket.as_fd()));
+                }
+                StoreRequest::Remove(name) => {
+                    send(&format!("FDSTOREREMOVE=1\nFDNAME={name}"), None);
+                }
+            }
+        }
+    })?;
+    Ok(Some(requests))
 }
 
 /// Sends one notification, optionally with a socket. A failure is only logged.
@@ -84,7 +104,7 @@ pub(crate) async fn watchdog(supervisor: Supervisor) {
     loop {
         every.tick().await;
         match supervisor.check_health().await {
-            Ok(()) => send("WATCHDOG=1", None),
+            Ok(()) => task::blocking(|| send("WATCHDOG=1", None)).await,
             Err(problem) => tracing::error!(problem, "health check failed"),
         }
     }

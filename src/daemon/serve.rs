@@ -14,6 +14,7 @@ use crate::content::ClusterHandle;
 use crate::host_lock::HostLock;
 use crate::hub::{Hub, HubHandle, HubTask, StatusChannels};
 use crate::socket_activation::InheritedSockets;
+use crate::socket_store::SocketStore;
 use crate::{api_socket, logging, sd_notify};
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
@@ -100,8 +101,7 @@ struct Daemon {
     settings: config::Settings,
     /// Held once a member has started.
     host_lock: Option<HostLock>,
-    /// Inherited sockets that are not in use yet.
-    inherited: InheritedSockets,
+    sockets: Arc<SocketStore>,
 }
 
 async fn serve(
@@ -109,6 +109,9 @@ async fn serve(
     mut options: Options,
     supervisor: Supervisor,
 ) -> Result<u8, Box<dyn Error>> {
+    let InheritedSockets { api, network } =
+        if options.signals { InheritedSockets::take() } else { InheritedSockets::default() };
+    let (http, systemd) = (config.ingress.http_addr.clone(), sd_notify::start_store_writer()?);
     let mut signals = Signals::new()?;
     let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
     let (peer_requests, peer_inbox) = HubHandle::new();
@@ -139,17 +142,10 @@ async fn serve(
         life: Life::Uninitialized,
         host_lock: None,
         settings,
-        inherited: InheritedSockets::default(),
+        sockets: Arc::new(SocketStore::new(http, systemd, network)),
     };
-    if daemon.options.signals {
-        daemon.inherited = InheritedSockets::take();
-    }
-    let api = daemon.inherited.api.take();
     daemon.boot()?;
-    // Without a member there is no ingress to accept on the inherited sockets.
-    if daemon.member().is_none() {
-        daemon.inherited.retain_ingress(|_| false);
-    }
+    daemon.release_unused_sockets();
     let listener = api_socket::listen(&daemon.host.config, api)?;
     let server = jaco_api::serve(cluster.clone(), listener)?;
     let handle = api_socket::spawn_server("api", server);

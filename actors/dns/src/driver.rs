@@ -3,6 +3,7 @@
 use crate::counters::{Counters, Counts, UpstreamView};
 use crate::forwarder::Forwarder;
 use crate::handler::QueryHandler;
+use crate::sockets::GatewayStore;
 use crate::upstreams::Upstreams;
 use crate::{sockets, tcp, udp};
 use arc_swap::ArcSwap;
@@ -15,8 +16,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use tokio::sync::mpsc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
+
+/// Maximum time that a stop waits for forwarded queries and TCP connections.
+const STOP_MAX: Duration = Duration::from_secs(1);
 
 /// Configuration of the responder.
 #[derive(Clone, Debug)]
@@ -28,13 +33,15 @@ pub struct Config {
     /// Path of the host's resolv.conf, which is reloaded when it changes.
     pub resolv_conf: PathBuf,
     pub clock: Clock,
+    /// Lets the sockets outlive the process.
+    pub store: Option<Arc<dyn GatewayStore>>,
 }
 
 impl Config {
     /// Returns the defaults: port 53 and the host's resolvers.
     pub fn new(clock: Clock) -> Config {
         let resolv_conf = PathBuf::from("/etc/resolv.conf");
-        Config { port: 53, forwarders: Vec::new(), resolv_conf, clock }
+        Config { port: 53, forwarders: Vec::new(), resolv_conf, clock, store: None }
     }
 }
 
@@ -65,11 +72,12 @@ struct Gateways {
 
 type Deliver = Box<dyn Fn(Input) + Send>;
 
-/// An effect that must run on the responder's thread.
+/// A request that must run on the responder's thread.
 #[derive(Debug)]
 enum Command {
     Listen { op: jaco_kit_core::OpId, bridge: String, gateway: Ipv4Addr },
     Unlisten { gateway: Ipv4Addr },
+    Stop(oneshot::Sender<()>),
 }
 
 impl DriverHandle {
@@ -90,11 +98,11 @@ impl DriverHandle {
         let parts = (zones.clone(), counters.clone(), upstreams.clone(), listening.clone());
         task::event_loop(Branch::Network, "dns-responder", move || {
             let (zones, counters, view, listening) = parts;
-            let Config { port, forwarders, resolv_conf, clock } = config;
+            let Config { port, forwarders, resolv_conf, clock, store } = config;
             let forwarder = Forwarder::new(Upstreams::new(forwarders, resolv_conf, clock), view);
             let handler = QueryHandler::new(zones, clock, counters, forwarder, seed);
             let (deliver, open) = (Box::new(deliver), BTreeMap::new());
-            Responder { handler, port, deliver, open, listening }.run(inbox)
+            Responder { handler, port, store, deliver, open, listening }.run(inbox)
         })?;
         Ok(DriverHandle { commands, zones, counters, upstreams, listening })
     }
@@ -108,6 +116,15 @@ impl DriverHandle {
         };
         // The thread runs as long as any handle exists.
         let _ = self.commands.send(command);
+    }
+
+    /// Stops reading queries, which then queue in the stored sockets, and waits up to a second for
+    /// the answers to earlier ones. Does nothing without a store.
+    pub async fn stop(&self) {
+        let (done, stopped) = oneshot::channel();
+        let _ = self.commands.send(Command::Stop(done));
+        // An error means that the thread has already exited.
+        let _ = stopped.await;
     }
 
     pub fn counts(&self) -> Counts {
@@ -154,6 +171,7 @@ struct Listener {
 struct Responder {
     handler: Rc<QueryHandler>,
     port: u16,
+    store: Option<Arc<dyn GatewayStore>>,
     deliver: Deliver,
     open: BTreeMap<Ipv4Addr, Listener>,
     listening: Listening,
@@ -174,6 +192,14 @@ impl Responder {
                     self.set_port_taken(gateway, false);
                     self.close(gateway).await;
                 }
+                Command::Stop(done) => {
+                    if self.store.is_some() {
+                        self.handler.is_stopping.set(true);
+                        let _ =
+                            tokio::time::timeout(STOP_MAX, self.handler.in_flight.closed()).await;
+                    }
+                    let _ = done.send(());
+                }
             }
         }
     }
@@ -190,7 +216,7 @@ impl Responder {
             self.close(gateway).await;
         }
         let index = index?;
-        let sockets = sockets::open(bridge, gateway, self.port)?;
+        let sockets = sockets::open(self.store.as_deref(), bridge, (gateway, self.port).into())?;
         let address = sockets.udp.local_addr()?;
         let mut tasks = JoinSet::new();
         let udp = udp::serve(self.handler.clone(), sockets.udp);
@@ -218,6 +244,9 @@ impl Responder {
     async fn close(&mut self, gateway: Ipv4Addr) {
         if let Some(mut open) = self.open.remove(&gateway) {
             open.tasks.shutdown().await;
+            if let Some(store) = &self.store {
+                store.close(open.address);
+            }
             self.handler.forwarder.set_listening(open.address, false);
             self.publish_status();
         }

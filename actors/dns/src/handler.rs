@@ -12,6 +12,7 @@ use std::cell::{Cell, RefCell};
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The state that all listeners share. It stays on the responder's thread.
 pub(crate) struct QueryHandler {
@@ -20,6 +21,10 @@ pub(crate) struct QueryHandler {
     pub(crate) counters: Arc<Counters>,
     pub(crate) forwarder: Forwarder,
     pub(crate) connections: RefCell<ConcurrencyLimiter>,
+    /// Leaves new queries and connections in the sockets, for the next process.
+    pub(crate) is_stopping: Cell<bool>,
+    /// Has a receiver for each forwarded query and TCP connection, so that a stop can wait for them.
+    pub(crate) in_flight: watch::Sender<()>,
     rate_limiter: RefCell<RateLimiter>,
     /// Memory address of the zones for which the rate limiter was last pruned.
     pruned_for: Cell<usize>,
@@ -51,6 +56,8 @@ impl QueryHandler {
             counters,
             forwarder,
             connections: RefCell::new(connections),
+            is_stopping: Cell::new(false),
+            in_flight: watch::Sender::new(()),
             rate_limiter: RefCell::default(),
             pruned_for: Cell::new(0),
             shuffler: RefCell::new(RecordShuffler::new(seed)),

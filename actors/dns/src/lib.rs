@@ -19,3 +19,4 @@ mod upstreams;
 pub use counters::{Counts, UpstreamView};
 pub use driver::{Config, DriverHandle, Error};
 pub use jaco_dns_core::{Transport, respond_locally};
+pub use sockets::GatewayStore;

@@ -5,13 +5,15 @@ use crate::handler::{Outcome, QueryHandler};
 use crate::udp::client_address;
 use jaco_dns_core::Transport;
 use jaco_kit::task;
+use std::future::poll_fn;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -28,7 +30,11 @@ pub(crate) async fn serve(handler: Rc<QueryHandler>, listener: TcpListener) {
     loop {
         // Reap finished tasks, which the set would otherwise keep.
         while connections.try_join_next().is_some() {}
-        let (stream, peer) = match listener.accept().await {
+        let accept = poll_fn(|context| match handler.is_stopping.get() {
+            true => Poll::Pending,
+            false => listener.poll_accept(context),
+        });
+        let (stream, peer) = match accept.await {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a dns connection");
@@ -56,12 +62,17 @@ pub(crate) async fn serve(handler: Rc<QueryHandler>, listener: TcpListener) {
 struct ConnectionPermit {
     handler: Rc<QueryHandler>,
     source: Ipv4Addr,
+    _in_flight: watch::Receiver<()>,
 }
 
 impl ConnectionPermit {
     fn acquire(handler: &Rc<QueryHandler>, source: Ipv4Addr) -> Option<ConnectionPermit> {
         let is_free = handler.connections.borrow_mut().try_acquire(source);
-        is_free.then(|| ConnectionPermit { handler: handler.clone(), source })
+        is_free.then(|| ConnectionPermit {
+            handler: handler.clone(),
+            source,
+            _in_flight: handler.in_flight.subscribe(),
+        })
     }
 }
 

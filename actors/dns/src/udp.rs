@@ -26,6 +26,7 @@ pub(crate) async fn serve(handler: Rc<QueryHandler>, socket: UdpSocket) {
     let mut batch = Batch::default();
     loop {
         let result = match socket.readable().await {
+            Ok(()) if handler.is_stopping.get() => std::future::pending().await,
             Ok(()) => batch.receive(&socket),
             Err(error) => Err(error),
         };
@@ -109,12 +110,14 @@ impl Batch {
                 Outcome::Answered => self.clients.push(Some(client)),
                 Outcome::Forward(forward) => {
                     let (handler, socket) = (handler.clone(), Rc::downgrade(socket));
+                    let in_flight = handler.in_flight.subscribe();
                     tokio::task::spawn_local(task::connection(async move {
                         let answer = handler.forwarder.resolve(&handler, forward).await;
                         // The reference is weak, so that a pending query keeps no socket open.
                         if let Some(socket) = socket.upgrade() {
                             drop(socket.try_send_to(&answer, peer));
                         }
+                        drop(in_flight);
                     }));
                 }
             }

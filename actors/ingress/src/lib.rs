@@ -11,7 +11,7 @@ mod tcp_socket;
 
 pub use http::{Config, Counts, DriverHandle, Error, Health, Limits};
 pub use http::{Durations, RequestCounts, RouteStats, StatsReader, StatsSnapshot};
-pub use l4::{L4, L4Error, PortCounts, PortStatsReader};
+pub use l4::{L4, L4Error, PortCounts, PortStatsReader, PortStore};
 pub use listen_addresses::ListenHost;
 
 use jaco_ingress_core::ListenError;

@@ -1,10 +1,14 @@
 //! Holds the drivers of the cluster network, and passes effects to those of the mesh and the ingress.
 
 use super::{Hub, Inner};
-use crate::{sd_notify, socket_activation};
+use crate::socket_store::SocketStore;
+use jaco_model::spec::Protocol;
 use jaco_netmesh_core::MeshView;
-use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::time::Duration;
+
+/// Time for the connections of published ports after the proxy has used up the stop timeout.
+const PORTS_MIN: Duration = Duration::from_secs(1);
 
 /// Handles of the network drivers. A driver that failed to start is `None`: its operations are
 /// dropped, and containers that depend on them do not start.
@@ -22,6 +26,8 @@ pub(crate) struct NetworkDrivers {
     pub(crate) ingress: Option<jaco_ingress::DriverHandle>,
     /// The balancer of published ports.
     pub(crate) ports: Option<jaco_ingress::L4>,
+    /// Holds the HTTP proxy's sockets across restarts.
+    pub(crate) sockets: Option<Arc<SocketStore>>,
     /// The ACME client.
     pub(crate) acme: Option<jaco_acme::AcmeDriver>,
     /// True if this node orders certificates while it is the leader.
@@ -58,7 +64,8 @@ impl Hub {
 
     pub(crate) fn ingress_handles(&self) -> IngressHandles {
         let drivers = &self.inner.borrow().drivers;
-        IngressHandles { ingress: drivers.ingress.clone(), ports: drivers.ports.clone() }
+        let (ingress, ports) = (drivers.ingress.clone(), drivers.ports.clone());
+        IngressHandles { ingress, ports, dns: drivers.dns.clone() }
     }
 
     /// Returns the mesh driver if it has started.
@@ -67,10 +74,11 @@ impl Hub {
     }
 }
 
-/// Handles of the HTTP proxy and the port balancer, for shutdown.
+/// Handles of the HTTP proxy, the port balancer and the DNS responder, for shutdown.
 pub(crate) struct IngressHandles {
     ingress: Option<jaco_ingress::DriverHandle>,
     ports: Option<jaco_ingress::L4>,
+    dns: Option<jaco_dns::DriverHandle>,
 }
 
 impl IngressHandles {
@@ -92,14 +100,18 @@ impl IngressHandles {
         tokio::join!(ingress, ports);
     }
 
-    /// Closes the proxy, whose active requests get up to `within`, and then the published ports.
-    /// Those close last, because systemd does not hold their sockets.
+    /// Closes the proxy, whose active requests get up to `within`, and then the published ports,
+    /// whose connections get the rest of it. DNS is last, because replicas need it to reply.
     pub(crate) async fn close(&self, within: Duration) {
+        let began = tokio::time::Instant::now();
         if let Some(ingress) = &self.ingress {
             ingress.stop(within).await;
         }
         if let Some(ports) = &self.ports {
-            ports.stop(within).await;
+            ports.stop(within.saturating_sub(began.elapsed()).max(within.min(PORTS_MIN))).await;
+        }
+        if let Some(dns) = &self.dns {
+            dns.stop().await;
         }
     }
 }
@@ -158,20 +170,20 @@ impl Inner {
             }
             self.channels.closed.send_replace(closed.clone());
         }
-        let Some(driver) = &self.drivers.ingress else { return };
+        let (Some(driver), Some(store)) = (&self.drivers.ingress, &self.drivers.sockets) else {
+            return;
+        };
         match effect {
             Effect::Listen { key, .. } => {
                 driver.run(effect);
-                // systemd holds the socket across restarts, so connections queue instead of
-                // failing.
                 if let Some(socket) = driver.socket(key) {
-                    sd_notify::store_socket(&socket_activation::name(key), socket.as_fd());
+                    store.add_for_proxy(key.address, &socket.into());
                 }
             }
             Effect::Unlisten { key } => {
                 driver.run(effect);
                 if !matches!(key.kind, ListenKind::Port(_)) {
-                    sd_notify::remove_socket(&socket_activation::name(key));
+                    store.remove((Protocol::Tcp, key.address));
                 }
             }
             Effect::Serve(_) | Effect::ReportListenErrors(_) => driver.run(effect),

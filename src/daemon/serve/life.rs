@@ -28,6 +28,9 @@ const REJOIN_PAUSE: Duration = Duration::from_secs(30);
 /// That delay while no member of the rescued cluster responds.
 const FOLLOW_PAUSE: Duration = Duration::from_secs(2);
 
+/// Time that the drivers get, from the first state, to take their inherited sockets.
+const SOCKETS_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub(super) type JoinReply = oneshot::Sender<Result<JoinView, Fault>>;
 
 impl Daemon {
@@ -57,6 +60,21 @@ impl Daemon {
         Ok(())
     }
 
+    /// Closes the inherited sockets of ports and bridges that are gone, or all without a member.
+    pub(super) fn release_unused_sockets(&self) {
+        if self.member().is_none() {
+            return self.sockets.release_unused(|_| true);
+        }
+        let (sockets, mut membership) =
+            (self.sockets.clone(), self.channels.membership.subscribe());
+        actix::spawn(task::operation(async move {
+            if membership.wait_for(|it| *it != Membership::CatchingUp).await.is_ok() {
+                tokio::time::sleep(SOCKETS_TIMEOUT).await;
+                sockets.release_unused(|_| true);
+            }
+        }));
+    }
+
     /// Enters [`Life::Failed`] and returns the previous state.
     fn fail(&mut self, fault: Fault) -> Life<boot::RunningMember> {
         self.channels.membership.send_replace(Membership::Failed(fault.clone()));
@@ -76,8 +94,9 @@ impl Daemon {
             content: &self.content,
             api: &self.api,
             requests: &self.peer_requests,
+            sockets: &self.sockets,
         };
-        let started = boot::start(&options, storage, std::mem::take(&mut self.inherited));
+        let started = boot::start(&options, storage);
         if started.is_err() && *self.channels.membership.borrow() == Membership::CatchingUp {
             self.life = Life::HalfStarted;
         }

@@ -1,7 +1,7 @@
 //! Graceful shutdown: notifies peers, transfers leadership and drains the ingress.
 //!
-//! The ingress closes after everything else that can take time, because its ports stay closed until
-//! the next daemon has started.
+//! The ingress closes after everything else that can take time, because its ports are not served
+//! until the next daemon has started.
 
 use super::Daemon;
 use crate::hub::IngressHandles;

@@ -1,9 +1,15 @@
 //! Tests of opening and closing listeners.
 
-use crate::world::{PORT, World, local_ip, resolve, sleep, summarize, web};
+use crate::world::{PORT, Upstream, World, address, local_ip, question, receive, resolve};
+use crate::world::{sleep, socket, summarize, web};
 use hickory_proto::op::ResponseCode;
+use jaco_dns::{Config, GatewayStore, Transport};
 use jaco_dns_core::Effect;
-use std::net::{TcpListener, UdpSocket};
+use jaco_kit::Clock;
+use socket2::Socket;
+use std::io;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 #[test]
@@ -23,10 +29,10 @@ fn a_failed_listen_reports_the_reason() {
 #[test]
 fn listening_twice_changes_nothing() {
     let world = World::new(&[]);
-    let socket = crate::world::socket(web());
+    let socket = socket(web());
     world.listen("lo", local_ip(1)).unwrap();
-    socket.send(&crate::world::question(4, "web A").to_vec().unwrap()).unwrap();
-    assert_eq!(crate::world::receive(&socket).metadata.id, 4);
+    socket.send(&question(4, "web A").to_vec().unwrap()).unwrap();
+    assert_eq!(receive(&socket).metadata.id, 4);
 }
 
 #[test]
@@ -55,4 +61,50 @@ fn all_sockets_close_with_the_last_handle() {
         UdpSocket::bind((local_ip(1), PORT)).is_ok()
     });
     assert!(is_free);
+}
+
+/// Keeps the socket that was opened last.
+#[derive(Debug, Default)]
+struct Store(Mutex<Option<Socket>>);
+
+impl GatewayStore for Store {
+    fn open(
+        &self,
+        _: &str,
+        _: Transport,
+        _: SocketAddr,
+        bind: &dyn Fn() -> io::Result<Socket>,
+    ) -> io::Result<Socket> {
+        self.0.lock().unwrap().insert(bind()?).try_clone()
+    }
+
+    fn close(&self, _: SocketAddr) {
+        self.0.lock().unwrap().take();
+    }
+}
+
+#[tokio::test]
+async fn a_stop_answers_forwarded_queries_and_leaves_new_ones_in_the_store() {
+    let slowly = |query: &_, _: &[u8]| {
+        sleep(Duration::from_millis(100));
+        vec![address(query, 130)]
+    };
+    let upstream = Upstream::new((local_ip(130), 0), slowly, |_, _| Vec::new());
+    let (store, forwarders) = (Arc::new(Store::default()), vec![upstream.address]);
+    let config = Config { port: PORT, forwarders, ..Config::new(Clock::new()) };
+    let world = World::with(Config { store: Some(store.clone()), ..config });
+    let client = socket(web());
+    client.send(&question(1, "www.example.com A").to_vec().unwrap()).unwrap();
+    while upstream.udp_queries() == 0 {
+        sleep(Duration::from_millis(1));
+    }
+    world.handle.stop().await;
+    let late = question(2, "web A").to_vec().unwrap();
+    client.send(&late).unwrap();
+    drop(world);
+    assert_eq!(receive(&client).metadata.id, 1);
+    let stored = UdpSocket::from(store.0.lock().unwrap().take().unwrap());
+    stored.set_nonblocking(false).unwrap();
+    stored.set_read_timeout(client.read_timeout().unwrap()).unwrap();
+    assert_eq!(stored.recv(&mut [0; 512]).unwrap(), late.len());
 }

@@ -24,7 +24,7 @@ pub(super) fn serve(listener: Rc<Listener>, protocol: Protocol) -> io::Result<Jo
     let mut bound = BTreeMap::new();
     let outcome = bind_all(&listener, protocol, &mut bound);
     if bound.keys().all(IpAddr::is_loopback) {
-        outcome?;
+        outcome.inspect_err(|_| listener.release_sockets(|_| true))?;
     }
     Ok(super::spawn_listener(async move {
         loop {
@@ -43,6 +43,7 @@ fn bind_all(
     bound: &mut BTreeMap<IpAddr, AbortOnDrop>,
 ) -> io::Result<()> {
     let mut missing = own_addresses()?;
+    listener.release_sockets(|address| !missing.contains(&address));
     // Closes the sockets of removed addresses and leaves only unbound addresses in `missing`.
     bound.retain(|address, _| missing.remove(address));
     let mut outcome = Ok(());

@@ -1,13 +1,16 @@
-//! State of one published port: connection counts per replica, limits and draining.
+//! State of one published port: its sockets, connection counts per replica, limits and draining.
 
 use super::counters::{Counters, add};
 use super::node::NodePorts;
 use jaco_ingress_core::{Endpoint, ListenKey, PortTarget, Service, Table, choose_for_port};
 use jaco_kit_core::Mono;
 use jaco_model::InstanceId;
+use jaco_model::spec::Protocol;
+use socket2::Socket;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,6 +26,8 @@ pub(super) struct Listener {
     pub(super) key: ListenKey,
     pub(super) counters: Arc<Counters>,
     pub(super) node: Rc<NodePorts>,
+    /// The sockets that the store holds for this port.
+    stored: RefCell<BTreeSet<(Protocol, SocketAddr)>>,
     table: RefCell<Arc<Table>>,
     replicas: RefCell<BTreeMap<InstanceId, Rc<ReplicaConnections>>>,
     tie_breaker: Cell<u64>,
@@ -56,12 +61,32 @@ impl Listener {
             key,
             counters: Arc::default(),
             node,
+            stored: RefCell::default(),
             table: RefCell::new(table),
             replicas: RefCell::default(),
             tie_breaker: Cell::new(seed),
             drain: Cell::new(Duration::from_secs(30)),
             next_log: Cell::default(),
         }
+    }
+
+    /// Opens a socket of this port, through the store if there is one.
+    pub(super) fn open_socket(
+        &self,
+        socket: (Protocol, SocketAddr),
+        bind: &dyn Fn() -> io::Result<Socket>,
+    ) -> io::Result<Socket> {
+        let Some(store) = &self.node.store else { return bind() };
+        let opened = store.open(socket, bind)?;
+        self.stored.borrow_mut().insert(socket);
+        Ok(opened)
+    }
+
+    /// Removes this port's sockets at the selected addresses from the store.
+    pub(super) fn release_sockets(&self, select: impl Fn(IpAddr) -> bool) {
+        let Some(store) = &self.node.store else { return };
+        let mut stored = self.stored.borrow_mut();
+        stored.extract_if(.., |(_, at)| select(at.ip())).for_each(|socket| store.close(socket));
     }
 
     /// Returns the port's target and service from the current table.

@@ -7,6 +7,7 @@ mod dns_port;
 mod listener;
 mod node;
 mod proxy_protocol;
+mod store;
 mod sys;
 mod tcp;
 mod traffic;
@@ -14,7 +15,7 @@ mod udp;
 
 use counters::Counters;
 pub use counters::PortCounts;
-use jaco_ingress_core::{ListenKey, ListenKind, Table};
+use jaco_ingress_core::{ListenKey, ListenKind, SessionGroup, Table};
 use jaco_kit::{Branch, Entropy, task};
 use jaco_model::spec::{PortSpec, Protocol};
 use listener::Listener;
@@ -27,9 +28,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+pub use store::PortStore;
 pub(crate) use tcp::Handover;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::Instant;
 
 /// An error from starting the port balancer.
 #[derive(Debug, thiserror::Error)]
@@ -62,11 +65,17 @@ type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 /// Delay before a failed IPv6 bind is retried.
 const IPV6_RETRY: Duration = Duration::from_secs(30);
 
+/// Time that the store gets to close its copy of a socket, before the port is bound again.
+const RELEASE_DELAY: Duration = Duration::from_millis(250);
+
 /// Silence after which [`L4::settle`] takes a connection for idle.
 const SETTLE_PAUSE: Duration = Duration::from_secs(1);
-/// The same for [`L4::stop`], and its longest wait. Both are short, because the ports are closed.
+/// The same for [`L4::stop`] without a store, and its longest wait. Both are short, because the
+/// ports are closed.
 const STOP_PAUSE: Duration = Duration::from_millis(100);
 const STOP_MAX: Duration = Duration::from_secs(1);
+/// Time that [`L4::stop`] with a store waits for the replies to the last datagrams.
+const LAST_REPLIES: Duration = Duration::from_millis(500);
 
 enum Command {
     Open(ListenKey, Done),
@@ -84,7 +93,15 @@ impl L4 {
     /// # Errors
     /// Fails if the thread or runtime cannot be created, or randomness is unavailable.
     pub fn start() -> Result<L4, L4Error> {
-        L4::start_with(getrlimit(Resource::Nofile).current.map_or(u64::MAX, |files| files / 4))
+        L4::spawn(default_limit(), None)
+    }
+
+    /// Like [`L4::start`], with sockets that outlive the process in `store`.
+    ///
+    /// # Errors
+    /// See [`L4::start`].
+    pub fn start_in(store: Arc<dyn PortStore>) -> Result<L4, L4Error> {
+        L4::spawn(default_limit(), Some(store))
     }
 
     /// Like [`L4::start`], with a limit on the connections and sessions of all ports together.
@@ -92,13 +109,18 @@ impl L4 {
     /// # Errors
     /// See [`L4::start`].
     pub fn start_with(max: u64) -> Result<L4, L4Error> {
+        L4::spawn(max, None)
+    }
+
+    fn spawn(max: u64, store: Option<Arc<dyn PortStore>>) -> Result<L4, L4Error> {
         let (commands, inbox) = mpsc::unbounded_channel();
         let counters = SharedCounters::default();
         let seed = Entropy.seed()?;
         let published = counters.clone();
         task::event_loop(Branch::Network, "ingress-l4", move || {
-            let (node, table) = (Rc::new(NodePorts::new(max)), Arc::default());
-            Balancer { seed, published, table, node, open: BTreeMap::new() }.run(inbox)
+            let (node, table) = (Rc::new(NodePorts::new(max, store)), Arc::default());
+            let (open, released) = Default::default();
+            Balancer { seed, published, table, node, open, released }.run(inbox)
         })?;
         Ok(L4 { commands, counters })
     }
@@ -134,8 +156,9 @@ impl L4 {
         let _ = settled.await;
     }
 
-    /// Closes all ports and then all connections. Those that began after [`L4::settle`] and are in
-    /// use get a second, but at most `within`, to finish.
+    /// Closes all ports and then all connections; the store keeps its sockets. Connections that
+    /// began after [`L4::settle`] and are in use get `within` to finish, and at most a second
+    /// without a store.
     pub async fn stop(&self, within: Duration) {
         let (done, stopped) = oneshot::channel();
         self.send(Command::Stop(within, done));
@@ -159,6 +182,10 @@ impl L4 {
     }
 }
 
+fn default_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.map_or(u64::MAX, |files| files / 4)
+}
+
 /// The state of the balancer's thread.
 struct Balancer {
     seed: u64,
@@ -167,14 +194,29 @@ struct Balancer {
     node: Rc<NodePorts>,
     /// Open listeners and the tasks that own their sockets.
     open: BTreeMap<ListenKey, (Rc<Listener>, Vec<JoinHandle<()>>)>,
+    /// Port numbers that left the store, and the time at which each is free.
+    released: BTreeMap<u16, Instant>,
 }
 
 impl Balancer {
     async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
         while let Some(command) = inbox.recv().await {
             match command {
-                Command::Open(key, done) => done(self.open(key)),
-                Command::Close(key) => self.close(key).await,
+                Command::Open(key, done) => {
+                    let free_at = self.released.remove(&key.address.port());
+                    if let Some(free_at) = free_at.filter(|at| *at > Instant::now()) {
+                        tokio::time::sleep_until(free_at).await;
+                    }
+                    done(self.open(key));
+                }
+                Command::Close(key) => {
+                    if let Some(listener) = self.close(key).await
+                        && self.node.store.is_some()
+                    {
+                        listener.release_sockets(|_| true);
+                        self.released.insert(key.address.port(), Instant::now() + RELEASE_DELAY);
+                    }
+                }
                 Command::TakeOver(key, handover) => {
                     if self.open(key).is_ok()
                         && let Some((listener, _)) = self.open.get(&key)
@@ -235,8 +277,8 @@ impl Balancer {
     }
 
     /// Returns when the sockets are closed, so that they can be opened again.
-    async fn close(&mut self, key: ListenKey) {
-        let Some((listener, tasks)) = self.open.remove(&key) else { return };
+    async fn close(&mut self, key: ListenKey) -> Option<Rc<Listener>> {
+        let (listener, tasks) = self.open.remove(&key)?;
         for task in tasks {
             task.abort();
             // The socket is only released once the aborted task has been dropped.
@@ -244,14 +286,29 @@ impl Balancer {
         }
         self.publish_counters(key, None);
         listener.close();
+        Some(listener)
     }
 
     async fn stop(&mut self, within: Duration) {
-        let keys: Vec<ListenKey> = self.open.keys().copied().collect();
+        let node = self.node.clone();
+        if node.store.is_none() {
+            self.close_all(|_| true).await;
+            return node.tcp.settle(within.min(STOP_MAX), STOP_PAUSE).await;
+        }
+        // New clients queue for the next process, so there is time to finish with the others.
+        node.is_stopping.set(true);
+        self.close_all(|key| key.kind == ListenKind::Port(Protocol::Tcp)).await;
+        let has_sessions = node.udp.borrow().count(SessionGroup::Node) > 0;
+        let replies = if has_sessions { within.min(LAST_REPLIES) } else { Duration::ZERO };
+        tokio::join!(node.tcp.settle(within, SETTLE_PAUSE), tokio::time::sleep(replies));
+        self.close_all(|_| true).await;
+    }
+
+    async fn close_all(&mut self, select: impl Fn(&ListenKey) -> bool) {
+        let keys: Vec<ListenKey> = self.open.keys().copied().filter(select).collect();
         for key in keys {
             self.close(key).await;
         }
-        self.node.tcp.settle(within.min(STOP_MAX), STOP_PAUSE).await;
     }
 
     fn publish_counters(&self, key: ListenKey, counters: Option<Arc<Counters>>) {
@@ -270,8 +327,12 @@ fn serve(
     address: SocketAddr,
 ) -> io::Result<JoinHandle<()>> {
     Ok(match protocol {
-        Protocol::Tcp => spawn_listener(tcp::serve(listener, tcp::open(address)?)),
-        Protocol::Udp => spawn_listener(udp::serve(listener, udp::open(address)?)),
+        Protocol::Tcp => {
+            spawn_listener(tcp::serve(listener.clone(), tcp::open(&listener, address)?))
+        }
+        Protocol::Udp => {
+            spawn_listener(udp::serve(listener.clone(), udp::open(&listener, address)?))
+        }
     })
 }
 
@@ -285,11 +346,11 @@ async fn serve_ipv6(listener: Rc<Listener>, protocol: Protocol) {
     let mut is_logged = false;
     loop {
         let error = match protocol {
-            Protocol::Tcp => match tcp::open(address) {
+            Protocol::Tcp => match tcp::open(&listener, address) {
                 Ok(socket) => return tcp::serve(listener, socket).await,
                 Err(error) => error,
             },
-            Protocol::Udp => match udp::open(address) {
+            Protocol::Udp => match udp::open(&listener, address) {
                 Ok(socket) => return udp::serve(listener, socket).await,
                 Err(error) => error,
             },

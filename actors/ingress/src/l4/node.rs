@@ -1,10 +1,12 @@
 //! State that all published ports of a node share: their common limit and their sessions.
 
+use super::store::PortStore;
 use super::traffic::Connections;
 use super::udp::Session;
 use jaco_ingress_core::{SessionGroup, UdpSessions};
 use jaco_kit::Clock;
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 /// The connections and sessions of all ports.
 #[derive(Debug)]
@@ -16,12 +18,15 @@ pub(super) struct NodePorts {
     pub(super) open: Cell<u64>,
     pub(super) tcp: Connections,
     pub(super) udp: RefCell<UdpSessions<Session>>,
+    pub(super) store: Option<Arc<dyn PortStore>>,
+    /// Leaves new datagrams in the sockets, while replies are still relayed.
+    pub(super) is_stopping: Cell<bool>,
 }
 
 impl NodePorts {
-    pub(super) fn new(max: u64) -> NodePorts {
-        let (open, tcp, udp) = Default::default();
-        NodePorts { clock: Clock::new(), max, open, tcp, udp }
+    pub(super) fn new(max: u64, store: Option<Arc<dyn PortStore>>) -> NodePorts {
+        let (open, tcp, udp, is_stopping) = Default::default();
+        NodePorts { clock: Clock::new(), max, open, tcp, udp, store, is_stopping }
     }
 
     /// Makes room for one connection or session. Returns false if the limit leaves none.

@@ -33,8 +33,9 @@ const ERROR_DELAY: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// Fails if the address is not local or is in use.
-pub(super) fn open(address: SocketAddr) -> io::Result<TcpListener> {
-    TcpListener::from_std(tcp_socket::listen(address)?)
+pub(super) fn open(listener: &Listener, address: SocketAddr) -> io::Result<TcpListener> {
+    let bind = || tcp_socket::listen(address).map(Into::into);
+    TcpListener::from_std(listener.open_socket((Protocol::Tcp, address), &bind)?.into())
 }
 
 /// Accepts connections until aborted. Accepted connections keep running.

@@ -39,7 +39,11 @@ const ERROR_DELAY: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// Fails if the address is not local or is in use.
-pub(super) fn open(address: SocketAddr) -> io::Result<UdpSocket> {
+pub(super) fn open(listener: &Listener, address: SocketAddr) -> io::Result<UdpSocket> {
+    UdpSocket::from_std(listener.open_socket((Protocol::Udp, address), &|| bind(address))?.into())
+}
+
+fn bind(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
     socket.set_nonblocking(true)?;
     if address.is_ipv6() {
@@ -52,7 +56,7 @@ pub(super) fn open(address: SocketAddr) -> io::Result<UdpSocket> {
     setsockopt(&socket, sockopt::RxqOvfl, &1)?;
     enlarge_buffers(&socket);
     socket.bind(&address.into())?;
-    UdpSocket::from_std(socket.into())
+    Ok(socket)
 }
 
 /// Enlarges both buffers of a socket. Without `CAP_NET_ADMIN`, `net.core.rmem_max` and
@@ -69,8 +73,9 @@ fn enlarge_buffers(socket: &impl AsFd) {
 struct Port {
     listener: Rc<Listener>,
     socket: UdpSocket,
-    /// The kernel's count of datagrams that it dropped, as last reported.
-    overflows: Cell<u32>,
+    /// The kernel's count of datagrams that it dropped, as of the last datagram. An inherited
+    /// socket does not begin at 0.
+    overflows: Cell<Option<u32>>,
 }
 
 impl Drop for Port {
@@ -91,11 +96,14 @@ pub(super) struct Session {
 
 /// Forwards until it is aborted; its sessions end with it.
 pub(super) async fn serve(listener: Rc<Listener>, socket: UdpSocket) {
-    let port = Rc::new(Port { listener, socket, overflows: Cell::new(0) });
+    let port = Rc::new(Port { listener, socket, overflows: Cell::new(None) });
     let mut packet = vec![0; PACKET_MAX];
     loop {
         if port.socket.readable().await.is_err() {
             tokio::time::sleep(ERROR_DELAY).await;
+        }
+        if port.listener.node.is_stopping.get() {
+            return std::future::pending().await;
         }
         for _ in 0..YIELD_AFTER {
             match port.receive(&mut packet) {
@@ -116,6 +124,7 @@ impl Port {
             let mut slices = [IoSliceMut::new(packet)];
             let (fd, flags) = (self.socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
             let message = recvmsg::<SockaddrStorage>(fd, &mut slices, Some(&mut control), flags)?;
+            let mut overflows = 0;
             let local = message.cmsgs()?.find_map(|control| match control {
                 ControlMessageOwned::Ipv4PacketInfo(info) => {
                     Some(Ipv4Addr::from(info.ipi_spec_dst.s_addr.to_ne_bytes()).into())
@@ -125,13 +134,14 @@ impl Port {
                 }
                 // The kernel puts this message before the address.
                 ControlMessageOwned::RxqOvfl(count) => {
-                    if self.overflows.replace(count) != count {
-                        self.listener.log_drop("the receive buffer overflowed");
-                    }
+                    overflows = count;
                     None
                 }
                 _ => None,
             });
+            if self.overflows.replace(Some(overflows)).is_some_and(|last| last != overflows) {
+                self.listener.log_drop("the receive buffer overflowed");
+            }
             let client = message.address.as_ref().and_then(address_of).filter(|at| at.port() != 0);
             let key = |(client, local)| SessionKey { port: self.listener.key, client, local };
             Ok((message.bytes, client.zip(local).map(key)))
