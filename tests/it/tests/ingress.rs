@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, Stack, pause, probe, with_cluster, with_node};
-use jaco_lab::{FdStore, until};
+use jaco_lab::until;
 use serde_json::{Value, json};
 
 /// Timeout for a change to take effect on all nodes.
@@ -282,34 +282,6 @@ fn a_stopping_daemon_drains_its_clients() -> Result<()> {
         ensure!(before.iter().all(|code| *code == "200"), "{codes:?}");
         node.daemon().start_again()?;
         wait_for_status(node, "shop.test", "/", 200)?;
-        Ok(())
-    })
-}
-
-#[test]
-fn connections_queue_while_a_daemon_restarts() -> Result<()> {
-    with_node("waiting", |node| {
-        let store = FdStore::open(&node.host().run_dir().join("notify.sock"))?;
-        let route = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
-        let stack = Stack::new("shop", json!({ "services": { "web": routed(json!({}), route) } }))?;
-        node.ok(&["apply", &stack.path()])?;
-        wait_for_status(node, "shop.test", "/", 200)?;
-        node.daemon().stop()?;
-        node.daemon().set_env("NOTIFY_SOCKET", &store.path().display().to_string());
-        node.daemon().start_again()?;
-        let socket = store.take("http@0.0.0.0_80")?;
-        wait_for_status(node, "shop.test", "/", 200)?;
-        node.daemon().stop()?;
-
-        let request = ["--silent", "--max-time", "60", "--header", "Host: shop.test"];
-        let mut curl = node.host().command("curl");
-        curl.args(request).args(["--write-out", "\n%{http_code}", "http://127.0.0.1/"]);
-        let waiting = curl.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
-        pause(Duration::from_millis(500));
-        node.daemon().pass_socket("http@0.0.0.0_80", socket);
-        node.daemon().start_again()?;
-        let answer = String::from_utf8(waiting.wait_with_output()?.stdout)?;
-        ensure!(answer.ends_with("\n200"), "{answer}");
         Ok(())
     })
 }

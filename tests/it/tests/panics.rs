@@ -49,7 +49,7 @@ fn the_watchdog_is_pinged_while_a_core_keeps_panicking() -> Result<()> {
         let systemd = FdStore::open(&node.host().run_dir().join("notify.sock"))?;
         node.daemon().stop()?;
         fs::write(node.daemon_dir().join("panic-scheduler"), "")?;
-        node.daemon().set_env("NOTIFY_SOCKET", &systemd.path().display().to_string());
+        node.daemon().set_store(&systemd);
         node.daemon().set_env("WATCHDOG_USEC", "4000000");
         node.daemon().start_again()?;
         until("pings during seven restarts", TIMEOUT, || {

@@ -2,7 +2,6 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -10,9 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use rustix::io::FdFlags;
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::fd_store::FdStore;
 use crate::host::Host;
 use crate::wait::until;
 
@@ -25,7 +24,7 @@ pub struct Daemon {
     host: Host,
     binary: PathBuf,
     env: Vec<(String, String)>,
-    passed: Option<(String, OwnedFd)>,
+    store: Option<FdStore>,
     child: Option<Child>,
 }
 
@@ -38,7 +37,7 @@ impl Daemon {
     /// Like [`Daemon::start`], with environment variables that also apply to later starts.
     pub fn start_with(host: &Host, binary: &Path, env: &[(String, String)]) -> Result<Self> {
         let (host, binary) = (host.clone(), binary.to_owned());
-        let mut daemon = Self { host, binary, env: env.to_vec(), passed: None, child: None };
+        let mut daemon = Self { host, binary, env: env.to_vec(), store: None, child: None };
         daemon.start_again()?;
         Ok(daemon)
     }
@@ -60,7 +59,11 @@ impl Daemon {
     /// Starts the process without waiting for its socket.
     pub fn spawn(&mut self) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.log())?;
-        let mut command = self.program()?;
+        let service = self.host.service_command(&self.binary)?;
+        let (mut command, _passed) = match &self.store {
+            Some(store) => store.activate(&service)?,
+            None => (service, Vec::new()),
+        };
         command
             .arg("daemon")
             .env("JACO_LOG_FORMAT", "text")
@@ -73,7 +76,6 @@ impl Daemon {
             .stdout(log.try_clone()?)
             .stderr(log);
         self.child = Some(command.spawn().context("cannot start the daemon")?);
-        self.passed = None;
         Ok(())
     }
 
@@ -87,24 +89,9 @@ impl Daemon {
         self.binary = binary.to_owned();
     }
 
-    /// Passes a named socket to the next start, like systemd's socket activation.
-    pub fn pass_socket(&mut self, name: &str, socket: OwnedFd) {
-        self.passed = Some((name.to_owned(), socket));
-    }
-
-    /// Builds the daemon's command. Passing a socket needs a wrapper shell to set `LISTEN_PID`.
-    fn program(&self) -> Result<Command> {
-        let service = self.host.service_command(&self.binary)?;
-        let Some((name, socket)) = &self.passed else { return Ok(service) };
-        rustix::io::fcntl_setfd(socket, FdFlags::empty())?;
-        let script = format!(
-            "exec 3<&{}; export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES='{name}'; exec \"$@\"",
-            socket.as_raw_fd()
-        );
-        let mut command = Command::new("bash");
-        command.args(["-c", &script, "bash"]).arg(service.get_program()).args(service.get_args());
-        command.envs(service.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        Ok(command)
+    /// Makes all later starts notify `store` and inherit its sockets, as under systemd.
+    pub fn set_store(&mut self, store: &FdStore) {
+        self.store = Some(store.clone());
     }
 
     /// Returns the path of the API socket.
