@@ -74,7 +74,7 @@ doctor_names_the_ports_that_ufw_closes() {
     retry prints 'ufw allow 8080/tcp' jaco doctor
     if from_outside; then false; fi
     ufw allow 80,443,7000,7001,8080/tcp
-    ufw allow 51820/udp
+    ufw allow 8081,51820/udp
 }
 
 a_service_with_files_starts() {
@@ -118,6 +118,76 @@ names_and_ports_work_behind_ufw() {
     if prints 'WARN\|FAIL' jaco doctor; then false; fi
 }
 
+stored() { systemctl show --property NFileDescriptorStore --value jaco; }
+inspect_web() { docker inspect --format "$1" "$(container web)"; }
+in_web_network() { nsenter --net --target "$(inspect_web '{{.State.Pid}}')" "$@"; }
+
+# Publishes the UDP ports $1 of the shop besides its page.
+publish_udp() {
+    sed -i "s|ports: .*|ports: [8080:80, $1:$1/udp]|" /root/shop/compose.yaml
+    timeout 180 jaco apply /root/shop
+}
+
+# Sends a datagram from outside to the UDP port $1, at which the shop echoes it. busybox cannot.
+send_udp() {
+    in_web_network timeout 200 perl -MIO::Socket::INET -e \
+        '$s = IO::Socket::INET->new(Proto => "udp", LocalPort => shift); $s->recv($_, 9); $s->send($_)' \
+        "$1" &
+    retry prints ":$1 " in_web_network ss -Hnlu
+    send_once udp "udp/192.168.7.1/$1" echo ip netns exec outside
+}
+
+# The store then has more sockets than the first release looks at.
+the_first_release_gets_its_ports_back() {
+    /opt/jaco-new install
+    publish_udp 20000-20199
+    retry prints '^40[0-9]$' stored
+    /opt/jaco-old install
+    retry from_outside
+    retry prints jacod ss -Hnlup4 sport 20199
+    send_udp 20199
+    wait
+    grep echo /tmp/udp.reply
+    publish_udp 8081
+}
+
+# The daemon's start waits for the file /run/go, so that the clients certainly find no daemon.
+clients_wait_during_a_restart() {
+    local gateway=$(inspect_web '{{range .NetworkSettings.Networks}}{{.Gateway}}{{end}}')
+    local query='id\1\0\0\1\0\0\0\0\0\0\3web\0\0\1\0\1'
+    install -D /dev/stdin /run/systemd/system/jaco.service.d/wait.conf <<END
+[Service]
+ExecStartPre=+/bin/sh -c 'touch /run/waits; until rm /run/go; do sleep 1; done'
+END
+    systemctl daemon-reload
+    for stop in 'restart --no-block' 'kill --kill-whom main --signal KILL'; do
+        systemctl $stop jaco
+        retry rm /run/waits
+        send_once tcp tcp/192.168.7.1/8080 'GET /page HTTP/1.0\r\n\r\n' ip netns exec outside
+        send_udp 8081
+        send_once dns-udp "udp/$gateway/53" "$query" in_web_network
+        send_once dns-tcp "tcp/$gateway/53" "\\0\\25$query" in_web_network
+        touch /run/go
+        wait
+        grep '200 OK' /tmp/tcp.reply
+        grep echo /tmp/udp.reply
+        for reply in /tmp/dns-{udp,tcp}.reply; do
+            # No error, one question, one record.
+            prints '80 00 01 00 01' od -An -tx1 "$reply"
+        done
+    done
+}
+
+# Sends the request $3 to /dev/$2 through the command in the other arguments, without a retry. A
+# background job writes the reply to /tmp/$1.reply.
+send_once() {
+    rm -f /tmp/sent
+    "${@:4}" timeout 200 bash -c \
+        'exec 3<>"/dev/$0" && printf "$1" >&3 && touch /tmp/sent && dd count=1 <&3' \
+        "$2" "$3" >"/tmp/$1.reply" &
+    retry test -e /tmp/sent
+}
+
 another_name_server_is_reported() {
     systemctl stop jaco
     systemd-run --unit names --service-type exec busybox httpd -f -p 0.0.0.0:53
@@ -146,9 +216,10 @@ if [[ $boot == ssh ]]; then
         the_daemon_never_crashed
 elif [[ $boot == install ]]; then
     run install the_host_has_a_network the_first_release_runs_a_service \
+        the_first_release_gets_its_ports_back \
         an_upgrade_keeps_the_container doctor_names_the_ports_that_ufw_closes \
         a_service_with_files_starts files_and_secrets_are_readable resolv_conf_is_as_under_docker \
-        names_and_ports_work_behind_ufw the_daemon_never_crashed
+        names_and_ports_work_behind_ufw the_daemon_never_crashed clients_wait_during_a_restart
     update-alternatives --quiet --set iptables /usr/sbin/iptables-nft
 else
     run reboot the_host_has_a_network files_and_secrets_are_readable \
