@@ -51,6 +51,7 @@ pub mod site;
 mod tar;
 mod tools;
 
+mod port;
 mod process;
 mod report;
 mod run;
@@ -76,6 +77,7 @@ pub use laptop::Laptop;
 pub use layout::NUMBERS;
 pub use mock_dns::{MockDns, loopback};
 pub use pebble::{Pebble, PebbleOptions};
+pub use port::reserve_port;
 pub use release::Release;
 pub use server::Server;
 pub use service_user::SERVICE_USER;

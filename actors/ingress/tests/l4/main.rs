@@ -33,9 +33,7 @@ impl Fixture {
     }
 
     fn with(l4: L4, protocol: Protocol, options: PortOptions) -> Fixture {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = listener.local_addr().expect("an address");
-        drop(listener);
+        let address = (Ipv4Addr::LOCALHOST, jaco_lab::reserve_port().expect("a port")).into();
         let key = ListenKey { kind: ListenKind::Port(protocol), address };
         let fixture = Fixture { l4, key, port: key.address.port(), options, is_replacing: false };
         fixture.serve(&[]);

@@ -152,10 +152,7 @@ async fn a_replica_is_ejected_after_three_connect_failures() {
 #[tokio::test]
 async fn the_last_replica_is_never_ejected() {
     let proxy = trusting_proxy();
-    let port = {
-        let gone = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        gone.local_addr().unwrap().port()
-    };
+    let port = jaco_lab::reserve_port().unwrap();
     proxy.serve(table(&ALL[..1], port, |_| {}));
     for _ in 0..3 {
         let response = proxy.send_request("GET", "/", "").await;

@@ -56,9 +56,7 @@ impl Nginx {
             std::fs::write(path, text).unwrap();
         }
         std::fs::write(directory.path().join("users"), "u:{PLAIN}p\n").unwrap();
-        let free =
-            || std::net::TcpListener::bind((LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
-        let (open, closed) = (free(), free());
+        let [open, closed] = [(); 2].map(|()| jaco_lab::reserve_port().unwrap());
         let config = format!(
             "daemon off; master_process off; pid {at}/pid; error_log {at}/log warn;
             events {{ worker_connections 64; }}

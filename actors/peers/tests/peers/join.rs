@@ -198,9 +198,10 @@ async fn a_chain_without_the_root_is_a_mismatch() {
 #[tokio::test]
 async fn each_failure_has_its_own_error() {
     let ca = Ca::new();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    drop(listener);
+    // A bound socket that does not listen refuses connections, and keeps its port from others.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = closed.local_addr().unwrap().to_string();
     let refused = join(&address, &token(&ca)).await;
     assert!(matches!(refused, Err(JoinError::Connect { .. })), "{refused:?}");
     let bad =
