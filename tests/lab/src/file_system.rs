@@ -101,8 +101,9 @@ pub(crate) fn separate_system(host: &HostLayout) -> Result<()> {
     SYSTEM.iter().try_for_each(|name| cover(host, name, 0o755))
 }
 
-/// Gives the host an empty `/var/lib`.
+/// Gives the host an empty `/var/lib` and `/var/tmp`.
 pub(crate) fn separate_state(host: &HostLayout) -> Result<()> {
+    cover(host, "var/tmp", 0o1777)?;
     cover(host, STATE, 0o755)
 }
 
