@@ -221,8 +221,8 @@ mod tests {
         let page = inventory.licenses();
         let has = |name: &str| page.contains(&format!("\n{name} "));
         assert!(has("ring") && has("wireguard-control"));
-        // A member, a procedural macro and a build dependency.
-        assert!(!["jaco-cli", "serde_derive", "protox"].into_iter().any(has));
+        // A member, a procedural macro, a build dependency and a dependency of tests.
+        assert!(!["jaco-cli", "serde_derive", "cc", "proptest"].into_iter().any(has));
         assert!(page.contains("GNU LESSER GENERAL PUBLIC LICENSE"));
     }
 
