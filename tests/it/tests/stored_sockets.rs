@@ -45,7 +45,8 @@ fn clients_wait_while_no_daemon_runs() -> Result<()> {
             start(node, &store, &new, 7)?;
         }
         what_went_away_meanwhile_is_released(node, &store)?;
-        a_removed_port_is_released(node, &stack, &store)
+        a_removed_port_is_released(node, &stack, &store)?;
+        a_node_without_a_cluster_releases_all(node, &store)
     })
 }
 
@@ -94,6 +95,14 @@ fn a_removed_port_is_released(node: &Node, stack: &Stack, store: &FdStore) -> Re
     })?;
     ensure!(names.iter().any(|name| name == "http@0.0.0.0_9000"), "{names:?}");
     Ok(())
+}
+
+fn a_node_without_a_cluster_releases_all(node: &mut Node, store: &FdStore) -> Result<()> {
+    let empty = node.daemon_dir().join("empty");
+    node.daemon().kill()?;
+    node.daemon().set_env("JACO_DATA_DIR", &empty.display().to_string());
+    node.daemon().start_again()?;
+    until("an empty store", TIMEOUT, || Ok(store.names().is_empty().then_some(())))
 }
 
 /// Repeats the requests until all get their replies.
