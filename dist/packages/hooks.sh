@@ -76,8 +76,13 @@ upgrade() {
     if is_member && [ "$(systemctl is-enabled jaco.service)" = disabled ]; then
         systemctl --quiet enable jaco.service
     fi
+    # A daemon that has failed was meant to run, and this package may be its repair.
+    case $(systemctl is-active jaco.service) in
+    inactive | deactivating) return 0 ;;
+    failed) systemctl reset-failed jaco.service ;;
+    esac
     # Unlike a stop and a start, a restart keeps the sockets that systemd holds for the daemon.
-    if systemctl --quiet is-active jaco.service && ! systemctl try-restart jaco.service; then
+    if ! systemctl restart jaco.service; then
         echo 'jaco: the new daemon does not start; install the previous version again' >&2
         exit 1
     fi

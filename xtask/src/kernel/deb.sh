@@ -86,6 +86,13 @@ the_node_starts_at_boot() {
     container web >/root/container
 }
 
+an_upgrade_leaves_a_stopped_daemon_stopped() {
+    systemctl stop jaco
+    install_deb
+    test "$(unit ActiveState)" = inactive
+    systemctl start jaco
+}
+
 a_removal_keeps_data_and_containers() {
     dpkg --purge jaco
     test "$(unit ActiveState) $(unit ActiveState jaco.socket)" = 'inactive inactive'
@@ -121,7 +128,7 @@ if [[ $boot == deb ]]; then
         the_binary_leaves_changes_to_apt an_upgrade_restarts_and_enables_a_member
 else
     run deb-reboot the_host_has_a_network the_node_starts_at_boot \
-        a_removal_keeps_data_and_containers a_package_after_a_removal_starts_nothing \
-        the_earlier_release_is_upgraded_from_an_archive a_takeover_keeps_the_listening_socket \
-        the_daemon_never_crashed
+        an_upgrade_leaves_a_stopped_daemon_stopped a_removal_keeps_data_and_containers \
+        a_package_after_a_removal_starts_nothing the_earlier_release_is_upgraded_from_an_archive \
+        a_takeover_keeps_the_listening_socket the_daemon_never_crashed
 fi
