@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Stack, pause, probe, row_of, with_cluster, with_writers};
+use jaco_it::{Cluster, Container, Stack, pause, resident, row_of, with_cluster, with_writers};
 use jaco_lab::until;
 use serde_json::json;
 
@@ -22,7 +22,8 @@ fn on(c: &Cluster, node: usize) -> Result<Vec<(String, String)>> {
 #[test]
 fn a_member_that_lost_its_disk_comes_back_under_another_id() -> Result<()> {
     with_cluster("wiped", 3, 3, |c| {
-        let web = probe(json!({ "deploy": { "replicas": 3 } }));
+        // On a busy machine, a rejoin can take longer than the wait for a lost node.
+        let web = resident(json!({ "deploy": { "replicas": 3 } }));
         let stack = Stack::new("shop", json!({ "services": { "web": web } }))?;
         c.node(0).ok(&["apply", &stack.path()])?;
         // First a follower, then the leader.
