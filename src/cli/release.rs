@@ -77,7 +77,10 @@ impl Binary {
             let keys = keys::trusted(globals);
             jaco_release::verify(&source.file_name(), &digest, &sums, &signature, &keys)
                 .map_err(refuse)?;
-        } else if !digests.iter().any(|given| given.eq_ignore_ascii_case(&digest)) {
+        } else if !digests
+            .iter()
+            .any(|given| given.trim_start_matches("sha256:").eq_ignore_ascii_case(&digest))
+        {
             return Err(refuse(Error::Digest(digest)).into());
         }
         if let Some(processor) = bare {

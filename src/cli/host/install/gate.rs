@@ -91,8 +91,10 @@ impl Gate {
                     }
                     return Err(unmet);
                 }
-                Ok(()) | Err(_) => self.client.pause(POLL_INTERVAL),
+                Err(_) => healthy_at = None,
+                Ok(()) => {}
             }
+            self.client.pause(POLL_INTERVAL);
         }
     }
 

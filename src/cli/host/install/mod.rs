@@ -18,7 +18,7 @@ mod undo;
 mod user_and_service;
 
 pub(crate) use gate::Gate;
-pub(crate) use preflight::{data as check_data, has_systemd, refuse_package};
+pub(crate) use preflight::{data as check_data, data_dir, has_systemd, refuse_package};
 #[cfg(test)]
 pub(crate) use remove::Removed;
 pub(crate) use remove::{Purge, is_member, remove};

@@ -2,7 +2,7 @@
 
 use super::{CONFIG_FILE, Error, STATE_DIR, Target};
 use crate::release::{PACKAGE_MARKER, packaged_fault};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Checks the host. Fails if JACO cannot run, and otherwise returns warnings.
 pub(super) fn run(target: &Target) -> Result<Vec<String>, Error> {
@@ -50,11 +50,14 @@ pub(crate) fn refuse_package(target: &Target) -> Result<(), Error> {
 /// Checks that this binary can read the format of existing data. Corruption is ignored here,
 /// because the daemon reports it and offers recovery.
 pub(crate) fn data(target: &Target) -> Result<(), Error> {
-    let directory = target.at(configured_data_dir(target).as_deref().unwrap_or(STATE_DIR));
-    match jaco_raft::check_formats(&jaco_raft::HostDisk, &directory) {
+    match jaco_raft::check_formats(&jaco_raft::HostDisk, &data_dir(target)) {
         Err(error @ jaco_raft::Error::NeedsNewer { .. }) => Err(Error::Data(error.to_string())),
         _ => Ok(()),
     }
+}
+
+pub(crate) fn data_dir(target: &Target) -> PathBuf {
+    target.at(configured_data_dir(target).as_deref().unwrap_or(STATE_DIR))
 }
 
 /// Reads `data_dir` without validating the rest of the file, because the configuration of a newer

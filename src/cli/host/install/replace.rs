@@ -64,7 +64,7 @@ pub(super) fn replace(
     undo.finish()?;
     if start && !restarts {
         notice(globals, "Starting the service");
-        user_and_service::start()?;
+        user_and_service::start(changes)?;
     }
     done.started = start;
     Ok(())

@@ -90,8 +90,11 @@ pub(super) fn create_state_dir(dir: &Path) -> Result<(), Error> {
     chown(dir, user, Some(group_id("jaco")?)).map_err(|error| Error::file(dir, error))
 }
 
-/// Starts the daemon unless it runs.
-pub(super) fn start() -> Result<(), Error> {
+/// Starts the daemon unless it runs. One that is still starting begins again if files have `changed`.
+pub(super) fn start(changed: bool) -> Result<(), Error> {
+    if changed {
+        systemctl(&["try-restart", "jaco.service"])?;
+    }
     systemctl(&["start", "jaco.socket", "jaco.service"])
 }
 

@@ -88,6 +88,8 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
             lines.map(|placed| format!("{} {}\n", placed.action.as_str(), placed.path)).collect();
         if done.restarted {
             text += &format!("Restarted jaco.service with {}.\n", jaco_version::VERSION);
+        } else if done.started && install::is_member(&install::data_dir(&target)) {
+            text += "Started jaco.service.\n";
         } else if done.started {
             text += "Started jaco.service. Create a cluster with: jaco cluster init\n";
         }
