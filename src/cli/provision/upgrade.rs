@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The cluster gets this many seconds to count a restarted voter again.
 const SETTLE_SECONDS: u32 = 30;
 
-/// What to install, and where.
+/// The binaries to install, and the nodes that get them.
 pub(crate) struct Request {
     /// One for each processor; empty for the running binary.
     pub(crate) binaries: Vec<Binary>,

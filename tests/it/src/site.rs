@@ -18,6 +18,7 @@ echo /var/tmp/jaco.????????
 systemctl show --property MainPID --value jaco
 "#;
 
+/// A lab of bare hosts.
 #[derive(Debug)]
 pub struct Site<'a> {
     /// Today's binary, at a path that all hosts see.

@@ -1,4 +1,4 @@
-//! What a daemon does for its node, and what a restarted one still owes.
+//! Compares the health of a node before and after a restart of its daemon.
 
 use crate::cluster_view::own_node;
 use jaco_model::view::ClusterView;
