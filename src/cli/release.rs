@@ -28,7 +28,7 @@ pub(crate) struct Binary {
     /// True if a signature or a digest vouches for it.
     pub(crate) is_verified: bool,
     /// The version that its archive states.
-    version: Option<Version>,
+    pub(crate) version: Option<Version>,
 }
 
 /// The place of an archive, beside which its signed list is expected.
@@ -96,11 +96,6 @@ impl Binary {
             return Err(refusal(&name, "processor", &why).into());
         }
         Ok(Binary { name, bytes, processor, is_verified: true, version: Some(stated.version) })
-    }
-
-    /// Returns the version that its archive states, which is empty for a bare binary.
-    pub(crate) fn version(&self) -> String {
-        self.version.as_ref().map(Version::to_string).unwrap_or_default()
     }
 
     /// Checks that the binary is for `host`, where `uname -m` prints `machine`.

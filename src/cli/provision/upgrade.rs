@@ -84,7 +84,9 @@ pub(crate) fn run(
     let (mut waiting, view) = members::connect(globals, client, &options, request)?;
     let mut report = plan(&mut waiting, &view)?;
     let mut outcome = Ok(());
-    if !request.dry_run {
+    if request.dry_run {
+        notice(globals, &format!("{} runs on these nodes; nothing was installed", report.to));
+    } else {
         let may_pause = confirm(globals, &waiting, &view, &report.to)?;
         outcome = upgrade(globals, client, &mut waiting, may_pause, &mut report);
     }
@@ -160,7 +162,7 @@ fn upgrade(
         }
         waited = 0;
         let member = waiting.remove(0);
-        let installed = member.install();
+        let installed = member.install(globals);
         let (state, version) = match &installed {
             Ok(false) if member.is_current() => ("current", report.to.clone()),
             Ok(_) => ("upgraded", report.to.clone()),

@@ -153,7 +153,7 @@ fn under_load(t: &Trial<'_>, line: &str) -> Result<(jaco_it::Run, Vec<u64>)> {
         let Some((name, _)) = step.split_once(": installing") else { continue };
         times.push(unix_ms());
         for (host, load) in servers.iter().zip(&mut loads) {
-            if name == host.name() || name == host.address().to_string() {
+            if name == host.name() {
                 load.take().map(Load::finish).transpose().with_context(|| stderr.clone())?;
             } else if load.is_none() {
                 *load = Some(Load::start(host)?);
@@ -164,7 +164,7 @@ fn under_load(t: &Trial<'_>, line: &str) -> Result<(jaco_it::Run, Vec<u64>)> {
     times.push(unix_ms());
     loads.into_iter().flatten().try_for_each(Load::finish).with_context(|| stderr.clone())?;
     let (code, stdout) = (output.status.code(), String::from_utf8(output.stdout)?);
-    let turns = times.windows(2).map(|pair| pair[1] - pair[0]).collect();
+    let turns = times.iter().zip(times.iter().skip(1)).map(|(start, end)| end - start).collect();
     Ok((jaco_it::Run { args: line.to_owned(), code, stdout, stderr }, turns))
 }
 

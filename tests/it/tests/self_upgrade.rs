@@ -163,21 +163,22 @@ fn a_daemon_that_hangs_is_replaced_although_the_terminal_is_lost(t: &Trial<'_>) 
 }
 
 fn the_way_back_outlasts_an_installation_that_was_killed(t: &Trial<'_>) -> Result<()> {
-    let flags = t.publisher.with_daemon(&t.site.jaco, CRASH)?;
-    let crashing = flags.split(' ').nth(1).context("no file")?;
-    // The old daemon takes two seconds to stop, so the new files are in place and not yet judged.
+    let file = |code| -> Result<String> {
+        let flags = t.publisher.with_daemon(&t.site.jaco, code)?;
+        Ok(flags.split(' ').nth(1).context("no file")?.to_owned())
+    };
+    let (hanging, crashing) = (file(HANG)?, file(CRASH)?);
     shell(
         t.host,
         &format!(
-            "{crashing} install & install=$!
+            "{hanging} install & install=$!
             while kill -0 $install && ! pgrep -P $install -f restart; do sleep 0.02; done
-            kill -KILL $install; cmp {crashing} /usr/local/bin/jaco"
+            kill -KILL $install; cmp {hanging} /usr/local/bin/jaco"
         ),
     )?;
-    until("the crash", TIMEOUT, || {
-        Ok(t.host.path("/run/systemd/jaco/failed").is_file().then_some(()))
-    })?;
-    t.fails("jaco -o json install", 4, "upgrade_failed", "runs again")?;
+    let runs = format!("cmp {hanging} /proc/$(systemctl show --property MainPID --value jaco)/exe");
+    until("the new daemon", TIMEOUT, || Ok(shell(t.host, &runs).ok()))?;
+    t.fails(&format!("{crashing} -o json install"), 4, "upgrade_failed", "runs again")?;
     t.is_as_installed()
 }
 

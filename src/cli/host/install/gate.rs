@@ -64,6 +64,11 @@ impl Gate {
         })
     }
 
+    /// Returns true if the old daemon has answered.
+    pub(super) fn has_responded(&self) -> bool {
+        !matches!(self.before, Health::Silent)
+    }
+
     /// Lets this process outlive Ctrl-C and a lost terminal, so that no bad daemon is left behind.
     pub(crate) fn ignore_signals(&self) {
         let kinds = [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()];

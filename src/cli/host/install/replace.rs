@@ -46,8 +46,8 @@ pub(super) fn replace(
     user_and_service::create_state_dir(Path::new(STATE_DIR))?;
 
     gate.ignore_signals();
-    // The files of an interrupted run are the last that have worked, unless its daemon runs now.
-    let has_arrived = gate.process.is_some() && running.is_none();
+    // The files of an interrupted run are the last that have worked, unless its daemon works now.
+    let has_arrived = gate.has_responded() && running.is_none();
     if !was_interrupted || changes && has_arrived {
         undo.save(running.as_deref())?;
     }
@@ -61,7 +61,7 @@ pub(super) fn replace(
         let view = gate.pass().map_err(|unmet| roll_back(globals, &gate, &undo, &unmet))?;
         (done.restarted, done.way_back) = (true, view.as_ref().and_then(way_back));
     }
-    undo.finish()?;
+    undo.finish(was_interrupted || gate.has_responded() || !target.systemd)?;
     if start && !restarts {
         notice(globals, "Starting the service");
         user_and_service::start(changes)?;

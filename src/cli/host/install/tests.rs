@@ -208,16 +208,21 @@ fn replaced_files_come_back_or_leave_only_the_previous_binary() {
     assert_eq!(read("/usr/local/bin/jaco"), "old");
 
     undo.save(None).unwrap();
-    undo.finish().unwrap();
+    undo.finish(true).unwrap();
     assert_eq!(files(&root), before, "an unchanged binary is no previous one");
 
     fs::write(&binary, "running").unwrap();
     undo.save(Some(&binary)).unwrap();
     install("new");
-    undo.finish().unwrap();
+    undo.finish(true).unwrap();
     let mut after = files(&root);
     assert_eq!(after.remove("/usr/local/bin/jaco.prev"), Some(0o755));
     assert_eq!((after, read("/usr/local/bin/jaco.prev")), (before, "running".to_owned()));
+
+    undo.save(None).unwrap();
+    install("repair");
+    undo.finish(false).unwrap();
+    assert_eq!(read("/usr/local/bin/jaco.prev"), "running", "a broken binary is no way back");
 }
 
 #[test]

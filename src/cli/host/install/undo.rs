@@ -54,11 +54,13 @@ impl Undo {
         self.discard()
     }
 
-    /// Ends the installation. A binary that was replaced stays as `jaco.prev`.
-    pub(super) fn finish(&self) -> Result<(), Error> {
-        let old = kept(&self.binary);
-        if self.is_pending() && read(&old)? != read(&self.binary)? {
-            unless_missing(&old, fs::rename(&old, self.binary.with_extension("prev")))?;
+    /// Ends the installation. A binary that was replaced stays as `jaco.prev`, but displaces an
+    /// earlier one only if it `has_worked`.
+    pub(super) fn finish(&self, has_worked: bool) -> Result<(), Error> {
+        let (old, previous) = (kept(&self.binary), self.binary.with_extension("prev"));
+        let is_wanted = self.is_pending() && (has_worked || !previous.is_file());
+        if is_wanted && read(&old)? != read(&self.binary)? {
+            unless_missing(&old, fs::rename(&old, previous))?;
         }
         self.discard()
     }

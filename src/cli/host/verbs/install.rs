@@ -184,6 +184,11 @@ pub(super) fn failure(error: Error) -> Failure {
         Error::File { path, source } if source.kind() == std::io::ErrorKind::PermissionDenied => {
             Fault::new(ErrorCode::PermissionDenied, message).with("path", path)
         }
+        Error::File { source, .. } if source.kind() == std::io::ErrorKind::StorageFull => {
+            let hint =
+                "free about 100 MB there and run it again; an installed version is unchanged";
+            Fault::new(ErrorCode::StorageLow, message).with("hint", hint)
+        }
         Error::UnsupportedHost(_) => Fault::new(ErrorCode::Unsupported, message),
         Error::Config(_) => Fault::new(ErrorCode::ValidationFailed, message),
         Error::Data(_) => Fault::new(ErrorCode::VersionSkew, message)

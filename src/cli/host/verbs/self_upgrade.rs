@@ -86,7 +86,8 @@ pub(crate) fn run(globals: &Globals, verb: &SelfUpgrade) -> Outcome {
         false => binary.refuse_downgrade(printed, HOST, &from),
     };
     check_age(None)?;
-    let mut result = Upgraded { from: from.clone(), to: binary.version(), ..Upgraded::default() };
+    let to = binary.version.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut result = Upgraded { from: from.clone(), to, ..Upgraded::default() };
     if verb.dry_run {
         show(globals, &result, || format!("{} is verified.\n", binary.name));
         return Ok(());

@@ -9,7 +9,7 @@ use crate::provision::system::{INSTALLED, System};
 use crate::provision::{Options, binary};
 use crate::release::{Binary, packaged_fault};
 use crate::server::{Server, host_and_port};
-use crate::ssh::Destination;
+use crate::ssh::{Destination, printable};
 use crate::{Failure, Globals};
 use jaco_endpoints::GetCluster;
 use jaco_model::view::{ClusterView, NodeView};
@@ -41,9 +41,12 @@ impl Member<'_> {
 
     /// Returns true if the daemon was restarted. On a current node, this only completes an
     /// installation that was interrupted.
-    pub(super) fn install(&self) -> Result<bool, Failure> {
+    pub(super) fn install(&self, globals: &Globals) -> Result<bool, Failure> {
         let action = if self.is_current() { "checking the installation of" } else { "installing" };
-        self.host.say(&format!("{action} {}", self.host.program.version));
+        notice(
+            globals,
+            &format!("{}: {action} {}", printable(&self.name), self.host.program.version),
+        );
         self.host.run_install(&[]).map_err(|mut failure| {
             if let Failure::Fault(body) = &mut failure
                 && body.error.code == ErrorCode::Unreachable
