@@ -169,7 +169,6 @@ fn under_load(t: &Trial<'_>, line: &str) -> Result<(jaco_it::Run, Vec<u64>)> {
 }
 
 #[test]
-#[expect(clippy::print_stdout, reason = "the test says why it is skipped")]
 fn three_nodes_are_upgraded_under_load_or_not_at_all() -> Result<()> {
     let Some(release) = Release::SECOND.binary()? else {
         println!("skipped: this clone's history does not reach back to 0.5.0");
