@@ -95,6 +95,12 @@ fn upload(c: &Cluster, value: &str) -> Result<Value> {
 fn send(c: &Cluster, node: usize, key: u128, (method, path, body): &Write) -> Result<(u16, Value)> {
     let request = Request { method, path, key: Some(key), body: &body.to_string() };
     let mut response = call(&c.node(node).socket(), request)?;
+    // An image's copies and users change while the cluster works, and nodes learn of it in turn.
+    for image in response.body.as_array_mut().into_iter().flatten() {
+        if let Some(fields) = image.as_object_mut() {
+            fields.retain(|name, _| name != "nodes" && name != "used_by");
+        }
+    }
     if let Some(fields) = response.body.as_object_mut() {
         for name in ["state", "status", "duration_seconds", "peer", "alternatives", "command"] {
             fields.remove(name);
