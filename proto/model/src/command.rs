@@ -117,6 +117,8 @@ pub enum Command {
         /// Restart the container instead of replacing it.
         in_place: bool,
     },
+    /// Records in the audit log that the caller opens a session with an instance.
+    RecordSession { kind: SessionKind, deployment: DeploymentName, instance: InstanceId },
     /// Creates a single-use join token.
     IssueJoinToken {
         /// SHA-256 of the secret, as hex.
@@ -269,6 +271,9 @@ impl Command {
             Command::Delete { .. } => user("delete"),
             Command::Scale { .. } => user("scale"),
             Command::Restart { .. } => user("restart"),
+            Command::RecordSession { .. } => {
+                user("record_session").since(level::SESSIONS, "recording a session")
+            }
             Command::IssueJoinToken { .. } => user("issue_join_token"),
             Command::IssueToken(_) => user("issue_token").since(level::TOKENS, "a token"),
             Command::RevokeToken { .. } => user("revoke_token").since(level::TOKENS, "a token"),
@@ -330,6 +335,17 @@ impl Command {
             }
         }
     }
+}
+
+/// The purpose of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SessionKind {
+    Exec,
+    Debug,
+    CopyIn,
+    CopyOut,
+    PortForward,
 }
 
 /// An event that a node reports for the audit log.

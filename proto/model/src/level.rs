@@ -120,6 +120,9 @@ pub const TOKENS: u32 = 6;
 /// rescue, whatever the level of the cluster.
 pub const RECOVERY: u32 = 6;
 
+/// Sessions with containers are recorded.
+pub const SESSIONS: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6)];
 

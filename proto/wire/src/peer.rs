@@ -118,6 +118,14 @@ numbers! {
         ReadChunks = 17,
         /// Describe the peer's log, for a rescue.
         DescribeLog = 18,
+        /// Run a process in a container (a stream).
+        Exec = 19,
+        /// Copy files into or out of a container (a stream).
+        Copy = 20,
+        /// Connect to a port of a container (a stream).
+        ForwardPort = 21,
+        /// Measure the resource use of containers.
+        Stats = 22,
     }
 }
 

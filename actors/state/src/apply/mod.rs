@@ -36,6 +36,7 @@ mod restart;
 mod revisions;
 mod scale;
 mod schedule;
+mod session;
 mod shared_networks;
 mod slot_address;
 mod spec_hash;
@@ -122,6 +123,9 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::Delete { deployment, volumes } => deploy::delete(tx, deployment, *volumes),
         Command::Scale { deployment, services } => scale::scale(tx, deployment, services),
         Command::Restart { target, in_place } => restart::restart(tx, target, *in_place),
+        Command::RecordSession { kind, deployment, instance } => {
+            Ok(session::record(tx, *kind, deployment, instance))
+        }
         Command::IssueJoinToken { secret_hash, expires_at } => {
             membership::issue_join_token(tx, secret_hash, *expires_at)
         }

@@ -36,6 +36,8 @@ impl State {
         let is_users = |event: &&AuditEvent| match event.kind {
             AuditType::BackupTaken | AuditType::ClusterRecover => false,
             AuditType::NodeDown | AuditType::NodeReturned => false,
+            AuditType::ExecSession | AuditType::CopySession => false,
+            AuditType::PortForwardSession => false,
             // The leader proposes a join on behalf of a user.
             AuditType::NodeJoin => true,
             _ => event.identity.as_str() != "system",
