@@ -4,6 +4,7 @@ use super::Failure;
 use crate::access::{Access, Target};
 use crate::client::Session;
 use crate::contexts::Contexts;
+use crate::input_flags::InputFlags;
 use crate::server::Server;
 use jaco_manifest::parse_duration;
 use std::cell::OnceCell;
@@ -32,6 +33,8 @@ pub(crate) struct Globals {
     target: Option<Target>,
     /// The connections that the clients of these globals and their copies share.
     pub(crate) session: Rc<OnceCell<Rc<Session>>>,
+    /// Selects the project of a verb that has no input flags of its own.
+    pub(crate) project: InputFlags,
     pub(crate) output: Format,
     /// `None` enables colour if standard output is a terminal.
     color: Option<bool>,

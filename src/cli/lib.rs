@@ -27,6 +27,7 @@ mod manifest;
 mod origin;
 mod output;
 mod progress;
+mod project;
 mod prompt;
 mod provision;
 mod release;

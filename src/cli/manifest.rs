@@ -64,10 +64,10 @@ fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// Loads and compiles the files. Problems are returned, not printed.
-pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Problems> {
+/// Combines the flags with the working directory and the environment.
+pub(crate) fn load_options(flags: &InputFlags) -> LoadOptions {
     let current_dir = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
-    let options = LoadOptions {
+    LoadOptions {
         path: PathBuf::from(flags.path.as_deref().unwrap_or(".")),
         current_dir,
         compose: flags.compose.iter().map(PathBuf::from).collect(),
@@ -79,8 +79,12 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
         process_env: process_env(),
         strict: flags.strict,
         routes_from_labels: flags.routes_from_labels,
-    };
-    let mut loaded = jaco_manifest::load(&options, &OsFiles)?;
+    }
+}
+
+/// Loads and compiles the files. Problems are returned, not printed.
+pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Problems> {
+    let mut loaded = jaco_manifest::load(&load_options(flags), &OsFiles)?;
     let (outcome, Contents { secrets, configs, paths, links }) =
         compile_with_contents(&loaded, rules)?;
     let documents = DocumentsRequest {

@@ -25,7 +25,8 @@ pub use compile::{
 };
 pub use emit::emit;
 pub use load::{
-    FileKind, Files, LoadOptions, Loaded, MemFiles, NameChoice, Variables, check_resolved, load,
+    FileKind, Files, Identity, LoadOptions, Loaded, MemFiles, NameChoice, Variables,
+    check_resolved, identify, load,
 };
 pub use problem::{Problem, Problems, Reason};
 pub use redact::{REDACTED, looks_secret, redact, redact_secrets};

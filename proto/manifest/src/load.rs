@@ -9,6 +9,7 @@ mod dotenv;
 mod env_files;
 mod extends;
 mod files;
+mod identify;
 mod include;
 mod interpolate;
 mod locate;
@@ -22,6 +23,7 @@ mod tests;
 mod variables;
 
 pub use files::{FileKind, Files, MemFiles};
+pub use identify::{Identity, identify};
 pub use interpolate::Variables;
 pub use name::NameChoice;
 pub use resolved::check_resolved;
@@ -115,11 +117,7 @@ pub fn load(options: &LoadOptions, files: &dyn Files) -> Result<Loaded, Problems
 
 fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded> {
     let located = locate::locate(session, options)?;
-    let (first, _) = located.compose.first()?;
-    let compose_dir = match first.parent() {
-        Some(parent) if parent.is_absolute() => parent.to_owned(),
-        _ => options.current_dir.clone(),
-    };
+    let compose_dir = located.directory(options)?;
     let Project { variables, inherited, name: project_name } =
         variables::read(session, options, &located, &compose_dir)?;
     let overlay = located.overlay.map(|mut overlay| {
@@ -152,11 +150,7 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
             .push(format!("variables taken from the environment: {}", inherited.join(", ")));
     }
     note_unpublished(session, &compose);
-    // An unset variable can leave `name` empty; treat that as absent.
-    if compose.get("name").and_then(Node::text) == Some("") {
-        paths::take(&mut compose, "name");
-    }
-    let name = name::choose(session, options, overlay_root, &compose, &compose_dir)?;
+    let name = name::choose(session, options, overlay_root, &mut compose, &compose_dir)?;
     if let Some(requested) =
         project_name.filter(|it| options.name.is_none() && it != name.name.as_str())
     {

@@ -29,6 +29,14 @@ pub(crate) struct Located {
     pub(crate) listed_in: Option<PathBuf>,
 }
 
+impl Located {
+    /// Returns the directory of the first compose file, which is the base of relative paths.
+    pub(crate) fn directory(&self, options: &LoadOptions) -> Option<PathBuf> {
+        let parent = self.compose.first()?.0.parent().filter(|parent| parent.is_absolute());
+        Some(parent.unwrap_or(&options.current_dir).to_owned())
+    }
+}
+
 /// The PATH argument, classified.
 enum PathArgument {
     Directory(PathBuf),

@@ -2,6 +2,7 @@
 
 use super::LoadOptions;
 use super::extends::text_of;
+use super::paths::take;
 use super::session::Session;
 use crate::node::{Node, Position};
 use crate::problem::{Problem, Reason};
@@ -23,9 +24,14 @@ pub(crate) fn choose(
     session: &mut Session<'_>,
     options: &LoadOptions,
     overlay: Option<&Node>,
-    compose: &Node,
+    compose: &mut Node,
     directory: &Path,
 ) -> Option<NameChoice> {
+    // An unset variable can leave `name` empty; treat that as absent.
+    if compose.get("name").and_then(Node::text) == Some("") {
+        take(compose, "name");
+    }
+    let compose = &*compose;
     let extension = compose.get("x-jaco");
     let written = [
         (options.name.clone().map(|name| (name, whole_file(compose))), "--name"),
