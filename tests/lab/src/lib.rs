@@ -49,6 +49,7 @@ mod server;
 mod service_user;
 pub mod site;
 mod tar;
+mod tmux;
 mod tools;
 
 mod port;
@@ -82,5 +83,6 @@ pub use release::Release;
 pub use server::Server;
 pub use service_user::SERVICE_USER;
 pub use ssh::SUDO_USER;
+pub use tmux::Tmux;
 pub use tools::{ensure_programs, ensure_ssh_tools, ensure_test_tools, ensure_tools};
 pub use wait::{until, until_every};

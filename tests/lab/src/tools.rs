@@ -34,17 +34,19 @@ const PROGRAMS: [(&str, &str); 16] = [
 
 /// Programs that only tests need. They are separate because the registry package starts a systemd
 /// service, which the demo must not do.
-const TEST_PROGRAMS: [(&str, &str); 9] = [
+const TEST_PROGRAMS: [(&str, &str); 11] = [
     ("age", "age"),
     (apt::KEYS, "debian-archive-keyring"),
     ("dig", "bind9-dnsutils"),
     ("docker-registry", "docker-registry"),
     ("minisign", "minisign"),
     ("musl-gcc", "musl-tools"),
+    ("nano", "nano"),
     ("pgrep", "procps"),
     // The first release needs it to build.
     ("protoc", "protobuf-compiler"),
     ("python3", "python3"),
+    ("tmux", "tmux"),
 ];
 
 /// Programs for hosts with sshd. The server itself is unpacked, because its package starts it.
