@@ -213,6 +213,8 @@ pub(crate) fn applied(
         state: status.clone(),
         status,
         rollback: None,
+        started: Vec::new(),
+        overrides: state.overrides(deployment),
         restored_revision: restored.map(|revision| revision.0),
         services: Vec::new(),
         uploads: state

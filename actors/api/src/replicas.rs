@@ -65,7 +65,7 @@ impl Handle for Restart {
             return Err(unexpected_reply());
         };
         let restarted = instances.iter().map(ToString::to_string).collect();
-        Ok(RestartedView { deployment, restarted })
+        Ok(RestartedView { deployment, restarted, started: Vec::new() })
     }
 }
 

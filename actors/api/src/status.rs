@@ -91,6 +91,8 @@ fn deployment_row(state: &State, deployment: &Deployment) -> DeploymentRow {
         wanted: status.wanted,
         running: status.running,
         rollout: rollout_view(state, deployment),
+        stopped: state.stopped_services(&deployment.name),
+        overrides: state.overrides(&deployment.name),
     }
 }
 

@@ -2,20 +2,11 @@
 
 use crate::pass::Pass;
 use crate::reconcile_service::shared;
-use crate::requirements;
 use jaco_model::entity::{Deployment, Desired, Instance, RevisionRecord, RolloutState, Slot};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{Fault, ServiceName, WallMs};
 use jaco_state::State;
 use std::collections::BTreeSet;
-
-/// Returns the services that must be rolled out before this one.
-fn prerequisites(spec: &ServiceSpec) -> impl Iterator<Item = &ServiceName> {
-    spec.depends_on
-        .iter()
-        .map(|dependency| &dependency.service)
-        .chain(requirements::namespace_owners(spec))
-}
 
 /// Sorts the services topologically, breaking ties by name. Validation rejects cycles; services in
 /// a cycle would come last.
@@ -26,7 +17,7 @@ pub(crate) fn topological_order(deployment: &DeploymentSpec) -> Vec<&ServiceSpec
     loop {
         let (ready, blocked): (Vec<_>, Vec<_>) = rest
             .into_iter()
-            .partition(|spec| !prerequisites(spec).any(|name| waiting.contains(name)));
+            .partition(|spec| !spec.prerequisites().any(|name| waiting.contains(name)));
         if ready.is_empty() {
             ordered.extend(blocked);
             return ordered;
@@ -46,10 +37,11 @@ pub(crate) fn depends_on(
     other: &ServiceName,
 ) -> bool {
     let spec = deployment.services.get(service);
-    spec.is_some_and(|spec| prerequisites(spec).any(|name| name == other))
+    spec.is_some_and(|spec| spec.prerequisites().any(|name| name == other))
 }
 
 /// Returns true if all required dependencies have completed their rollout to the current revision.
+/// A stopped one makes no progress, so its condition decides.
 pub(crate) fn are_rolled_out(
     pass: &Pass<'_>,
     deployment: &Deployment,
@@ -58,12 +50,13 @@ pub(crate) fn are_rolled_out(
 ) -> bool {
     let rolled = |name: &ServiceName| {
         let rollout = pass.rollout(&(deployment.name.clone(), name.clone()));
-        rollout.is_some_and(|r| r.to == record.number && r.state == RolloutState::Completed)
+        deployment.stopped.contains(name)
+            || rollout.is_some_and(|r| r.to == record.number && r.state == RolloutState::Completed)
     };
     let optional = |name: &ServiceName| {
         spec.depends_on.iter().any(|dependency| dependency.service == *name && !dependency.required)
     };
-    prerequisites(spec)
+    spec.prerequisites()
         .all(|name| !record.spec.services.contains_key(name) || optional(name) || rolled(name))
 }
 
@@ -107,7 +100,7 @@ pub(crate) fn namespace_replaced_at(
     spec: &ServiceSpec,
     slot: &Slot,
 ) -> Option<WallMs> {
-    let hosts = requirements::namespace_owners(spec).into_iter().filter_map(|host| {
+    let hosts = spec.namespace_owners().into_iter().filter_map(|host| {
         let instance = instance_in_slot(state, deployment, host, slot)?;
         // Subtract 1 ms: an instance placed in the same command as the owner is up to date.
         Some(WallMs(instance.created_at.0.saturating_sub(1)))

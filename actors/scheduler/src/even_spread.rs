@@ -6,7 +6,6 @@
 use crate::filter;
 use crate::pass::Pass;
 use crate::reconcile_service::Service;
-use crate::requirements;
 use crate::scale::loads;
 use crate::slot_view::SlotView;
 use jaco_model::entity::{Node, RolloutState};
@@ -99,9 +98,8 @@ impl<'a> Pass<'a> {
 /// Returns true if the replicas can move to another node without affecting clients or data.
 pub(crate) fn is_stateless(service: &Service<'_>) -> bool {
     let (spec, demand) = (service.spec, service.demand());
-    let joins = |other: &jaco_model::spec::ServiceSpec| {
-        requirements::namespace_owners(other).contains(&spec.name)
-    };
+    let joins =
+        |other: &jaco_model::spec::ServiceSpec| other.namespace_owners().contains(&spec.name);
     // A move is always start-first.
     spec.update.order == UpdateOrder::StartFirst
         && spec.placement.policy != PlacementPolicy::Global
@@ -112,6 +110,6 @@ pub(crate) fn is_stateless(service: &Service<'_>) -> bool {
         && demand.local_volumes().is_empty()
         && demand.ports().is_empty()
         && spec.data_folder().is_none()
-        && requirements::namespace_owners(spec).is_empty()
+        && spec.namespace_owners().is_empty()
         && !service.record.spec.services.values().any(joins)
 }

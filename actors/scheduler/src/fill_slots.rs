@@ -5,7 +5,7 @@ use crate::dependencies;
 use crate::filter::Freed;
 use crate::pass::Pass;
 use crate::reconcile_service::Service;
-use crate::requirements::{self, Resources};
+use crate::requirements::Resources;
 use crate::select_node::PlacementRequest;
 use crate::slot_view::SlotView;
 use crate::waiting_reasons;
@@ -156,7 +156,7 @@ impl<'a> Pass<'a> {
         slot: &SlotView<'a>,
     ) -> Result<Option<NodeIndex>, Fault> {
         let mut owner_node = None;
-        for host in requirements::namespace_owners(service.spec) {
+        for host in service.spec.namespace_owners() {
             let known =
                 dependencies::instance_in_slot(self.state, service.deployment, host, &slot.slot);
             let node = known.and_then(|instance| self.cluster().index_of(&instance.node));

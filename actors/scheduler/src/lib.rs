@@ -41,6 +41,7 @@ mod rollout;
 mod rollout_steps;
 mod scale;
 mod singleton;
+mod stop;
 mod waiting_reasons;
 
 // Node selection.

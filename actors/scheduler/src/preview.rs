@@ -215,7 +215,11 @@ impl DryRun {
         });
         let to = self.state.deployments.get(&self.name).map_or(from, |d| d.revision);
         let unknown = changes.iter().any(|change| change.expected_downtime_seconds.is_none());
+        let services = self.state.current(&self.name).map(|it| &it.spec.services);
+        let is_kept = |name: &String| services.is_some_and(|it| it.contains_key(name.as_str()));
         PlanView {
+            started: before.stopped_services(&self.name).into_iter().filter(is_kept).collect(),
+            overrides: self.state.overrides(&self.name),
             uploads: Vec::new(),
             deployment: self.name.to_string(),
             from_revision: from.0,

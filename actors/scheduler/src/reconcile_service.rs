@@ -138,6 +138,10 @@ impl<'a> Pass<'a> {
     ) {
         let mut service = Service::from_state(self, deployment, record, spec);
         self.scale_slots(&mut service);
+        if deployment.stopped.contains(&spec.name) {
+            self.stop_service(&service);
+            return self.update_waiting_reasons(&service);
+        }
         self.handle_node_loss(&mut service);
         self.hold_for_lost_paths(&mut service);
         self.reconcile_rollout(&mut service);

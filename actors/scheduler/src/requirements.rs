@@ -1,10 +1,7 @@
-//! Requirements of a replica: resources, host ports, volumes and shared namespaces.
+//! Requirements of a replica: resources, host ports and volumes.
 
-use jaco_model::ServiceName;
 use jaco_model::entity::{Deployment, Instance, Scope};
-use jaco_model::spec::{
-    DeploymentSpec, Isolation, NetworkMode, PortMode, Protocol, ServiceSpec, VolumeSpec,
-};
+use jaco_model::spec::{DeploymentSpec, NetworkMode, PortMode, Protocol, ServiceSpec, VolumeSpec};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -135,20 +132,4 @@ impl<'a> ReplicaDemand<'a> {
             self.spec.mounted_volumes().filter_map(|key| self.deployment_spec.volumes.get(key));
         mounted.map(|volume| volume.driver.as_str()).collect()
     }
-}
-
-/// Returns the services whose network, IPC or PID namespace this service joins. Its replicas must
-/// run on the same nodes as theirs.
-pub(crate) fn namespace_owners(spec: &ServiceSpec) -> BTreeSet<&ServiceName> {
-    let container = &spec.container;
-    let mut joined = BTreeSet::new();
-    if let NetworkMode::Service(service) = &container.network_mode {
-        joined.insert(service);
-    }
-    for isolation in [&container.security.ipc, &container.security.pid] {
-        if let Isolation::Service(service) = isolation {
-            joined.insert(service);
-        }
-    }
-    joined
 }

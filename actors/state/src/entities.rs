@@ -11,10 +11,10 @@ use crate::{ServiceKey, State};
 use imbl::OrdMap;
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
-    AcmeAccount, AcmeDirectoryState, AcmeOrder, Block, Certificate, ChallengeToken, ClusterNetwork,
-    Credential, CredentialKey, Deployment, Instance, JoinToken, Keyring, Node, Object, ObjectKey,
-    Quarantine, Recovery, Replica, RevisionRecord, Rollout, Scope, ScopeRecord, Slot, SlotAddress,
-    StoredImage, Token, Tombstone, Volume,
+    AcmeAccount, AcmeDirectoryState, AcmeOrder, Block, Certificate, ChallengeToken, ClusterEvent,
+    ClusterNetwork, Credential, CredentialKey, Deployment, EventId, Instance, JoinToken, Keyring,
+    Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Scope,
+    ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone, Volume,
 };
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, TokenId,
@@ -91,6 +91,7 @@ entities! {
 
     Token: 41, "tokens", 8, tokens[TokenId] = |it| it.id();
     Recovery: 42, "recoveries", 8, recoveries[u64] = |it| it.lineage.epoch;
+    ClusterEvent: 43, "events", 8, events[EventId] = |it| it.id;
 }
 
 impl Entity for ScopeRecord {}
@@ -223,6 +224,16 @@ impl Entity for AuditLine {
     }
     fn unindex(&self, state: &mut State) {
         state.audit_bytes -= self.size();
+    }
+}
+
+impl Entity for ClusterEvent {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.ts);
+    }
+    /// No decision depends on events, so versions may differ in those that they record.
+    fn digest(&self, _level: u32) -> DigestSum {
+        DigestSum::default()
     }
 }
 

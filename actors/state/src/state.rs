@@ -8,9 +8,10 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, Block, Certificate, ChallengeToken,
-    ClusterMeta, ClusterNetwork, Credential, CredentialKey, Deployment, Instance, JoinToken,
-    Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout,
-    Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone, Volume,
+    ClusterEvent, ClusterMeta, ClusterNetwork, Credential, CredentialKey, Deployment, EventId,
+    Instance, JoinToken, Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica,
+    RevisionRecord, Rollout, Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone,
+    Volume,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{
@@ -88,6 +89,8 @@ pub struct State {
     pub requests: OrdMap<RequestId, Arc<RequestRecord>>,
     /// The audit log by sequence number, oldest first.
     pub audit: OrdMap<u64, Arc<AuditLine>>,
+    /// The latest [`State::EVENTS_KEPT`] events, oldest first. Empty below feature level 6.
+    pub events: OrdMap<EventId, Arc<ClusterEvent>>,
     /// Index: slots by service.
     pub(crate) replicas_by_service: OrdMap<ServiceKey, OrdSet<ReplicaId>>,
     /// Index: instances by node.
@@ -116,6 +119,9 @@ pub struct State {
 }
 
 impl State {
+    /// The number of events that the cluster keeps.
+    pub const EVENTS_KEPT: usize = 4_000;
+
     /// Returns the timestamp of the latest command, a lower bound for the next one. Zero before
     /// `cluster init`.
     pub fn cluster_time(&self) -> WallMs {

@@ -213,7 +213,7 @@ fn current_stage(
     let waits = |code: &str, detail: String| in_progress(code, detail, &instance.deployment);
     let state = status.state.as_str();
     Some(match verdict {
-        Verdict::Serving | Verdict::Finished => return None,
+        Verdict::Serving | Verdict::Finished | Verdict::Stopped(_) => return None,
         Verdict::Stuck(fault) | Verdict::Failed(fault) => {
             let restarts = match status.restarts {
                 0 => String::new(),

@@ -111,6 +111,18 @@ pub enum Command {
         /// Desired replica count by service.
         services: BTreeMap<ServiceName, u32>,
     },
+    /// Stops services, and keeps their slots.
+    Stop {
+        deployment: DeploymentName,
+        /// Empty means all.
+        services: BTreeSet<ServiceName>,
+    },
+    /// Starts stopped services, and those that they depend on.
+    Start {
+        deployment: DeploymentName,
+        /// Empty means all.
+        services: BTreeSet<ServiceName>,
+    },
     /// Replaces or restarts the target's instances without changing the spec.
     Restart {
         target: RestartTarget,
@@ -270,6 +282,8 @@ impl Command {
             Command::Rollback(_) => user("rollback"),
             Command::Delete { .. } => user("delete"),
             Command::Scale { .. } => user("scale"),
+            Command::Stop { .. } => user("stop").since(level::STOPPING, "stopping a service"),
+            Command::Start { .. } => user("start").since(level::STOPPING, "starting a service"),
             Command::Restart { .. } => user("restart"),
             Command::RecordSession { .. } => {
                 user("record_session").since(level::SESSIONS, "recording a session")
@@ -532,6 +546,11 @@ pub enum Reply {
     Scaled {
         /// Replica counts `(from, to)` by service.
         services: BTreeMap<ServiceName, (u32, u32)>,
+    },
+    /// Reply to `Stop` and `Start`.
+    Switched {
+        /// The services that were not in the requested state before.
+        services: BTreeSet<ServiceName>,
     },
     /// Reply to `JoinNode` and `RejoinNode`.
     Joined {

@@ -7,6 +7,7 @@ mod acme;
 mod address;
 mod audit;
 mod certificate;
+mod event;
 mod image;
 mod instance;
 mod keyring;
@@ -29,6 +30,7 @@ pub use audit::{AuditEvent, AuditType};
 pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
 };
+pub use event::{ClusterEvent, EventId, EventType};
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use instance::{
     Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, Slot, Transition,

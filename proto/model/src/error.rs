@@ -105,6 +105,7 @@ error_codes! {
     HookFailed "hook_failed" 503 1 true,
     RestartExhausted "restart_exhausted" 503 1 false,
     NodeLost "node_lost" 503 1 true,
+    Stopped "stopped" 409 1 false,
     CertInvalid "cert_invalid" 422 1 false,
     DeploymentNotFound "deployment_not_found" 404 1 false,
     NoPreviousRevision "no_previous_revision" 409 1 false,

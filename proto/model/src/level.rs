@@ -123,6 +123,12 @@ pub const RECOVERY: u32 = 6;
 /// Sessions with containers are recorded.
 pub const SESSIONS: u32 = 6;
 
+/// Enables [`crate::entity::Deployment::stopped`].
+pub const STOPPING: u32 = 6;
+
+/// Enables [`crate::entity::ClusterEvent`].
+pub const EVENTS: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6)];
 

@@ -22,9 +22,9 @@ mod why;
 pub use certificate::CertificateView;
 pub use deploy::{
     AppliedView, ApplyRequest, ChangeView, DeletedView, DiffFile, DiffView, DocumentsRequest,
-    PlanRequest, PlanView, Progress, ResolveImage, RestartRequest, RestartedView, RestoredReason,
-    RevisionView, RollbackRequest, RollbackView, ScaleRequest, ScaledService, ScaledView,
-    ServiceProgress, UnplacedView, WaitFor, Warning,
+    OverrideView, PlanRequest, PlanView, Progress, ResolveImage, RestartRequest, RestartedView,
+    RestoredReason, RevisionView, RollbackRequest, RollbackView, ScaleRequest, ScaledService,
+    ScaledView, ServiceProgress, SwitchRequest, SwitchedView, UnplacedView, WaitFor, Warning,
 };
 pub use image::{
     CredentialView, EngineImage, ImageView, Login, PruneRequest, PrunedView, PushRequest,

@@ -28,6 +28,7 @@ impl Tx<'_> {
         };
         let number = self.state.audit.get_max().map_or(1, |(last, _)| last + 1);
         self.state.put(AuditLine { number, event: event.clone() });
+        super::events::audited(self, &event);
         self.events.push(Event::Audited(event));
         self.prune_audit();
     }

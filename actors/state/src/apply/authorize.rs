@@ -33,6 +33,8 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         Command::Rollback(rollback) => DeployOne(rollback.deployment.clone()),
         Command::Delete { deployment, .. }
         | Command::Scale { deployment, .. }
+        | Command::Stop { deployment, .. }
+        | Command::Start { deployment, .. }
         | Command::RecordSession { deployment, .. }
         | Command::Restart {
             target:

@@ -3,7 +3,7 @@
 use super::node::invalid;
 use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
-use super::{Tx, being_deleted, conflicts, restart, shared_networks, volume};
+use super::{Tx, being_deleted, conflicts, restart, shared_networks, stop, volume};
 use crate::Candidate;
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{AuditType, Deployment, ImagePin, RevisionRecord, RevisionStatus};
@@ -16,8 +16,9 @@ pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply,
     let name = &request.spec.name;
     let deployment = validate(tx, request)?;
     super::written_file::replace(tx, &request.spec, request.discard_writes)?;
-    // Runs before the no-op check, so that applying the same files resumes a paused rollout.
+    // Before the no-op check, so that the same files resume a rollout and start stopped services.
     restart::retry(tx, name);
+    stop::start_services(tx, name, |_| true);
     let current = tx.state.current(name).cloned();
     if let (Some(_), Some(current)) = (&deployment, &current)
         && *current.spec == request.spec

@@ -20,6 +20,7 @@ mod conflicts;
 mod data_constraints;
 mod deploy;
 mod domains;
+mod events;
 mod folders;
 mod idempotency;
 mod image;
@@ -40,6 +41,7 @@ mod session;
 mod shared_networks;
 mod slot_address;
 mod spec_hash;
+mod stop;
 mod token;
 mod volume;
 mod written_file;
@@ -122,6 +124,8 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::Rollback(rollback) => deploy::roll_back(tx, rollback),
         Command::Delete { deployment, volumes } => deploy::delete(tx, deployment, *volumes),
         Command::Scale { deployment, services } => scale::scale(tx, deployment, services),
+        Command::Stop { deployment, services } => stop::stop(tx, deployment, services),
+        Command::Start { deployment, services } => stop::start(tx, deployment, services),
         Command::Restart { target, in_place } => restart::restart(tx, target, *in_place),
         Command::RecordSession { kind, deployment, instance } => {
             Ok(session::record(tx, *kind, deployment, instance))
@@ -235,6 +239,7 @@ impl<'a> Tx<'a> {
     /// Stores an instance and emits an event if it changed. `from` is its previous state, if any.
     fn put_instance(&mut self, instance: Instance, from: Option<InstanceState>) -> bool {
         let (id, to) = (instance.id.clone(), instance.status.state);
+        events::instance(self, &instance);
         let changed = self.state.put(instance);
         if changed {
             self.events.push(Event::InstanceChanged { id, from, to });

@@ -28,6 +28,7 @@ pub(super) fn report_node(
     if node.lacks_engine() != lacked_engine && tx.state.feature_level() >= level::ENGINE_TIMES {
         node.engine_since = Some(tx.now);
     }
+    super::events::node(tx, &node);
     if tx.state.put(node) {
         tx.events.push(Event::NodeChanged(id.clone()));
     }

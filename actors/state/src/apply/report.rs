@@ -103,6 +103,7 @@ fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus 
 pub(super) fn end_instance(tx: &mut Tx<'_>, instance: Instance, from: InstanceState) {
     let (id, deployment) = (instance.id.clone(), instance.deployment.clone());
     let (scopes, node) = (tx.state.scopes_of(&instance), instance.node.clone());
+    super::events::instance_ended(tx, &instance, from);
     tx.state.take::<Instance>(&id);
     address::mark_idle(tx, &scopes, &node);
     if let Some(replica) = tx.state.replicas.get(&id.replica) {

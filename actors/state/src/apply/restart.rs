@@ -1,8 +1,8 @@
 //! The `restart` command: replaces instances, or restarts their containers in place.
 
-use super::Tx;
 use super::scale::unknown_service;
-use crate::ServiceKey;
+use super::{Tx, stop};
+use crate::{ServiceKey, stopped_fault};
 use jaco_model::command::{Reply, RestartTarget};
 use jaco_model::entity::{AuditType, Desired, Replica, Rollout, RolloutState, Slot};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, WallMs, level};
@@ -15,6 +15,7 @@ pub(super) fn restart(
     in_place: bool,
 ) -> Result<Reply, Fault> {
     let replicas = matching_slots(tx, target)?;
+    start_stopped(tx, target)?;
     let mut instances = Vec::new();
     for replica in &replicas {
         let running = tx.state.instances_of(&replica.id).filter(|i| i.desired == Desired::Run);
@@ -40,6 +41,29 @@ pub(super) fn restart(
     Ok(Reply::Restarted { instances })
 }
 
+/// Starts the stopped services of the target, as `docker compose restart` does. One replica cannot
+/// be started alone.
+fn start_stopped(tx: &mut Tx<'_>, target: &RestartTarget) -> Result<(), Fault> {
+    match target {
+        RestartTarget::Deployment { deployment } => {
+            _ = stop::start_services(tx, deployment, |_| true)
+        }
+        RestartTarget::Service { deployment, service } => {
+            if tx.state.is_stopped(deployment, service) {
+                stop::start(tx, deployment, &[service.clone()].into())?;
+            }
+        }
+        RestartTarget::Replica { replica } => {
+            let replica = tx.state.replicas.get(replica);
+            if let Some(it) = replica.filter(|it| tx.state.is_stopped(&it.deployment, &it.service))
+            {
+                return Err(stopped_fault(&it.deployment, Some(&it.service)));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Resumes the paused rollouts of a deployment, because the cause may have been fixed. Failed
 /// instances are replaced, so that their old failures do not count against the new attempt.
 pub(super) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
@@ -59,7 +83,7 @@ pub(super) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
 }
 
 /// Resumes the service's rollout if it is paused, and returns its previous start time.
-fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
+pub(super) fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
     let rollout = tx.state.rollouts.get(service).filter(|it| it.state == RolloutState::Paused);
     let paused = rollout.filter(|_| tx.state.feature_level() >= level::RETRIES)?.clone();
     let state = RolloutState::InProgress;
@@ -96,7 +120,7 @@ pub(super) fn replace_on(tx: &mut Tx<'_>, node: &NodeId) {
 }
 
 /// Increments the restart nonce, which makes the slot's instances outdated.
-fn request_replacement(tx: &mut Tx<'_>, replica: &Replica) {
+pub(super) fn request_replacement(tx: &mut Tx<'_>, replica: &Replica) {
     let restart_nonce = replica.restart_nonce.saturating_add(1);
     tx.mark_changed(&replica.deployment);
     tx.state.put(Replica { restart_nonce, ..replica.clone() });
@@ -137,11 +161,15 @@ fn matching_slots(tx: &Tx<'_>, target: &RestartTarget) -> Result<Vec<Arc<Replica
     }
 }
 
-fn slots(tx: &Tx<'_>, deployment: &DeploymentName, service: &ServiceName) -> Vec<Arc<Replica>> {
+pub(super) fn slots(
+    tx: &Tx<'_>,
+    deployment: &DeploymentName,
+    service: &ServiceName,
+) -> Vec<Arc<Replica>> {
     tx.state.replicas_of(&(deployment.clone(), service.clone())).cloned().collect()
 }
 
-fn check_service(
+pub(super) fn check_service(
     tx: &Tx<'_>,
     deployment: &DeploymentName,
     service: &ServiceName,

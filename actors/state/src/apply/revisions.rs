@@ -51,12 +51,14 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         failure: None,
     };
     let scale = deployment.as_ref().map(|d| kept_scale(&d.scale, &record.spec)).unwrap_or_default();
+    let stopped = kept_stopped(tx.state, &record.spec);
     let origin = content.origin.or_else(|| deployment.as_ref().map(|d| d.origin.clone()));
     tx.state.put(Deployment {
         name: name.clone(),
         revision: number,
         previous: current.as_ref().map(|record| record.number),
         scale,
+        stopped,
         deleting: None,
         origin: origin.unwrap_or_default(),
         updated_at: tx.now,
@@ -110,6 +112,16 @@ fn kept_scale(
         mode == Some(ServiceMode::Replicated { replicas: over.file })
     };
     scale.iter().filter(|(name, over)| is_kept(name, over)).map(|(n, o)| (n.clone(), *o)).collect()
+}
+
+/// Returns the services that stay stopped. A rollback adds no running service to a deployment that
+/// is stopped as a whole.
+fn kept_stopped(state: &State, spec: &DeploymentSpec) -> BTreeSet<ServiceName> {
+    let is_stopped = |service: &ServiceName| state.is_stopped(&spec.name, service);
+    let is_whole = state.current(&spec.name).is_some_and(|current| {
+        !current.spec.services.is_empty() && current.spec.services.keys().all(is_stopped)
+    });
+    spec.services.keys().filter(|it| is_whole || is_stopped(it)).cloned().collect()
 }
 
 fn end_revision(tx: &mut Tx<'_>, record: &RevisionRecord, status: RevisionStatus) {

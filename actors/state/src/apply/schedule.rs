@@ -5,7 +5,7 @@
 
 use super::report::end_instance;
 use super::revisions::kept_revisions;
-use super::{Tx, address, leftovers, next_generation, slot_address, volume};
+use super::{Tx, address, events, leftovers, next_generation, slot_address, volume};
 use crate::store::Entity;
 use crate::{Counter, ServiceKey, State};
 use jaco_model::command::{Reply, Step};
@@ -140,6 +140,9 @@ fn place(
 ) -> Result<(), Fault> {
     let replica = tx.state.replicas.get(id).cloned().ok_or_else(|| not_found("replica", id))?;
     tx.live_deployment(&replica.deployment)?;
+    if tx.state.is_stopped(&replica.deployment, &replica.service) {
+        return Err(stale(format!("{id} is stopped")));
+    }
     if next_generation(replica.generation) != Some(generation) {
         let newest = replica.generation.0;
         return Err(stale(format!(
@@ -254,6 +257,7 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
 fn explain(tx: &mut Tx<'_>, id: &ReplicaId, waiting: Option<&Fault>) -> Result<(), Fault> {
     let replica = tx.state.replicas.get(id).ok_or_else(|| not_found("replica", id))?;
     let replica = Replica { waiting: waiting.cloned(), ..replica.as_ref().clone() };
+    events::waiting(tx, &replica);
     let deployment = replica.deployment.clone();
     if tx.state.put(replica) {
         tx.mark_changed(&deployment);
@@ -277,6 +281,7 @@ fn set_rollout(tx: &mut Tx<'_>, rollout: &Rollout) -> Result<(), Fault> {
         .rollouts
         .get(&key)
         .is_some_and(|old| old.state == RolloutState::Paused && old.to == rollout.to);
+    events::rollout(tx, rollout);
     if !tx.state.put(rollout.clone()) {
         return Ok(());
     }
@@ -348,6 +353,7 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     address::release_deployment(tx, name);
     slot_address::release(tx, name);
     super::resource::purge(tx, name);
+    events::purged(tx, name);
     tx.mark_changed(name);
     Ok(())
 }

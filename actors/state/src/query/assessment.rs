@@ -12,10 +12,11 @@
 //! | has reported another error, or is degraded | stuck |
 //! | is starting or stopping without an error | progressing |
 //!
-//! A slot without an instance is judged by its waiting reason in the same way.
+//! A slot without an instance is judged by its waiting reason in the same way, unless its service is
+//! stopped.
 
 use super::instances::{down_node_of, is_up_to_date};
-use super::{dependency_met, wanted_count};
+use super::{dependency_met, stopped_fault, wanted_count};
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{
@@ -43,6 +44,8 @@ pub enum Verdict {
     Stuck(Fault),
     /// Off, and never started again without an apply or a restart.
     Failed(Fault),
+    /// Off because of `jaco stop`. The fault says how to start it.
+    Stopped(Fault),
 }
 
 impl Verdict {
@@ -55,7 +58,10 @@ impl Verdict {
     pub fn obstacle(&self) -> Option<&Fault> {
         match self {
             Verdict::Stuck(fault) | Verdict::Failed(fault) => Some(fault),
-            Verdict::Serving | Verdict::Finished | Verdict::Progressing(_) => None,
+            Verdict::Serving
+            | Verdict::Finished
+            | Verdict::Progressing(_)
+            | Verdict::Stopped(_) => None,
         }
     }
 
@@ -63,6 +69,7 @@ impl Verdict {
     pub fn reason(&self) -> Option<&Fault> {
         match self {
             Verdict::Progressing(awaited) => awaited.as_ref(),
+            Verdict::Stopped(fault) => Some(fault),
             other => other.obstacle(),
         }
     }
@@ -120,13 +127,18 @@ impl<'a> Assessor<'a> {
             let is_known = *shown != InstanceState::Lost;
             (is_wanted, *verdict == Verdict::Serving, is_known, instance.id.generation)
         });
+        let is_stopped = self.state.is_stopped(&replica.deployment, &replica.service);
         let (instance, (state, verdict)) = match best {
             Some((instance, judged)) => (Some(instance), judged),
+            None if is_stopped => {
+                let fault = stopped_fault(&replica.deployment, Some(&replica.service));
+                (None, (InstanceState::Stopped, Verdict::Stopped(fault)))
+            }
             None => (None, (InstanceState::Pending, self.waiting(replica))),
         };
         let is_up_to_date = instance.is_some_and(|it| is_up_to_date(self.state, replica, it));
         let replacement = instance
-            .filter(|_| state != InstanceState::Lost)
+            .filter(|_| state != InstanceState::Lost && !is_stopped)
             .and_then(|old| self.replacement(replica, old, is_up_to_date));
         Assessment { replica, instance, state, verdict, is_up_to_date, replacement }
     }
@@ -310,6 +322,12 @@ impl<'a> Assessor<'a> {
             .and_then(|own| own.depends_on.iter().find(|it| it.service == other));
         if declared.is_some_and(|it| dependency_met(state, name, it).is_ok()) {
             return progressing;
+        }
+        if deployment.stopped.contains(&other) {
+            let Fault { message, details, .. } = stopped_fault(name, Some(&other));
+            let mut fault = because(message);
+            fault.details.extend(details);
+            return Verdict::Stuck(fault);
         }
         if wanted_count(state, deployment, spec) == 0 {
             return Verdict::Stuck(because(format!("{other} has no replicas")));

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// Returns true if the revision is current, all desired replicas run it, and no rollout is in
 /// progress. Old instances may still be draining. Replicas that wait for a down node are ignored,
-/// because that wait is unbounded.
+/// because that wait is unbounded. So are stopped services.
 pub fn is_converged(state: &State, deployment: &DeploymentName, revision: Revision) -> bool {
     let Some(record) = state.current(deployment) else { return false };
     let leaving = state.deployments.get(deployment).is_none_or(|d| d.deleting.is_some());
@@ -30,6 +30,9 @@ pub(super) fn is_service_converged(
     service: ServiceName,
     revision: Revision,
 ) -> bool {
+    if state.is_stopped(name, &service) {
+        return true;
+    }
     let spec = state.current(name).and_then(|record| record.spec.services.get(&service));
     let wanted = match (state.deployments.get(name), spec) {
         (Some(deployment), Some(spec)) => wanted_count(state, deployment, spec) as usize,

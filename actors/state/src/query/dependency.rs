@@ -24,7 +24,11 @@ pub fn dependency_met(
     let instances = state.instances_of_service(&(deployment.name.clone(), spec.name.clone()));
     let instances: Vec<_> = instances.filter(|i| i.desired == Desired::Run).collect();
     let states: Vec<_> = instances.iter().map(|i| shown_state(state, i)).collect();
+    let is_stopped = deployment.stopped.contains(&spec.name);
     let holds = match dependency.condition {
+        // Its instances are about to end.
+        Condition::ServiceStarted if is_stopped => states.contains(&InstanceState::Completed),
+        Condition::ServiceHealthy if is_stopped => false,
         Condition::ServiceStarted => states.iter().copied().any(has_started),
         Condition::ServiceHealthy => states.iter().copied().any(InstanceState::is_ready),
         Condition::ServiceCompletedSuccessfully => {
@@ -34,9 +38,12 @@ pub fn dependency_met(
     };
     let failed = |instance: &&Arc<Instance>| instance.status.state == InstanceState::Failed;
     let all_failed = !instances.is_empty() && instances.iter().all(failed);
-    // An optional dependency is awaited too, until all of its instances have failed.
-    if holds || (all_failed && !dependency.required) {
+    // An optional dependency is awaited too, until all of its instances have failed or it is stopped.
+    if holds || ((all_failed || is_stopped) && !dependency.required) {
         return Ok(());
+    }
+    if is_stopped {
+        return Err(unmet(dependency, InstanceState::Stopped.as_str()));
     }
     let best = states.into_iter().min_by_key(|state| rank(*state));
     Err(unmet(dependency, best.unwrap_or(InstanceState::Pending).as_str()))

@@ -21,6 +21,10 @@ pub enum DeploymentStatus {
     Degraded,
     /// A rollout failed and waits for an operator.
     Paused,
+    /// `jaco stop` has yet to end some containers.
+    Stopping,
+    /// Runs nothing, because of `jaco stop`.
+    Stopped,
     Deleting,
 }
 
@@ -33,6 +37,8 @@ impl DeploymentStatus {
             DeploymentStatus::Updating => "updating",
             DeploymentStatus::Degraded => "degraded",
             DeploymentStatus::Paused => "paused",
+            DeploymentStatus::Stopping => "stopping",
+            DeploymentStatus::Stopped => "stopped",
             DeploymentStatus::Deleting => "deleting",
         }
     }
@@ -69,7 +75,11 @@ pub struct ServiceCount {
 pub fn deployment_status(state: &State, deployment: &Deployment) -> DeploymentStatusSummary {
     let specs = state.current(&deployment.name).into_iter().flat_map(|r| r.spec.services.values());
     let services: Vec<ServiceCount> = specs.map(|spec| count(state, deployment, spec)).collect();
-    let (status, details) = classify(state, deployment, &services);
+    let (status, details) = match deployment.deleting {
+        Some(_) => (DeploymentStatus::Deleting, BTreeMap::new()),
+        None if state.is_stopped_entirely(deployment) => classify_stopped(state, deployment),
+        None => classify(state, deployment, &services),
+    };
     let sum =
         |number: fn(&ServiceCount) -> u32| services.iter().map(number).fold(0, u32::saturating_add);
     let (wanted, running) = (sum(|service| service.wanted), sum(|service| service.running));
@@ -110,15 +120,28 @@ fn assessed<'a>(
     slots.map(move |replica| assess(state, replica))
 }
 
-/// Returns the status and its details. Rollouts to earlier revisions are ignored.
+/// Returns the status of a stopped deployment. The details name a replica that may still run.
+fn classify_stopped(
+    state: &State,
+    deployment: &Deployment,
+) -> (DeploymentStatus, BTreeMap<String, String>) {
+    if deployment.stopped.iter().any(|service| state.is_stopping(&deployment.name, service)) {
+        return (DeploymentStatus::Stopping, BTreeMap::new());
+    }
+    let mut replicas = deployment.stopped.iter().flat_map(|it| assessed(state, deployment, it));
+    let lost = replicas.find_map(|it| Some(details(it.obstacle()?, "replica", &it.replica.id)));
+    (DeploymentStatus::Stopped, lost.unwrap_or_default())
+}
+
+/// Returns the status and its details. Stopped services and rollouts to earlier revisions are
+/// ignored.
 fn classify(
     state: &State,
     deployment: &Deployment,
     services: &[ServiceCount],
 ) -> (DeploymentStatus, BTreeMap<String, String>) {
-    if deployment.deleting.is_some() {
-        return (DeploymentStatus::Deleting, BTreeMap::new());
-    }
+    let services: Vec<_> =
+        services.iter().filter(|it| !deployment.stopped.contains(&it.name)).collect();
     let key = |service: &ServiceCount| (deployment.name.clone(), service.name.clone());
     let rollouts = services.iter().filter_map(|service| state.rollouts.get(&key(service)));
     let rollouts: Vec<&Arc<Rollout>> = rollouts.filter(|r| r.to == deployment.revision).collect();

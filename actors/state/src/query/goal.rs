@@ -1,13 +1,13 @@
 //! Decides whether the goal of a wait is reached, held up, or out of reach.
 
 use super::converged::{is_converged, is_service_converged};
-use super::{Assessment, Verdict, assess, host_of, wanted_count};
+use super::{Assessment, Verdict, assess, host_of, stopped_fault, wanted_count};
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{Desired, InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::view::WaitFor;
-use jaco_model::{DeploymentName, Fault, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 
 /// A condition on the current revision of a deployment, or on one of its services.
 #[derive(Clone, Copy, Debug)]
@@ -24,12 +24,21 @@ impl Goal<'_> {
         };
         let (name, revision) = (self.deployment, deployment.revision);
         match self.condition {
+            WaitFor::Stopped => self.services(state).all(|it| {
+                deployment.stopped.contains(&it.name)
+                    && state.left_to_stop(name, &it.name).next().is_none()
+            }),
+            WaitFor::Active | WaitFor::Running | WaitFor::Healthy
+                if self.stopped(state).is_some() =>
+            {
+                false
+            }
             WaitFor::Active => match self.service {
                 Some(service) => is_service_converged(state, name, service.clone(), revision),
                 None => is_converged(state, name, revision),
             },
             WaitFor::Healthy if is_injected(InjectedBug::AlwaysHealthy) => true,
-            WaitFor::Running | WaitFor::Healthy => self.services(state).all(|service| {
+            WaitFor::Running | WaitFor::Healthy => self.started(state).all(|service| {
                 let replicas = self.replicas(state, service);
                 // A surplus replica must not make up for one that is off.
                 let is_off = |it: &Assessment<'_>| {
@@ -55,8 +64,13 @@ impl Goal<'_> {
     ///
     /// A running rollout comes first, because it may end in a rollback.
     pub fn failure(&self, state: &State) -> Option<Fault> {
-        let mut failure = None;
-        for service in self.services(state).filter(|_| self.condition != WaitFor::Deleted) {
+        match self.condition {
+            WaitFor::Deleted => return None,
+            WaitFor::Stopped => return self.failure_of_stop(state),
+            WaitFor::Active | WaitFor::Running | WaitFor::Healthy | WaitFor::Completed => {}
+        }
+        let mut failure = self.stopped(state);
+        for service in self.started(state) {
             let replicas = self.replicas(state, service);
             let failed = replicas.iter().find(|it| {
                 let is_goal =
@@ -69,6 +83,36 @@ impl Goal<'_> {
             failure = failure.or_else(|| described(state, failed?, "has failed"));
         }
         failure
+    }
+
+    /// Returns the error for a service that was started again, or that waits only for lost replicas.
+    fn failure_of_stop(&self, state: &State) -> Option<Fault> {
+        let name = self.deployment;
+        if let Some(service) = self.started(state).next() {
+            let message = format!("{name}/{} was started again meanwhile", service.name);
+            return Some(Fault::new(ErrorCode::Conflict, message).with("operation", "start"));
+        }
+        if self.services(state).any(|it| state.is_stopping(name, &it.name)) {
+            return None;
+        }
+        let mut replicas = self.services(state).flat_map(|it| self.replicas(state, it));
+        let lost = replicas.find_map(|it| described(state, &it, "may still run"))?;
+        Some(lost.with("hint", "it stops when its node is back; all other replicas have stopped"))
+    }
+
+    /// Returns the error for a goal that has nothing left to run, because of a stop.
+    fn stopped(&self, state: &State) -> Option<Fault> {
+        let deployment = state.deployments.get(self.deployment)?;
+        let is_stopped = match self.service {
+            Some(service) => deployment.stopped.contains(service),
+            None => state.is_stopped_entirely(deployment),
+        };
+        is_stopped.then(|| stopped_fault(self.deployment, self.service))
+    }
+
+    /// Returns the goal's services that are not stopped.
+    fn started<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s ServiceSpec> {
+        self.services(state).filter(move |it| !state.is_stopped(self.deployment, &it.name))
     }
 
     /// Returns the error of the first replica that is held up.

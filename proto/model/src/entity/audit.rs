@@ -108,6 +108,8 @@ audit_types! {
     Scale "scale",
     SecretRemove "secret_remove",
     SecretWrite "secret_write",
+    Start "start",
+    Stop "stop",
     TokenIssue "token_issue",
     TokenRevoke "token_revoke",
     VolumeAdopt "volume_adopt",

@@ -19,6 +19,9 @@ pub struct Deployment {
     pub previous: Option<Revision>,
     /// Overrides set by `jaco scale`.
     pub scale: BTreeMap<ServiceName, ScaleOverride>,
+    /// The services that `jaco stop` has stopped. They keep their slots.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stopped: BTreeSet<ServiceName>,
     /// Set by `delete`; `Some(true)` removes the volumes as well.
     pub deleting: Option<bool>,
     /// Origin of the last apply.

@@ -1,8 +1,8 @@
 //! Specs of a deployment and its services: replica counts, placement, updates and restarts.
 
 use super::{
-    BoundPath, ContainerSpec, DnsProvider, FileMount, MountKind, NetworkSpec, PortSpec, ProbeSpec,
-    RouteSpec, SecretText, VolumeSpec,
+    BoundPath, ContainerSpec, DnsProvider, FileMount, Isolation, MountKind, NetworkMode,
+    NetworkSpec, PortSpec, ProbeSpec, RouteSpec, SecretText, VolumeSpec,
 };
 use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,17 @@ pub struct DeploymentSpec {
 }
 
 impl DeploymentSpec {
+    /// Returns the direct and indirect [prerequisites](ServiceSpec::prerequisites) of a service.
+    pub fn prerequisites_of(&self, service: &ServiceName) -> BTreeSet<&ServiceName> {
+        let mut found = BTreeSet::new();
+        let mut open: Vec<_> = self.services.get(service).into_iter().collect();
+        while let Some(next) = open.pop() {
+            let new = next.prerequisites().filter(|name| found.insert(*name));
+            open.extend(new.filter_map(|name| self.services.get(name)));
+        }
+        found
+    }
+
     /// Returns the file mounts of all services.
     pub fn files(&self) -> impl Iterator<Item = &FileMount> {
         self.services.values().flat_map(|service| &service.container.files)
@@ -96,6 +107,27 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
+    /// Returns the services that must start before this one, and stop after it.
+    pub fn prerequisites(&self) -> impl Iterator<Item = &ServiceName> {
+        self.depends_on.iter().map(|it| &it.service).chain(self.namespace_owners())
+    }
+
+    /// Returns the services whose network, IPC or PID namespace this service joins. Its replicas must
+    /// run on the same nodes as theirs.
+    pub fn namespace_owners(&self) -> BTreeSet<&ServiceName> {
+        let container = &self.container;
+        let mut joined = BTreeSet::new();
+        if let NetworkMode::Service(service) = &container.network_mode {
+            joined.insert(service);
+        }
+        for isolation in [&container.security.ipc, &container.security.pid] {
+            if let Isolation::Service(service) = isolation {
+                joined.insert(service);
+            }
+        }
+        joined
+    }
+
     /// Returns the compose keys of the named volumes that the service mounts.
     pub fn mounted_volumes(&self) -> impl Iterator<Item = &str> {
         self.container.mounts.iter().filter_map(|mount| match &mount.kind {

@@ -142,6 +142,12 @@ pub struct AppliedView {
     /// The project paths that are copied to the nodes, such as `./nginx.conf`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uploads: Vec<String>,
+    /// The stopped services that the apply has started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub started: Vec<String>,
+    /// The replica counts of the files that `jaco scale` overrides.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overrides: Vec<OverrideView>,
     /// Duration of the request.
     pub duration_seconds: f64,
 }
@@ -187,6 +193,8 @@ pub enum WaitFor {
     Completed,
     /// The deployment has been removed.
     Deleted,
+    /// The containers that `stop` ends have been removed.
+    Stopped,
 }
 
 /// One line of `GET /v1/deployments/{name}/wait`.
@@ -247,12 +255,42 @@ pub struct ScaledService {
     pub to: u32,
 }
 
+/// A replica count of the files that `jaco scale` overrides.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverrideView {
+    pub service: String,
+    /// The count in the files.
+    pub file: u32,
+    /// The count that applies.
+    pub replicas: u32,
+}
+
+/// Body of `POST /v1/deployments/{name}/stop` and `POST /v1/deployments/{name}/start`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SwitchRequest {
+    /// Empty means all services.
+    #[serde(default)]
+    pub services: Vec<String>,
+}
+
+/// Response to `stop` and `start`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SwitchedView {
+    pub deployment: String,
+    /// The services that were not in the requested state before.
+    pub services: Vec<String>,
+}
+
 /// Response to `restart`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestartedView {
     pub deployment: String,
     /// Instances that are replaced or restarted.
     pub restarted: Vec<String>,
+    /// The stopped services that are started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub started: Vec<String>,
 }
 
 /// Response to `delete`.
@@ -319,6 +357,12 @@ pub struct PlanView {
     pub uploads: Vec<String>,
     pub unplaced: Vec<UnplacedView>,
     pub warnings: Vec<Warning>,
+    /// The stopped services that an apply would start.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub started: Vec<String>,
+    /// The replica counts of the files that `jaco scale` overrides.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overrides: Vec<OverrideView>,
     /// The sum over all services; omitted if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_downtime_seconds: Option<f64>,

@@ -39,7 +39,7 @@ pub struct DeploymentRow {
     pub applied_revision: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_revision: Option<u64>,
-    /// `pending`, `active`, `updating`, `degraded`, `paused` or `deleting`.
+    /// `pending`, `active`, `updating`, `degraded`, `paused`, `stopping`, `stopped` or `deleting`.
     #[serde(default)]
     pub state: String,
     /// Legacy alias of `state`.
@@ -65,6 +65,12 @@ pub struct DeploymentRow {
     pub running: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutView>,
+    /// The services that `jaco stop` has stopped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped: Vec<String>,
+    /// The replica counts of the files that `jaco scale` overrides.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overrides: Vec<super::OverrideView>,
 }
 
 /// The progress of a rollout, summed over all services of a deployment.

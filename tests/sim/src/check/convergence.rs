@@ -150,12 +150,13 @@ fn check_deployments(state: &State) -> Result<(), String> {
     for deployment in state.deployments.values() {
         let DeploymentStatusSummary { status, details, .. } = deployment_status(state, deployment);
         let is_explained = match status {
-            DeploymentStatus::Active => true,
+            DeploymentStatus::Active | DeploymentStatus::Stopped => true,
             _ if deployment.name.as_str() == crate::hopeless::HOPELESS => !details.is_empty(),
             DeploymentStatus::Paused => !details.is_empty(),
             DeploymentStatus::Pending
             | DeploymentStatus::Degraded
             | DeploymentStatus::Updating
+            | DeploymentStatus::Stopping
             | DeploymentStatus::Deleting => false,
         };
         // Data on a node that is or was being removed waits for an operator.

@@ -105,6 +105,7 @@ fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
         revision: record.number,
         previous: None,
         scale: BTreeMap::new(),
+        stopped: Default::default(),
         deleting: None,
         origin: Origin::default(),
         updated_at: WallMs(0),

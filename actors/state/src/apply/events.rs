@@ -1,0 +1,113 @@
+//! Records the events that `jaco events` shows, in the command that makes the change.
+//!
+//! The functions that take a new version of an entity compare it with the stored one, so they are
+//! called before it is stored. Events are no part of the state hash, and their texts may change.
+
+mod audited;
+mod replica;
+
+pub(super) use audited::audited;
+pub(super) use replica::{instance, instance_ended, waiting};
+
+use super::Tx;
+use crate::State;
+use jaco_model::entity::{ClusterEvent, EventId, EventType, Node, Rollout, RolloutState};
+use jaco_model::{DeploymentName, Fault, level};
+
+/// Maximum size of a message, in bytes.
+const MESSAGE_MAX: usize = 300;
+
+/// Records the start and the end of a rollout.
+pub(super) fn rollout(tx: &mut Tx<'_>, new: &Rollout) {
+    let old = tx.state.rollouts.get(&(new.deployment.clone(), new.service.clone()));
+    let from = old.filter(|old| old.to == new.to).map(|old| old.state);
+    // A revision has a rollout also for each service that it leaves alone.
+    if from == Some(new.state) || (new.total == 0 && new.reason.is_none()) {
+        return;
+    }
+    let revision = new.to;
+    let message = match new.state {
+        RolloutState::InProgress => format!("revision {revision} started"),
+        RolloutState::Completed => format!("revision {revision} completed"),
+        RolloutState::Paused => format!("revision {revision} paused"),
+        RolloutState::Aborted => format!("revision {revision} failed"),
+    };
+    let event = ClusterEvent {
+        deployment: Some(new.deployment.clone()),
+        service: Some(new.service.clone()),
+        from: from.map(|it| it.as_str().to_owned()),
+        ..event(tx, EventType::Rollout, new.state.as_str(), message)
+    };
+    record(tx, caused_by(event, new.reason.as_ref()));
+}
+
+/// Records the changes of a node's status and conditions.
+pub(super) fn node(tx: &mut Tx<'_>, new: &Node) {
+    let Some(old) = tx.state.nodes.get(&new.id).cloned() else { return };
+    let mut changes = Vec::new();
+    if old.status != new.status {
+        let to = new.status.as_str();
+        changes.push((Some(old.status.as_str()), to, to.to_owned()));
+    }
+    for condition in new.facts.conditions.iter().filter(|it| !old.has_condition(it)) {
+        changes.push((None, condition, format!("reports {condition}")));
+    }
+    for condition in old.facts.conditions.iter().filter(|it| !new.has_condition(it)) {
+        changes.push((Some(condition), "cleared", format!("no longer reports {condition}")));
+    }
+    for (from, to, message) in changes {
+        let (host, from) = (Some(new.name.clone()), from.map(str::to_owned));
+        record(tx, ClusterEvent { host, from, ..event(tx, EventType::Node, to, message) });
+    }
+}
+
+/// Records the end of a deletion.
+pub(super) fn purged(tx: &mut Tx<'_>, name: &DeploymentName) {
+    let event = event(tx, EventType::Deployment, "deleted", "deleted".to_owned());
+    record(tx, ClusterEvent { deployment: Some(name.clone()), ..event });
+}
+
+/// Builds the next event, without a subject.
+fn event(tx: &Tx<'_>, kind: EventType, to: &str, message: String) -> ClusterEvent {
+    let epoch = tx.state.cluster.as_ref().map_or(0, |cluster| cluster.epoch);
+    let first = EventId { epoch, index: tx.index, ordinal: 0 };
+    let last = tx.state.events.get_max().map(|(id, _)| *id).filter(|last| *last >= first);
+    ClusterEvent {
+        id: last.map_or(first, |last| EventId { ordinal: last.ordinal.saturating_add(1), ..last }),
+        ts: tx.now,
+        kind,
+        deployment: None,
+        service: None,
+        replica: None,
+        instance: None,
+        host: None,
+        domain: None,
+        from: None,
+        to: to.to_owned(),
+        code: None,
+        message,
+    }
+}
+
+fn caused_by(event: ClusterEvent, cause: Option<&Fault>) -> ClusterEvent {
+    let Some(cause) = cause else { return event };
+    let message = format!("{}: {}", event.message, cause.message);
+    ClusterEvent { code: Some(cause.code), message, ..event }
+}
+
+/// Stores an event, and drops the oldest one if there are too many.
+fn record(tx: &mut Tx<'_>, event: ClusterEvent) {
+    if tx.state.feature_level() < level::EVENTS {
+        return;
+    }
+    // A message can quote the output of a container.
+    let kept = &event.message[..event.message.floor_char_boundary(MESSAGE_MAX)];
+    let mark = if kept.len() < event.message.len() { "…" } else { "" };
+    let message = kept.replace(char::is_control, " ") + mark;
+    tx.state.put(ClusterEvent { message, ..event });
+    if tx.state.events.len() > State::EVENTS_KEPT
+        && let Some(oldest) = tx.state.events.get_min().map(|(id, _)| *id)
+    {
+        tx.state.take::<ClusterEvent>(&oldest);
+    }
+}

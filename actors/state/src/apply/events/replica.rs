@@ -1,0 +1,139 @@
+//! The events of replicas. The scheduler's steps carry no reason, so it is derived from the state.
+
+use super::{caused_by, event, record};
+use crate::apply::Tx;
+use crate::{State, host_of, target_hash, wanted_count};
+use jaco_model::entity::{
+    ClusterEvent, Desired, EventType, Instance, InstanceState, NodeStatus, Replica, Slot,
+};
+
+/// Records the placement, the retirement or a new status of an instance.
+pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
+    let (state, status) = (&*tx.state, &new.status);
+    let Some(old) = state.instances.get(&new.id) else {
+        let message =
+            format!("placed on {}: {}", host_of(state, &new.node), why_placed(state, new));
+        return record(tx, about(tx, new, None, status.state.as_str(), message));
+    };
+    let (from, to) = (Some(old.status.state), status.state.as_str());
+    let code = |it: &Instance| it.status.fault.as_ref().map(|fault| fault.code);
+    let has_restarted = status.restarts > old.status.restarts;
+    let event = if old.desired == Desired::Run && new.desired == Desired::Stop {
+        about(tx, new, from, "stopping", format!("stopping: {}", why_retired(state, new)))
+    } else if old.status.state != status.state
+        || has_restarted
+        || (code(new).is_some() && code(new) != code(old))
+    {
+        let message = match has_restarted {
+            true => format!("{to} (restart {})", status.restarts),
+            false => to.to_owned(),
+        };
+        caused_by(about(tx, new, from, to, message), status.fault.as_ref())
+    } else if new.in_place > old.in_place {
+        about(tx, new, from, "restarting", format!("restart requested by {}", tx.identity))
+    } else {
+        return;
+    };
+    record(tx, event);
+}
+
+/// Records that an instance has left the state.
+pub(in crate::apply) fn instance_ended(tx: &mut Tx<'_>, instance: &Instance, from: InstanceState) {
+    let message = match instance.status.state {
+        InstanceState::Stopped => "stopped".to_owned(),
+        _ => format!("given up: {} cannot report it", host_of(tx.state, &instance.node)),
+    };
+    record(tx, about(tx, instance, Some(from), InstanceState::Stopped.as_str(), message));
+}
+
+/// Records that a slot waits for a new kind of reason.
+pub(in crate::apply) fn waiting(tx: &mut Tx<'_>, new: &Replica) {
+    let Some(reason) = &new.waiting else { return };
+    let old = tx.state.replicas.get(&new.id).and_then(|old| old.waiting.as_ref());
+    if old.is_some_and(|old| old.code == reason.code) {
+        return;
+    }
+    let event = ClusterEvent {
+        deployment: Some(new.deployment.clone()),
+        service: Some(new.service.clone()),
+        replica: Some(new.id.clone()),
+        ..event(tx, EventType::Replica, "waiting", "waiting".to_owned())
+    };
+    record(tx, caused_by(event, Some(reason)));
+}
+
+fn about(
+    tx: &Tx<'_>,
+    instance: &Instance,
+    from: Option<InstanceState>,
+    to: &str,
+    message: String,
+) -> ClusterEvent {
+    ClusterEvent {
+        deployment: Some(instance.deployment.clone()),
+        service: Some(instance.service.clone()),
+        replica: Some(instance.id.replica.clone()),
+        instance: Some(instance.id.clone()),
+        host: Some(host_of(tx.state, &instance.node).as_str().into()),
+        from: from.map(|it| it.as_str().to_owned()),
+        ..event(tx, EventType::Replica, to, message)
+    }
+}
+
+fn why_placed(state: &State, new: &Instance) -> String {
+    let past = state.replicas.get(&new.id.replica).into_iter().flat_map(|it| &it.past);
+    let earlier = state.instances_of(&new.id.replica).map(AsRef::as_ref).chain(past);
+    let Some(old) = earlier.max_by_key(|it| it.id.generation) else {
+        return "new replica".to_owned();
+    };
+    if old.spec_hash != new.spec_hash {
+        return format!("update to revision {}", new.revision);
+    }
+    let requested = || (old.restart_nonce < new.restart_nonce).then(|| "start or restart".into());
+    node_problem(state, old).or_else(requested).unwrap_or_else(|| format!("replaces {}", old.id))
+}
+
+fn why_retired(state: &State, instance: &Instance) -> String {
+    let (name, service) = (&instance.deployment, &instance.service);
+    let Some(deployment) = state.deployments.get(name).filter(|it| it.deleting.is_none()) else {
+        return "the deployment is deleted".to_owned();
+    };
+    let Some((_, spec)) = state.current_specs_of(instance) else {
+        return "the service was removed".to_owned();
+    };
+    if deployment.stopped.contains(service) {
+        return "the service is stopped".to_owned();
+    }
+    if target_hash(state, name, service) != Some(instance.spec_hash.as_str()) {
+        return format!("update to revision {}", deployment.revision);
+    }
+    let is_restarted = |it: &Replica| it.restart_nonce > instance.restart_nonce;
+    let is_surplus = || {
+        let n_slots = state.replicas_of(&(name.clone(), service.clone())).count();
+        n_slots > wanted_count(state, deployment, spec) as usize
+    };
+    node_problem(state, instance).unwrap_or_else(|| {
+        let reason = match instance.slot {
+            _ if state.replicas.get(&instance.id.replica).is_some_and(|it| is_restarted(it)) => {
+                "restart"
+            }
+            _ if instance.status.fault.is_some() => "it has failed",
+            Slot::Index(_) if is_surplus() => "scaled down",
+            Slot::Node(_) if is_surplus() => "the service no longer runs on this node",
+            Slot::Index(_) | Slot::Node(_) => "it is replaced",
+        };
+        reason.to_owned()
+    })
+}
+
+/// Returns the reason why the instance cannot stay on its node, if there is one.
+fn node_problem(state: &State, instance: &Instance) -> Option<String> {
+    let problem = match state.nodes.get(&instance.node) {
+        None => "was removed",
+        Some(node) if node.status == NodeStatus::Down => "is down",
+        Some(node) if node.lacks_engine() => "has lost its Docker Engine",
+        Some(node) if node.drain.is_some() || node.leaving.is_some() => "is drained",
+        Some(_) => return None,
+    };
+    Some(format!("{} {problem}", host_of(state, &instance.node)))
+}

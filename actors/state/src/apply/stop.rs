@@ -1,0 +1,79 @@
+//! The `stop` and `start` commands. They mark services, and the scheduler acts on the marks.
+
+use super::Tx;
+use super::restart::{check_service, request_replacement, resume, slots};
+use jaco_model::command::Reply;
+use jaco_model::entity::{AuditType, Deployment, Desired};
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::{DeploymentName, Fault, ServiceName};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub(super) fn stop(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    named: &BTreeSet<ServiceName>,
+) -> Result<Reply, Fault> {
+    let (deployment, spec) = validate(tx, name, named)?;
+    let meant = spec.services.keys().filter(|it| named.is_empty() || named.contains(*it));
+    let services: BTreeSet<_> =
+        meant.filter(|it| !deployment.stopped.contains(*it)).cloned().collect();
+    store(tx, &deployment, &deployment.stopped | &services, AuditType::Stop);
+    Ok(Reply::Switched { services })
+}
+
+pub(super) fn start(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    named: &BTreeSet<ServiceName>,
+) -> Result<Reply, Fault> {
+    let (_, spec) = validate(tx, name, named)?;
+    let needed: BTreeSet<_> = named.iter().flat_map(|it| spec.prerequisites_of(it)).collect();
+    let is_meant = |it: &ServiceName| named.is_empty() || named.contains(it) || needed.contains(it);
+    Ok(Reply::Switched { services: start_services(tx, name, is_meant) })
+}
+
+/// Starts the stopped services that `is_meant` accepts, and returns them.
+pub(super) fn start_services(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    is_meant: impl Fn(&ServiceName) -> bool,
+) -> BTreeSet<ServiceName> {
+    let Some(deployment) = tx.state.deployments.get(name).cloned() else { return BTreeSet::new() };
+    let (started, stopped): (BTreeSet<_>, _) =
+        deployment.stopped.iter().cloned().partition(is_meant);
+    store(tx, &deployment, stopped, AuditType::Start);
+    for service in &started {
+        resume(tx, &(name.clone(), service.clone()));
+        for replica in slots(tx, name, service) {
+            // A requested instance waits for `depends_on`; an automatic replacement would not.
+            if tx.state.instances_of(&replica.id).all(|it| it.desired == Desired::Stop) {
+                request_replacement(tx, &replica);
+            }
+        }
+    }
+    started
+}
+
+fn validate(
+    tx: &Tx<'_>,
+    name: &DeploymentName,
+    named: &BTreeSet<ServiceName>,
+) -> Result<(Arc<Deployment>, Arc<DeploymentSpec>), Fault> {
+    let deployment = tx.live_deployment(name)?;
+    named.iter().try_for_each(|service| check_service(tx, name, service))?;
+    let record = tx.state.current(name).ok_or_else(|| tx.unknown_deployment(name))?;
+    Ok((deployment, record.spec.clone()))
+}
+
+/// Stores the set of stopped services if it has changed, and audits the difference.
+fn store(tx: &mut Tx<'_>, old: &Deployment, stopped: BTreeSet<ServiceName>, kind: AuditType) {
+    let changed = old.stopped.symmetric_difference(&stopped).map(ServiceName::as_str);
+    let changed = changed.collect::<Vec<_>>().join(", ");
+    if changed.is_empty() {
+        return;
+    }
+    tx.state.put(Deployment { stopped, updated_at: tx.now, ..old.clone() });
+    tx.mark_changed(&old.name);
+    tx.audit(kind, &[("deployment", old.name.to_string()), ("services", changed)]);
+}

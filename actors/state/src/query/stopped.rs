@@ -1,0 +1,75 @@
+//! Services that `jaco stop` has stopped, and the counts that `jaco scale` overrides.
+
+use super::{Verdict, assess_instance, wanted_count};
+use crate::State;
+use jaco_model::entity::{Deployment, Instance, InstanceState};
+use jaco_model::spec::ServiceSpec;
+use jaco_model::view::OverrideView;
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
+
+impl State {
+    /// Returns true if the service is stopped, or is being stopped.
+    pub fn is_stopped(&self, deployment: &DeploymentName, service: &ServiceName) -> bool {
+        self.deployments.get(deployment).is_some_and(|it| it.stopped.contains(service))
+    }
+
+    /// Returns the names of the stopped services.
+    pub fn stopped_services(&self, deployment: &DeploymentName) -> Vec<String> {
+        let stopped = self.deployments.get(deployment).into_iter().flat_map(|it| &it.stopped);
+        stopped.map(ToString::to_string).collect()
+    }
+
+    /// Returns true if a service is stopped, and no other one has anything left to run.
+    pub fn is_stopped_entirely(&self, deployment: &Deployment) -> bool {
+        let name = &deployment.name;
+        let is_idle = |service: &ServiceSpec| {
+            let instances = self.instances_of_service(&(name.clone(), service.name.clone()));
+            let n_finished = instances.filter(|it| self.outlasts_stop(it)).count();
+            n_finished >= wanted_count(self, deployment, service) as usize
+        };
+        let mut services = self.current(name).into_iter().flat_map(|it| it.spec.services.values());
+        !deployment.stopped.is_empty()
+            && services.all(|it| deployment.stopped.contains(&it.name) || is_idle(it))
+    }
+
+    /// Returns the instances of a service that a stop has yet to end.
+    pub fn left_to_stop<'a>(
+        &'a self,
+        deployment: &DeploymentName,
+        service: &ServiceName,
+    ) -> impl Iterator<Item = &'a Instance> + use<'a> {
+        let instances = self.instances_of_service(&(deployment.clone(), service.clone()));
+        instances.map(AsRef::as_ref).filter(|it| !self.outlasts_stop(it))
+    }
+
+    /// Returns true while a stop of the service waits for an instance whose node can report it.
+    pub fn is_stopping(&self, deployment: &DeploymentName, service: &ServiceName) -> bool {
+        let is_known = |it| assess_instance(self, it).0 != InstanceState::Lost;
+        self.is_stopped(deployment, service) && self.left_to_stop(deployment, service).any(is_known)
+    }
+
+    /// Returns true for a one-shot that has done its work. It stays, so that a start does not
+    /// repeat it.
+    fn outlasts_stop(&self, instance: &Instance) -> bool {
+        self.is_finished(instance) && assess_instance(self, instance).1 == Verdict::Finished
+    }
+
+    /// Returns the replica counts of the files that `jaco scale` overrides.
+    pub fn overrides(&self, deployment: &DeploymentName) -> Vec<OverrideView> {
+        let scale = self.deployments.get(deployment).into_iter().flat_map(|it| &it.scale);
+        scale
+            .map(|(service, it)| OverrideView {
+                service: service.to_string(),
+                file: it.file,
+                replicas: it.replicas,
+            })
+            .collect()
+    }
+}
+
+/// Builds the error for a stopped service, or for a stopped deployment.
+pub fn stopped_fault(deployment: &DeploymentName, service: Option<&ServiceName>) -> Fault {
+    let target = service.map_or(deployment.to_string(), |it| format!("{deployment}/{it}"));
+    Fault::new(ErrorCode::Stopped, format!("{target} is stopped"))
+        .with("hint", format!("`jaco start {target}` starts it"))
+}

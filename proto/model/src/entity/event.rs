@@ -1,0 +1,120 @@
+//! The events that `jaco events` shows: changes of the cluster, each with its cause.
+
+use crate::{DeploymentName, ErrorCode, InstanceId, NodeName, ReplicaId, ServiceName, WallMs};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::str::FromStr;
+
+/// One change of a replica, rollout, deployment, node or certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterEvent {
+    pub id: EventId,
+    /// Cluster time of the change.
+    pub ts: WallMs,
+    #[serde(rename = "type")]
+    pub kind: EventType,
+    /// For a certificate, the deployment that owns the domain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<DeploymentName>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceName>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<ReplicaId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance: Option<InstanceId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<NodeName>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
+    /// The subject's state before the change, if it had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The subject's new state, or the action that was taken.
+    pub to: String,
+    /// The error that caused the change, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<ErrorCode>,
+    /// One line without control characters.
+    pub message: String,
+}
+
+/// The position of an event, which is the same on every node. Written as `1-4711-0`.
+///
+/// It names the log entry instead of counting events, so that a version which records other events
+/// does not shift all later ids.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct EventId {
+    /// The cluster's epoch, because a rescue or restore uses log indexes again.
+    pub epoch: u64,
+    /// The log index of the change.
+    pub index: u64,
+    /// The position among the events of that log entry.
+    pub ordinal: u32,
+}
+
+impl fmt::Display for EventId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}-{}", self.epoch, self.index, self.ordinal)
+    }
+}
+
+impl FromStr for EventId {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<EventId, String> {
+        let parse = || {
+            let (epoch, rest) = text.split_once('-')?;
+            let (index, ordinal) = rest.split_once('-')?;
+            let (epoch, index) = (epoch.parse().ok()?, index.parse().ok()?);
+            Some(EventId { epoch, index, ordinal: ordinal.parse().ok()? })
+        };
+        parse().ok_or_else(|| format!("{text:?} is not the id of an event, such as 1-4711-0"))
+    }
+}
+
+impl From<EventId> for String {
+    fn from(id: EventId) -> String {
+        id.to_string()
+    }
+}
+
+impl TryFrom<String> for EventId {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<EventId, String> {
+        text.parse()
+    }
+}
+
+/// The kind of thing that an event is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EventType {
+    Replica,
+    Rollout,
+    Deployment,
+    Node,
+    Certificate,
+}
+
+impl EventType {
+    pub const ALL: [EventType; 5] = [
+        EventType::Replica,
+        EventType::Rollout,
+        EventType::Deployment,
+        EventType::Node,
+        EventType::Certificate,
+    ];
+
+    /// Returns the serialised name.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            EventType::Replica => "replica",
+            EventType::Rollout => "rollout",
+            EventType::Deployment => "deployment",
+            EventType::Node => "node",
+            EventType::Certificate => "certificate",
+        }
+    }
+}
