@@ -3,9 +3,9 @@
 use crate::pass::Pass;
 use crate::reconcile_service::shared;
 use jaco_model::entity::{Deployment, Desired, Instance, RevisionRecord, RolloutState, Slot};
-use jaco_model::spec::{DeploymentSpec, ServiceSpec};
+use jaco_model::spec::{Dependency, DeploymentSpec, ServiceSpec};
 use jaco_model::{Fault, ServiceName, WallMs};
-use jaco_state::State;
+use jaco_state::{State, Verdict, assess, dependency_met};
 use std::collections::BTreeSet;
 
 /// Sorts the services topologically, breaking ties by name. Validation rejects cycles; services in
@@ -67,7 +67,27 @@ pub(crate) fn first_unmet(
     spec: &ServiceSpec,
 ) -> Option<Fault> {
     let mut dependencies = spec.depends_on.iter();
-    dependencies.find_map(|d| jaco_state::dependency_met(state, &deployment.name, d).err())
+    dependencies.find_map(|d| dependency_met(state, &deployment.name, d).err())
+}
+
+/// Returns the waiting reason for the first unmet condition on a service that is starting. The
+/// conditions of indirect dependencies count too, because a finished one-shot passes on no wait.
+pub(crate) fn first_starting(
+    state: &State,
+    deployment: &DeploymentSpec,
+    spec: &ServiceSpec,
+) -> Option<Fault> {
+    let is_starting = |dependency: &&Dependency| {
+        let mut replicas =
+            state.replicas_of(&(deployment.name.clone(), dependency.service.clone()));
+        replicas.any(|it| matches!(assess(state, it).verdict, Verdict::Progressing(_)))
+    };
+    let earlier = deployment.prerequisites_of(&spec.name).into_iter();
+    let earlier = earlier.filter_map(|name| deployment.services.get(name));
+    let dependencies = std::iter::once(spec).chain(earlier).flat_map(|it| &it.depends_on);
+    dependencies
+        .filter(is_starting)
+        .find_map(|it| dependency_met(state, &deployment.name, it).err())
 }
 
 /// Returns the start of the latest completed rollout that replaced a dependency with `restart:

@@ -11,6 +11,7 @@ use crate::slot_view::SlotView;
 use crate::waiting_reasons;
 use jaco_model::entity::{RolloutState, Slot};
 use jaco_model::{ErrorCode, Fault, ServiceName};
+use std::cell::LazyCell;
 
 /// State of a slot's old instances at the time the new one starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +31,10 @@ impl<'a> Pass<'a> {
         let rolls_back = rollout.is_some_and(|rollout| {
             rollout.to == service.record.number && rollout.state == RolloutState::Aborted
         });
-        let mut unmet_cache = None;
+        let (state, deployment, record, spec) =
+            (self.state, service.deployment, service.record, service.spec);
+        let unmet = LazyCell::new(|| dependencies::first_unmet(state, deployment, spec));
+        let starting = LazyCell::new(|| dependencies::first_starting(state, &record.spec, spec));
         for index in 0..service.slots.len() {
             if self.steps_left() == 0 {
                 return;
@@ -47,15 +51,13 @@ impl<'a> Pass<'a> {
             if !slot.is_empty() || rolls_back {
                 continue;
             }
-            if waits_for_dependencies(service, slot) && self.displaced(service, slot).is_none() {
-                let state = self.state;
-                let unmet = unmet_cache.get_or_insert_with(|| {
-                    dependencies::first_unmet(state, service.deployment, service.spec)
-                });
-                if let Some(unmet) = unmet {
-                    service.slots[index].waiting_reason = Some(unmet.clone());
-                    continue;
-                }
+            let waits =
+                waits_for_dependencies(service, slot) && self.displaced(service, slot).is_none();
+            let reason = waits.then(|| (*unmet).clone()).flatten();
+            let reason = reason.or_else(|| slot.is_restarted().then(|| (*starting).clone())?);
+            if reason.is_some() {
+                service.slots[index].waiting_reason = reason;
+                continue;
             }
             match self.find_node(service, index, OldInstance::Gone) {
                 Ok(node) => {
@@ -200,8 +202,6 @@ fn freed_by<'v>(
 /// Returns true if the slot's next instance must wait for `depends_on`, which is the case when a
 /// user requested it. Automatic replacements do not wait, so that a crash cannot cascade.
 pub(crate) fn waits_for_dependencies(service: &Service<'_>, slot: &SlotView<'_>) -> bool {
-    let nonce = slot.replica.map_or(0, |replica| replica.restart_nonce);
-    slot.last_lost()
-        .or_else(|| slot.last_ended())
-        .is_none_or(|last| last.spec_hash != service.wanted.hash || last.restart_nonce < nonce)
+    let last = slot.last_lost().or_else(|| slot.last_ended());
+    slot.is_restarted() || last.is_none_or(|last| last.spec_hash != service.wanted.hash)
 }

@@ -46,7 +46,10 @@ impl<'a> Pass<'a> {
                 continue;
             }
             let lease = if service.spec.singleton { self.await_leases(slot) } else { None };
-            let held = match slot.lost.last() {
+            // An instance that `jaco stop` has retired on a down node may still run there.
+            let stays = service.spec.on_node_loss.action == NodeLossAction::Wait;
+            let stopped = slot.last_lost().filter(|_| stays && slot.is_restarted());
+            let held = match slot.lost.last().copied().or(stopped) {
                 Some(lost) => self.reason_to_wait(service, slot, lost),
                 None => self.drained_data_reason(service, slot),
             };

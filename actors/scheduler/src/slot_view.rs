@@ -193,6 +193,12 @@ impl<'a> SlotView<'a> {
         past.into_iter().chain(self.leaving.last().copied()).max_by_key(|i| i.id.generation)
     }
 
+    /// Returns true if a start or restart was requested after the last instance was placed.
+    pub(crate) fn is_restarted(&self) -> bool {
+        let nonce = self.replica.map_or(0, |replica| replica.restart_nonce);
+        self.last_lost().or_else(|| self.last_ended()).is_some_and(|it| it.restart_nonce < nonce)
+    }
+
     /// Returns true if a replacement was placed after `since` and then retired. The slot then keeps
     /// its old instance until the user changes something. A replacement that was lost with its node,
     /// or that a drain evicted, does not count.

@@ -13,8 +13,10 @@ use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::{Drain, InstanceState, Ipam, Leaving};
 use jaco_model::load::{Footprint, NodeLoad};
 use jaco_model::spec::DeploymentSpec;
+use jaco_model::view::WaitFor;
 use jaco_model::{InstanceId, NodeName, ReplicaId, Revision, ServiceName};
 use jaco_scheduler::{Dirty, Input, Preview};
+use jaco_state::Goal;
 use std::fmt::Write;
 use std::time::Duration;
 use world::{World, specs};
@@ -75,6 +77,14 @@ impl Script {
                 deployment: script.spec.name.clone(),
                 services: [(ServiceName::new(words[0]), words[1].parse().unwrap())].into(),
             }),
+            "stop" | "start" => self.send(|script| {
+                let deployment = script.spec.name.clone();
+                let services = words.iter().copied().map(ServiceName::new).collect();
+                match word {
+                    "stop" => Command::Stop { deployment, services },
+                    _ => Command::Start { deployment, services },
+                }
+            }),
             "restart" => self.send(|script| {
                 let target = match words.first() {
                     Some(replica) => RestartTarget::Replica { replica: ReplicaId::new(*replica) },
@@ -127,6 +137,8 @@ impl Script {
             }
             "plan" => self.plan(&words),
             "show" => self.show(),
+            "status" => self.status(rest),
+            "events" => self.events(rest.parse().unwrap()),
             other => panic!("no such command: {other}"),
         }
     }
@@ -271,6 +283,34 @@ impl Script {
         }
         for slot in &view.unplaced {
             writeln!(text, "unplaced {}: {:?}", slot.replica, slot.nodes).unwrap();
+        }
+        text
+    }
+
+    /// Shows the deployment's state, and the result of a wait for `active` or `stopped`.
+    fn status(&self, goal: &str) -> String {
+        let (state, deployment) = (&self.world.state, &self.spec.name);
+        let summary = jaco_state::deployment_status(state, &state.deployments[deployment]);
+        let condition = if goal == "stopped" { WaitFor::Stopped } else { WaitFor::Active };
+        let goal = Goal { deployment, service: None, condition };
+        let result = match goal.failure(state).or(goal.obstacle(state)) {
+            _ if goal.is_reached(state) => "reached".to_owned(),
+            fault => fault.map_or("waits".to_owned(), |it| it.message),
+        };
+        let (status, running, wanted) = (summary.status.as_str(), summary.running, summary.wanted);
+        format!("{status} {running}/{wanted}; wait for {condition:?}: {result}\n")
+    }
+
+    /// Shows the last events.
+    fn events(&self, count: usize) -> String {
+        let events = &self.world.state.events;
+        let mut text = String::new();
+        for event in events.values().skip(events.len().saturating_sub(count)) {
+            let replica = event.replica.as_ref().map(ToString::to_string);
+            let service = event.service.as_ref().map(ToString::to_string);
+            let subject = replica.or(service).or(event.host.as_ref().map(ToString::to_string));
+            let (kind, subject) = (event.kind.as_str(), subject.unwrap_or("-".to_owned()));
+            writeln!(text, "{kind} {subject}: {}", event.message).unwrap();
         }
         text
     }

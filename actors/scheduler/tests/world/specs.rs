@@ -3,8 +3,8 @@
 use jaco_fixtures as fixtures;
 use jaco_model::spec::{
     Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, FailureAction, Mount,
-    MountKind, NetworkMode, PlacementPolicy, PortMode, PortSpec, Preference, RestartCondition,
-    ServiceMode, ServiceSpec, UpdateOrder, VolumeSpec,
+    MountKind, NetworkMode, NodeLossAction, PlacementPolicy, PortMode, PortSpec, Preference,
+    RestartCondition, ServiceMode, ServiceSpec, UpdateOrder, VolumeSpec,
 };
 use jaco_model::{Millis, NodeName, ServiceName, name};
 
@@ -64,6 +64,7 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         }
 
         "ends" => service.restart.condition = RestartCondition::None,
+        "stays" => service.on_node_loss.action = NodeLossAction::Wait,
         _ => set_placement(service, key, value),
     }
 }

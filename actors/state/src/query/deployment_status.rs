@@ -103,7 +103,10 @@ fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceC
     let wanted = wanted_count(state, deployment, spec);
     let name = spec.name.clone();
     let mut count = ServiceCount { name, wanted, running: 0, updated: 0, failed: 0 };
-    for replica in assessed(state, deployment, &spec.name) {
+    // A finished one-shot would make a stopped deployment look as if a part of it ran.
+    let is_stopped = deployment.stopped.contains(&spec.name);
+    let counts = |it: &Assessment<'_>| !is_stopped || it.verdict != Verdict::Finished;
+    for replica in assessed(state, deployment, &spec.name).filter(counts) {
         count.running += u32::from(replica.verdict.is_available());
         count.updated += u32::from(replica.is_done());
         count.failed += u32::from(matches!(replica.verdict, Verdict::Failed(_)));
