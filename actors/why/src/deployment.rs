@@ -2,10 +2,12 @@
 
 use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
-use crate::replica::{broken_by, in_progress};
+use crate::replica::{broken_by, in_progress, stopped};
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode};
-use jaco_state::{Assessment, DeploymentStatus, ServiceCount, assess, deployment_status};
+use jaco_state::{
+    Assessment, DeploymentStatus, ServiceCount, assess, deployment_status, stopped_fault,
+};
 
 pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     let mut chain = Chain::new("deployment", name.to_string());
@@ -21,6 +23,10 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     }
     let applied = format!("revision {} by {}", record.number, record.identity);
     chain.add_since("manifest", "state", Some(record.applied_at), Ok(applied));
+    if summary.status == DeploymentStatus::Stopped && summary.details.is_empty() {
+        chain.add("services", "state", Err(stopped(&stopped_fault(name, None))));
+        return chain.end("");
+    }
     let mut links: Vec<_> =
         summary.services.iter().map(|service| (service, service_link(cx, name, service))).collect();
     // The first broken link becomes the summary, so causes must precede the services that wait.
@@ -42,6 +48,9 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
     if let Some((id, fault)) = replicas.iter().find_map(|it| Some((&it.replica.id, it.obstacle()?)))
     {
         return Err(broken_by(fault, format!("{count}; {id}: {}", fault.message), id));
+    }
+    if cx.state.is_stopped(name, &service.name) {
+        return Err(stopped(&stopped_fault(name, Some(&service.name))));
     }
     if service.running < service.wanted {
         let awaited = replicas.iter().find_map(|it| it.verdict.reason());

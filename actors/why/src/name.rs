@@ -9,13 +9,13 @@ use crate::endpoint::{Endpoint, hostname, is_down};
 use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, UpstreamResolver};
 use crate::name_target::{NameKind, NameTarget, ServiceMatch, find_target, scopes};
 use crate::path::container_link;
-use crate::replica::fix_for;
+use crate::replica::{fix_for, stopped};
 use crate::subject::Slot;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, Replica, Scope};
 use jaco_model::spec::NetworkMode;
 use jaco_model::view::WhyView;
-use jaco_state::{Preference, State, shown_instance};
+use jaco_state::{Preference, State, shown_instance, stopped_fault};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of replicas that are listed individually.
@@ -204,6 +204,9 @@ fn replicas(cx: Context<'_>, endpoint: &Endpoint<'_>, named: &ServiceMatch<'_>) 
     let word = if named.by == NameKind::Tasks { "running" } else { "ready" };
     if good > 0 {
         return Ok(format!("{good} of {} {word}: {listed}", slots.len()));
+    }
+    if cx.state.is_stopped(&named.spec.name, &named.service.name) {
+        return Err(stopped(&stopped_fault(&named.spec.name, Some(&named.service.name))));
     }
     let Some((slot, shown)) = first_bad else {
         let fix = format!("`jaco scale {}/{}=1`", named.spec.name, named.service.name);

@@ -106,6 +106,9 @@ fn manifest(cx: Context<'_>, chain: &mut Chain, replica: &Replica, instance: Opt
 
 /// Explains a slot without an instance.
 fn waiting(replica: &Replica, verdict: &Verdict) -> BrokenLink {
+    if let Verdict::Stopped(fault) = verdict {
+        return stopped(fault);
+    }
     match (verdict.obstacle(), verdict.reason()) {
         (Some(fault), _) => {
             // The message names only the first few nodes.
@@ -135,6 +138,11 @@ pub(crate) fn broken_by(fault: &Fault, detail: String, replica: &ReplicaId) -> B
         false => fix_for(fault.code, replica),
     };
     BrokenLink::of(fault, detail, fix)
+}
+
+/// Builds the link for something that `jaco stop` has stopped.
+pub(crate) fn stopped(fault: &Fault) -> BrokenLink {
+    BrokenLink::of(fault, &fault.message, "run `jaco start`")
 }
 
 /// Builds the link for a step that needs only time.

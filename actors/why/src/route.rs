@@ -6,7 +6,7 @@ use crate::cert;
 use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::checks::Context;
 use crate::ingress::{dns_link, listener_links};
-use crate::replica::fix_for;
+use crate::replica::{fix_for, stopped};
 use crate::subject::domains;
 use jaco_model::entity::Replica;
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
@@ -15,6 +15,7 @@ use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, ServiceName};
 use jaco_state::{
     DeploymentRoute, Verdict, assess, domain_owner, route_of_path, routed_specs, routes_of_host,
+    stopped_fault,
 };
 
 pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
@@ -136,6 +137,9 @@ fn replicas(
     let total = slots.len();
     let first = slots.iter().find(|slot| !serving(slot));
     let link: Link = match (first, ready) {
+        _ if cx.state.is_stopped(deployment, service) => {
+            Err(stopped(&stopped_fault(deployment, Some(service))))
+        }
         (None, 0) => {
             let detail = format!("{deployment}/{service} has no replica");
             let fix = format!("`jaco scale {deployment}/{service}=1`");

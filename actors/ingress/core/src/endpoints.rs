@@ -40,7 +40,10 @@ pub(crate) fn service_of(
     }
     keep_preferred(state, local, &mut endpoints);
     let deployment = state.deployments.get(&spec.name);
-    let wanted = deployment.and_then(|deployment| state.wanted_replicas(deployment, service));
+    let wanted = match state.is_stopped(&spec.name, &service.name) {
+        true => Some(0),
+        false => deployment.and_then(|deployment| state.wanted_replicas(deployment, service)),
+    };
     Service {
         deployment: spec.name.clone(),
         name: service.name.clone(),
