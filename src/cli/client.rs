@@ -86,6 +86,16 @@ impl Client {
         self.session.server()
     }
 
+    /// Returns the number of servers to choose from.
+    pub(crate) fn server_count(&self) -> usize {
+        self.session.pool.target.servers.len()
+    }
+
+    /// Makes the next request start with another server, if there is one.
+    pub(crate) fn prefer_next_server(&self) {
+        self.session.prefer_next();
+    }
+
     /// Returns the name of the context that has supplied the servers.
     pub(crate) fn context(&self) -> Option<&str> {
         self.session.pool.target.context.as_deref()

@@ -23,6 +23,7 @@ mod input_flags;
 #[cfg(all(feature = "host", target_os = "linux"))]
 #[path = "../../tests/interface/mod.rs"]
 mod interface;
+mod log_stream;
 mod manifest;
 mod origin;
 mod output;

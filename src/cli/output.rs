@@ -21,6 +21,13 @@ pub(crate) fn print(text: &str) {
     }
 }
 
+/// Replaces the text on a terminal. It overwrites from the top left and erases the leftovers, which
+/// avoids flicker.
+pub(crate) fn redraw(text: &str, is_first: bool) {
+    let clear = if is_first { "\u{1b}[2J" } else { "" };
+    print(&format!("{clear}\u{1b}[H{}\u{1b}[J", text.replace('\n', "\u{1b}[K\n")));
+}
+
 /// Prints one line on standard error.
 pub(crate) fn eprint_line(line: &str) {
     // A failure to write to standard error cannot be reported anywhere.

@@ -6,10 +6,12 @@ use crate::content::{ClusterHandle, Content};
 use crate::hub::{StatusChannels, overloaded};
 use crate::network_setup::forwarders;
 use jaco_acme::Resolvers;
-use jaco_api::{Admission, Backend, BoxFuture, Cluster, LogStream, NodeConfig, PeerReachability};
+use jaco_api::{Admission, Backend, BoxFuture, Cluster, NodeConfig, PeerReachability};
 use jaco_backup::{Backups, Parts};
 use jaco_images::{Images, Lookup, ResolvedImage};
-use jaco_inspect::{Inventory, InventoryRequest, LogQuery, TakeInventory};
+use jaco_inspect::{
+    Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, TakeInventory, Usages,
+};
 use jaco_kit::{Clock, Supervisor};
 use jaco_membership::Host;
 use jaco_model::access::Rights;
@@ -231,8 +233,12 @@ impl Backend for DaemonBackend {
         Box::pin(jaco_inspect::why(rpc, resolvers, state, suspects, now, question))
     }
 
-    fn logs(&self, instance: &Instance, host: &str, query: LogQuery) -> LogStream {
-        jaco_inspect::logs(&self.channels.rpc, instance, host, query)
+    fn logs(&self, instance: &Instance, host: &str, selection: Selection) -> LogEntries {
+        jaco_inspect::logs(&self.channels.rpc, instance, host, selection)
+    }
+
+    fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>> {
+        Box::pin(self.channels.rpc.call(node, request))
     }
 
     fn children(&self) -> Vec<ChildView> {

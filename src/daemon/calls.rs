@@ -2,7 +2,7 @@
 
 use crate::content::Content;
 use crate::hub::{Hub, HubHandle};
-use jaco_inspect::{CollectFacts, ReadLogs, TakeInventory};
+use jaco_inspect::{CollectFacts, MeasureUsage, ReadLogs, TakeInventory};
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
 use jaco_model::{Fault, NodeId};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
@@ -26,6 +26,7 @@ pub(crate) fn table(hub: &HubHandle, engine: &DriverHandle, content: &Content) -
     let mut handlers = table.handlers;
     handlers.call(engine.clone(), |driver, _, it: TakeInventory| it.serve(driver.engine()));
     handlers.stream(engine.clone(), |driver, _, it: ReadLogs, _| it.serve(driver));
+    handlers.call((), |(), _, it: MeasureUsage| it.serve());
     content.store.register(&mut handlers);
     content.images.register(&mut handlers);
     handlers

@@ -9,7 +9,7 @@ use crate::request::RequestContext;
 use crate::tls_connection::Connection;
 use actix_web::http::header::AUTHORIZATION;
 use actix_web::{HttpMessage, HttpRequest};
-use jaco_endpoints::{Access, BearerToken, Endpoint, GetLogs, GetStatus, Route, Why};
+use jaco_endpoints::{Access, BearerToken, Endpoint, GetLogs, GetStatus, Route, StreamLogs, Why};
 use jaco_kit::task;
 use jaco_model::command::Command;
 use jaco_model::entity::Token;
@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 /// Time without a leader after which this node may have missed a revocation.
 const LEADERLESS_MAX: Duration = Duration::from_secs(15);
 /// The endpoints that are answered even then, because they help to find the cause.
-const DIAGNOSTIC: [Route; 3] = [GetStatus::ROUTE, Why::ROUTE, GetLogs::ROUTE];
+const DIAGNOSTIC: [Route; 4] = [GetStatus::ROUTE, Why::ROUTE, GetLogs::ROUTE, StreamLogs::ROUTE];
 /// Interval of the checks that no change of the state triggers: expiry and loss of the leader.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// Minimum time between the consistent reads for unknown tokens.

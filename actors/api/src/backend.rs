@@ -2,12 +2,12 @@
 
 use futures_util::Stream;
 use jaco_images::{Lookup, ResolvedImage};
-use jaco_inspect::{Inventory, InventoryRequest, LogQuery};
+use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{BackupSchedule, Instance};
 use jaco_model::view::{
-    BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView, JoinView, LogLine,
+    BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView, JoinView,
     ProjectFiles, RecoverRequest, RecoveryView, SettingsView, WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
@@ -20,9 +20,6 @@ use std::time::Duration;
 
 /// A future that may move between threads.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
-
-/// A stream of log lines that ends when there is nothing left to follow.
-pub type LogStream = Pin<Box<dyn Stream<Item = Result<LogLine, Fault>> + Send>>;
 
 /// The bytes of a download. An error aborts it.
 pub type ByteStream = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Fault>> + Send>>;
@@ -58,6 +55,12 @@ pub struct PeerReachability {
 impl PeerReachability {
     /// A leader sends several heartbeats per second, so this silence has no harmless cause.
     const LEADER_SILENCE_MAX: Duration = Duration::from_secs(10);
+
+    /// Returns true for a suspect from which nothing has arrived for some seconds. A call to it
+    /// would only wait for its timeout.
+    pub(crate) fn is_silent(&self, node: &NodeId) -> bool {
+        self.suspects.contains(node) && self.ages.get(node).is_none_or(|age| age.as_secs() >= 3)
+    }
 
     /// Adds a silent leader to the suspects. An overloaded node discards its failed probes, and
     /// would otherwise take its state and its tokens for current.
@@ -138,7 +141,10 @@ pub trait Backend: Send + Sync + 'static {
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>>;
 
     /// Log lines of one instance.
-    fn logs(&self, instance: &Instance, host: &str, query: LogQuery) -> LogStream;
+    fn logs(&self, instance: &Instance, host: &str, selection: Selection) -> LogEntries;
+
+    /// Measures what containers on `node` use.
+    fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>>;
 
     /// This node's metrics in the Prometheus text format, or `None` if they are disabled.
     fn metrics(&self) -> Option<String>;

@@ -52,6 +52,7 @@ mod secrets_configs;
 mod server;
 mod settings;
 mod states;
+mod stats;
 mod status;
 mod stream;
 mod target;
@@ -68,7 +69,7 @@ mod wait;
 mod why;
 
 pub use admission::Admission;
-pub use backend::{Backend, BoxFuture, ByteStream, LogStream, Membership, PeerReachability};
+pub use backend::{Backend, BoxFuture, ByteStream, Membership, PeerReachability};
 pub use caller::Caller;
 pub use cluster_handle::{Cluster, NodeConfig};
 pub use join_api::JoinService;

@@ -1,132 +1,89 @@
-//! `GET /v1/logs`: the lines of many replicas, merged as they arrive.
+//! The endpoints for logs: the lines of many replicas, merged as they arrive.
 
-use crate::backend::LogStream;
+mod merge;
+mod roster;
+
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field, not_found};
-use crate::states::States;
 use crate::stream::LineStream;
 use crate::target::Target;
-use futures_util::stream::{self, SelectAll, StreamExt};
-use jaco_endpoints::{GetLogs, LogsQuery};
-use jaco_inspect::LogQuery;
-use jaco_model::entity::Instance;
-use jaco_model::view::{ErrorBody, LogItem, LogLine};
-use jaco_model::{ErrorCode, Fault, InstanceId, WallMs};
+use futures_util::StreamExt;
+use jaco_endpoints::{GetLogs, LogEvent, LogsQuery, LogsRequest, StreamLogs};
+use jaco_model::view::{ErrorBody, LogItem};
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
-use std::collections::BTreeSet;
+use roster::Roster;
+use std::future::ready;
 use std::sync::Arc;
+
+impl Handle for StreamLogs {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<LogEvent>> {
+        open(api, self.body).await
+    }
+}
 
 impl Handle for GetLogs {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<LogItem>> {
-        let query = self.query;
-        if query.previous && query.follow {
-            let message = "previous cannot be combined with follow";
-            return Err(invalid_field("previous", "conflict", message).into());
-        }
-        let state = api.state()?;
-        let target = Target::parse(&state, &query.target)?;
-        let wanted = LogQuery {
-            follow: query.follow,
-            since: query.since.map(WallMs),
-            until: query.until.map(WallMs),
-            tail: query.tail,
-        };
-        let mut merged = MergedLogs::new(api.clone(), target, wanted);
-        merged.add_instances(&state, query.previous);
-        if merged.known.is_empty() && !query.follow {
-            return Err(no_container(&query).into());
-        }
-        let lines = if query.follow {
-            merged.follow(api.states.clone()).left_stream()
-        } else {
-            merged.lines.right_stream()
-        };
-        let failed = |error| LogItem::Failed(ErrorBody { error, errors: Vec::new() });
-        Ok(lines.map(move |line| line.map_or_else(failed, LogItem::Log)).boxed_local())
+        let LogsQuery { target, follow, since, until, tail, previous } = self.query;
+        let targets = vec![target];
+        let request = LogsRequest { targets, follow, since, until, tail, previous, resume: None };
+        let items = open(api, request).await?.filter_map(|event| ready(item(event)));
+        // A followed stream of this endpoint ends at the limit of streams.
+        let items = futures_util::stream::unfold(Some(items), move |items| async move {
+            let mut items = items?;
+            let item = items.next().await?;
+            let is_refused =
+                matches!(&item, LogItem::Failed(it) if it.error.code == ErrorCode::TooManyRequests);
+            Some((item, (!(follow && is_refused)).then_some(items)))
+        });
+        Ok(items.boxed_local())
     }
 }
 
-/// The error for a target that has no container to read from.
-fn no_container(query: &LogsQuery) -> Fault {
-    let what = if query.previous { "no ended container" } else { "no container yet" };
-    not_found("container", &query.target, format!("{} has {what}", query.target))
+/// Reduces an event to the two kinds of items that every client can decode.
+fn item(event: LogEvent) -> Option<LogItem> {
+    match event {
+        LogEvent::Line { line, .. } => Some(LogItem::Log(line)),
+        LogEvent::Gap(error) | LogEvent::Interrupted(error) | LogEvent::Failed(error) => {
+            Some(LogItem::Failed(ErrorBody { error, errors: Vec::new() }))
+        }
+        LogEvent::Positions(_) | LogEvent::Resumed(_) | LogEvent::Stale(_) | LogEvent::End => None,
+    }
 }
 
-/// The merged logs of all instances of a target. While following, new instances are added
-/// automatically.
-struct MergedLogs {
-    api: Arc<Api>,
-    target: Target,
-    query: LogQuery,
-    known: BTreeSet<InstanceId>,
-    lines: SelectAll<LogStream>,
+async fn open(api: Arc<Api>, mut request: LogsRequest) -> ApiResult<LineStream<LogEvent>> {
+    if request.previous && request.follow {
+        let message = "previous cannot be combined with follow";
+        return Err(invalid_field("previous", "conflict", message).into());
+    }
+    if request.resume.is_some() && !request.follow {
+        return Err(invalid_field("resume", "conflict", "resume needs follow").into());
+    }
+    // The node that has served the client before may be ahead of this one.
+    let is_current = request.resume.is_none() || merge::catch_up(&api).await;
+    let state = api.state()?;
+    let targets = targets(&state, &request)?;
+    let roster = match request.resume.take() {
+        Some(positions) => Roster::resumed(targets, positions),
+        None if request.previous => Roster::of_previous_runs(targets, &state),
+        None => Roster::new(targets, &state),
+    };
+    let may_wait = request.follow && (roster.is_resumed || !roster.is_exhausted());
+    if !may_wait && !roster.has_container(&state) {
+        let what = if request.previous { "no ended container" } else { "no container yet" };
+        let name = request.targets.join(", ");
+        return Err(not_found("container", &name, format!("{name} has {what}")).into());
+    }
+    Ok(merge::merge(api, request, roster, is_current))
 }
 
-impl MergedLogs {
-    fn new(api: Arc<Api>, target: Target, query: LogQuery) -> MergedLogs {
-        MergedLogs { api, target, query, known: BTreeSet::new(), lines: SelectAll::new() }
+/// Parses the targets. A resumed stream goes on as long as one of them still exists.
+fn targets(state: &State, request: &LogsRequest) -> Result<Vec<Target>, Fault> {
+    if request.targets.is_empty() {
+        return Err(invalid_field("targets", "required", "name at least one target"));
     }
-
-    /// Opens the log of every matching instance that is not being read yet.
-    fn add_instances(&mut self, state: &State, previous: bool) {
-        if previous {
-            let past = state.replicas.values().filter_map(|replica| replica.past.last());
-            past.for_each(|instance| self.add(state, instance));
-            return;
-        }
-        for instance in state.instances.values() {
-            self.add(state, instance);
-        }
-        if let Target::Instance(id) = &self.target
-            && let Some(replica) = state.replicas.get(&id.replica)
-        {
-            replica.past.iter().for_each(|instance| self.add(state, instance));
-        }
-    }
-
-    fn add(&mut self, state: &State, instance: &Instance) {
-        let Instance { deployment, service, id, .. } = instance;
-        let exact = match &self.target {
-            Target::Instance(wanted) => wanted == id,
-            other => other.contains(deployment, service, &id.replica),
-        };
-        let has_container = instance.status.container_id.is_some()
-            || instance.status.exit_code.is_some()
-            || instance.status.started_at.is_some();
-        if exact && has_container && self.known.insert(id.clone()) {
-            let host = jaco_state::host_of(state, &instance.node);
-            self.lines.push(self.api.backend.logs(instance, &host, self.query.clone()));
-        }
-    }
-
-    /// Streams lines until the client disconnects, or until a limit of streams is reached: the
-    /// refused log would be missing for as long as the others are followed.
-    fn follow(self, states: States) -> impl futures_util::Stream<Item = Result<LogLine, Fault>> {
-        stream::unfold(Some((self, states)), |following| async move {
-            let (mut merged, mut states) = following?;
-            loop {
-                let next = async {
-                    match merged.lines.next().await {
-                        Some(line) => line,
-                        // All streams have ended. Only a state change can add another.
-                        None => std::future::pending().await,
-                    }
-                };
-                tokio::select! {
-                    line = next => {
-                        let code = line.as_ref().err().map(|fault| fault.code);
-                        let goes_on = code != Some(ErrorCode::TooManyRequests);
-                        return Some((line, goes_on.then_some((merged, states))));
-                    }
-                    changed = states.changed() => {
-                        changed?;
-                        // A replica that joins late is read from its start, not from its tail.
-                        merged.query.tail = None;
-                        merged.add_instances(&states.take_current(), false);
-                    }
-                }
-            }
-        })
-    }
+    let parsed = request.targets.iter().map(|target| Target::parse(state, target));
+    let known: Vec<Target> = parsed.clone().flatten().collect();
+    if request.resume.is_some() && !known.is_empty() { Ok(known) } else { parsed.collect() }
 }

@@ -2,6 +2,7 @@
 //! instance.
 
 use jaco_model::command::RestartTarget;
+use jaco_model::entity::Instance;
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, ReplicaId, ServiceName};
 use jaco_state::State;
 
@@ -59,6 +60,14 @@ impl Target {
             Target::Service(name, wanted) => name == deployment && wanted == service,
             Target::Replica(id) => id == replica,
             Target::Instance(instance) => instance.replica == *replica,
+        }
+    }
+
+    /// Returns true if the target includes this instance.
+    pub(crate) fn selects(&self, instance: &Instance) -> bool {
+        match self {
+            Target::Instance(id) => *id == instance.id,
+            other => other.contains(&instance.deployment, &instance.service, &instance.id.replica),
         }
     }
 

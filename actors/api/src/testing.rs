@@ -1,12 +1,12 @@
 //! [`TestDaemon`]: a [`Backend`] over the real state machine and a real content store, without
 //! raft, peers or an engine.
 
-use crate::backend::{Backend, BoxFuture, ByteStream, LogStream, Membership, PeerReachability};
+use crate::backend::{Backend, BoxFuture, ByteStream, Membership, PeerReachability};
 use crate::cluster_handle::{Cluster, NodeConfig};
 use jaco_content::Store;
 use jaco_fixtures as fixtures;
 use jaco_images::{Images, Lookup, ResolvedImage};
-use jaco_inspect::{Inventory, InventoryRequest, LogQuery};
+use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
@@ -210,8 +210,15 @@ impl Backend for TestDaemon {
         Box::pin(ready(diagnosis.map(|it| it.explain(&Default::default()))))
     }
 
-    fn logs(&self, _: &Instance, _: &str, _: LogQuery) -> LogStream {
+    fn logs(&self, _: &Instance, _: &str, _: Selection) -> LogEntries {
         Box::pin(futures_util::stream::empty())
+    }
+
+    /// Node `b` is too old to measure.
+    fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>> {
+        let usages = request.containers.into_iter().map(|id| (id, Default::default())).collect();
+        let too_old = Fault::new(ErrorCode::VersionSkew, "unknown method");
+        Box::pin(ready(if node.as_str() == "b" { Err(too_old) } else { Ok(usages) }))
     }
 
     fn children(&self) -> Vec<jaco_model::view::ChildView> {

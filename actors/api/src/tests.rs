@@ -7,6 +7,7 @@ mod reach;
 mod resources;
 mod tokens;
 mod uploads;
+mod watching;
 
 use crate::caller::Caller;
 use crate::context::Api;

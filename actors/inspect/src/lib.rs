@@ -8,11 +8,15 @@ mod facts;
 mod inventory;
 mod logs;
 mod returned_data;
+mod stats;
 mod why;
 
 pub use facts::FactSources;
 pub use inventory::{ComposeVolume, Inventory, InventoryRequest, TakeInventory};
 pub use jaco_runtime::LogQuery;
-pub use logs::{ReadLogs, logs};
+pub use logs::{
+    LogEntries, LogEntry, LogReader, LogSubject, OpenLog, Reach, ReadLogs, Selection, gap, logs,
+};
 pub use returned_data::take_back_data;
+pub use stats::{MeasureUsage, Usages};
 pub use why::{CollectFacts, why};

@@ -1,5 +1,10 @@
 //! Streams the logs of a container from the engine of its node.
 
+mod cursor;
+mod reader;
+
+pub use reader::{LogReader, LogSubject, OpenLog, Reach, gap};
+
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use jaco_model::entity::Instance;
 use jaco_model::view::LogLine;
@@ -7,6 +12,34 @@ use jaco_model::{ErrorCode, Fault, ReplicaId, WallMs};
 use jaco_peers::rpc::{Empty, Items, Method, Rpc, StreamCall};
 use jaco_runtime::{DriverHandle, LogError, LogQuery};
 use serde::{Deserialize, Serialize};
+use std::ops::Not;
+
+/// Selects lines of an instance's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    pub query: LogQuery,
+    /// Only the container's last run that has ended.
+    pub is_ended_run: bool,
+}
+
+impl Selection {
+    fn tail(tail: Option<u64>) -> Selection {
+        Selection { query: LogQuery { tail, ..LogQuery::default() }, is_ended_run: false }
+    }
+}
+
+/// A line as its node sends it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEntry {
+    #[serde(flatten)]
+    line: LogLine,
+    /// This is the first line that the node still has, and there may have been earlier ones.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    is_cut: bool,
+}
+
+/// The lines of one read.
+pub type LogEntries = Items<LogEntry>;
 
 /// Asks the node of an instance for its log lines.
 #[derive(Debug, Serialize, Deserialize)]
@@ -17,40 +50,56 @@ pub struct ReadLogs {
     since: Option<WallMs>,
     until: Option<WallMs>,
     tail: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ended_run: Option<EndedRun>,
+}
+
+/// Asks for the last ended run. Its bound replaces that of the request, which is an estimate for
+/// nodes before 0.6.
+#[derive(Debug, Serialize, Deserialize)]
+struct EndedRun {
+    until: Option<WallMs>,
 }
 
 impl StreamCall for ReadLogs {
     const METHOD: Method = Method::Logs;
     type Input = Empty;
-    type Output = LogLine;
+    type Output = LogEntry;
 }
 
 /// Streams the logs of an instance on any node. If they cannot be opened, yields a single error.
-pub fn logs(rpc: &Rpc, instance: &Instance, host: &str, query: LogQuery) -> Items<LogLine> {
-    let LogQuery { follow, since, until, tail } = query;
-    let (replica, host) = (instance.id.replica.clone(), host.to_owned());
-    let request =
-        ReadLogs { instance: instance.clone(), host: host.clone(), follow, since, until, tail };
+pub fn logs(rpc: &Rpc, instance: &Instance, host: &str, selection: Selection) -> LogEntries {
+    let request = ReadLogs::new(instance, host, selection);
+    let host = host.to_owned();
     let explain = move |fault: Fault| {
-        let reason = match fault.code {
-            ErrorCode::NodeUnreachable => fault.message,
-            ErrorCode::TooManyRequests => format!(
-                "this node already reads too many logs from {host}; \
-                 end other `jaco logs --follow` commands, or run this one on {host}"
-            ),
-            _ => return fault,
-        };
-        let fault = Fault::new(fault.code, format!("no logs of {replica}: {reason}"));
-        fault.with("host", &host).with("replica", &replica)
+        if fault.code != ErrorCode::TooManyRequests {
+            return fault;
+        }
+        let message = format!(
+            "this node already reads too many logs from {host}; \
+             end other `jaco logs --follow` commands, or run this one on {host}"
+        );
+        Fault::new(fault.code, message)
     };
     rpc.stream(&instance.node, request).map_err(explain).boxed()
 }
 
 impl ReadLogs {
+    fn new(instance: &Instance, host: &str, selection: Selection) -> ReadLogs {
+        let LogQuery { follow, since, until, tail } = selection.query;
+        let ended_run = selection.is_ended_run.then_some(EndedRun { until });
+        let status = &instance.status;
+        let restart =
+            status.started_at.filter(|_| ended_run.is_some() && status.state.has_process());
+        let until = until.into_iter().chain(restart).min();
+        let (instance, host) = (instance.clone(), host.to_owned());
+        ReadLogs { instance, host, follow, since, until, tail, ended_run }
+    }
+
     /// Reads the lines from this node's engine.
-    pub fn serve(self, driver: DriverHandle) -> Items<LogLine> {
-        let ReadLogs { instance, host, follow, since, until, tail } = self;
-        let query = LogQuery { follow, since, until, tail };
+    pub fn serve(self, driver: DriverHandle) -> LogEntries {
+        let ReadLogs { instance, host, follow, since, until, tail, ended_run } = self;
+        let mut query = LogQuery { follow, since, until, tail };
         let opened = async move {
             let Instance { id, status, .. } = instance;
             let container = status.container_id.unwrap_or_else(|| id.to_string());
@@ -58,17 +107,21 @@ impl ReadLogs {
                 Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
                     .with("op", "logs")
             })?;
-            let lines = match engine.logs(&container, query.clone()).await {
+            if let Some(EndedRun { until }) = ended_run {
+                query = driver.ended_run(&engine, &container, LogQuery { until, ..query }).await;
+            }
+            let is_whole = since.is_none() && tail.is_none();
+            let (lines, mut is_cut) = match engine.logs(&container, query.clone()).await {
+                Ok(lines) => (lines, is_whole && engine.has_rotated_log(&container).await),
                 // The driver may have saved the logs before it removed the container.
-                Err(missing @ LogError::Missing(_)) => {
-                    driver.kept_logs(&id, &query).await.ok_or(missing)
+                Err(error @ LogError::Missing(_)) => {
+                    driver.kept_logs(&id, &query).await.ok_or_else(|| fault(&error))?
                 }
-                lines => lines,
+                Err(error) => return Err(fault(&error)),
             };
-            let replica = id.replica;
-            let lines = lines.map_err(|error| fault(&error, &replica))?;
             Ok(lines.map(move |line| {
-                line.map(|line| view(line, &replica, &host)).map_err(|e| fault(&e, &replica))
+                let line = view(line.map_err(|error| fault(&error))?, &id.replica, &host);
+                Ok(LogEntry { line, is_cut: std::mem::take(&mut is_cut) })
             }))
         };
         opened.try_flatten_stream().boxed()
@@ -91,13 +144,13 @@ fn rfc3339(ns: u64) -> String {
     format!("{}.{:09}Z", seconds.trim_end_matches('Z'), ns % 1_000_000_000)
 }
 
-fn fault(error: &LogError, replica: &ReplicaId) -> Fault {
+fn fault(error: &LogError) -> Fault {
     let code = match error {
         LogError::Missing(_) => ErrorCode::NotFound,
         LogError::Unreadable { .. } => ErrorCode::Unsupported,
         LogError::Engine { .. } => ErrorCode::DockerError,
     };
-    Fault::new(code, error.to_string()).with("replica", replica).with("op", "logs")
+    Fault::new(code, error.to_string()).with("op", "logs")
 }
 
 #[cfg(test)]
@@ -121,12 +174,28 @@ mod tests {
         assert_eq!(ReadLogs::METHOD.number(), 6);
     }
 
-    #[tokio::test]
-    async fn an_unreachable_node_is_named_with_the_replica() {
-        let ReadLogs { instance, host, .. } = ReadLogs::decode(REQUEST.into()).unwrap();
-        let lines = logs(&Rpc::new(|_| "a".to_owned()), &instance, &host, LogQuery::default());
-        let message = "no logs of shop-web-0: a: the node cannot be reached";
-        let fault = Fault::new(ErrorCode::NodeUnreachable, message).with("host", "a");
-        assert_eq!(lines.collect::<Vec<_>>().await, [Err(fault.with("replica", "shop-web-0"))]);
+    #[test]
+    fn the_line_of_0_1_keeps_its_bytes_and_ignores_the_mark() {
+        let old = r#"{"ts":"t","replica":"r","host":"h","stream":"stdout","line":"l"}"#;
+        let entry = LogEntry::decode(old.into()).unwrap();
+        assert_eq!(entry.clone().encode(), old.as_bytes());
+        let marked = LogEntry { is_cut: true, ..entry.clone() };
+        assert_eq!(LogLine::decode(marked.encode()).unwrap(), entry.line);
+    }
+
+    #[test]
+    fn an_older_node_ends_the_previous_run_at_the_latest_start() {
+        let mut instance = instance();
+        instance.status.state = jaco_model::entity::InstanceState::Running;
+        instance.status.started_at = Some(WallMs(7));
+        let ask = |is_ended_run| {
+            ReadLogs::new(&instance, "a", Selection { is_ended_run, ..Selection::default() })
+        };
+        assert_eq!((ask(false).until, ask(true).until), (None, Some(WallMs(7))));
+        assert_eq!(ask(true).ended_run.unwrap().until, None);
+    }
+
+    pub(super) fn instance() -> Instance {
+        ReadLogs::decode(REQUEST.into()).unwrap().instance
     }
 }

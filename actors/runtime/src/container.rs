@@ -6,6 +6,7 @@ use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
 use crate::files::Files;
 use crate::inspect::container_facts;
+use crate::runs::{note_restart, restarts_file};
 use bollard::errors::Error as ClientError;
 use bollard::models::{EndpointSettings, NetworkConnectRequest};
 use bollard::query_parameters::{
@@ -153,7 +154,12 @@ impl Engine {
     /// Starts a container. Does nothing if it is already running.
     pub(crate) async fn start(&self, container: &str, files: &Files) -> Result<(), EngineFault> {
         files.remove(&stop_deadline_file(container)).await;
+        let is_restart = self.latest_run(container).await.is_some_and(|(runs, _)| !runs);
+        let at = Clock::new().wall().0;
         let started = self.command_client().start_container(container, None).await;
+        if is_restart && started.is_ok() {
+            note_restart(files, container, at).await;
+        }
         let op = |error: &ClientError| status(error).map_or(EngineFault::CONNECT, |_| "start");
         started.map_err(|error| fault(op(&error), &error))
     }
@@ -214,6 +220,7 @@ impl Engine {
             content.report_writes().await;
         }
         files.remove(&stop_deadline_file(container)).await;
+        files.remove(&restarts_file(container)).await;
         if let Some(name) = name {
             files.remove(name).await;
         }

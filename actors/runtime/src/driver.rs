@@ -91,9 +91,19 @@ impl DriverHandle {
         self.inner.engine.borrow().clone()
     }
 
-    /// The last log lines of an instance whose container was removed, if they are still kept.
-    pub async fn kept_logs(&self, instance: &InstanceId, query: &LogQuery) -> Option<LogStream> {
+    /// The last log lines of an instance whose container was removed, if they are still kept, and
+    /// whether the log had more.
+    pub async fn kept_logs(
+        &self,
+        instance: &InstanceId,
+        query: &LogQuery,
+    ) -> Option<(LogStream, bool)> {
         self.inner.files.saved_logs().read(&instance.to_string(), query).await
+    }
+
+    /// Narrows `query` to the last run of a container that has ended.
+    pub async fn ended_run(&self, engine: &Engine, container: &str, query: LogQuery) -> LogQuery {
+        engine.ended_run(container, &self.inner.files, query).await
     }
 
     /// The pulls in progress.

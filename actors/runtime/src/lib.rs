@@ -25,7 +25,9 @@ mod networks_volumes;
 mod probe;
 mod processes;
 mod purge;
+mod runs;
 mod saved_logs;
+mod usage;
 mod watch;
 mod writers;
 
@@ -43,3 +45,4 @@ pub use jaco_runtime_core::{PullFault, PullReason};
 pub use lease_watchdog::Watchdog;
 pub use load_sampler::LoadSampler;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
+pub use usage::{Cgroup, Counters};

@@ -4,14 +4,15 @@
 //! requested, because merging the logs of several replicas needs them.
 
 use crate::engine::Engine;
-use crate::error::{error_message, is_not_found};
+use crate::error::{error_message, is_not_found, status};
 use crate::inspect::parse_rfc3339_ms;
 use bollard::container::LogOutput;
 use bollard::errors::Error as ClientError;
 use bollard::query_parameters::LogsOptionsBuilder;
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use jaco_model::WallMs;
 use std::collections::VecDeque;
+use std::future::ready;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ pub struct LogQuery {
     pub since: Option<WallMs>,
     /// Only lines up to this moment.
     pub until: Option<WallMs>,
-    /// Number of lines from the end, or `None` for all.
+    /// Number of lines from the end of the selection, or `None` for all.
     pub tail: Option<u64>,
 }
 
@@ -83,17 +84,57 @@ pub enum LogError {
 impl Engine {
     /// Streams the log of a running or exited container, by engine id or instance name.
     pub async fn logs(&self, container: &str, query: LogQuery) -> Result<LogStream, LogError> {
-        let broken = |error: &ClientError| LogError::Engine {
-            container: container.to_owned(),
-            reason: error_message(error),
+        match query.tail {
+            None | Some(0) => self.pieces(container, query).await,
+            // The engine would take the tail first, and apply the bound to what is left.
+            Some(lines) if query.until.is_some() => {
+                let all = LogQuery { tail: None, ..query };
+                let written = self.pieces(container, LogQuery { follow: false, ..all.clone() });
+                let count = written.await?.try_fold(0_u64, |count, _| ready(Ok(count + 1))).await?;
+                let skipped = count.saturating_sub(lines) as usize;
+                Ok(Box::pin(self.pieces(container, all).await?.skip(skipped)))
+            }
+            Some(lines) => {
+                let tail = Some(self.count_pieces(container, lines).await?);
+                self.pieces(container, LogQuery { tail, ..query }).await
+            }
+        }
+    }
+
+    /// Returns true if the container's log has as many files as the engine keeps, so that its first
+    /// lines may be gone. A daemon that cannot look into the engine's directory finds none.
+    pub async fn has_rotated_log(&self, container: &str) -> bool {
+        let oldest = async {
+            let found = self.query_client().inspect_container(container, None).await.ok()?;
+            let files: u32 =
+                found.host_config?.log_config?.config?.get("max-file")?.parse().ok()?;
+            let path = format!("{}.{}", found.log_path?, files.checked_sub(1)?);
+            tokio::fs::try_exists(path).await.ok()
         };
-        let found = self.query_client().inspect_container(container, None).await;
-        let found = found.map_err(|error| match is_not_found(&error) {
-            true => LogError::Missing(container.to_owned()),
-            false => broken(&error),
-        })?;
-        let config = found.host_config.and_then(|host| host.log_config);
-        let driver = config.and_then(|config| config.typ).unwrap_or_default();
+        oldest.await == Some(true)
+    }
+
+    /// Returns the number of pieces in the last `lines` lines. A tail of `lines` pieces could start
+    /// in the middle of a long line.
+    async fn count_pieces(&self, container: &str, lines: u64) -> Result<u64, LogError> {
+        let mut tail = lines.saturating_add(1);
+        loop {
+            let read = self.pieces(container, LogQuery { tail: Some(tail), ..LogQuery::default() });
+            let sizes = read.await?.map_ok(|it| (it.line.len() / PIECE + 1) as u64);
+            let sizes: Vec<u64> = sizes.try_collect().await?;
+            if sizes.len() as u64 > lines {
+                return Ok(sizes.iter().rev().take(lines as usize).sum());
+            }
+            let total: u64 = sizes.iter().sum();
+            if total < tail {
+                return Ok(total.max(lines));
+            }
+            tail = tail.saturating_mul(4);
+        }
+    }
+
+    /// Like [`Engine::logs`], but the tail counts pieces, before the bounds are applied.
+    async fn pieces(&self, container: &str, query: LogQuery) -> Result<LogStream, LogError> {
         let mut options = LogsOptionsBuilder::new()
             .follow(query.follow)
             .stdout(true)
@@ -112,14 +153,24 @@ impl Engine {
         let mut frames = Box::pin(docker.logs(container, Some(options.build()))).peekable();
         // The request is only sent when the stream is polled, so peek to report errors early.
         if let Some(Err(error)) = Pin::new(&mut frames).peek().await {
-            let unreadable = error_message(error).contains("does not support reading");
-            return Err(match unreadable {
-                true => LogError::Unreadable { container: container.to_owned(), driver },
-                false => broken(error),
-            });
+            return Err(self.explain(container, error).await);
         }
         let state = (frames, Assembler::new(&query), container.to_owned());
         Ok(Box::pin(futures_util::stream::unfold(state, next_line)))
+    }
+
+    async fn explain(&self, container: &str, error: &ClientError) -> LogError {
+        let reason = error_message(error);
+        // 409 means that the container is being removed.
+        if is_not_found(error) || status(error) == Some(409) {
+            return LogError::Missing(container.to_owned());
+        }
+        if !reason.contains("does not support reading") {
+            return LogError::Engine { container: container.to_owned(), reason };
+        }
+        let found = self.query_client().inspect_container(container, None).await.ok();
+        let driver = found.and_then(|found| found.host_config?.log_config?.typ).unwrap_or_default();
+        LogError::Unreadable { container: container.to_owned(), driver }
     }
 }
 

@@ -44,7 +44,7 @@ pub(crate) fn of(container: &str) -> impl Iterator<Item = Pid> {
 }
 
 /// Every process with the text of its `/proc/PID/cgroup`.
-fn all() -> impl Iterator<Item = (Pid, String)> {
+pub(crate) fn all() -> impl Iterator<Item = (Pid, String)> {
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
         Some((pid, fs::read_to_string(entry.path().join("cgroup")).ok()?))

@@ -27,7 +27,10 @@ impl SavedLogs {
     /// Saves the last lines of a container's log, on a best-effort basis.
     pub(crate) async fn save(&self, engine: &Engine, instance: &str) {
         let store = |mut line: LogLine| {
-            line.line.truncate(line.line.floor_char_boundary(LINE_BYTES));
+            if line.line.len() > LINE_BYTES {
+                line.line.truncate(line.line.floor_char_boundary(LINE_BYTES));
+                line.line.push('…');
+            }
             (line.ts_ns, line.stream == LogSource::Stderr, line.line)
         };
         let read = async {
@@ -45,20 +48,23 @@ impl SavedLogs {
         }
     }
 
-    /// Returns the saved lines of an instance that match `query`.
-    pub(crate) async fn read(&self, instance: &str, query: &LogQuery) -> Option<LogStream> {
+    /// Returns the saved lines of an instance that match `query`, and whether the log may have had
+    /// more before them.
+    pub(crate) async fn read(&self, instance: &str, query: &LogQuery) -> Option<(LogStream, bool)> {
         let bytes = tokio::fs::read(self.0.join(Path::new(instance).file_name()?)).await.ok()?;
         let mut lines: Vec<Stored> = serde_json::from_slice(&bytes).ok()?;
         let span = query.since.map_or(0, |at| at.0)..=query.until.map_or(u64::MAX, |at| at.0);
+        let is_cut = lines.len() as u64 >= LINES && span.contains(&(lines[0].0 / 1_000_000));
         lines.retain(|(ts_ns, ..)| span.contains(&(ts_ns / 1_000_000)));
         let skipped = lines.len().saturating_sub(query.tail.unwrap_or(LINES).min(LINES) as usize);
-        Some(Box::pin(stream::iter(lines).skip(skipped).map(|(ts_ns, is_stderr, line)| {
+        let lines = stream::iter(lines).skip(skipped).map(|(ts_ns, is_stderr, line)| {
             Ok(LogLine {
                 ts_ns,
                 stream: if is_stderr { LogSource::Stderr } else { LogSource::Stdout },
                 line,
             })
-        })))
+        });
+        Some((Box::pin(lines), is_cut))
     }
 }
 

@@ -9,18 +9,22 @@
 mod access;
 mod bearer;
 mod endpoint;
+mod logs;
 mod query;
 pub mod reply;
 mod request;
 mod route;
+mod stats;
 mod table;
 
 pub use access::{Access, Subject};
 pub use bearer::BearerToken;
 pub use endpoint::{Endpoint, Visit};
+pub use logs::{LogCursor, LogEvent, LogPosition, LogPositions, LogsRequest};
 pub use query::*;
 pub use request::{Body, Chunk, Chunks, Request, bad_request};
 pub use route::{Method, Route};
+pub use stats::{ReplicaStats, StatsQuery, StatsView, Usage};
 pub use table::*;
 
 /// The OpenAPI document. A test generates it, so the binary needs no code for schemas.

@@ -100,7 +100,7 @@ pub struct LogsQuery {
     pub until: Option<u64>,
     /// Number of lines from the end of each log; defaults to all.
     pub tail: Option<u64>,
-    /// Read the last ended container of each replica. Excludes `follow`.
+    /// Read the last ended run of each replica. Excludes `follow`.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub previous: bool,
 }

@@ -7,10 +7,12 @@
 use crate::Access::{Admin, Authenticated, Documents, Host, Operate, Public, Read, Share};
 use crate::Subject;
 use crate::endpoint::{Endpoint, Visit, endpoints};
+use crate::logs::{LogEvent, LogsRequest};
 use crate::query::*;
 use crate::reply::{Download, Json, JsonOrLines, Lines, Raw};
 use crate::request::{Body, Chunk, Chunks, Request, decode_query, encode_query};
 use crate::route::{Route, delete, get, post};
+use crate::stats::{StatsQuery, StatsView};
 use jaco_model::entity::{AuditEvent, ClusterNetwork, CredentialKey};
 use jaco_model::view::*;
 use jaco_model::{ContentId, Fault};
@@ -107,6 +109,10 @@ endpoints! {
         = post("/v1/restart", Operate), on Target(body.target);
     /// Streams log lines, merged over replicas.
     GetLogs { query: LogsQuery } -> Lines<LogItem> = get("/v1/logs", Read), on Visible;
+    /// Streams the logs of several targets, with the positions from which a client can resume.
+    StreamLogs { body: LogsRequest } -> Lines<LogEvent> = post("/v1/logs/stream", Read), on Visible;
+    /// Measures the resource use of the running replicas.
+    GetStats { query: StatsQuery } -> Json<StatsView> = get("/v1/stats", Read), on Visible;
     /// Explains why the actual state differs from the desired one.
     Why { query: WhyQuestion } -> Json<WhyView> = get("/v1/why", Read), on Visible;
     /// Lists audit events, oldest first.

@@ -32,6 +32,7 @@ const READING: &[&str] = &[
     "ls",
     "plan",
     "ps",
+    "stats",
     "status",
     "validate",
     "version",

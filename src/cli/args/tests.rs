@@ -78,12 +78,12 @@ fn errors_suggest_the_closest_known_name() {
 
 #[test]
 fn an_error_after_the_output_flag_uses_that_format() {
-    let Err((failure, format)) = parse(&words("-o json logs")) else {
-        panic!("logs needs a target")
+    let Err((failure, format)) = parse(&words("-o json volume rm")) else {
+        panic!("volume rm needs a name")
     };
     assert_eq!(format, Format::Json);
     assert_eq!(failure.fault().unwrap().code.exit_code(), 2);
-    assert!(failure.fault().unwrap().message.contains("TARGET"), "{failure:?}");
+    assert!(failure.fault().unwrap().message.contains("VOLUME"), "{failure:?}");
 }
 
 /// Collects the full path of every subcommand.

@@ -139,6 +139,7 @@ fn list_commands(list: &mut List) {
     list.read("get certs", Fill::make::<Vec<CertificateView>>);
     list.read("get cert", Fill::make::<CertificateView>);
     list.read("logs", Fill::make::<LogLine>);
+    list.read("stats", Fill::make::<Vec<jaco_endpoints::ReplicaStats>>);
     list.printed("audit", Fill::make::<Vec<audit::Row>>);
     list.read("cluster init", Fill::make::<InitView>);
     list.read("cluster init", Fill::make::<super::cluster::TlsAccess>);

@@ -1,23 +1,23 @@
 //! `jaco logs`: prints the container logs of replicas.
 
 use crate::client::Client;
-use crate::output::{eprint_line, show_item};
-use crate::stream::for_each_item;
+use crate::output::show_item;
 use crate::time::{now, parse_time_flag};
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, log_stream, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{GetLogs, LogsQuery};
-use jaco_model::view::{LogItem, LogLine};
+use jaco_endpoints::LogsRequest;
+use jaco_model::ErrorCode;
+use jaco_model::view::LogLine;
 use regex_lite::Regex;
 
 /// show the logs of replicas
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "logs")]
 pub(crate) struct Logs {
-    /// a deployment, deployment/service or replica
+    /// services, deployments or replicas (default: the project of this directory)
     #[argh(positional, arg_name = "TARGET")]
-    target: String,
-    /// keep streaming new lines, including those of new replicas
+    targets: Vec<String>,
+    /// keep streaming new lines, through restarts, rollouts and lost connections
     #[argh(switch, short = 'f')]
     follow: bool,
     /// only lines since this time: a duration such as 5m, or RFC 3339
@@ -35,7 +35,7 @@ pub(crate) struct Logs {
     /// show the timestamp of each line
     #[argh(switch, short = 't')]
     timestamps: bool,
-    /// read the previous container instead of the current one
+    /// read the run before the last crash, restart or replacement
     #[argh(switch, short = 'p')]
     previous: bool,
     /// omit the replica and host before each line
@@ -46,38 +46,39 @@ pub(crate) struct Logs {
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Logs) -> Outcome {
     let grep = verb.grep.as_deref().map(Regex::new).transpose();
     let grep = grep.map_err(|error| Failure::usage(format!("--grep: {error}")))?;
+    let mut request = request(&verb, now())?;
+    for given in &verb.targets {
+        request.targets.push(project::target(globals, client, Some(given))?);
+    }
+    if request.targets.is_empty() {
+        request.targets.push(project::target(globals, client, None)?);
+    }
+    let read = log_stream::read(globals, client, request, |line| {
+        if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) {
+            show_item(globals, &line, || text(&verb, &line));
+        }
+    });
+    client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+}
+
+/// Checks the flags, and returns the request without its targets.
+fn request(verb: &Logs, now: u64) -> Result<LogsRequest, Failure> {
     if verb.follow && verb.previous {
         return Err(Failure::usage("--previous cannot be combined with --follow"));
     }
-    let query = query(&verb, now())?;
-    let mut failed = false;
-    for_each_item(client, GetLogs { query }, |item| match item {
-        LogItem::Log(line) if grep.as_ref().is_none_or(|grep| grep.is_match(&line.line)) => {
-            show_item(globals, &line, || text(&verb, &line));
-        }
-        LogItem::Log(_) => {}
-        LogItem::Failed(body) => {
-            failed = true;
-            eprint_line(&format!("Error: {}", body.error));
-        }
-    })?;
-    if failed { Err(Failure::Silent(1)) } else { Ok(()) }
-}
-
-fn query(verb: &Logs, now: u64) -> Result<LogsQuery, Failure> {
     let tail = match verb.tail.as_str() {
         "all" => None,
         number => Some(number.parse::<u64>().map_err(|_| {
             Failure::usage(format!("--tail: {number} is neither a number nor all"))
         })?),
     };
-    Ok(LogsQuery {
-        target: verb.target.clone(),
+    Ok(LogsRequest {
         follow: verb.follow,
         previous: verb.previous,
         since: parse_time_flag("--since", verb.since.as_deref(), now)?,
         until: parse_time_flag("--until", verb.until.as_deref(), now)?,
         tail,
+        ..LogsRequest::default()
     })
 }
 
@@ -118,14 +119,8 @@ mod tests {
     }
 
     #[test]
-    fn an_error_in_the_stream_is_recognised() {
-        let fault = r#"{"error":{"code":"docker_error","message":"x"}}"#;
-        assert!(matches!(serde_json::from_str(fault).unwrap(), LogItem::Failed(_)));
-    }
-
-    #[test]
     fn a_tail_is_a_number_or_all() {
-        assert!(query(&parse(&["shop", "--tail", "10"]), 0).is_ok());
-        assert!(query(&parse(&["shop", "--tail", "ten"]), 0).is_err());
+        assert!(request(&parse(&["shop", "--tail", "10"]), 0).is_ok());
+        assert!(request(&parse(&["shop", "--tail", "ten"]), 0).is_err());
     }
 }

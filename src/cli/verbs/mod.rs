@@ -29,6 +29,7 @@ mod rollback;
 mod scale;
 mod secret;
 mod secrets_configs;
+mod stats;
 mod status;
 mod token;
 mod validate;
@@ -71,6 +72,7 @@ enum Verb {
     Ps(ps::Ps),
     Get(get::Get),
     Logs(logs::Logs),
+    Stats(stats::Stats),
     Audit(audit::Audit),
     Cluster(cluster::Cluster),
     Node(node::Node),
@@ -116,6 +118,7 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Ps(verb) => ps::run(globals, &client()?, verb),
         Verb::Get(verb) => get::run(globals, &client()?, verb),
         Verb::Logs(verb) => logs::run(globals, &client()?, verb),
+        Verb::Stats(verb) => stats::run(globals, &client()?, verb),
         Verb::Audit(verb) => audit::run(globals, &client()?, verb),
         Verb::Cluster(verb) => cluster::run(globals, &client()?, verb),
         Verb::Node(verb) => node::run(globals, &client()?, verb),

@@ -1,7 +1,7 @@
 //! `jaco status`: the current state of deployments, replicas, routes and certificates.
 
 use crate::client::Client;
-use crate::output::{Table, notice, print, short_id, show, state, yaml};
+use crate::output::{Table, notice, print, redraw, short_id, show, state, yaml};
 use crate::stream::for_each_item;
 use crate::{Format, Globals, Outcome, failed_revision};
 use argh::{ArgsInfo, FromArgs};
@@ -56,12 +56,7 @@ fn snapshot(globals: &Globals, view: &StatusView, first: bool) {
     match globals.output {
         Format::Json => show(globals, view, String::new),
         Format::Yaml => print(&format!("---\n{}", yaml(view))),
-        Format::Table if globals.redraws() => {
-            // Overwrite from the top left and erase the leftovers, which avoids flicker.
-            let clear = if first { "\u{1b}[2J" } else { "" };
-            let lines = text(globals, view).replace('\n', "\u{1b}[K\n");
-            print(&format!("{clear}\u{1b}[H{lines}\u{1b}[J"));
-        }
+        Format::Table if globals.redraws() => redraw(&text(globals, view), first),
         Format::Table => {
             let line = if first { "" } else { "---\n" };
             print(&format!("{line}{}", text(globals, view)));

@@ -31,7 +31,7 @@ impl Follower {
     fn open(node: &Node, target: &str) -> Result<Follower> {
         let mut socket = UnixStream::connect(node.socket())?;
         socket.set_read_timeout(Some(TIMEOUT))?;
-        let path = format!("/v1/logs?target={target}&follow=true&tail=1");
+        let path = format!("/v1/logs?target={target}&follow=true");
         socket.write_all(format!("GET {path} HTTP/1.1\r\nHost: jaco\r\n\r\n").as_bytes())?;
         Ok(Follower(BufReader::new(socket)))
     }

@@ -10,11 +10,11 @@ use crate::output::{notice, print};
 use crate::progress::{parse_timeout, reach, wait_for};
 use crate::server::Server;
 use crate::{Failure, Globals, Outcome};
-use crate::{build, origin, upload};
+use crate::{build, log_stream, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use embedded::Embedded;
-use jaco_endpoints::{DeleteDeployment, GetCluster, GetHistory, GetLogs, LogsQuery};
-use jaco_model::view::{AppliedView, ApplyRequest, LogItem, WaitFor};
+use jaco_endpoints::{DeleteDeployment, GetCluster, GetHistory, LogsRequest};
+use jaco_model::view::{AppliedView, ApplyRequest, LogLine, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 use sha2::{Digest, Sha256};
 use std::io;
@@ -164,7 +164,7 @@ impl Session<'_> {
             other => other?,
         }
         notice(globals, "Following the logs; Ctrl-C stops and removes the containers.");
-        client.until_interrupted(follow_logs(client, name)).unwrap_or(Ok(()))
+        client.until_interrupted(follow_logs(globals, client, name)).unwrap_or(Ok(()))
     }
 
     fn clean_up(&self, globals: &Globals, client: &Client) -> Result<(), Failure> {
@@ -205,17 +205,11 @@ impl OwnershipFile {
     }
 }
 
-async fn follow_logs(client: &Client, name: &str) -> Outcome {
-    let query =
-        LogsQuery { target: name.to_owned(), follow: true, tail: Some(20), ..Default::default() };
-    let mut lines = client.lines(GetLogs { query }).await?;
-    while let Some(item) = lines.next().await? {
-        match item {
-            LogItem::Log(line) => print(&format!("[{}] {}\n", line.replica, line.line)),
-            LogItem::Failed(body) => return Err(body.into()),
-        }
-    }
-    Ok(())
+async fn follow_logs(globals: &Globals, client: &Client, name: &str) -> Outcome {
+    let targets = vec![name.to_owned()];
+    let request = LogsRequest { targets, follow: true, tail: Some(20), ..Default::default() };
+    let show = |line: LogLine| print(&format!("[{}] {}\n", line.replica, line.line));
+    log_stream::read(globals, client, request, show).await
 }
 
 /// Waits up to 10 s for the node to be ready. The API is up before the engine is connected.

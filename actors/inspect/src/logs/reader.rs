@@ -1,0 +1,423 @@
+//! [`LogReader`]: reads the log of one instance to its end, however often the connection breaks.
+//!
+//! It needs only plain reads with `tail`, so it works with nodes of every version.
+//!
+//! | position | read |
+//! |---|---|
+//! | `Tail` | the last lines, without following, which yields a cursor |
+//! | `Start` | the whole log |
+//! | `After` | growing tails until one has the cursor, then a followed tail twice as long |
+
+#[cfg(test)]
+mod tests;
+
+use super::cursor::{Skip, Verdict, advance, is_anchor};
+use super::{LogEntries, LogEntry, Selection, rfc3339};
+use futures_util::StreamExt;
+use jaco_endpoints::{LogCursor, LogEvent, LogPosition};
+use jaco_kit::Clock;
+use jaco_model::entity::Instance;
+use jaco_model::view::LogLine;
+use jaco_model::{ErrorCode, Fault, WallMs};
+use std::fmt;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+/// The tails in which a cursor is sought. Most readers are only a few lines behind.
+const TAILS: [Option<u64>; 4] = [Some(64), Some(2_048), Some(65_536), None];
+
+/// The pause between attempts, and between checks of a silent read.
+const RETRY_EVERY: Duration = Duration::from_secs(1);
+
+/// An engine skips the files that it rotates while a follower stalls, and does not say so.
+const STALL: Duration = Duration::from_secs(5);
+
+/// The facts about an instance that its reader acts on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogSubject {
+    pub instance: Instance,
+    pub host: String,
+    pub reach: Reach,
+    /// The instance has left the state, so its log no longer grows.
+    pub is_gone: bool,
+    /// The next read is the last, and is not tried again.
+    pub is_last: bool,
+}
+
+/// The reachability of an instance's node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    Answers,
+    Silent,
+    /// The node has left the cluster.
+    Removed,
+}
+
+/// Opens one read of a log.
+pub type OpenLog = Box<dyn Fn(&LogSubject, Selection) -> LogEntries>;
+
+/// Sends the lines of one instance, each once and in order, and reports what it cannot read.
+pub struct LogReader {
+    open: OpenLog,
+    wanted: Selection,
+    subject: watch::Receiver<LogSubject>,
+    position: LogPosition,
+    events: mpsc::Sender<LogEvent>,
+    /// Lines may have been written between the request and the first read.
+    is_delayed: bool,
+    /// The number of failed attempts in a row.
+    failures: u32,
+    /// The gap after the current position has been reported.
+    has_gap: bool,
+}
+
+/// The ways in which a read ends without an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ended {
+    /// There are no more lines for now.
+    Log,
+    /// The next read starts at once.
+    Early,
+    /// The log has passed `until`.
+    Selection,
+}
+
+impl LogReader {
+    /// `is_resumed` says that `position` comes from an earlier request.
+    pub fn new(
+        open: OpenLog,
+        wanted: Selection,
+        subject: watch::Receiver<LogSubject>,
+        (position, is_resumed): (LogPosition, bool),
+        events: mpsc::Sender<LogEvent>,
+    ) -> LogReader {
+        let is_delayed = is_resumed;
+        LogReader {
+            open,
+            wanted,
+            subject,
+            position,
+            events,
+            is_delayed,
+            failures: 0,
+            has_gap: false,
+        }
+    }
+
+    /// Reads until the log can have no more lines. Returns true if that is because the instance is
+    /// gone. `is_waiting` is true while the reader has nothing to send.
+    pub async fn run(mut self, is_waiting: watch::Sender<bool>) -> bool {
+        loop {
+            let subject = self.subject.borrow_and_update().clone();
+            is_waiting.send_replace(self.failures > 1);
+            let is_final = subject.is_gone || subject.is_last;
+            match self.read(&subject).await {
+                Ok(Ended::Early) => continue,
+                Ok(Ended::Selection) => return false,
+                Ok(Ended::Log) if is_final => {
+                    self.note_success().await;
+                    return subject.is_gone;
+                }
+                Ok(Ended::Log) => self.note_success().await,
+                Err(fault) => {
+                    if let Some(is_gone) = self.note_failure(&subject, fault).await {
+                        return is_gone;
+                    }
+                }
+            }
+            if self.failures == 1 {
+                // A container that is just being removed fails one read.
+                sleep(RETRY_EVERY / 4).await;
+                continue;
+            }
+            is_waiting.send_replace(!self.subject.has_changed().unwrap_or(false));
+            // Without a leader, a container restarts without a change of the state.
+            let may_change = self.failures > 0 || !subject.instance.status.state.has_ended();
+            tokio::select! {
+                Ok(()) = self.subject.changed() => {}
+                () = sleep(RETRY_EVERY), if may_change => {}
+                else => return false,
+            }
+        }
+    }
+
+    async fn read(&mut self, subject: &LogSubject) -> Result<Ended, Fault> {
+        let may_grow = !(subject.is_gone || subject.is_last);
+        let is_followed = self.wanted.query.follow;
+        let mut selection = self.wanted.clone();
+        selection.query.follow = may_grow;
+        let mut skip = Skip::Nothing;
+        match self.position.clone() {
+            LogPosition::End => return Ok(Ended::Log),
+            LogPosition::Tail if is_followed && selection.query.tail.is_some() => {
+                return self.read_tail(subject).await;
+            }
+            LogPosition::Tail => {}
+            LogPosition::Start => {
+                // Only a read from the very start shows whether that start is still there.
+                selection.query.since.take_if(|since| *since <= subject.instance.created_at);
+                selection.query.tail = None;
+            }
+            LogPosition::After(cursor) => {
+                // The engine's bounds assume a clock that never goes back.
+                selection = Selection::tail(None);
+                (selection.query.tail, skip) = self.find(subject, cursor).await?;
+                selection.query.follow = may_grow;
+                self.note_success().await;
+            }
+        }
+        let mut read = self.open(subject, selection)?;
+        while let Some(LogEntry { line, is_cut }) = read.next().await? {
+            let expects_all = self.position == LogPosition::Start || self.is_delayed;
+            if is_cut && expects_all && self.cursor().is_none() {
+                self.report_gap("the log no longer has its first lines", Some(&line.ts)).await;
+            }
+            match skip.judge(&line) {
+                Verdict::Old => continue,
+                Verdict::Missed => return Ok(Ended::Early),
+                Verdict::New if self.is_after_until(&line) => return Ok(Ended::Selection),
+                Verdict::New => {}
+            }
+            let before = Instant::now();
+            self.send_line(line).await;
+            // The lines on their way are all that is left of a removed container.
+            if may_grow && before.elapsed() > STALL && !self.subject.borrow().is_gone {
+                return Ok(Ended::Early);
+            }
+        }
+        // The container may have been removed since the cursor was found.
+        let is_early = read.is_outdated || matches!(skip, Skip::ToAnchor { .. });
+        Ok(if is_early { Ended::Early } else { Ended::Log })
+    }
+
+    /// Sends the last lines. A followed read could not tell an empty log from a slow one, and its
+    /// repetition would skip the lines that were written in between.
+    async fn read_tail(&mut self, subject: &LogSubject) -> Result<Ended, Fault> {
+        let mut selection = self.wanted.clone();
+        selection.query.follow = false;
+        let (wanted, mut count) = (selection.query.tail.unwrap_or(0), 0);
+        // The last line is not sent then, but marks the place.
+        let mut read =
+            self.open(subject, if wanted == 0 { Selection::tail(Some(1)) } else { selection })?;
+        let (mut first, mut position) = (None, LogPosition::Start);
+        while let Some(LogEntry { line, .. }) = read.next().await? {
+            first.get_or_insert_with(|| line.ts.clone());
+            count += 1;
+            match wanted {
+                0 => position = LogPosition::After(advance(None, &line)),
+                _ => self.send_line(line).await,
+            }
+        }
+        if self.is_delayed && count >= wanted.max(1) {
+            let fault = self.gap("--tail was applied only now", None, first.as_deref());
+            self.send(LogEvent::Gap(fault)).await;
+        }
+        if self.position == LogPosition::Tail {
+            self.position = position.clone();
+            let positions = [(subject.instance.id.to_string(), position)].into();
+            self.send(LogEvent::Positions(positions)).await;
+        }
+        Ok(Ended::Early)
+    }
+
+    /// Returns the tail to read and the lines to skip in it, and reports a gap after the cursor.
+    async fn find(
+        &mut self,
+        subject: &LogSubject,
+        cursor: LogCursor,
+    ) -> Result<(Option<u64>, Skip), Fault> {
+        let mut next = None;
+        for tail in TAILS {
+            let mut read = self.open(subject, Selection::tail(tail))?;
+            let (mut seen, mut has_other_time) = (0, false);
+            next = None;
+            while let Some(LogEntry { line, .. }) = read.next().await? {
+                seen += 1;
+                has_other_time |= line.ts != cursor.ts;
+                // A tail may start among the lines that the cursor counts.
+                if is_anchor(&cursor, &line) && (has_other_time || tail.is_none()) {
+                    let tail = tail.map(|lines| 2 * lines);
+                    return Ok((tail, Skip::ToAnchor { cursor, within: tail.unwrap_or(seen) }));
+                }
+                if next.is_none() && line.ts > cursor.ts {
+                    next = Some(line.ts);
+                }
+            }
+        }
+        let reason = "the log was rotated, or removed with its container";
+        self.report_gap(reason, next.as_deref()).await;
+        Ok((None, Skip::Through { ts: cursor.ts }))
+    }
+
+    fn open(&self, subject: &LogSubject, selection: Selection) -> Result<Read, Fault> {
+        check_reach(subject)?;
+        Ok(Read {
+            opened: selection.query.follow.then(|| Run::of(subject)),
+            entries: (self.open)(subject, selection),
+            subject: self.subject.clone(),
+            is_outdated: false,
+        })
+    }
+
+    fn cursor(&self) -> Option<&LogCursor> {
+        match &self.position {
+            LogPosition::After(cursor) => Some(cursor),
+            LogPosition::Tail | LogPosition::Start | LogPosition::End => None,
+        }
+    }
+
+    fn is_after_until(&self, line: &LogLine) -> bool {
+        self.wanted.query.until.is_some_and(|until| line.ts > timestamp(until))
+    }
+
+    async fn send_line(&mut self, line: LogLine) {
+        self.note_success().await;
+        let cursor = advance(self.cursor(), &line);
+        (self.position, self.has_gap) = (LogPosition::After(cursor.clone()), false);
+        if self.wanted.query.since.is_none_or(|since| line.ts >= timestamp(since)) {
+            let instance = self.subject.borrow().instance.id.to_string();
+            self.send(LogEvent::Line { line, instance, cursor }).await;
+        }
+    }
+
+    async fn note_success(&mut self) {
+        if std::mem::take(&mut self.failures) > 1 {
+            let message = format!("logs of {} resumed at {}", self.name(), now());
+            self.send(LogEvent::Resumed(message)).await;
+        }
+    }
+
+    /// Reports a failed read. Returns the result of [`LogReader::run`] if there is no retry.
+    async fn note_failure(&mut self, subject: &LogSubject, fault: Fault) -> Option<bool> {
+        let is_followed = self.wanted.query.follow;
+        let is_lost = fault.code == ErrorCode::NotFound || subject.reach == Reach::Removed;
+        if is_followed && is_lost {
+            self.report_gap(&fault.message, None).await;
+            // The node creates a missing container again, unless the instance is gone.
+            return (subject.is_gone || subject.is_last).then_some(subject.is_gone);
+        }
+        if subject.is_last || fault.code == ErrorCode::Unsupported {
+            let message = format!("no logs of {}: {}", subject.instance.id.replica, fault.message);
+            self.send(LogEvent::Failed(self.about(Fault { message, ..fault }))).await;
+            return Some(false);
+        }
+        (self.failures, self.is_delayed) = (self.failures.saturating_add(1), true);
+        if self.failures == 2 {
+            let last = self.cursor().map(|it| format!(" after its line of {}", it.ts));
+            let (name, last, reason) = (self.name(), last.unwrap_or_default(), &fault.message);
+            let message =
+                format!("logs of {name} interrupted at {}{last}: {reason}; retrying", now());
+            self.send(LogEvent::Interrupted(self.about(Fault { message, ..fault }))).await;
+        }
+        None
+    }
+
+    async fn report_gap(&mut self, reason: &str, to: Option<&str>) {
+        if !std::mem::replace(&mut self.has_gap, true) {
+            let placed = self.subject.borrow().instance.created_at.to_string();
+            let from = self.cursor().map_or(&placed, |cursor| &cursor.ts);
+            self.send(LogEvent::Gap(self.gap(reason, Some(from), to))).await;
+        }
+    }
+
+    fn gap(&self, reason: &str, from: Option<&str>, to: Option<&str>) -> Fault {
+        self.about(gap(&self.name(), from, to, reason))
+    }
+
+    fn name(&self) -> String {
+        let subject = self.subject.borrow();
+        format!("{} on {}", subject.instance.id, subject.host)
+    }
+
+    fn about(&self, fault: Fault) -> Fault {
+        let subject = self.subject.borrow();
+        let id = &subject.instance.id;
+        fault.with("replica", &id.replica).with("instance", id).with("host", &subject.host)
+    }
+
+    async fn send(&self, event: LogEvent) {
+        // The receiver and this reader are dropped together.
+        let _ = self.events.send(event).await;
+    }
+}
+
+impl fmt::Debug for LogReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LogReader").field("position", &self.position).finish_non_exhaustive()
+    }
+}
+
+/// Describes lines of `name` that cannot be read, between two times if those are known.
+pub fn gap(name: &str, from: Option<&str>, to: Option<&str>, reason: &str) -> Fault {
+    let span = match (from, to) {
+        (Some(from), Some(to)) => format!(" between {from} and {to}"),
+        (Some(from), None) => format!(" after {from}"),
+        (None, Some(to)) => format!(" before {to}"),
+        (None, None) => String::new(),
+    };
+    let fault =
+        Fault::new(ErrorCode::NotFound, format!("lines of {name} may be missing{span}: {reason}"));
+    let times = [("from", from), ("to", to)].into_iter().filter_map(|(key, at)| Some((key, at?)));
+    times.fold(fault, |fault, (key, at)| fault.with(key, at))
+}
+
+/// One read of a log. A connection to a host that has died stays open, so a silent read is checked
+/// against the state.
+struct Read {
+    entries: LogEntries,
+    subject: watch::Receiver<LogSubject>,
+    /// The run that a followed read began in.
+    opened: Option<Run>,
+    /// The read was given up, because its run is over.
+    is_outdated: bool,
+}
+
+impl Read {
+    async fn next(&mut self) -> Result<Option<LogEntry>, Fault> {
+        loop {
+            if let Ok(entry) = timeout(RETRY_EVERY, self.entries.next()).await {
+                return entry.transpose();
+            }
+            let subject = self.subject.borrow();
+            check_reach(&subject)?;
+            if self.opened.as_ref().is_some_and(|run| *run != Run::of(&subject)) {
+                self.is_outdated = true;
+                return Ok(None);
+            }
+        }
+    }
+}
+
+/// The part of a subject whose change ends a followed read.
+#[derive(PartialEq, Eq)]
+struct Run {
+    restarts: u32,
+    is_over: bool,
+}
+
+impl Run {
+    fn of(subject: &LogSubject) -> Run {
+        Run {
+            restarts: subject.instance.status.restarts,
+            is_over: subject.is_gone || subject.is_last,
+        }
+    }
+}
+
+fn check_reach(subject: &LogSubject) -> Result<(), Fault> {
+    let reason = match subject.reach {
+        Reach::Answers => return Ok(()),
+        Reach::Silent => "the node cannot be reached",
+        Reach::Removed => "the node has left the cluster",
+    };
+    Err(Fault::new(ErrorCode::NodeUnreachable, format!("{}: {reason}", subject.host)))
+}
+
+fn timestamp(at: WallMs) -> String {
+    rfc3339(at.0.saturating_mul(1_000_000))
+}
+
+fn now() -> WallMs {
+    WallMs(Clock::new().wall().0)
+}

@@ -1,0 +1,120 @@
+//! `jaco stats`: the resources that replicas use.
+
+use crate::client::Client;
+use crate::log_stream::too_old;
+use crate::output::{Table, eprint_line, redraw, show};
+use crate::transfer::is_unknown_endpoint;
+use crate::{Failure, Format, Globals, Outcome, project};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{GetStats, ReplicaStats, StatsQuery, StatsView};
+use jaco_model::ErrorCode;
+use std::time::Duration;
+
+/// The pause between two readings, each of which takes half a second.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// show the CPU, memory, network and disk use of replicas
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "stats")]
+pub(crate) struct Stats {
+    /// services, deployments or replicas (default: everything)
+    #[argh(positional, arg_name = "TARGET")]
+    targets: Vec<String>,
+    /// print one reading, as without a terminal
+    #[argh(switch)]
+    once: bool,
+    /// the same as --once
+    #[argh(switch)]
+    no_stream: bool,
+}
+
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Stats) -> Outcome {
+    let targets = verb.targets.iter().map(|given| project::target(globals, client, Some(given)));
+    let targets = targets.collect::<Result<Vec<_>, _>>()?;
+    let query = StatsQuery { target: (!targets.is_empty()).then(|| targets.join(",")) };
+    let is_live = globals.output == Format::Table && globals.redraws();
+    let work = async {
+        let mut view = measure(client, &query).await?;
+        if verb.once || verb.no_stream || !is_live {
+            show(globals, &view.replicas, || table(&view.replicas, globals.width()));
+            view.errors.iter().for_each(|fault| eprint_line(&format!("Error: {fault}")));
+            return if view.errors.is_empty() { Ok(()) } else { Err(Failure::Silent(1)) };
+        }
+        let mut is_first = true;
+        loop {
+            redraw(&table(&view.replicas, globals.width()), std::mem::take(&mut is_first));
+            view.errors
+                .iter()
+                .for_each(|fault| eprint_line(&format!("warning: {}", fault.message)));
+            tokio::time::sleep(PAUSE).await;
+            view = measure(client, &query).await?;
+        }
+    };
+    client.until_interrupted(work).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+}
+
+async fn measure(client: &Client, query: &StatsQuery) -> Result<StatsView, Failure> {
+    match client.request(GetStats { query: query.clone() }).await {
+        Err(failure) if is_unknown_endpoint(&failure) => Err(too_old(client, "measure replicas")),
+        reading => reading,
+    }
+}
+
+fn table(rows: &[ReplicaStats], width: Option<usize>) -> String {
+    Table::of(rows)
+        .column("REPLICA_ID", |it| &it.replica)
+        .column("HOST", |it| &it.host)
+        .column("CPU%", |it| format!("{:.1}", it.usage.cpu_percent))
+        .column("MEM", |it| size(it.usage.memory_bytes))
+        .column("LIMIT", |it| size(it.usage.memory_limit_bytes))
+        .column("NET_IN", |it| size(it.usage.net_rx_bytes))
+        .column("NET_OUT", |it| size(it.usage.net_tx_bytes))
+        .column("DISK_R", |it| size(it.usage.block_read_bytes))
+        .column("DISK_W", |it| size(it.usage.block_write_bytes))
+        .column("PIDS", |it| it.usage.pids)
+        .fit(width)
+}
+
+/// Formats bytes in at most four characters, with the binary units of compose files: `512M`.
+fn size(bytes: u64) -> String {
+    let (mut value, mut units) = (bytes as f64, "BKMGTPE");
+    while value >= 999.5 {
+        (value, units) = (value / 1_024.0, &units[1..]);
+    }
+    let decimals = usize::from(value < 9.95 && bytes > 999);
+    format!("{value:.decimals$}{}", &units[..1])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_endpoints::Usage;
+
+    #[test]
+    fn sizes_are_short() {
+        let sizes = [0, 999, 1_000, 10_239, 64 << 20, 1_023 << 20, 3 << 29, u64::MAX].map(size);
+        assert_eq!(sizes, ["0B", "999B", "1.0K", "10K", "64M", "1.0G", "1.5G", "16E"]);
+    }
+
+    #[test]
+    fn a_reading_fits_80_columns() {
+        let usage = Usage {
+            cpu_percent: 150.04,
+            memory_bytes: 200 << 20,
+            memory_limit_bytes: 512 << 20,
+            net_rx_bytes: 1,
+            net_tx_bytes: 2,
+            block_read_bytes: 3,
+            block_write_bytes: 4,
+            pids: 5,
+        };
+        let (replica, host) = ("shop-worker-1".into(), "node-1".into());
+        assert_eq!(
+            table(&[ReplicaStats { replica, host, usage, ..ReplicaStats::default() }], Some(80)),
+            "\
+REPLICA_ID     HOST    CPU%   MEM   LIMIT  NET_IN  NET_OUT  DISK_R  DISK_W  PIDS
+shop-worker-1  node-1  150.0  200M  512M   1B      2B       3B      4B      5
+"
+        );
+    }
+}
