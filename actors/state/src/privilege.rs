@@ -95,6 +95,19 @@ impl State {
         let hint = format!("leave {} {} as it is", key.kind, key.name);
         refuse(&refused.into_iter().map(refusal).collect::<Vec<_>>(), &hint)
     }
+
+    /// Rejects a session with a container of a privileged service.
+    pub fn check_unprivileged_session(
+        &self,
+        spec: &DeploymentSpec,
+        service: &ServiceName,
+        privileged_volumes: &BTreeSet<String>,
+    ) -> Result<(), Fault> {
+        let judge = Judge::new(self, privileged_volumes);
+        let fields = judge.privileges(spec, &judge.project_paths(spec)).remove(service);
+        let refusal = |fields| Refusal { service: service.to_string(), change: "enter", fields };
+        refuse(fields.map(refusal).as_slice(), "use the node's socket or SSH")
+    }
 }
 
 /// A change to one service that needs the right.
