@@ -47,6 +47,27 @@ pub(crate) fn reach(globals: &Globals, client: &Client, wanted: &Wait) -> Result
     follow(globals, client, wanted)?.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
+/// Like [`reach`], for a change that leaves a stopped deployment stopped.
+pub(crate) fn reach_unless_stopped(
+    globals: &Globals,
+    client: &Client,
+    wanted: &Wait,
+) -> Result<(), Failure> {
+    let reached = reach(globals, client, wanted);
+    if !reached.as_ref().is_err_and(|failure| failure.is(ErrorCode::Stopped)) {
+        return reached;
+    }
+    notify_stopped(globals, &wanted.name);
+    Ok(())
+}
+
+pub(crate) fn notify_stopped(globals: &Globals, name: &str) {
+    crate::notice(
+        globals,
+        &format!("{name} is stopped; the change applies at `jaco start {name}`"),
+    );
+}
+
 /// Waits and shows progress. Ctrl-C ends the wait, but not the rollout.
 pub(crate) fn follow(
     globals: &Globals,

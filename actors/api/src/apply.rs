@@ -54,7 +54,7 @@ pub(crate) async fn apply(
     let body = wanted.clone();
     let request = compute(move || request.with_body(&compile::without_credentials(body))).await?;
     let staged = stage(cluster, &request, wanted);
-    let (reply, (warnings, given_up)) = cluster.write(&request, staged).await?;
+    let (reply, (warnings, given_up, was_stopped)) = cluster.write(&request, staged).await?;
     for (name, node) in given_up {
         let command = Command::RemoveVolume { name, node: Some(node) };
         match cluster.propose_extra(&request, command).await {
@@ -62,7 +62,7 @@ pub(crate) async fn apply(
             Ok(()) | Err(_) => {}
         }
     }
-    applied(cluster, &name, reply, warnings, started)
+    Ok(AppliedView { started: was_stopped, ..applied(cluster, &name, reply, warnings, started)? })
 }
 
 /// Returns the effect that an apply would have. It changes nothing.
@@ -96,13 +96,13 @@ async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     })
 }
 
-/// Stores the files and images of an apply. Returns its command, its warnings, and the data of
-/// removed nodes that it gives up.
+/// Stores the files and images of an apply. Returns its command, its warnings, the data of
+/// removed nodes that it gives up, and the services that it starts.
 async fn stage(
     cluster: &Cluster,
     request: &RequestContext,
     wanted: ApplyRequest,
-) -> ApiResult<(Command, (Vec<Warning>, GivenUp))> {
+) -> ApiResult<(Command, (Vec<Warning>, GivenUp, Vec<String>))> {
     let choice = wanted.documents.project.as_ref().and_then(|project| project.volumes);
     cluster.require_majority().await?;
     let Prepared { state, mut command, pins, mut warnings, bound_files, writers } =
@@ -145,7 +145,9 @@ async fn stage(
         cluster.content.add_bound_files(name.clone(), bound_files).await?;
     }
     warnings.extend(losses);
-    Ok((Command::Apply(Box::new(command)), (warnings, given_up)))
+    let mut stopped = latest.stopped_services(name);
+    stopped.retain(|service| spec.services.contains_key(service.as_str()));
+    Ok((Command::Apply(Box::new(command)), (warnings, given_up, stopped)))
 }
 
 /// Stores the credentials and images that other nodes will need. Returns true if it has copied an

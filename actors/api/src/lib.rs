@@ -27,6 +27,7 @@ mod context;
 mod custom_certificate;
 mod deployments;
 mod dispatch;
+mod events;
 mod files;
 mod hangup;
 mod health;
@@ -54,6 +55,7 @@ mod settings;
 mod states;
 mod stats;
 mod status;
+mod stop;
 mod stream;
 mod target;
 #[cfg(test)]

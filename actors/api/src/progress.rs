@@ -37,8 +37,14 @@ pub(crate) fn service_progress(
 
 /// Describes the newest instance of a replica that is not done, or the wait for one.
 fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> String {
-    let Some(shown) = assessed.instance else {
-        return format!("pending{}", because(&assessed.verdict));
+    let is_stopped = state.is_stopped(&assessed.replica.deployment, &assessed.replica.service);
+    let shown = match assessed.instance {
+        None if is_stopped => return "stopped".to_owned(),
+        None => return format!("pending{}", because(&assessed.verdict)),
+        Some(instance) if is_stopped && assessed.state != InstanceState::Lost => {
+            return format!("stopping {}", host_of(state, &instance.node));
+        }
+        Some(instance) => instance,
     };
     let successor = state.instances_of(&shown.id.replica).last().filter(|it| it.id > shown.id);
     let instance = match (successor, &assessed.replacement) {

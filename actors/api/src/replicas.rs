@@ -55,17 +55,23 @@ impl Handle for Restart {
         let prepare = async {
             let state = api.state()?;
             let target = Target::parse(&state, &self.body.target)?;
-            let deployment =
-                target.deployment(&state).map(|name| name.to_string()).unwrap_or_default();
+            let deployment = target.deployment(&state).unwrap_or_else(|| "".into());
             let (target, in_place) = (target.restart(), self.body.in_place);
-            Ok((Command::Restart { target, in_place }, deployment))
+            let command = Command::Restart { target, in_place };
+            let mut started = state.stopped_services(&deployment);
+            if !started.is_empty() {
+                let after = api.preview(&command)?;
+                started.retain(|it| !after.is_stopped(&deployment, &it.as_str().into()));
+            }
+            Ok((command, (deployment.to_string(), started)))
         };
-        let (reply, deployment) = api.write(&request.with_body(&self.body), prepare).await?;
+        let (reply, (deployment, started)) =
+            api.write(&request.with_body(&self.body), prepare).await?;
         let Reply::Restarted { instances } = reply else {
             return Err(unexpected_reply());
         };
         let restarted = instances.iter().map(ToString::to_string).collect();
-        Ok(RestartedView { deployment, restarted, started: Vec::new() })
+        Ok(RestartedView { deployment, restarted, started })
     }
 }
 
@@ -185,7 +191,8 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
 
 /// The row of a slot that has no instance.
 fn waiting_row(state: &State, replica: &Replica) -> ReplicaRow {
-    let (code, message, details) = reason(assess(state, replica).verdict.reason());
+    let assessed = assess(state, replica);
+    let (code, message, details) = reason(assessed.verdict.reason());
     let record = state.current(&replica.deployment);
     let service = record.and_then(|record| record.spec.services.get(&replica.service));
     ReplicaRow {
@@ -193,7 +200,7 @@ fn waiting_row(state: &State, replica: &Replica) -> ReplicaRow {
         deployment: replica.deployment.to_string(),
         service: replica.service.to_string(),
         index: index(&replica.slot),
-        state: "pending".to_owned(),
+        state: assessed.state.as_str().to_owned(),
         image: service.map(|service| service.container.image.clone()).unwrap_or_default(),
         revision: record.map_or(0, |record| record.number.0),
         code,

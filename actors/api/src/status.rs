@@ -100,6 +100,7 @@ fn deployment_row(state: &State, deployment: &Deployment) -> DeploymentRow {
 fn rollout_view(state: &State, deployment: &Deployment) -> Option<RolloutView> {
     let of_deployment = state.rollouts.values().filter(|r| r.deployment == deployment.name);
     let active: Vec<_> = of_deployment
+        .filter(|r| !deployment.stopped.contains(&r.service))
         .filter(|r| matches!(r.state, RolloutState::InProgress | RolloutState::Paused))
         .collect();
     let first = active.first()?;

@@ -1,10 +1,12 @@
 //! Tests of the handlers: requests pass the real routes to a [`TestDaemon`], without a socket.
 
 mod deployments;
+mod events;
 mod every_endpoint;
 mod matrix;
 mod reach;
 mod resources;
+mod stop;
 mod tokens;
 mod uploads;
 mod watching;

@@ -173,6 +173,9 @@ impl Watcher {
             let message = format!("deployment \"{}\" is being deleted", self.name);
             return Some(Fault::new(ErrorCode::Conflict, message).with("operation", "delete"));
         }
+        if self.query.goal == WaitFor::Stopped {
+            return None;
+        }
         if deployment.revision != self.revision {
             return self.superseded(state, deployment);
         }
@@ -181,6 +184,7 @@ impl Watcher {
             rollout.deployment == self.name
                 && rollout.to == self.revision
                 && rollout.state == RolloutState::Paused
+                && !deployment.stopped.contains(&rollout.service)
                 && self.service.as_ref().is_none_or(|wanted| *wanted == rollout.service)
         });
         let rollout = paused.next()?;

@@ -25,6 +25,8 @@ enum Action {
     Apply(String),
     Scale(u32),
     Restart,
+    Stop,
+    Start,
     Cordon(u8, bool),
     Fail(u8),
     End(u8),
@@ -57,6 +59,8 @@ fn any_action() -> impl Strategy<Value = Action> {
         2 => apply.prop_map(Action::Apply),
         1 => (0..6_u32).prop_map(Action::Scale),
         1 => Just(Action::Restart),
+        1 => Just(Action::Stop),
+        1 => Just(Action::Start),
         1 => (0..3_u8, any::<bool>()).prop_map(|(node, on)| Action::Cordon(node, on)),
         2 => any::<u8>().prop_map(Action::Fail),
         1 => any::<u8>().prop_map(Action::End),
@@ -92,6 +96,14 @@ fn perform(world: &mut World, action: &Action) {
         Action::Restart => {
             let target = RestartTarget::Deployment { deployment: shop() };
             let _unknown_yet = world.send(Command::Restart { target, in_place: false });
+        }
+        Action::Stop => {
+            let services = BTreeSet::new();
+            let _unknown_yet = world.send(Command::Stop { deployment: shop(), services });
+        }
+        Action::Start => {
+            let services = BTreeSet::new();
+            let _unknown_yet = world.send(Command::Start { deployment: shop(), services });
         }
         Action::Cordon(node, on) => {
             change(world, *node, |node| node.schedulable = !on);
@@ -204,6 +216,9 @@ fn check_floor(before: &State, after: &State, steps: &[&Step]) {
     let Some(record) = after.current(&shop()) else { return };
     let (deployment, name) = (&after.deployments[&shop()], ServiceName::new("web"));
     let spec = &record.spec.services[&name];
+    if deployment.stopped.contains(&name) {
+        return;
+    }
     let wanted = after.wanted_replicas(deployment, spec).unwrap() as usize;
     let ready = |state: &State| {
         let instances = state.instances.values();
@@ -334,17 +349,22 @@ fn a_new_leader_keeps_the_reasons_of_a_held_rollout() {
 }
 
 /// Checks that every slot has one up-to-date instance, a waiting reason or a paused rollout.
+/// The slots of a stopped service have no instance.
 fn check_converged(world: &World) {
     let state = &world.state;
     let Some(record) = state.current(&shop()) else { return };
     let deployment = &state.deployments[&shop()];
     for spec in record.spec.services.values() {
         let key = (shop(), spec.name.clone());
-        let rollout = state.rollouts.get(&key).expect("a rollout was begun");
-        assert_eq!(rollout.to, record.number);
         let wanted = state.wanted_replicas(deployment, spec).unwrap() as usize;
         let slots: Vec<_> = state.replicas_of(&key).collect();
         assert_eq!(slots.len(), wanted, "slots of {}", spec.name);
+        if deployment.stopped.contains(&spec.name) {
+            assert_eq!(state.instances_of_service(&key).count(), 0, "{} runs", spec.name);
+            continue;
+        }
+        let rollout = state.rollouts.get(&key).expect("a rollout was begun");
+        assert_eq!(rollout.to, record.number);
         for slot in slots {
             let active: Vec<_> =
                 state.instances_of(&slot.id).filter(|i| i.desired == Desired::Run).collect();

@@ -9,6 +9,7 @@
 mod access;
 mod bearer;
 mod endpoint;
+mod events;
 mod logs;
 mod query;
 pub mod reply;
@@ -20,6 +21,7 @@ mod table;
 pub use access::{Access, Subject};
 pub use bearer::BearerToken;
 pub use endpoint::{Endpoint, Visit};
+pub use events::{EventPage, EventView, EventsQuery};
 pub use logs::{LogCursor, LogEvent, LogPosition, LogPositions, LogsRequest};
 pub use query::*;
 pub use request::{Body, Chunk, Chunks, Request, bad_request};

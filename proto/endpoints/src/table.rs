@@ -7,6 +7,7 @@
 use crate::Access::{Admin, Authenticated, Documents, Host, Operate, Public, Read, Share};
 use crate::Subject;
 use crate::endpoint::{Endpoint, Visit, endpoints};
+use crate::events::{EventPage, EventsQuery};
 use crate::logs::{LogEvent, LogsRequest};
 use crate::query::*;
 use crate::reply::{Download, Json, JsonOrLines, Lines, Raw};
@@ -46,6 +47,12 @@ endpoints! {
     /// Overrides the replica counts of the files.
     Scale { path: name, body: ScaleRequest } -> Json<ScaledView>
         = post("/v1/deployments/{name}/scale", Operate), on Deployment(name);
+    /// Stops services, against the order of their dependencies.
+    StopServices { path: name, body: SwitchRequest } -> Json<SwitchedView>
+        = post("/v1/deployments/{name}/stop", Operate), on Deployment(name);
+    /// Starts stopped services, and those that they depend on.
+    StartServices { path: name, body: SwitchRequest } -> Json<SwitchedView>
+        = post("/v1/deployments/{name}/start", Operate), on Deployment(name);
     /// Streams the progress of a change. The last line has the result.
     Wait { path: name, query: WaitQuery } -> Lines<Progress>
         = get("/v1/deployments/{name}/wait", Read), on Deployment(name);
@@ -115,6 +122,9 @@ endpoints! {
     GetStats { query: StatsQuery } -> Json<StatsView> = get("/v1/stats", Read), on Visible;
     /// Explains why the actual state differs from the desired one.
     Why { query: WhyQuestion } -> Json<WhyView> = get("/v1/why", Read), on Visible;
+    /// Lists or follows the changes in the cluster, with their causes.
+    ListEvents { query: EventsQuery } -> JsonOrLines<EventPage, EventPage>
+        = get("/v1/events", Read), on Visible;
     /// Lists audit events, oldest first.
     ListAudit { query: AuditQuery } -> JsonOrLines<Vec<AuditEvent>, AuditEvent>
         = get("/v1/audit", Read), on Visible;

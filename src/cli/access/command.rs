@@ -24,6 +24,7 @@ const READING: &[&str] = &[
     "context",
     "diff",
     "doctor",
+    "events",
     "get",
     "history",
     "inspect",

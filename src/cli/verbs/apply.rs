@@ -195,6 +195,12 @@ pub(crate) fn finish(
 ) -> Outcome {
     if globals.output == Format::Table {
         print(&format!("{headline}\n"));
+        crate::overrides::announce(
+            globals,
+            &applied.deployment,
+            &applied.started,
+            &applied.overrides,
+        );
     }
     let mut code = 0;
     if let Some(limit) = limit {

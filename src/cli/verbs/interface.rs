@@ -113,6 +113,8 @@ fn list_commands(list: &mut List) {
     list.read("delete", Fill::make::<DeletedView>);
     list.read("scale", Fill::make::<ScaledView>);
     list.read("restart", Fill::make::<RestartedView>);
+    list.read("stop", Fill::make::<SwitchedView>);
+    list.read("start", Fill::make::<SwitchedView>);
     list.printed("wait", Fill::make::<wait::WaitReport>);
     list.read("status", Fill::make::<StatusView>);
     list.read("why", Fill::make::<WhyView>);
@@ -230,6 +232,12 @@ fn list_calls(list: &mut List) {
     list.read("POST /v1/cluster/recover body", Fill::make::<RecoverRequest>);
     list.read("POST /v1/restart body", Fill::make::<RestartRequest>);
     list.read("GET /v1/audit", Fill::make::<Vec<AuditEvent>>);
+    list.read("events", Fill::make::<Vec<jaco_endpoints::EventView>>);
+    list.read("GET /v1/events", Fill::make::<jaco_endpoints::EventPage>);
+    for verb in ["stop", "start"] {
+        let call = format!("POST /v1/deployments/{{name}}/{verb} body");
+        list.read(&call, Fill::make::<SwitchRequest>);
+    }
     let wait = "GET /v1/deployments/{name}/wait";
     list.read(&format!("{wait} progress=step"), |fill| {
         let (state, status, services) = fill.make();

@@ -12,6 +12,7 @@ mod delete;
 mod dial_stdio;
 mod diff;
 mod doctor;
+mod events;
 mod get;
 mod history;
 mod image;
@@ -31,6 +32,7 @@ mod secret;
 mod secrets_configs;
 mod stats;
 mod status;
+mod stop;
 mod token;
 mod validate;
 mod version;
@@ -66,6 +68,8 @@ enum Verb {
     Delete(delete::Delete),
     Scale(scale::Scale),
     Restart(restart::Restart),
+    Stop(stop::Stop),
+    Start(stop::Start),
     Wait(wait::Wait),
     Status(status::Status),
     Why(why::Why),
@@ -74,6 +78,7 @@ enum Verb {
     Logs(logs::Logs),
     Stats(stats::Stats),
     Audit(audit::Audit),
+    Events(events::Events),
     Cluster(cluster::Cluster),
     Node(node::Node),
     Volume(volume::Volume),
@@ -112,6 +117,8 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Delete(verb) => delete::run(globals, &client()?, &verb),
         Verb::Scale(verb) => scale::run(globals, &client()?, &verb),
         Verb::Restart(verb) => restart::run(globals, &client()?, &verb),
+        Verb::Stop(verb) => stop::stop(globals, &client()?, &verb),
+        Verb::Start(verb) => stop::start(globals, &client()?, &verb),
         Verb::Wait(verb) => wait::run(globals, &client()?, &verb),
         Verb::Status(verb) => status::run(globals, &client()?, verb),
         Verb::Why(verb) => why::run(globals, &client()?, &verb),
@@ -120,6 +127,7 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Logs(verb) => logs::run(globals, &client()?, verb),
         Verb::Stats(verb) => stats::run(globals, &client()?, verb),
         Verb::Audit(verb) => audit::run(globals, &client()?, verb),
+        Verb::Events(verb) => events::run(globals, &client()?, verb),
         Verb::Cluster(verb) => cluster::run(globals, &client()?, verb),
         Verb::Node(verb) => node::run(globals, &client()?, verb),
         Verb::Volume(verb) => volume::run(globals, &client()?, &verb),

@@ -96,6 +96,7 @@ fn request_plan(
         }
     };
     warn_from_server(globals, &checked.outcome.problems, &plan.warnings);
+    crate::overrides::announce(globals, &plan.deployment, &plan.started, &plan.overrides);
     Ok(plan)
 }
 

@@ -34,7 +34,9 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Restart) -> Outcome
     }
     let done = if verb.detach { "Restarting" } else { "Restarted" };
     show(globals, &restarted, || {
-        restarted.restarted.iter().map(|instance| format!("{done} {instance}\n")).collect()
+        let started = restarted.started.iter().map(|it| format!("{}/{it}", restarted.deployment));
+        let all = started.chain(restarted.restarted.iter().cloned());
+        all.map(|name| format!("{done} {name}\n")).collect()
     });
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::output::{notice, show};
-use crate::progress::parse_timeout;
+use crate::progress::{notify_stopped, parse_timeout};
 use crate::verbs::apply::finish;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -49,7 +49,11 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Rollback) -> Outcom
         let hint = warning.detail("hint").map(|hint| format!(" ({hint})")).unwrap_or_default();
         notice(globals, &format!("warning: {}{hint}", warning.message));
     }
-    finish(globals, client, applied, &headline, (!verb.detach).then_some(limit))
+    let is_stopped = matches!(applied.state.as_str(), "stopped" | "stopping");
+    if is_stopped {
+        notify_stopped(globals, &applied.deployment);
+    }
+    finish(globals, client, applied, &headline, (!verb.detach && !is_stopped).then_some(limit))
 }
 
 /// Prints the revision that would be restored, using the same checks as the server.

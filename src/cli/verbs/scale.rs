@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::output::show;
-use crate::progress::{parse_timeout, reach, wait_for};
+use crate::progress::{parse_timeout, reach_unless_stopped, wait_for};
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ScaleRequest, WaitFor};
@@ -43,7 +43,8 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Scale) -> Outcome {
         });
         let lines: String = lines.collect();
         if !verb.detach {
-            reach(globals, client, &wait_for(&deployment, WaitFor::Active, None, limit))?;
+            let wanted = wait_for(&deployment, WaitFor::Active, None, limit);
+            reach_unless_stopped(globals, client, &wanted)?;
         }
         show(globals, &scaled, || lines);
     }

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::manifest::OsFiles;
 use crate::output::{Table, show, yaml};
-use crate::progress::{follow, parse_timeout, wait_for};
+use crate::progress::{follow, notify_stopped, parse_timeout, wait_for};
 use crate::prompt::{confirm_removal, read_hidden};
 use crate::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
@@ -196,7 +196,12 @@ impl<'a> Objects<'a> {
         {
             let wanted =
                 wait_for(&deployment, WaitFor::Active, Some(revision), parse_timeout("10m")?);
-            failure = failure.or(follow(self.globals, &self.client, &wanted)?.error);
+            match follow(self.globals, &self.client, &wanted)?.error {
+                Some(it) if it.code == ErrorCode::Stopped => {
+                    notify_stopped(self.globals, &deployment)
+                }
+                error => failure = failure.or(error),
+            }
         }
         failure.map_or(Ok(()), |fault| Err(fault.into()))
     }

@@ -1,8 +1,8 @@
 //! `jaco stats`: the resources that replicas use.
 
 use crate::client::Client;
-use crate::log_stream::too_old;
 use crate::output::{Table, eprint_line, redraw, show};
+use crate::reconnect::too_old;
 use crate::transfer::is_unknown_endpoint;
 use crate::{Failure, Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};

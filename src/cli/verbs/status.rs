@@ -99,9 +99,10 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     if !failures.is_empty() {
         failures.insert_str(0, "\nFailures:\n");
     }
+    let overrides = crate::overrides::section(&view.deployments);
     let (stale, problems) = (stale_text(&view.warnings), problems(&view.deployments));
     format!(
-        "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{files}{backups}{problems}{failures}",
+        "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{files}{backups}{overrides}{problems}{failures}",
         deployments.fit(width),
         replicas.fit(width),
         routes.fit(width)

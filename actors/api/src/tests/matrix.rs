@@ -249,6 +249,8 @@ fn commands(state: &State, name: &str) -> Vec<(Row, Command)> {
         (Row::Deploy, jaco_fixtures::apply(jaco_fixtures::deployment(name, &[]))),
         (Row::Deploy, Command::Delete { deployment: name.into(), volumes: true }),
         (Row::Deploy, Command::Scale { deployment: name.into(), services: BTreeMap::new() }),
+        (Row::Deploy, Command::Stop { deployment: name.into(), services: BTreeSet::new() }),
+        (Row::Deploy, Command::Start { deployment: name.into(), services: BTreeSet::new() }),
         (Row::Deploy, Command::Restart { target, in_place: false }),
         (Row::Deploy, remove(Some(name.into()))),
         (Row::Share, ResourceChange::StoreImage(image).into()),

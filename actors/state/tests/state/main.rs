@@ -5,6 +5,7 @@ mod addresses;
 mod assessment;
 mod clock;
 mod compatibility;
+mod events;
 mod feature_level;
 mod fixture;
 mod golden;

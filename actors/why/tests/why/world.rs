@@ -86,6 +86,10 @@ impl World {
                 let (replica, waiting) = (self.add(replica), Some(waiting));
                 self.send(fixtures::schedule(vec![Step::Explain { replica, waiting }]));
             }
+            ["stop", deployment, services @ ..] => {
+                let services = services.iter().copied().map(ServiceName::from).collect();
+                self.send(Command::Stop { deployment: (*deployment).into(), services });
+            }
             ["well"] => {
                 self.overrides.clear();
                 self.silent.clear();

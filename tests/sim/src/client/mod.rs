@@ -14,14 +14,14 @@ use crate::world::World;
 use history::{History, Operation, Outcome};
 use jaco_model::command::{Command, Reply, RestartTarget};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use batch::{ONE_SHOT, batch, listens};
 pub(crate) use spec::{apply, routes, service, stateful, touch, value_of};
 
 /// Deployments checked for linearizability. Only clients change their revision.
 const REGISTERS: [&str; 2] = ["alpha", "beta"];
-/// A deployment that is repeatedly created, scaled, restarted and deleted.
+/// A deployment that is repeatedly created, scaled, stopped, restarted and deleted.
 const CHURN: &str = "churn";
 /// The prefix of the deployments that are applied once each, in the scenario of a rescue.
 const UNIQUE: &str = "unique-";
@@ -84,7 +84,7 @@ impl World {
         let random = &mut self.clients.random;
         let name = DeploymentName::from(CHURN);
         let replicas = random.between(0, 3);
-        match random.weighted(&[4, 3, 1, 2]) {
+        match random.weighted(&[4, 3, 1, 1, 1, 2]) {
             0 => Command::Apply(Box::new(apply(&name, value, value % 3, replicas, None))),
             1 => {
                 let replicas = u32::try_from(replicas).unwrap_or(0);
@@ -92,6 +92,8 @@ impl World {
                 Command::Scale { deployment: name, services }
             }
             2 => Command::Delete { deployment: name, volumes: random.chance(500) },
+            3 => Command::Stop { deployment: name, services: BTreeSet::new() },
+            4 => Command::Start { deployment: name, services: BTreeSet::new() },
             _ => Command::Restart {
                 target: RestartTarget::Deployment { deployment: name },
                 in_place: random.chance(500),

@@ -1,0 +1,57 @@
+//! Handlers that stop and start the services of a deployment.
+
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
+use crate::response::{ApiResult, unexpected_reply};
+use crate::target::find_deployment;
+use jaco_endpoints::{StartServices, StopServices};
+use jaco_model::command::{Command, Reply};
+use jaco_model::view::{SwitchRequest, SwitchedView};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
+use jaco_state::State;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Handle for StopServices {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<SwitchedView> {
+        let command = |deployment, services| Command::Stop { deployment, services };
+        switch(&api, request, self.name, self.body, command).await
+    }
+}
+
+impl Handle for StartServices {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<SwitchedView> {
+        let command = |deployment, services| Command::Start { deployment, services };
+        switch(&api, request, self.name, self.body, command).await
+    }
+}
+
+async fn switch(
+    api: &Api,
+    request: RequestContext,
+    name: String,
+    body: SwitchRequest,
+    command: fn(DeploymentName, BTreeSet<ServiceName>) -> Command,
+) -> ApiResult<SwitchedView> {
+    let prepare = async {
+        let state = api.state()?;
+        let deployment = find_deployment(&state, &name)
+            .map_err(|unknown| names_replica(&state, &name).unwrap_or(unknown))?;
+        Ok((command(deployment, body.services.iter().map(ServiceName::new).collect()), ()))
+    };
+    let (Reply::Switched { services }, ()) = api.write(&request.with_body(&body), prepare).await?
+    else {
+        return Err(unexpected_reply());
+    };
+    let services = services.iter().map(ToString::to_string).collect();
+    Ok(SwitchedView { deployment: name, services })
+}
+
+/// Returns the error for a name that is that of a replica.
+fn names_replica(state: &State, name: &str) -> Option<Fault> {
+    let replica = state.replicas.get(name)?;
+    let service = format!("{}/{}", replica.deployment, replica.service);
+    let message = format!("{name} is a replica; name a deployment or a service, such as {service}");
+    let hint = "`jaco restart` replaces one replica, and `jaco scale` changes their number";
+    Some(Fault::new(ErrorCode::Usage, message).with("hint", hint))
+}

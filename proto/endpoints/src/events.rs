@@ -1,0 +1,93 @@
+//! The query and the reply of `GET /v1/events`.
+
+use jaco_model::Fault;
+use jaco_model::entity::ClusterEvent;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::ops::Not;
+
+/// Selects events.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EventsQuery {
+    /// A deployment, `deployment/service`, replica or instance. It may have been deleted.
+    pub target: Option<String>,
+    /// Comma-separated types: `replica`, `rollout`, `deployment`, `node` and `certificate`.
+    #[serde(rename = "type")]
+    pub kinds: Option<String>,
+    /// The start among the events so far, in milliseconds since the Unix epoch.
+    pub since: Option<u64>,
+    /// Start after this id of an event, or after this `position` of a page.
+    pub after: Option<String>,
+    /// Stream a page for new events, and an empty one every two seconds.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub follow: bool,
+}
+
+/// Consecutive events, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EventPage {
+    pub events: Vec<EventView>,
+    /// The `after` that continues this page on any node. It also advances past other events than
+    /// the selected ones.
+    pub position: String,
+    /// `resync_required` if events before this page are no longer kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gap: Option<Fault>,
+    /// `quorum_lost` or `no_leader` if this node may lack the newest events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale: Option<Fault>,
+}
+
+/// One change in the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EventView {
+    /// The same on every node.
+    pub id: String,
+    /// RFC 3339.
+    pub ts: String,
+    /// `replica`, `rollout`, `deployment`, `node` or `certificate`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
+    /// The subject's state before the change, if it had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The subject's new state, or the action that was taken.
+    pub to: String,
+    /// The code of the error that caused the change, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
+    pub message: String,
+}
+
+impl From<&ClusterEvent> for EventView {
+    fn from(event: &ClusterEvent) -> EventView {
+        EventView {
+            id: event.id.to_string(),
+            ts: event.ts.to_string(),
+            kind: event.kind.as_str().to_owned(),
+            deployment: event.deployment.as_ref().map(ToString::to_string),
+            service: event.service.as_ref().map(ToString::to_string),
+            replica: event.replica.as_ref().map(ToString::to_string),
+            instance: event.instance.as_ref().map(ToString::to_string),
+            host: event.host.as_ref().map(ToString::to_string),
+            domain: event.domain.clone(),
+            from: event.from.clone(),
+            to: event.to.clone(),
+            code: event.code.map(|code| code.to_string()),
+            message: event.message.clone(),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! `jaco events`: lists and follows the changes in the cluster.
+
+use crate::client::Client;
+use crate::output::{Table, print, show, show_item};
+use crate::reconnect::{Reconnector, or_too_old, warn};
+use crate::time::{format_relative, now, parse_time_flag};
+use crate::{Failure, Format, Globals, Outcome, project};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{EventView, EventsQuery, ListEvents};
+use jaco_model::{ErrorCode, Fault};
+
+/// show what changed in the cluster and why, oldest event first
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "events")]
+pub(crate) struct Events {
+    /// a deployment, deployment/service or replica (default: everything)
+    #[argh(positional, arg_name = "TARGET")]
+    target: Option<String>,
+    /// keep streaming new events, through lost daemons
+    #[argh(switch, short = 'f')]
+    follow: bool,
+    /// only events since this time: a duration or RFC 3339 (default: 1h)
+    #[argh(option)]
+    since: Option<String>,
+    /// start after the event with this id, as -o json prints it
+    #[argh(option)]
+    after: Option<String>,
+    /// only these types, separated by commas: replica, rollout, deployment, node, certificate
+    #[argh(option, long = "type")]
+    kinds: Option<String>,
+}
+
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Events) -> Outcome {
+    let Events { target, follow: follows, since, after, kinds } = verb;
+    let since = since.as_deref().or(after.is_none().then_some("1h"));
+    let since = parse_time_flag("--since", since, now())?;
+    let target = target.map(|it| project::target(globals, client, Some(&it))).transpose()?;
+    let query = EventsQuery { target, kinds, since, after, follow: follows };
+    let outcome = if follows {
+        let canceled = Err(Failure::Silent(ErrorCode::Canceled.exit_code()));
+        client.until_interrupted(follow(globals, client, query)).unwrap_or(canceled)
+    } else {
+        list(globals, client, query)
+    };
+    outcome.map_err(|failure| or_too_old(client, "show events", failure))
+}
+
+fn list(globals: &Globals, client: &Client, query: EventsQuery) -> Outcome {
+    let page = client.call(ListEvents { query })?;
+    show(globals, &page.events, || table(&page.events, now()));
+    page.gap.iter().for_each(|gap| warn(&gap.message));
+    page.stale.iter().for_each(warn_of_staleness);
+    Ok(())
+}
+
+/// Prints events until an error is final.
+async fn follow(globals: &Globals, client: &Client, mut query: EventsQuery) -> Outcome {
+    let mut pages = client.lines(ListEvents { query: query.clone() }).await?;
+    if globals.output == Format::Table {
+        print(&line("TIME", "TYPE", "SUBJECT", "MESSAGE"));
+    }
+    let (mut connection, mut is_stale) = (Reconnector::new(globals, client, "events"), false);
+    loop {
+        let cause = match connection.next(&mut pages).await {
+            Ok(page) => {
+                page.gap.iter().for_each(|gap| warn(&gap.message));
+                for it in &page.events {
+                    show_item(globals, it, || line(&it.ts, &it.kind, &subject(it), &it.message));
+                }
+                (query.after, query.since) = (Some(page.position), None);
+                is_stale &= page.stale.is_some();
+                let Some(cause) = page.stale.filter(|_| !is_stale) else { continue };
+                if !connection.try_another_server() {
+                    is_stale = true;
+                    warn_of_staleness(&cause);
+                    continue;
+                }
+                cause.into()
+            }
+            Err(failure) => failure,
+        };
+        drop(pages);
+        pages = connection.reopen(cause, ListEvents { query: query.clone() }).await?;
+    }
+}
+
+fn warn_of_staleness(cause: &Fault) {
+    warn(&format!("new events may be missing for now: {}", cause.message));
+}
+
+/// Renders the events. No line is cut, because the cause is at its end.
+fn table(events: &[EventView], now: u64) -> String {
+    Table::of(events)
+        .column("TIME", |it| format_relative(&it.ts, now))
+        .column("TYPE", |it| &it.kind)
+        .column("SUBJECT", subject)
+        .column("MESSAGE", |it| &it.message)
+        .text()
+}
+
+/// Formats a row with fixed column widths, because a stream's rows are not known in advance.
+fn line(time: &str, kind: &str, subject: &str, message: &str) -> String {
+    format!("{time:<20}  {kind:<11}  {subject:<16}  {message}\n")
+}
+
+/// Returns the most specific name in an event.
+fn subject(event: &EventView) -> String {
+    let service = event.deployment.as_ref().zip(event.service.as_ref());
+    let service = service.map(|(deployment, service)| format!("{deployment}/{service}"));
+    let EventView { instance, replica, domain, deployment, host, .. } = event;
+    let names = [instance, replica, domain, &service, deployment, host];
+    names.into_iter().flatten().next().cloned().unwrap_or_default()
+}

@@ -1,0 +1,162 @@
+//! `jaco stop` and `jaco start`: end the containers of services, and bring them back.
+
+use crate::client::Client;
+use crate::output::show;
+use crate::progress::{parse_timeout, reach, wait_for};
+use crate::reconnect::or_too_old;
+use crate::{Failure, Globals, Outcome, project};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{ListReplicas, ReplicasQuery, StartServices, StopServices};
+use jaco_model::view::{SwitchRequest, SwitchedView, WaitFor};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// stop deployments or services; their counts, volumes and routes stay
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "stop")]
+pub(crate) struct Stop {
+    /// deployments or deployment/service (default: the project here)
+    #[argh(positional, arg_name = "TARGET")]
+    targets: Vec<String>,
+    /// return once the change is committed, without waiting
+    #[argh(switch, short = 'd')]
+    detach: bool,
+    /// time to wait; 0 waits forever (default: 10m)
+    #[argh(option, default = "String::from(\"10m\")")]
+    timeout: String,
+}
+
+/// start stopped deployments or services, and the services that they depend on
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "start")]
+pub(crate) struct Start {
+    /// deployments or deployment/service (default: the project here)
+    #[argh(positional, arg_name = "TARGET")]
+    targets: Vec<String>,
+    /// return once the change is committed, without waiting
+    #[argh(switch, short = 'd')]
+    detach: bool,
+    /// time to wait; 0 waits forever (default: 10m)
+    #[argh(option, default = "String::from(\"10m\")")]
+    timeout: String,
+}
+
+/// The differences between the two verbs.
+struct Direction {
+    call: fn(&Client, String, SwitchRequest) -> Result<SwitchedView, Failure>,
+    goal: WaitFor,
+    /// The first word of a result, with and without waiting.
+    done: &'static str,
+    doing: &'static str,
+    /// The result if nothing had to change.
+    unchanged: &'static str,
+}
+
+const STOP: Direction = Direction {
+    call: |client, name, body| client.call(StopServices { name, body }),
+    goal: WaitFor::Stopped,
+    done: "Stopped",
+    doing: "Stopping",
+    unchanged: "Already stopped",
+};
+
+const START: Direction = Direction {
+    call: |client, name, body| client.call(StartServices { name, body }),
+    goal: WaitFor::Active,
+    done: "Started",
+    doing: "Starting",
+    unchanged: "Nothing is stopped",
+};
+
+pub(crate) fn stop(globals: &Globals, client: &Client, verb: &Stop) -> Outcome {
+    STOP.run(globals, client, &verb.targets, verb.detach, &verb.timeout)
+}
+
+pub(crate) fn start(globals: &Globals, client: &Client, verb: &Start) -> Outcome {
+    START.run(globals, client, &verb.targets, verb.detach, &verb.timeout)
+}
+
+impl Direction {
+    fn run(
+        &self,
+        globals: &Globals,
+        client: &Client,
+        given: &[String],
+        detach: bool,
+        timeout: &str,
+    ) -> Outcome {
+        let limit = parse_timeout(timeout)?;
+        let targets = resolve(globals, client, given)?;
+        // All changes are committed first, so that one slow deployment holds up no other.
+        let mut changes = Vec::new();
+        for (name, services) in by_deployment(&targets) {
+            let body = SwitchRequest { services: services.clone() };
+            let changed = (self.call)(client, name.to_owned(), body);
+            let changed = changed.map_err(|it| or_too_old(client, "stop and start", it))?;
+            changes.push((changed, services));
+        }
+        for (changed, named) in changes {
+            let whole = named.is_empty().then_some(None);
+            for service in named.iter().cloned().map(Some).chain(whole).filter(|_| !detach) {
+                let mut wanted = wait_for(&changed.deployment, self.goal, None, limit);
+                wanted.query.service = service;
+                reach(globals, client, &wanted)?;
+            }
+            show(globals, &changed, || self.text(&changed, &named, detach));
+        }
+        Ok(())
+    }
+
+    fn text(&self, changed: &SwitchedView, named: &[String], detach: bool) -> String {
+        let name = &changed.deployment;
+        let lines = |word: &str, services: &[String]| -> String {
+            services.iter().map(|service| format!("{word} {name}/{service}\n")).collect()
+        };
+        match (changed.services.is_empty(), named.is_empty()) {
+            (false, _) => lines(if detach { self.doing } else { self.done }, &changed.services),
+            (true, false) => lines(&format!("{}:", self.unchanged), named),
+            (true, true) => format!("{}: {name}\n", self.unchanged),
+        }
+    }
+}
+
+/// Returns the targets as the API names them.
+fn resolve(globals: &Globals, client: &Client, given: &[String]) -> Result<Vec<String>, Failure> {
+    if given.is_empty() {
+        return Ok(vec![project::target(globals, client, None)?]);
+    }
+    let resolve = |word: &String| {
+        let target = project::target(globals, client, Some(word))?;
+        // Each deployment takes a request, and a typing error must fail before the first.
+        if given.len() > 1 {
+            let query = ReplicasQuery { target: Some(target.clone()), ..ReplicasQuery::default() };
+            client.call(ListReplicas { query })?;
+        }
+        Ok(target)
+    };
+    given.iter().map(resolve).collect()
+}
+
+/// Groups the services by deployment. A deployment that is named as a whole has an empty list.
+fn by_deployment(targets: &[String]) -> BTreeMap<&str, Vec<String>> {
+    let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for target in BTreeSet::from_iter(targets) {
+        match target.split_once('/') {
+            Some((name, _)) if targets.iter().any(|whole| whole == name) => {}
+            Some((name, service)) => groups.entry(name).or_default().push(service.to_owned()),
+            None => _ = groups.insert(target, Vec::new()),
+        }
+    }
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_whole_deployment_includes_its_services() {
+        let targets = ["shop/web", "blog/db", "shop/db", "blog", "shop/web"].map(str::to_owned);
+        let groups = Vec::from_iter(by_deployment(&targets));
+        assert_eq!(groups, [("blog", vec![]), ("shop", vec!["db".to_owned(), "web".to_owned()])]);
+    }
+}

@@ -1,0 +1,134 @@
+//! A project stops and starts in order with its data, and a followed stream of events tells of it
+//! through the loss of its daemon.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Child;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::{Cluster, Node, Run, Stack, checked, list, probe, with_cluster};
+use jaco_lab::until;
+use serde_json::{Value, json};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// `jaco events -f`, which is killed when dropped.
+struct Follower(Child);
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {
+    with_cluster("stopping", 2, 2, |c| {
+        let stack = project()?;
+        let output = stack.dir().join("events");
+        c.node(0).ok(&["apply", &stack.path()])?;
+        let _follower = follow(c, &output)?;
+        let before = placement(c.node(0))?;
+        let volumes = c.node(0).ok(&["volume", "ls"])?;
+
+        stop(c, &stack).context("stop")?;
+        until_followed(c.node(0), &output)?;
+        // The follower's server does not vote, so the cluster goes on without it.
+        c.node_mut(1).daemon().stop()?;
+        c.node(0).ok(&["scale", "shop/web=2"])?;
+        until_followed(c.node(0), &output)?;
+        c.node_mut(1).daemon().start_again()?;
+        c.healthy(&[0, 1])?;
+
+        let apply = c.node(0).jaco(&["apply", &stack.path()])?.exits(0)?;
+        let note = "shop/web is scaled to 2, the files say 1";
+        ensure!(apply.stdout.contains("No changes") && apply.stderr.contains(note), "{apply:?}");
+        ensure!(route_status(c.node(0))? == "200", "the route is not served");
+        let after = placement(c.node(0))?;
+        ensure!(before.iter().all(|it| after.contains(it)), "{before:?} became {after:?}");
+        ensure!(c.node(0).ok(&["volume", "ls"])? == volumes, "the volumes have changed");
+
+        c.node(1).ok(&["stop", "shop/db"])?;
+        ensure!(c.nodes_running("shop", "db")?.is_empty(), "db runs");
+        ensure!(c.nodes_running("shop", "web")?.len() == 2, "web was stopped with db");
+        ensure!(c.node(1).ok(&["start", "shop/db"])?["services"] == json!(["db"]), "not started");
+        check_order(&until_followed(c.node(1), &output)?)
+    })
+}
+
+/// `web` waits for a migration, which waits for `db`.
+fn project() -> Result<Stack> {
+    let services = json!({
+        "db": checked(json!({ "volumes": ["data:/data"] })),
+        "migrate": probe(json!({
+            "command": ["job", "1", "0"],
+            "depends_on": { "db": { "condition": "service_healthy" } },
+        })),
+        "web": probe(json!({
+            "depends_on": { "migrate": { "condition": "service_completed_successfully" } },
+            "x-jaco": { "routes": [{ "domain": "shop.test", "port": 8080, "tls": "off" }] },
+        })),
+    });
+    Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))
+}
+
+/// Follows the events over TLS, through the second node first.
+fn follow(c: &Cluster, output: &Path) -> Result<Follower> {
+    let token = c.node(0).issue_token("watcher", &["--scope", "deploy:shop"])?;
+    let servers = [1, 0].map(|node| c.node(node).host().address().to_string()).join(",");
+    let mut command = c.node(0).command_with_token(&token, &["events", "-f"]);
+    Ok(Follower(command.env("JACO_SERVER", servers).stdout(File::create(output)?).spawn()?))
+}
+
+fn stop(c: &Cluster, stack: &Stack) -> Result<()> {
+    Run::of(c.node(1).command(&["stop"]).current_dir(stack.dir()))?.exits(0)?;
+    let containers = c.containers("shop")?;
+    ensure!(containers.len() == 1, "more than the migration is left: {containers:?}");
+    let shop = &c.node(1).ok(&["status", "shop"])?["deployments"][0];
+    ensure!(shop["state"] == "stopped" && shop["wanted"] == 3, "{shop:#}");
+    ensure!(route_status(c.node(1))? == "503", "the route does not answer 503");
+    let why = c.node(1).jaco(&["why", "shop"])?;
+    ensure!(why.stdout.contains("jaco start shop"), "{why:?}");
+    Ok(())
+}
+
+/// Returns the HTTP status of the route. A request that is held for a successor times out.
+fn route_status(node: &Node) -> Result<String> {
+    let mut curl = node.host().command("curl");
+    curl.args(["--silent", "--max-time", "12", "--output", "/dev/null"]);
+    curl.args(["--write-out", "%{http_code}", "--header", "Host: shop.test", "http://127.0.0.1/"]);
+    Ok(Run::of(&mut curl)?.stdout)
+}
+
+/// Returns each replica with its host.
+fn placement(node: &Node) -> Result<Vec<[Value; 2]>> {
+    let rows = node.ok(&["ps", "shop"])?;
+    Ok(list(&rows)?.iter().map(|row| [row["id"].clone(), row["host"].clone()]).collect())
+}
+
+/// Waits until the follower has printed exactly the events that `node` lists, and returns them.
+fn until_followed(node: &Node, output: &Path) -> Result<Vec<Value>> {
+    let printed = || fs::read_to_string(output);
+    until("the followed events", TIMEOUT, || {
+        let lines: Vec<Value> = printed()?.lines().flat_map(serde_json::from_str).collect();
+        Ok((node.ok(&["events", "shop"])? == json!(lines)).then_some(lines))
+    })
+    .with_context(|| format!("the follower has printed {:?}", printed()))
+}
+
+fn check_order(events: &[Value]) -> Result<()> {
+    let position = |(instance, to): (&str, &str)| {
+        events.iter().position(|it| it["instance"] == instance && it["to"] == to)
+    };
+    for (first, then) in [
+        (("shop-web-0.g1", "stopped"), ("shop-db-0.g1", "stopping")),
+        (("shop-db-0.g2", "running"), ("shop-web-0.g2", "pending")),
+    ] {
+        let is_ordered = position(first).zip(position(then)).is_some_and(|(a, b)| a < b);
+        ensure!(is_ordered, "{first:?} is not before {then:?}: {events:#?}");
+    }
+    ensure!(position(("shop-migrate-0.g2", "pending")).is_none(), "the migration ran again");
+    Ok(())
+}
