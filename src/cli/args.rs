@@ -4,6 +4,8 @@
 //! subcommand, but Docker users type all three. The arguments are therefore rewritten first, using
 //! argh's own metadata for each command. Unknown flags get a suggestion.
 
+mod habits;
+
 use super::globals::{OPTIONS, SWITCHES};
 use super::verbs::Jaco;
 use super::{Failure, Format, Globals};
@@ -50,6 +52,7 @@ pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
 /// Reorders the arguments for argh: verbs, their flags, then `--` and the positional arguments.
 /// Global flags are removed and stored in `globals`.
 fn rewrite(args: &[String], globals: &mut Globals) -> Result<Vec<String>, Failure> {
+    let args = habits::translate(args, &mut globals.project)?;
     let info = Jaco::get_args_info();
     let (words, arguments) = (Vec::new(), Vec::new());
     Rewriter { globals, args: args.iter(), commands: vec![&info], words, arguments }.rewrite()
@@ -228,6 +231,9 @@ impl<'a> Rewriter<'a> {
         }
         if self.global_switch(flag) {
             return reject_value(flag, given);
+        }
+        if self.habit(flag, given)? {
+            return Ok(());
         }
         let own = self.command().into_iter().flat_map(|command| command.flags.iter());
         let own = own.filter(|known| !known.hidden).map(|known| known.long);

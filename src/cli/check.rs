@@ -49,7 +49,7 @@ impl Check {
     }
 }
 
-pub(crate) fn table(checks: &[Check]) -> String {
+pub(crate) fn table(checks: &[Check], width: Option<usize>) -> String {
     let hint = |it: &Check| it.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
     Table::of(checks)
         .column("CHECK", |it| &it.id)
@@ -60,5 +60,5 @@ pub(crate) fn table(checks: &[Check]) -> String {
             Grade::Fail => "FAIL",
         })
         .column("MESSAGE", |it| format!("{}{}", it.message, hint(it)))
-        .text()
+        .fit(width)
 }

@@ -1,6 +1,7 @@
 //! Formats a failed revision, including the last log lines of the instance that failed.
 
 use crate::client::Client;
+use crate::output::one_line;
 use jaco_endpoints::{GetLogs, LogsQuery};
 use jaco_model::view::{LogItem, LogLine};
 use std::collections::BTreeMap;
@@ -38,5 +39,6 @@ pub(crate) fn text(failure: &BTreeMap<String, String>) -> String {
     };
     let tail = failure.get("log_tail").into_iter().flat_map(|tail| tail.lines());
     let tail: String = tail.map(|line| format!("  | {line}\n")).collect();
+    let message = one_line(message);
     format!("Revision {revision} failed: {instance} on {host}: {code}: {message}\n{tail}")
 }

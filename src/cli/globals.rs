@@ -33,7 +33,7 @@ pub(crate) struct Globals {
     target: Option<Target>,
     /// The connections that the clients of these globals and their copies share.
     pub(crate) session: Rc<OnceCell<Rc<Session>>>,
-    /// Selects the project of a verb that has no input flags of its own.
+    /// Compose's flags that select a project, such as `-f` before the verb.
     pub(crate) project: InputFlags,
     pub(crate) output: Format,
     /// `None` enables colour if standard output is a terminal.
@@ -108,6 +108,11 @@ impl Globals {
             "--verbose" => self.verbose = true,
             _ => self.yes = true,
         }
+    }
+
+    /// Returns a copy that selects another project.
+    pub(crate) fn with_project(&self, project: InputFlags) -> Globals {
+        Globals { project, ..self.clone() }
     }
 
     /// Returns the path of this host's socket, whichever server is selected.

@@ -47,14 +47,19 @@ macro_rules! with_input_flags {
         }
 
         impl $verb {
-            fn input_flags(&self, path: Option<&String>) -> $crate::input_flags::InputFlags {
+            fn input_flags(
+                &self,
+                globals: &$crate::Globals,
+                path: Option<&String>,
+            ) -> $crate::input_flags::InputFlags {
+                let before = globals.project.clone();
                 $crate::input_flags::InputFlags {
-                    path: path.cloned(),
-                    compose: self.compose.clone(),
+                    path: path.cloned().or(before.path),
+                    compose: [before.compose, self.compose.clone()].concat(),
                     jaco: self.jaco.clone(),
-                    name: self.name.clone(),
-                    profile: self.profile.clone(),
-                    env_file: self.env_file.clone(),
+                    name: self.name.clone().or(before.name),
+                    profile: [before.profile, self.profile.clone()].concat(),
+                    env_file: [before.env_file, self.env_file.clone()].concat(),
                     env: self.env.clone(),
                     strict: self.strict,
                     routes_from_labels: self.routes_from_labels,

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod addresses;
 mod args;
 mod build;
 mod check;
@@ -25,6 +26,7 @@ mod input_flags;
 mod interface;
 mod log_stream;
 mod manifest;
+mod notices;
 mod origin;
 mod output;
 mod overrides;

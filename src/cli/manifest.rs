@@ -3,6 +3,7 @@
 
 use super::client::Client;
 use super::input_flags::InputFlags;
+use super::notices::Notices;
 use super::output::{eprint_line, notice};
 use super::{Failure, Globals};
 use jaco_endpoints::GetCluster;
@@ -261,9 +262,16 @@ fn path_kind(path: &Path) -> PathKind {
     }
 }
 
-/// Loads and compiles the files for a verb that sends them to the server. Prints notices and
-/// warnings. Fails on errors, on unsupported features, and with `--strict` on warnings.
+/// Like [`load_silently`], and prints the notices and warnings.
 pub(crate) fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
+    let checked = load_silently(globals, flags)?;
+    report(globals, &checked, &mut Notices::default());
+    Ok(checked)
+}
+
+/// Loads and compiles the files for a verb that sends them to the server. Fails on errors, on
+/// unsupported features, and with `--strict` on warnings.
+pub(crate) fn load_silently(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
     let checked = check(flags, &Rules::fetch(globals));
     let mut checked = checked.map_err(|problems| Failure::manifest(problems.faults()))?;
     let problems = &mut checked.outcome.problems;
@@ -275,22 +283,24 @@ pub(crate) fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checke
     if !problems.errors.is_empty() {
         return Err(Failure::manifest(problems.faults()));
     }
-    for text in &checked.loaded.notices {
-        notice(globals, &format!("notice: {text}"));
-    }
-    print_access_notices(globals, &checked.outcome);
-    warn(globals, &checked.outcome.problems);
-    if !checked.loaded.name.explicit {
-        notice(
-            globals,
-            &format!("Deployment: {} (named after its directory)", checked.documents.name),
-        );
-    }
     Ok(checked)
 }
 
+/// Prints the notices and warnings about the files.
+pub(crate) fn report(globals: &Globals, checked: &Checked, notices: &mut Notices) {
+    for text in &checked.loaded.notices {
+        notices.print(globals, &format!("notice: {text}"));
+    }
+    print_access_notices(globals, &checked.outcome, notices);
+    warn(globals, &checked.outcome.problems);
+    if !checked.loaded.name.explicit {
+        let name = &checked.documents.name;
+        notices.print(globals, &format!("Deployment: {name} (named after its directory)"));
+    }
+}
+
 /// Prints notices about privileged services and shared networks.
-fn print_access_notices(globals: &Globals, outcome: &Outcome) {
+fn print_access_notices(globals: &Globals, outcome: &Outcome, notices: &mut Notices) {
     let privileged =
         outcome.privileged.iter().map(|(name, fields)| format!("{name}: {}", fields.join(", ")));
     let networks =
@@ -300,7 +310,7 @@ fn print_access_notices(globals: &Globals, outcome: &Outcome) {
         ("Networks shared with other deployments", networks.collect()),
     ] {
         if !items.is_empty() {
-            notice(globals, &format!("{title}: {}", items.join("; ")));
+            notices.print(globals, &format!("{title}: {}", items.join("; ")));
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Identifies the project that a deployment is applied from, to detect two projects with the same
 //! directory name.
 
+use crate::client::Client;
+use jaco_endpoints::GetDeployment;
 use jaco_model::entity::Origin;
 use jaco_model::view::DeploymentView;
 use std::path::Path;
@@ -18,10 +20,20 @@ pub(crate) fn of(directory: &Path) -> Origin {
     }
 }
 
+/// Says where the deployment `name` was last applied from, if that is not `origin`.
+pub(crate) fn other(client: &Client, name: &str, origin: &Origin) -> Option<String> {
+    let call = GetDeployment { name: name.to_owned(), query: Default::default() };
+    let current = client.call(call).ok().filter(|current| !is_same(origin, current))?;
+    let from = Some(&current.origin_repository)
+        .filter(|it| !it.is_empty())
+        .unwrap_or(&current.origin_directory);
+    Some(format!("\"{name}\" was last applied from {from} by {}", current.origin_user))
+}
+
 /// Returns true if the deployment was last applied from the same project. The repository takes
 /// precedence over the directory, because CI checks one repository out into varying directories,
 /// and several repositories into the same directory.
-pub(crate) fn is_same(origin: &Origin, current: &DeploymentView) -> bool {
+fn is_same(origin: &Origin, current: &DeploymentView) -> bool {
     if origin.repository.is_empty() || current.origin_repository.is_empty() {
         return current.origin_directory.is_empty()
             || Path::new(&current.origin_directory) == Path::new(&origin.directory);

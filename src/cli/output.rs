@@ -1,5 +1,11 @@
 //! Output formatting. Tables, JSON and YAML go to standard output, the rest to standard error.
 
+pub(crate) mod screen;
+mod table;
+mod width;
+
+pub(crate) use table::Table;
+
 use super::{Format, Globals};
 use jaco_manifest::node::{Entry, Node, Position, Value};
 use serde::Serialize;
@@ -19,13 +25,6 @@ pub(crate) fn print(text: &str) {
             std::process::exit(1);
         }
     }
-}
-
-/// Replaces the text on a terminal. It overwrites from the top left and erases the leftovers, which
-/// avoids flicker.
-pub(crate) fn redraw(text: &str, is_first: bool) {
-    let clear = if is_first { "\u{1b}[2J" } else { "" };
-    print(&format!("{clear}\u{1b}[H{}\u{1b}[J", text.replace('\n', "\u{1b}[K\n")));
 }
 
 /// Prints one line on standard error.
@@ -92,78 +91,23 @@ fn node(value: serde_json::Value) -> Node {
     Node { value, at }
 }
 
-/// A table: headings in capitals, two spaces between columns, `-` for empty cells.
-#[derive(Debug)]
-pub(crate) struct Table<'a, T> {
-    items: &'a [T],
-    /// The headings, then one row for each item.
-    rows: Vec<Vec<String>>,
+/// Formats `text` after `prefix`. On a terminal, further lines start below the text.
+pub(crate) fn hanging(globals: &Globals, prefix: &str, text: &str) -> String {
+    let indent = width::width(prefix);
+    let room = globals.width().and_then(|all| all.checked_sub(indent)).filter(|room| *room >= 20);
+    let Some(room) = room else { return format!("{prefix}{text}\n") };
+    let lines = width::wrap(&one_line(text), room, width::Overflow::Break);
+    format!("{prefix}{}\n", lines.join(&format!("\n{}", " ".repeat(indent))))
 }
 
-impl<'a, T> Table<'a, T> {
-    pub(crate) fn of(items: &'a [T]) -> Self {
-        Table { items, rows: vec![Vec::new(); items.len() + 1] }
-    }
-
-    pub(crate) fn column<C: Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
-        self.optional(heading, |item| Some(cell(item)))
-    }
-
-    /// Adds a column in which some items have no value.
-    pub(crate) fn optional<C: Display>(
-        mut self,
-        heading: &str,
-        cell: impl Fn(&'a T) -> Option<C>,
-    ) -> Self {
-        self.rows[0].push(heading.to_owned());
-        for (row, item) in self.rows[1..].iter_mut().zip(self.items) {
-            let text = cell(item).map(|it| it.to_string()).filter(|it| !it.is_empty());
-            row.push(one_line(text.as_deref().unwrap_or("-")));
-        }
-        self
-    }
-
-    /// Renders the table. The last column is not padded.
-    pub(crate) fn text(&self) -> String {
-        self.fit(None)
-    }
-
-    /// Renders the table with each line truncated to `limit` columns.
-    pub(crate) fn fit(&self, limit: Option<usize>) -> String {
-        let width = |column: usize| self.rows.iter().map(|row| visible_width(&row[column])).max();
-        let widths: Vec<usize> = (0..self.rows[0].len()).filter_map(width).collect();
-        let mut text = String::new();
-        for row in &self.rows {
-            let mut line = String::new();
-            for (cell, width) in row.iter().zip(&widths) {
-                line.push_str(cell);
-                line.push_str(&" ".repeat(width - visible_width(cell) + 2));
-            }
-            text.push_str(truncate(line.trim_end(), limit));
-            text.push('\n');
-        }
-        text
-    }
-}
-
-/// Truncates a line to `limit` visible characters. A coloured word is never split, so that its
-/// reset sequence is not lost.
-fn truncate(line: &str, limit: Option<usize>) -> &str {
-    let Some(limit) = limit else { return line };
-    let (mut used, mut in_code, mut coloured) = (0, false, false);
-    for (at, character) in line.char_indices() {
-        if character == '\u{1b}' {
-            in_code = true;
-            coloured = !coloured;
-        } else if in_code {
-            in_code = character != 'm';
-        } else if used >= limit && !coloured {
-            return &line[..at];
-        } else {
-            used += 1;
-        }
-    }
-    line
+/// Formats aligned `key: value` lines. Empty values are shown as a dash.
+pub(crate) fn key_values(pairs: &[(&str, String)]) -> String {
+    let width = pairs.iter().map(|(key, _)| key.len()).max().unwrap_or_default() + 1;
+    let lines = pairs.iter().map(|(key, value)| {
+        let value = if value.is_empty() { "-" } else { value };
+        format!("{:<width$}  {value}\n", format!("{key}:"))
+    });
+    lines.collect()
 }
 
 /// Shortens an id to 12 characters on a terminal, as Docker does. Scripts get the full id.
@@ -172,17 +116,9 @@ pub(crate) fn short_id(globals: &Globals, id: &str) -> String {
     shown.unwrap_or(id).to_owned()
 }
 
-/// Counts the characters of a cell, excluding ANSI colour codes.
-fn visible_width(cell: &str) -> usize {
-    let mut parts = cell.split('\u{1b}');
-    let first = parts.next().map_or(0, |part| part.chars().count());
-    let after = parts.map(|part| part.split_once('m').map_or(0, |(_, text)| text.chars().count()));
-    first + after.sum::<usize>()
-}
-
-/// Replaces line breaks, which would break the table layout, with spaces.
-fn one_line(cell: &str) -> String {
-    cell.split(['\n', '\r']).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
+/// Replaces line breaks and other control characters, which would break a layout, with spaces.
+pub(crate) fn one_line(text: &str) -> String {
+    text.split(char::is_control).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 /// Formats items below a title, one to a line. Without items, the text is empty.
@@ -218,21 +154,6 @@ pub(crate) fn state(globals: &Globals, word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn columns_line_up_and_empty_cells_show_a_dash() {
-        let items = [("shop-web-0", "RUNNING"), ("x", "")];
-        let table = Table::of(&items).column("NAME", |it| it.0).column("STATE", |it| it.1);
-        assert_eq!(table.text(), "NAME        STATE\nshop-web-0  RUNNING\nx           -\n");
-    }
-
-    #[test]
-    fn lines_are_cut_to_the_terminal_without_breaking_colours() {
-        let items = [("web", "\u{1b}[32mRUNNING\u{1b}[0m")];
-        let table = Table::of(&items).column("NAME", |it| it.0).column("STATE", |it| it.1);
-        assert_eq!(table.fit(Some(7)), "NAME  S\nweb   \u{1b}[32mRUNNING\u{1b}[0m\n");
-        assert_eq!(table.fit(Some(4)), "NAME\nweb \n");
-    }
 
     #[test]
     fn yaml_keeps_the_types_of_json() {

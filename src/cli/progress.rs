@@ -3,14 +3,15 @@
 
 use super::client::Client;
 use super::failed_revision::add_log_tail;
-use super::output::{eprint_line, upper};
+use super::output::screen::{Block, with_resizes};
+use super::output::{eprint_line, one_line, upper};
 use super::time::parse_duration_flag;
 use super::{Failure, Globals};
 use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::Clock;
 use jaco_model::view::{Progress, ServiceProgress, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
-use std::io::Write;
+use std::cell::RefCell;
 use std::time::Duration;
 
 /// The final result of a wait.
@@ -74,7 +75,11 @@ pub(crate) fn follow(
     client: &Client,
     wanted: &Wait,
 ) -> Result<WaitResult, Failure> {
-    client.until_interrupted(read_across_restarts(globals, client, wanted)).unwrap_or_else(|| {
+    let display = RefCell::new(Display::new(globals));
+    let read = read_across_restarts(&display, client, wanted);
+    let result = client.until_interrupted(with_resizes(read, || display.borrow().block.redraw()));
+    drop(display);
+    result.unwrap_or_else(|| {
         eprint_line(&format!("The operation continues; follow it with: jaco wait {}", wanted.name));
         Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
     })
@@ -82,22 +87,22 @@ pub(crate) fn follow(
 
 /// Reads the progress stream and reconnects if the daemon restarts, since the rollout continues.
 async fn read_across_restarts(
-    globals: &Globals,
+    display: &RefCell<Display>,
     client: &Client,
     wanted: &Wait,
 ) -> Result<WaitResult, Failure> {
-    let (clock, mut display) = (Clock::new(), Display::new(globals));
+    let clock = Clock::new();
     let (mut rest, limit) = (wanted.clone(), wanted.query.timeout_ms);
     let mut lost_at = None;
     loop {
-        let failure = match read(&mut display, client, &rest).await {
+        let failure = match read(display, client, &rest).await {
             Err(failure) if failure.fault().is_some_and(|fault| fault.code.is_retryable()) => {
                 failure
             }
             ended => return ended,
         };
         let now = clock.mono();
-        if std::mem::take(&mut display.has_received) {
+        if std::mem::take(&mut display.borrow_mut().has_received) {
             lost_at = Some(now);
         }
         let is_late = limit > 0 && now.0 >= limit;
@@ -111,7 +116,7 @@ async fn read_across_restarts(
 }
 
 async fn read(
-    display: &mut Display,
+    display: &RefCell<Display>,
     client: &Client,
     wanted: &Wait,
 ) -> Result<WaitResult, Failure> {
@@ -124,17 +129,17 @@ async fn read(
             )
             .into());
         };
-        display.has_received = true;
+        display.borrow_mut().has_received = true;
         match progress {
-            Progress::Step { services, .. } => display.show(&services),
+            Progress::Step { services, .. } => display.borrow_mut().show(&services),
             Progress::Reached { status, services, .. } => {
-                display.show(&services);
+                display.borrow_mut().show(&services);
                 return Ok(WaitResult { status, restored: None, services, error: None });
             }
             Progress::Ended {
                 mut error, status, restored_revision: restored, services, ..
             } => {
-                display.show(&services);
+                display.borrow_mut().show(&services);
                 // Frees the connection for the next request.
                 drop(lines);
                 add_log_tail(client, &mut error.details).await;
@@ -145,10 +150,12 @@ async fn read(
 }
 
 /// Renders progress and remembers the last lines, so that only changes are printed.
+#[derive(Default)]
 struct Display {
     live: bool,
     quiet: bool,
     lines: Vec<String>,
+    block: Block,
     /// The current connection has delivered at least one line.
     has_received: bool,
 }
@@ -156,7 +163,7 @@ struct Display {
 impl Display {
     fn new(globals: &Globals) -> Display {
         let quiet = globals.quiet || globals.output != super::Format::Table;
-        Display { live: globals.is_live(), quiet, lines: Vec::new(), has_received: false }
+        Display { live: globals.is_live(), quiet, ..Display::default() }
     }
 
     fn show(&mut self, services: &[ServiceProgress]) {
@@ -165,14 +172,12 @@ impl Display {
             return;
         }
         if self.live {
-            let mut out = std::io::stderr().lock();
-            let up = match self.lines.len() {
-                0 => String::new(),
-                n => format!("\u{1b}[{n}A"),
-            };
-            let text: String = lines.iter().map(|line| format!("\u{1b}[2K{line}\n")).collect();
-            // Keep waiting even if the terminal was closed.
-            let _ = out.write_all(format!("{up}{text}").as_bytes());
+            let mut shown = Vec::from_iter(services.iter().zip(&lines));
+            if shown.len() > Block::height() {
+                // Only the first lines fit, so those that are finished go last.
+                shown.sort_by_key(|(it, _)| it.running == it.wanted && it.doing.is_empty());
+            }
+            self.block.draw(shown.iter().map(|(_, line)| format!("{line}\n")).collect());
         } else {
             lines
                 .iter()
@@ -194,7 +199,7 @@ fn line(service: &ServiceProgress) -> String {
         text.push_str(&format!(", {failed} {}", upper("failed")));
     }
     for what in doing {
-        text.push_str(&format!(", {what}"));
+        text.push_str(&format!(", {}", one_line(what)));
     }
     text
 }

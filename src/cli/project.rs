@@ -3,12 +3,51 @@
 
 use crate::client::Client;
 use crate::manifest::{OsFiles, load_options};
-use crate::{Failure, Globals};
+use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::{GetReplica, ListDeployments};
 use jaco_manifest::Identity;
 use jaco_model::suggest::closest;
-use jaco_model::view::DeploymentSummary;
 use jaco_model::{ErrorCode, Fault};
+
+/// The selected project, and the names that its cluster knows.
+#[derive(Debug)]
+pub(crate) struct Project {
+    pub(crate) name: String,
+    /// The services in the files and those that are deployed.
+    pub(crate) services: Vec<String>,
+    /// All deployments of the cluster.
+    pub(crate) deployments: Vec<String>,
+}
+
+impl Project {
+    /// Returns `None`, without a request, if there is no project here.
+    pub(crate) fn find(globals: &Globals, client: &Client) -> Result<Option<Project>, Failure> {
+        let (name, mut services) = match &globals.project.name {
+            Some(name) => (name.clone(), Vec::new()),
+            None => match identify(globals) {
+                Ok(found) => (found.name.name.to_string(), found.services),
+                Err(failure) if !globals.project.compose.is_empty() => return Err(failure),
+                Err(_) => return Ok(None),
+            },
+        };
+        let all = client.call(ListDeployments {})?;
+        services.extend(all.iter().filter(|it| it.name == name).flat_map(|it| it.services.clone()));
+        let deployments = all.into_iter().map(|it| it.name).collect();
+        Ok(Some(Project { name, services, deployments }))
+    }
+
+    /// Returns true if `word` means one of the services. A deployment or replica of that name wins.
+    /// A misspelt service counts, so that the daemon suggests the right one.
+    fn means_service(&self, word: &str, is_replica: impl FnOnce() -> bool) -> bool {
+        let services = || self.services.iter().map(String::as_str);
+        let deployments = || self.deployments.iter().map(String::as_str);
+        let is_meant = services().any(|name| name == word)
+            || (closest(word, services()).is_some() && closest(word, deployments()).is_none());
+        // The id of a replica starts with the name of its deployment.
+        let may_be_replica = deployments().any(|name| word.starts_with(&format!("{name}-")));
+        is_meant && !deployments().any(|name| name == word) && !(may_be_replica && is_replica())
+    }
+}
 
 /// Returns what the API takes for a target that the user typed: a deployment, `deployment/service`,
 /// replica or instance. `None` means the project.
@@ -21,23 +60,50 @@ pub(crate) fn target(
     if word.contains('/') {
         return Ok(word.to_owned());
     }
-    let (project, services) = match &globals.project.name {
-        Some(name) => (name.clone(), Vec::new()),
-        None => match identify(globals) {
-            Ok(found) => (found.name.name.to_string(), found.services),
-            Err(failure) if !globals.project.compose.is_empty() => return Err(failure),
-            Err(_) => return Ok(word.to_owned()),
-        },
-    };
-    if word == project {
-        return Ok(project);
-    }
-    let deployments = client.call(ListDeployments {})?;
+    let Some(project) = Project::find(globals, client)? else { return Ok(word.to_owned()) };
     let is_replica = || client.call(GetReplica { id: word.to_owned() }).is_ok();
-    Ok(match is_service(word, &project, &services, &deployments, is_replica) {
-        true => format!("{project}/{word}"),
+    Ok(match project.means_service(word, is_replica) {
+        true => format!("{}/{word}", project.name),
         false => word.to_owned(),
     })
+}
+
+/// Like [`target`], for a verb that shows the whole cluster unless a target or project is given.
+pub(crate) fn filter(
+    globals: &Globals,
+    client: &Client,
+    given: Option<&str>,
+) -> Result<Option<String>, Failure> {
+    let flags = &globals.project;
+    let is_selected = flags.name.is_some() || flags.path.is_some() || !flags.compose.is_empty();
+    (given.is_some() || is_selected).then(|| target(globals, client, given)).transpose()
+}
+
+/// Runs a verb that takes only whole deployments, and explains that if it was given a service.
+pub(crate) fn with_deployment(
+    globals: &Globals,
+    client: &Client,
+    given: Option<&str>,
+    run: impl FnOnce(&str) -> Outcome,
+) -> Outcome {
+    let name = deployment(globals, given)?;
+    let mut outcome = run(&name);
+    if let Err(Failure::Fault(body)) = &mut outcome
+        && body.error.code == ErrorCode::DeploymentNotFound
+        && given.is_some()
+        && let Ok(Some(Project { name: project, services, .. })) = Project::find(globals, client)
+        && services.contains(&name)
+        && project != name
+    {
+        let hint = format!("{name} is a service; this command takes all of deployment {project}");
+        body.error.details.insert("hint".to_owned(), hint);
+    }
+    outcome
+}
+
+/// Returns true if the daemon does not know the name that it was given.
+pub(crate) fn is_unknown(failure: &Failure) -> bool {
+    failure.is(ErrorCode::DeploymentNotFound) || failure.is(ErrorCode::NotFound)
 }
 
 /// Returns the given deployment, or else that of the project.
@@ -59,43 +125,20 @@ pub(crate) fn identify(globals: &Globals) -> Result<Identity, Failure> {
     })
 }
 
-/// Returns true if `word` means a service of the project. A deployment or replica of that name
-/// wins. A misspelt service counts, so that the daemon suggests the right one.
-fn is_service(
-    word: &str,
-    project: &str,
-    in_files: &[String],
-    deployments: &[DeploymentSummary],
-    is_replica: impl FnOnce() -> bool,
-) -> bool {
-    let names = || deployments.iter().map(|it| it.name.as_str());
-    let deployed = deployments.iter().filter(|it| it.name == project).flat_map(|it| &it.services);
-    let services: Vec<&str> = deployed.chain(in_files).map(String::as_str).collect();
-    let is_meant = services.contains(&word)
-        || (closest(word, services).is_some() && closest(word, names()).is_none());
-    // The id of a replica starts with the name of its deployment.
-    let may_be_replica = names().any(|name| word.starts_with(&format!("{name}-")));
-    is_meant && !names().any(|name| name == word) && !(may_be_replica && is_replica())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_bare_name_is_a_service_unless_a_deployment_or_replica_has_it() {
-        let deployed = |name: &str, services: &[&str]| DeploymentSummary {
-            name: name.to_owned(),
-            services: services.iter().map(|it| (*it).to_owned()).collect(),
-            ..DeploymentSummary::default()
+        let names = |names: &str| names.split(' ').map(str::to_owned).collect();
+        let project = Project {
+            name: "shop".to_owned(),
+            services: names("web blog blog-db-0 blog-feed worker"),
+            deployments: names("shop blog"),
         };
-        let deployments = [
-            deployed("shop", &["web", "blog", "blog-db-0", "blog-feed", "worker"]),
-            deployed("blog", &["db"]),
-        ];
         for (word, wanted) in [
             ("web", true),
-            ("mailer", true),
             ("wroker", true),
             ("blog-feed", true),
             ("blog", false),
@@ -104,9 +147,7 @@ mod tests {
             ("shop-web-0", false),
             ("postgres", false),
         ] {
-            let is_replica = || word.ends_with("-0");
-            let found = is_service(word, "shop", &["mailer".to_owned()], &deployments, is_replica);
-            assert_eq!(found, wanted, "{word}");
+            assert_eq!(project.means_service(word, || word.ends_with("-0")), wanted, "{word}");
         }
     }
 }

@@ -10,14 +10,21 @@ use jaco_model::ErrorCode;
 pub(crate) fn for_each_item<E: Endpoint<Reply: Streamed>>(
     client: &Client,
     call: E,
+    take: impl FnMut(Line<E>),
+) -> Outcome {
+    let outcome = client.until_interrupted(read_items(client, call, take));
+    outcome.unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+}
+
+/// Like [`for_each_item`], for use inside [`Client::until_interrupted`].
+pub(crate) async fn read_items<E: Endpoint<Reply: Streamed>>(
+    client: &Client,
+    call: E,
     mut take: impl FnMut(Line<E>),
 ) -> Outcome {
-    let read = async {
-        let mut lines = client.lines(call).await?;
-        while let Some(item) = lines.next().await? {
-            take(item);
-        }
-        Ok(())
-    };
-    client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+    let mut lines = client.lines(call).await?;
+    while let Some(item) = lines.next().await? {
+        take(item);
+    }
+    Ok(())
 }

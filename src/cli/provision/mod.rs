@@ -73,7 +73,7 @@ pub(crate) struct Summary {
 impl Summary {
     pub(crate) fn text(&self) -> String {
         let Summary { name, node, added, context, checks, .. } = self;
-        let mut text = if checks.is_empty() { String::new() } else { check::table(checks) };
+        let mut text = if checks.is_empty() { String::new() } else { check::table(checks, None) };
         let is = if *added { "is now" } else { "was already" };
         text += &format!("{node} {is} a member of cluster {name}.\n");
         if !context.is_empty() {

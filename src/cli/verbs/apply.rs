@@ -3,16 +3,20 @@
 use crate::client::Client;
 use crate::docker::{Docker, missing_image};
 use crate::input_flags::with_input_flags;
-use crate::manifest::{Checked, load_valid, warn_from_server};
+use crate::manifest::{Checked, load_silently, report, warn_from_server};
+use crate::notices::Notices;
 use crate::output::{eprint_line, notice, print, show};
-use crate::progress::{follow, parse_timeout, wait_for};
+use crate::progress::{follow, parse_timeout, reach, wait_for};
 use crate::prompt::{has_terminal, require_yes};
-use crate::{Failure, Format, Globals, Outcome, build, origin, upload};
+use crate::{Failure, Format, Globals, Outcome, addresses, build, origin, upload};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{GetDeployment, ListRoutes};
+use jaco_endpoints::{ListReplicas, ListRoutes, ReplicasQuery, Restart};
 use jaco_model::entity::Origin;
-use jaco_model::view::{AppliedView, ApplyRequest, ResolveImage, RollbackView, WaitFor};
+use jaco_model::view::{
+    AppliedView, ApplyRequest, ReplicaRow, ResolveImage, RestartRequest, RollbackView, WaitFor,
+};
 use jaco_model::{ErrorCode, Fault, Millis};
+use std::collections::BTreeSet;
 
 with_input_flags! {
     /// create or update a deployment from its files
@@ -28,6 +32,9 @@ with_input_flags! {
         /// return once the change is committed, without waiting
         #[argh(switch, short = 'd')]
         detach: bool,
+        /// wait for the rollout even with -d
+        #[argh(switch)]
+        wait: bool,
         /// time to wait; 0 waits forever (default: 10m)
         #[argh(option, default = "String::from(\"10m\")")]
         timeout: String,
@@ -37,6 +44,12 @@ with_input_flags! {
         /// resolve image tags to digests: always, changed or never (default: always)
         #[argh(option, default = "String::from(\"always\")")]
         resolve_image: String,
+        /// always or missing: the same as --resolve-image always or changed
+        #[argh(option)]
+        pull: Option<String>,
+        /// also replace the containers that have not changed; implies --wait
+        #[argh(switch)]
+        force_recreate: bool,
         /// pause instead of rolling back if the rollout fails
         #[argh(switch)]
         no_rollback: bool,
@@ -60,13 +73,16 @@ with_input_flags! {
 
 pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, verb.rebind])?;
-    let flags = verb.input_flags(verb.path.as_ref());
+    let flags = verb.input_flags(globals, verb.path.as_ref());
+    let resolve = verb.pull.as_deref().map_or(Ok(verb.resolve_image.as_str()), pull)?;
     if verb.dry_run {
-        return super::plan::preview(globals, &flags, &verb.resolve_image, volumes);
+        return super::plan::preview(globals, &flags, resolve, volumes);
     }
     let limit = parse_timeout(&verb.timeout)?;
-    let checked = load_valid(globals, &flags)?;
+    let checked = load_silently(globals, &flags)?;
     let client = Client::new(globals)?;
+    let mut notices = Notices::since_last_apply(&client, &checked);
+    report(globals, &checked, &mut notices);
     let origin = origin::of(&checked.loaded.compose_dir);
     confirm(globals, &client, &checked, &origin)?;
     confirm_routes(globals, &client, &checked)?;
@@ -78,13 +94,71 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         origin,
         documents,
         expect_revision: verb.expect_revision,
-        resolve_image: resolve_image(&verb.resolve_image)?,
+        resolve_image: resolve_image(resolve)?,
         no_rollback: verb.no_rollback,
         share_data: false,
         discard_writes: verb.discard_writes,
     };
-    let (applied, headline) = send(globals, &client, &checked, request)?;
-    finish(globals, &client, applied, &headline, (!verb.detach).then_some(limit))
+    let name = &checked.documents.name;
+    let before = if verb.force_recreate { replicas(&client, name)? } else { Vec::new() };
+    let (applied, headline) = send(globals, &client, &checked, request, &mut notices)?;
+    notices.remember();
+    let waits = !verb.detach || verb.wait || verb.force_recreate;
+    finish(globals, &client, applied, &headline, waits.then_some(limit))?;
+    if !before.is_empty() {
+        recreate(globals, &client, name, &before, limit)?;
+    }
+    if waits {
+        addresses::print(globals, &client, name);
+    }
+    Ok(())
+}
+
+/// Converts Compose's `--pull` to a value of `--resolve-image`.
+fn pull(policy: &str) -> Result<&str, Failure> {
+    match policy {
+        "always" => Ok("always"),
+        "missing" => Ok("changed"),
+        _ => {
+            Err(Fault::new(ErrorCode::Usage, format!("--pull: {policy} is not always or missing"))
+                .with("hint", "other policies belong in the compose file, as pull_policy")
+                .into())
+        }
+    }
+}
+
+/// Lists the replicas of a deployment that need not exist.
+fn replicas(client: &Client, name: &str) -> Result<Vec<ReplicaRow>, Failure> {
+    let query = ReplicasQuery { deployment: Some(name.to_owned()), ..ReplicasQuery::default() };
+    match client.call(ListReplicas { query }) {
+        Err(failure) if failure.is(ErrorCode::DeploymentNotFound) => Ok(Vec::new()),
+        rows => rows,
+    }
+}
+
+/// Replaces the instances of `before` that the rollout has kept, so that none is replaced twice.
+fn recreate(
+    globals: &Globals,
+    client: &Client,
+    name: &str,
+    before: &[ReplicaRow],
+    limit: Millis,
+) -> Outcome {
+    let old: BTreeSet<&str> =
+        before.iter().map(|row| row.instance.as_str()).filter(|it| !it.is_empty()).collect();
+    let mut kept = replicas(client, name)?;
+    // An instance that is draining has been replaced already.
+    kept.retain(|row| row.state != "draining" && old.contains(row.instance.as_str()));
+    let services: BTreeSet<&str> = kept.iter().map(|row| row.service.as_str()).collect();
+    if services.is_empty() {
+        return Ok(());
+    }
+    notice(globals, &format!("Recreating: {}", Vec::from_iter(services.clone()).join(", ")));
+    for service in services {
+        let body = RestartRequest { target: format!("{name}/{service}"), in_place: false };
+        client.call(Restart { body })?;
+    }
+    reach(globals, client, &wait_for(name, WaitFor::Active, None, limit))
 }
 
 /// Sends the request, uploading each path and image that the daemon lacks, and prints the daemon's
@@ -94,6 +168,7 @@ pub(crate) fn send(
     client: &Client,
     checked: &Checked,
     mut request: ApplyRequest,
+    notices: &mut Notices,
 ) -> Result<(AppliedView, String), Failure> {
     let applied: AppliedView = loop {
         let failure = match client.call(jaco_endpoints::Apply { body: request.clone() }) {
@@ -120,8 +195,8 @@ pub(crate) fn send(
         project.content.insert(image.id.clone(), archive);
     };
     warn_from_server(globals, &checked.outcome.problems, &applied.warnings);
-    if applied.changed && !applied.uploads.is_empty() {
-        notice(globals, &format!("Mounted as copies: {}", applied.uploads.join(", ")));
+    if !applied.uploads.is_empty() {
+        notices.print(globals, &format!("Mounted as copies: {}", applied.uploads.join(", ")));
     }
     let headline = match applied.changed {
         true => format!("Applied revision: {}", applied.revision),
@@ -245,21 +320,18 @@ fn confirm(
         return Ok(());
     }
     let name = &checked.documents.name;
-    let call = GetDeployment { name: name.clone(), query: Default::default() };
-    let Ok(current) = client.call(call) else { return Ok(()) };
-    if origin::is_same(origin, &current) {
-        return Ok(());
-    }
-    let from = Some(&current.origin_repository)
-        .filter(|it| !it.is_empty())
-        .unwrap_or(&current.origin_directory);
-    let fact = format!("\"{name}\" was last applied from {from} by {}", current.origin_user);
+    let Some(fact) = origin::other(client, name, origin) else { return Ok(()) };
+    let advice = format!(
+        "if this is the same project, put `name: {name}` in the compose file; if not, choose \
+         another name there or with --name"
+    );
     if !has_terminal() {
         let fault = Fault::new(ErrorCode::AlreadyExists, format!("deployment {fact}"))
             .with("deployment", name);
         return Err(fault
-            .with("hint", "--name gives this project another name; --yes replaces the other one")
+            .with("hint", format!("{advice}; --yes applies these files to it"))
             .into());
     }
-    require_yes(&format!("Deployment {fact}. Replace it?"))
+    eprint_line(&format!("Deployment {fact}; {advice}."));
+    require_yes("Apply these files to it?")
 }

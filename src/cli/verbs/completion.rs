@@ -8,7 +8,7 @@ use crate::args::is_flag;
 use crate::client::Client;
 use crate::contexts::Contexts;
 use crate::output::print;
-use crate::{Failure, Globals, OPTIONS, Outcome, SWITCHES};
+use crate::{Failure, Globals, OPTIONS, Outcome, SWITCHES, project};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, FromArgs};
 use jaco_endpoints::GetStatus;
 use std::collections::BTreeSet;
@@ -174,7 +174,11 @@ fn names(globals: &Globals, kind: Names) -> BTreeSet<String> {
     let mut names: BTreeSet<String> =
         view.deployments.into_iter().map(|deployment| deployment.name).collect();
     if kind == Names::Targets {
+        let project = project::deployment(globals, None).ok();
         for replica in view.replicas {
+            if project.as_ref() == Some(&replica.deployment) {
+                names.insert(replica.service.clone());
+            }
             names.insert(format!("{}/{}", replica.deployment, replica.service));
             names.insert(replica.id);
         }

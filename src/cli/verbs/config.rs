@@ -59,7 +59,7 @@ pub(crate) fn run(globals: &Globals, verb: &Config) -> Outcome {
 
 fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
     let Checked { loaded, mut outcome, .. } =
-        check(&verb.input_flags(verb.path.as_ref()), &Rules::default())
+        check(&verb.input_flags(globals, verb.path.as_ref()), &Rules::default())
             .map_err(|it| Failure::manifest(it.faults()))?;
     let problems = &mut outcome.problems;
     if verb.strict {

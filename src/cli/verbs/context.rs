@@ -155,7 +155,9 @@ fn list(globals: &Globals) -> Outcome {
             .column("SERVER", |it| it.servers.join(","))
             .optional("CA", |it| it.ca_digest.as_ref().map(|it| format!("{it:.19}")))
             .optional("IDENTITY", |it| it.identity.as_ref())
-            .text()
+            .spare(&["CA"])
+            .whole("SERVER")
+            .fit(globals.width())
     });
     Ok(())
 }

@@ -1,59 +1,157 @@
-//! `jaco delete`: removes deployments.
+//! `jaco delete`, and `down` and `rm` for users of Compose: removes deployments.
 
 use crate::client::Client;
 use crate::output::{eprint_line, show};
 use crate::progress::{parse_timeout, reach, wait_for};
+use crate::project::Project;
 use crate::prompt::{has_terminal, require_yes};
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, origin, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery};
 use jaco_model::view::{VolumeView, WaitFor};
+use jaco_model::{ErrorCode, Fault, Millis};
 
-/// remove deployments; their volumes are kept unless --volumes is given
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "delete")]
-pub(crate) struct Delete {
-    /// deployments to remove
-    #[argh(positional, arg_name = "DEPLOYMENT")]
+/// The arguments of any of the three verbs.
+#[derive(Debug)]
+pub(crate) struct Removal {
+    verb: &'static str,
     deployments: Vec<String>,
-    /// remove their volumes and data as well, except adopted volumes
-    #[argh(switch)]
     volumes: bool,
-    /// return once the change is committed, without waiting
-    #[argh(switch, short = 'd')]
     detach: bool,
-    /// time to wait; 0 waits forever (default: 5m)
-    #[argh(option, default = "String::from(\"5m\")")]
     timeout: String,
 }
 
-pub(crate) fn run(globals: &Globals, client: &Client, verb: &Delete) -> Outcome {
-    if verb.deployments.is_empty() {
-        return Err(Failure::usage("delete needs at least one deployment"));
-    }
-    let limit = parse_timeout(&verb.timeout)?;
-    confirm(globals, verb)?;
-    for name in &verb.deployments {
-        let query = DeleteQuery { volumes: verb.volumes };
-        let mut response = client.call(DeleteDeployment { name: name.clone(), query })?;
-        if !verb.detach {
-            reach(globals, client, &wait_for(name, WaitFor::Deleted, None, limit))?;
+/// Declares one of the verbs, because argh has no aliases.
+macro_rules! removal_verb {
+    ($(#[$($attribute:tt)*])* $verb:ident, $name:tt) => {
+        $(#[$($attribute)*])*
+        #[derive(Debug, FromArgs, ArgsInfo)]
+        #[argh(subcommand, name = $name)]
+        pub(crate) struct $verb {
+            /// deployments to remove
+            #[argh(positional, arg_name = "DEPLOYMENT")]
+            deployments: Vec<String>,
+            /// remove their volumes and data as well, except adopted volumes
+            #[argh(switch)]
+            volumes: bool,
+            /// return once the change is committed, without waiting
+            #[argh(switch, short = 'd')]
+            detach: bool,
+            /// time to wait; 0 waits forever (default: 5m)
+            #[argh(option, default = "String::from(\"5m\")")]
+            timeout: String,
         }
-        response.deleted = !verb.detach;
-        let done = if verb.detach { "Deleting" } else { "Deleted" };
-        show(globals, &response, || {
-            let kept = response.volumes_kept.iter().map(|VolumeView { name, host, .. }| {
-                format!(
-                    "Kept adopted volume {name} on {host}; `docker volume rm` there deletes it\n"
-                )
-            });
-            format!("{done} deployment: {name}\n") + &kept.collect::<String>()
-        });
+
+        impl From<$verb> for Removal {
+            fn from($verb { deployments, volumes, detach, timeout }: $verb) -> Removal {
+                Removal { verb: $name, deployments, volumes, detach, timeout }
+            }
+        }
+    };
+}
+
+removal_verb! {
+    /// remove deployments; their volumes are kept unless --volumes is given
+    Delete, "delete"
+}
+
+removal_verb! {
+    /// remove the deployment of this directory's project, as delete does
+    Down, "down"
+}
+
+removal_verb! {
+    /// alias of delete that needs a name
+    Rm, "rm"
+}
+
+pub(crate) fn run(globals: &Globals, client: &Client, mut verb: Removal) -> Outcome {
+    let limit = parse_timeout(&verb.timeout)?;
+    if verb.deployments.is_empty() {
+        verb.deployments.push(of_project(globals, client, &verb)?);
+    } else if verb.verb != "delete" {
+        refuse_services(globals, client, &verb.deployments)?;
     }
+    confirm(globals, &verb)?;
+    verb.deployments.iter().try_for_each(|name| {
+        project::with_deployment(globals, client, Some(name), |name| {
+            remove(globals, client, &verb, name, limit)
+        })
+    })
+}
+
+/// Returns the deployment that a verb without arguments removes.
+fn of_project(globals: &Globals, client: &Client, removal: &Removal) -> Result<String, Failure> {
+    if removal.verb == "rm" {
+        // In Compose, it removes only the containers that have stopped.
+        let hint = "ended containers are removed automatically; `jaco down` removes the project";
+        return Err(Fault::new(ErrorCode::Usage, "rm needs a deployment")
+            .with("hint", hint)
+            .into());
+    }
+    if let Some(name) = &globals.project.name {
+        return Ok(name.clone());
+    }
+    let found = project::identify(globals)?;
+    let name = found.name.name.to_string();
+    let refusal = |message: String| {
+        let hint = format!("`jaco delete {name}` removes it");
+        Err(Fault::new(ErrorCode::Usage, message).with("hint", hint).into())
+    };
+    // A script whose variable for the name is empty must not lose the project.
+    if removal.verb == "delete" && !has_terminal() && (!globals.yes || removal.volumes) {
+        return refusal("delete needs the name of the deployment without a terminal".to_owned());
+    }
+    if !found.name.explicit
+        && let Some(fact) = origin::other(client, &name, &origin::of(&found.directory))
+    {
+        return refusal(format!("deployment {fact}, so it may be another project"));
+    }
+    Ok(name)
+}
+
+/// Rejects the names of the project's services, which is what Compose's verbs take. A deployment of
+/// such a name is not what the user means.
+fn refuse_services(globals: &Globals, client: &Client, names: &[String]) -> Outcome {
+    let found = Project::find(globals, client)?;
+    let Some(Project { name: project, services, deployments }) = found else { return Ok(()) };
+    let Some(name) = names.iter().find(|name| services.contains(name)) else { return Ok(()) };
+    let mut hint = format!(
+        "`jaco stop {project}/{name}` stops it; to remove it, delete it from the compose file and \
+         run `jaco apply`"
+    );
+    if deployments.contains(name) {
+        hint.push_str(&format!("; `jaco delete {name}` removes the deployment of that name"));
+    }
+    let message =
+        format!("{name} is a service of {project}, and only whole deployments are removed");
+    Err(Fault::new(ErrorCode::Usage, message).with("hint", hint).into())
+}
+
+fn remove(
+    globals: &Globals,
+    client: &Client,
+    verb: &Removal,
+    name: &str,
+    limit: Millis,
+) -> Outcome {
+    let query = DeleteQuery { volumes: verb.volumes };
+    let mut response = client.call(DeleteDeployment { name: name.to_owned(), query })?;
+    if !verb.detach {
+        reach(globals, client, &wait_for(name, WaitFor::Deleted, None, limit))?;
+    }
+    response.deleted = !verb.detach;
+    let done = if verb.detach { "Deleting" } else { "Deleted" };
+    show(globals, &response, || {
+        let kept = response.volumes_kept.iter().map(|VolumeView { name, host, .. }| {
+            format!("Kept adopted volume {name} on {host}; `docker volume rm` there deletes it\n")
+        });
+        format!("{done} deployment: {name}\n") + &kept.collect::<String>()
+    });
     Ok(())
 }
 
-fn confirm(globals: &Globals, verb: &Delete) -> Result<(), Failure> {
+fn confirm(globals: &Globals, verb: &Removal) -> Result<(), Failure> {
     if globals.yes {
         return Ok(());
     }
@@ -61,11 +159,14 @@ fn confirm(globals: &Globals, verb: &Delete) -> Result<(), Failure> {
     if !has_terminal() {
         // Without a terminal, only deleting data requires explicit consent.
         return match verb.volumes {
-            true => Err(Failure::usage("delete --volumes needs --yes without a terminal")),
+            true => Err(Failure::usage(format!(
+                "{} --volumes needs --yes without a terminal",
+                verb.verb
+            ))),
             false => Ok(()),
         };
     }
     let what = if verb.volumes { " and the data in its volumes" } else { "" };
-    require_yes(&format!("Delete {names}{what}?"))
+    require_yes(&format!("Delete deployment {names}{what}?"))
         .inspect_err(|_| eprint_line("Nothing was deleted."))
 }

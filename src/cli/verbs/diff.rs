@@ -6,7 +6,7 @@ use crate::manifest::{Checked, load_valid};
 use crate::output::{notice, show};
 use crate::unified_diff::unified_diff;
 use crate::verbs::plan::EXIT_CHECK_FAILED;
-use crate::{Failure, Globals, Outcome, transfer, upload};
+use crate::{Failure, Globals, Outcome, project, transfer, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{CompareFiles, DeploymentQuery, GetDeployment};
 use jaco_manifest::{ObjectSource, UploadSource};
@@ -19,7 +19,7 @@ with_input_flags! {
     #[derive(Clone, Debug, FromArgs, ArgsInfo)]
     #[argh(subcommand, name = "diff")]
     pub(crate) struct Diff {
-        /// files, or one or two deployment@revision (default: .)
+        /// files, or one or two [deployment]@revision (default: .)
         #[argh(positional, arg_name = "WHAT")]
         what: Vec<String>,
         /// show values that look secret
@@ -41,7 +41,12 @@ struct Side {
     files: Vec<MountedFileView>,
 }
 
-pub(crate) fn run(globals: &Globals, client: &Client, verb: Diff) -> Outcome {
+pub(crate) fn run(globals: &Globals, client: &Client, mut verb: Diff) -> Outcome {
+    // `@3` is a revision of this directory's project.
+    let selected = globals.with_project(verb.input_flags(globals, None));
+    for what in verb.what.iter_mut().filter(|what| what.starts_with('@')) {
+        what.insert_str(0, &project::deployment(&selected, None)?);
+    }
     let (from, to) = match verb.what.as_slice() {
         [left, right] => {
             let left = revision(client, left, verb.reveal)?;
@@ -88,7 +93,7 @@ fn revision(client: &Client, text: &str, reveal: bool) -> Result<Side, Failure> 
 
 /// Returns the current revision and the local files. A missing deployment counts as empty.
 fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side), Failure> {
-    let mut checked = load_valid(globals, &verb.input_flags(verb.what.first()))?;
+    let mut checked = load_valid(globals, &verb.input_flags(globals, verb.what.first()))?;
     let name = checked.documents.name.clone();
     let from = match revision(client, &name, verb.reveal) {
         Ok(side) => side,

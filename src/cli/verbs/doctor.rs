@@ -53,7 +53,7 @@ pub(crate) fn run(globals: &Globals, verb: &Doctor) -> Outcome {
         checks.extend(host::checks());
     }
     let report = Report { ok: !checks.iter().any(Check::has_failed), checks };
-    show(globals, &report, || check::table(&report.checks));
+    show(globals, &report, || check::table(&report.checks, globals.width()));
     if report.ok { Ok(()) } else { Err(Failure::Silent(1)) }
 }
 

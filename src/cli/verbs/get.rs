@@ -1,12 +1,13 @@
 //! `jaco get`: lists and shows stored resources.
 
 mod cert;
-mod deployment;
-mod replica;
+pub(super) mod deployment;
+pub(super) mod replica;
 mod route;
 
+use super::ps::row_name;
 use crate::client::Client;
-use crate::output::{Table, show, state};
+use crate::output::{Table, key_values, show, state};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListDeployments, ListNetworks, ListReplicas, ListVolumes, ReplicasQuery};
@@ -56,7 +57,7 @@ struct Replicas {
     #[argh(option)]
     state: Option<String>,
     /// include stopped replicas
-    #[argh(switch)]
+    #[argh(switch, short = 'a')]
     all: bool,
 }
 
@@ -75,7 +76,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Get) -> Outcome {
         Kind::Deployments(Deployments {}) => deployments(globals, client),
         Kind::Deployment(verb) => deployment::run(globals, client, &verb),
         Kind::Replicas(verb) => replicas(globals, client, verb),
-        Kind::Replica(verb) => replica::run(globals, client, &verb),
+        Kind::Replica(verb) => replica::show_one(globals, client, &verb.id),
         Kind::Volumes(Volumes {}) => volumes(globals, client),
         Kind::Networks(Networks {}) => networks(globals, client),
         Kind::Routes(verb) => route::list(globals, client, verb),
@@ -102,13 +103,14 @@ fn replicas(globals: &Globals, client: &Client, verb: Replicas) -> Outcome {
     let query = ReplicasQuery { target: None, deployment, service, node, state: wanted, all };
     let rows = client.call(ListReplicas { query })?;
     let table = Table::of(&rows)
-        .column("REPLICA_ID", |it| &it.id)
+        .column("REPLICA_ID", row_name(globals, &rows, all))
         .column("DEPLOYMENT", |it| &it.deployment)
         .column("SERVICE", |it| &it.service)
         .column("STATE", |it| state(globals, &it.state))
         .column("HOST", |it| &it.host)
         .column("RESTARTS", |it| it.restart_count)
-        .column("IMAGE", |it| &it.image);
+        .column("IMAGE", |it| &it.image)
+        .spare(&["DEPLOYMENT", "SERVICE"]);
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
 }
@@ -123,7 +125,8 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
         .column("IN_USE", |it| it.in_use_by.join(", "))
         .optional("NOTE", |it| {
             it.lost.then_some("node removed").or(it.adopted.then_some("adopted"))
-        });
+        })
+        .spare(&["DRIVER"]);
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
 }
@@ -138,14 +141,4 @@ fn networks(globals: &Globals, client: &Client) -> Outcome {
         .column("USED", |it| it.used);
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
-}
-
-/// Formats aligned `key: value` lines. Empty values are shown as a dash.
-fn key_values(pairs: &[(&str, String)]) -> String {
-    let width = pairs.iter().map(|(key, _)| key.len()).max().unwrap_or_default() + 1;
-    let lines = pairs.iter().map(|(key, value)| {
-        let value = if value.is_empty() { "-" } else { value };
-        format!("{:<width$}  {value}\n", format!("{key}:"))
-    });
-    lines.collect()
 }

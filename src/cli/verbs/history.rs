@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::output::{Table, show, state};
-use crate::{Globals, Outcome, failed_revision};
+use crate::{Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetHistory;
 use jaco_model::view::RevisionView;
@@ -11,13 +11,19 @@ use jaco_model::view::RevisionView;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "history")]
 pub(crate) struct History {
-    /// deployment
+    /// deployment (default: this directory's project)
     #[argh(positional, arg_name = "DEPLOYMENT")]
-    deployment: String,
+    deployment: Option<String>,
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &History) -> Outcome {
-    let mut revisions = client.call(GetHistory { name: verb.deployment.clone() })?;
+    project::with_deployment(globals, client, verb.deployment.as_deref(), |name| {
+        list(globals, client, name)
+    })
+}
+
+fn list(globals: &Globals, client: &Client, name: &str) -> Outcome {
+    let mut revisions = client.call(GetHistory { name: name.to_owned() })?;
     for revision in &mut revisions {
         client.block_on(failed_revision::add_log_tail(client, &mut revision.failure));
     }
@@ -27,9 +33,10 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &History) -> Outcome
         .column("IDENTITY", |it| &it.identity)
         .column("STATUS", |it| state(globals, &it.status))
         .optional("USER", |it| it.os_user.as_ref())
-        .column("CHANGE", change);
+        .column("CHANGE", change)
+        .spare(&["USER"]);
     let failures = revisions.iter().map(|revision| failed_revision::text(&revision.failure));
-    show(globals, &revisions, || table.text() + &failures.collect::<String>());
+    show(globals, &revisions, || table.fit(globals.width()) + &failures.collect::<String>());
     Ok(())
 }
 

@@ -177,7 +177,8 @@ fn list(globals: &Globals, rows: &[ImageView]) {
         .column("DIGEST", |it| short_id(globals, it.digest.trim_start_matches("sha256:")))
         .column("SIZE", |it| megabytes(it.size_bytes))
         .column("NODES", |it| it.nodes.join(","))
-        .column("USED_BY", |it| it.used_by.join(","));
+        .column("USED_BY", |it| it.used_by.join(","))
+        .whole("REFERENCE");
     show(globals, &rows, || table.fit(globals.width()));
 }
 

@@ -16,6 +16,7 @@ mod events;
 mod get;
 mod history;
 mod image;
+mod inspect;
 #[cfg(test)]
 #[cfg(all(feature = "host", target_os = "linux"))]
 mod interface;
@@ -66,6 +67,8 @@ enum Verb {
     History(history::History),
     Rollback(rollback::Rollback),
     Delete(delete::Delete),
+    Down(delete::Down),
+    Rm(delete::Rm),
     Scale(scale::Scale),
     Restart(restart::Restart),
     Stop(stop::Stop),
@@ -75,6 +78,7 @@ enum Verb {
     Why(why::Why),
     Ps(ps::Ps),
     Get(get::Get),
+    Inspect(inspect::Inspect),
     Logs(logs::Logs),
     Stats(stats::Stats),
     Audit(audit::Audit),
@@ -114,7 +118,9 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Validate(verb) => validate::run(globals, verb),
         Verb::History(verb) => history::run(globals, &client()?, &verb),
         Verb::Rollback(verb) => rollback::run(globals, &client()?, &verb),
-        Verb::Delete(verb) => delete::run(globals, &client()?, &verb),
+        Verb::Delete(verb) => delete::run(globals, &client()?, verb.into()),
+        Verb::Down(verb) => delete::run(globals, &client()?, verb.into()),
+        Verb::Rm(verb) => delete::run(globals, &client()?, verb.into()),
         Verb::Scale(verb) => scale::run(globals, &client()?, &verb),
         Verb::Restart(verb) => restart::run(globals, &client()?, &verb),
         Verb::Stop(verb) => stop::stop(globals, &client()?, &verb),
@@ -124,6 +130,7 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Why(verb) => why::run(globals, &client()?, &verb),
         Verb::Ps(verb) => ps::run(globals, &client()?, verb),
         Verb::Get(verb) => get::run(globals, &client()?, verb),
+        Verb::Inspect(verb) => inspect::run(globals, &client()?, &verb),
         Verb::Logs(verb) => logs::run(globals, &client()?, verb),
         Verb::Stats(verb) => stats::run(globals, &client()?, verb),
         Verb::Audit(verb) => audit::run(globals, &client()?, verb),

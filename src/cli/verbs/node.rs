@@ -1,6 +1,7 @@
 //! `jaco node`: dispatches the node subcommands.
 
 mod add;
+pub(super) mod inspect;
 pub(super) mod join;
 mod list;
 mod maintenance;
@@ -25,7 +26,7 @@ enum Verb {
     Check(host::CheckHost),
     Cordon(maintenance::Cordon),
     Drain(maintenance::Drain),
-    Inspect(maintenance::Inspect),
+    Inspect(inspect::Inspect),
     IssueJoinToken(join::IssueJoinToken),
     Join(join::Join),
     Label(maintenance::Label),
@@ -52,7 +53,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Node) -> Outcome {
         Verb::Check(verb) => host::check_host(globals, &verb),
         Verb::Cordon(verb) => maintenance::cordon(globals, client, &verb),
         Verb::Drain(verb) => maintenance::drain(globals, client, &verb),
-        Verb::Inspect(verb) => maintenance::inspect(globals, client, &verb),
+        Verb::Inspect(verb) => inspect::run(globals, client, &verb),
         Verb::Label(verb) => maintenance::label(globals, client, &verb),
         Verb::Uncordon(verb) => maintenance::uncordon(globals, client, &verb),
         Verb::IssueJoinToken(verb) => join::issue(globals, &verb),

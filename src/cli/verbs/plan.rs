@@ -47,7 +47,7 @@ pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
     let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, false])?;
     let plan = request_plan(
         globals,
-        &verb.input_flags(verb.path.as_ref()),
+        &verb.input_flags(globals, verb.path.as_ref()),
         &verb.resolve_image,
         volumes,
         verb.without_node,

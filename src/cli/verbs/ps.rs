@@ -4,7 +4,7 @@ use super::status::stale_text;
 use crate::client::Client;
 use crate::output::{Table, eprint_line, show, state};
 use crate::time::{format_elapsed, now};
-use crate::{Globals, Outcome};
+use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListReplicas, ReplicasQuery};
 use jaco_model::view::ReplicaRow;
@@ -13,31 +13,32 @@ use jaco_model::view::ReplicaRow;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "ps")]
 pub(crate) struct Ps {
-    /// a deployment, deployment/service or replica (default: everything)
+    /// a deployment, service or replica (default: everything)
     #[argh(positional, arg_name = "TARGET")]
     target: Option<String>,
     /// only on this node
     #[argh(option)]
     node: Option<String>,
     /// include stopped replicas
-    #[argh(switch)]
+    #[argh(switch, short = 'a')]
     all: bool,
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Ps) -> Outcome {
     let Ps { target, node, all } = verb;
+    let target = project::filter(globals, client, target.as_deref())?;
     let query = ReplicasQuery { target, node, all, ..Default::default() };
     let rows = client.call(ListReplicas { query })?;
-    show(globals, &rows, || text(globals, &rows, now()));
+    show(globals, &rows, || text(globals, &rows, all, now()));
     // The response is a list, so it has no place for warnings. The rows are useful without them.
     let cluster = client.recent_cluster().unwrap_or_default();
     stale_text(&cluster.warnings).lines().for_each(eprint_line);
     Ok(())
 }
 
-fn text(globals: &Globals, rows: &[ReplicaRow], now: u64) -> String {
+fn text(globals: &Globals, rows: &[ReplicaRow], all: bool, now: u64) -> String {
     Table::of(rows)
-        .column("REPLICA_ID", |it| &it.id)
+        .column("REPLICA_ID", row_name(globals, rows, all))
         .column("SERVICE", |it| &it.service)
         .column("STATE", |it| state(globals, &it.state))
         .column("HOST", |it| &it.host)
@@ -45,7 +46,23 @@ fn text(globals: &Globals, rows: &[ReplicaRow], now: u64) -> String {
         .column("UP", |it| up(it, now))
         .column("RESTARTS", |it| it.restart_count)
         .column("PORTS", |it| it.ports.join(", "))
+        .spare(&["SERVICE"])
         .fit(globals.width())
+}
+
+/// Returns the first cell of a row: the replica's id, which is all that scripts get. A terminal
+/// shows the instance with `all`, and if the replica has several rows.
+pub(super) fn row_name<'a>(
+    globals: &Globals,
+    rows: &'a [ReplicaRow],
+    all: bool,
+) -> impl Fn(&'a ReplicaRow) -> &'a str + use<'a> {
+    let is_terminal = globals.width().is_some();
+    move |row| {
+        let is_repeated = || rows.iter().filter(|it| it.id == row.id).count() > 1;
+        let shows_instance = is_terminal && !row.instance.is_empty() && (all || is_repeated());
+        if shows_instance { &row.instance } else { &row.id }
+    }
 }
 
 /// Formats the container's uptime, or an empty string if it is not running.
@@ -76,7 +93,7 @@ mod tests {
         ended.state = "failed".into();
         ended.ports.clear();
         assert_eq!(
-            text(&Globals::plain(), &[web, ended], 300_000),
+            text(&Globals::plain(), &[web, ended], false, 300_000),
             "\
 REPLICA_ID  SERVICE  STATE    HOST    IMAGE       UP  RESTARTS  PORTS
 shop-web-0  web      RUNNING  node-1  nginx:1.29  5m  0         8080->80/tcp, 8443->443/tcp

@@ -3,17 +3,19 @@
 use crate::client::Client;
 use crate::output::show;
 use crate::progress::{parse_timeout, reach, wait_for};
-use crate::{Globals, Outcome};
+use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{ListReplicas, ReplicasQuery};
+use jaco_model::Millis;
 use jaco_model::view::{RestartRequest, WaitFor};
 
 /// replace the containers of a deployment, service or replica in a rolling restart
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "restart")]
 pub(crate) struct Restart {
-    /// deployment, deployment/service or replica
+    /// deployments, services or replicas (default: this directory's project)
     #[argh(positional, arg_name = "TARGET")]
-    target: String,
+    targets: Vec<String>,
     /// restart the containers instead of replacing them
     #[argh(switch)]
     in_place: bool,
@@ -27,7 +29,30 @@ pub(crate) struct Restart {
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Restart) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
-    let body = RestartRequest { target: verb.target.clone(), in_place: verb.in_place };
+    let mut targets = Vec::new();
+    for given in &verb.targets {
+        targets.push(project::target(globals, client, Some(given))?);
+    }
+    if targets.is_empty() {
+        targets.push(project::deployment(globals, None)?);
+    } else if targets.len() > 1 {
+        // A wrong name must fail before anything is restarted.
+        for target in &targets {
+            let query = ReplicasQuery { target: Some(target.clone()), ..ReplicasQuery::default() };
+            client.call(ListReplicas { query })?;
+        }
+    }
+    targets.into_iter().try_for_each(|target| restart(globals, client, verb, target, limit))
+}
+
+fn restart(
+    globals: &Globals,
+    client: &Client,
+    verb: &Restart,
+    target: String,
+    limit: Millis,
+) -> Outcome {
+    let body = RestartRequest { target, in_place: verb.in_place };
     let restarted = client.call(jaco_endpoints::Restart { body })?;
     if !verb.detach {
         reach(globals, client, &wait_for(&restarted.deployment, WaitFor::Active, None, limit))?;

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::{notice, show};
 use crate::progress::{notify_stopped, parse_timeout};
 use crate::verbs::apply::finish;
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetHistory;
 use jaco_model::ErrorCode;
@@ -14,9 +14,9 @@ use jaco_model::view::{RevisionView, RollbackRequest};
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "rollback")]
 pub(crate) struct Rollback {
-    /// deployment
+    /// deployment (default: this directory's project)
     #[argh(positional, arg_name = "DEPLOYMENT")]
-    deployment: String,
+    deployment: Option<String>,
     /// revision to restore (default: the one before)
     #[argh(option)]
     to: Option<u64>,
@@ -35,13 +35,19 @@ pub(crate) struct Rollback {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
+    project::with_deployment(globals, client, verb.deployment.as_deref(), |name| {
+        roll_back(globals, client, name, verb)
+    })
+}
+
+fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
     if verb.dry_run {
-        return preview(globals, client, verb);
+        return preview(globals, client, name, verb.to);
     }
     let body =
         RollbackRequest { to: verb.to, expect_revision: None, discard_writes: verb.discard_writes };
-    let applied = client.call(jaco_endpoints::Rollback { name: verb.deployment.clone(), body })?;
+    let applied = client.call(jaco_endpoints::Rollback { name: name.to_owned(), body })?;
     let restored = applied.restored_revision.unwrap_or_default();
     let headline =
         format!("Rolled back to revision: {restored} (now revision {})", applied.revision);
@@ -57,9 +63,9 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Rollback) -> Outcom
 }
 
 /// Prints the revision that would be restored, using the same checks as the server.
-fn preview(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
-    let revisions = client.call(GetHistory { name: verb.deployment.clone() })?;
-    let (wanted, code) = match verb.to {
+fn preview(globals: &Globals, client: &Client, name: &str, to: Option<u64>) -> Outcome {
+    let revisions = client.call(GetHistory { name: name.to_owned() })?;
+    let (wanted, code) = match to {
         Some(number) => {
             (revisions.iter().find(|it| it.revision == number), ErrorCode::RevisionNotFound)
         }
@@ -67,7 +73,7 @@ fn preview(globals: &Globals, client: &Client, verb: &Rollback) -> Outcome {
         None => (revisions.get(1), ErrorCode::NoPreviousRevision),
     };
     let Some(wanted) = wanted else {
-        let message = format!("deployment \"{}\" has no such revision", verb.deployment);
+        let message = format!("deployment \"{name}\" has no such revision");
         return Err(Failure::from(jaco_model::Fault::new(code, message)));
     };
     let RevisionView { revision, applied_at, summary, earlier_versions, .. } = wanted;

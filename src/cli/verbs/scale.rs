@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::output::show;
 use crate::progress::{parse_timeout, reach_unless_stopped, wait_for};
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{ScaleRequest, WaitFor};
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "scale")]
 pub(crate) struct Scale {
-    /// one or more of deployment/service=replicas
+    /// one or more of [deployment/]service=replicas
     #[argh(positional, arg_name = "TARGET=N")]
     targets: Vec<String>,
     /// return once the change is committed, without waiting
@@ -28,10 +28,11 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Scale) -> Outcome {
     let mut wanted: BTreeMap<String, BTreeMap<String, u32>> = BTreeMap::new();
     for target in &verb.targets {
         let (deployment, service, replicas) = read(target)?;
-        wanted.entry(deployment).or_default().insert(service, replicas);
+        let deployment = project::deployment(globals, deployment)?;
+        wanted.entry(deployment).or_default().insert(service.to_owned(), replicas);
     }
     if wanted.is_empty() {
-        return Err(Failure::usage("scale needs <deployment>/<service>=<replicas>"));
+        return Err(Failure::usage("scale needs [<deployment>/]<service>=<replicas>"));
     }
     for (deployment, services) in wanted {
         let scaled = client.call(jaco_endpoints::Scale {
@@ -51,12 +52,13 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Scale) -> Outcome {
     Ok(())
 }
 
-/// Parses `<deployment>/<service>=<replicas>`.
-fn read(target: &str) -> Result<(String, String, u32), Failure> {
+/// Parses `[<deployment>/]<service>=<replicas>`.
+fn read(target: &str) -> Result<(Option<&str>, &str, u32), Failure> {
     let parts = target.split_once('=').and_then(|(names, number)| {
-        let (deployment, service) = names.split_once('/')?;
-        Some((deployment.to_owned(), service.to_owned(), number.parse().ok()?))
+        let (deployment, service) = names.split_once('/').unzip();
+        Some((deployment, service.unwrap_or(names), number.parse().ok()?))
     });
-    parts
-        .ok_or_else(|| Failure::usage(format!("{target} is not <deployment>/<service>=<replicas>")))
+    parts.ok_or_else(|| {
+        Failure::usage(format!("{target} is not [<deployment>/]<service>=<replicas>"))
+    })
 }

@@ -1,13 +1,12 @@
 //! `jaco stats`: the resources that replicas use.
 
 use crate::client::Client;
-use crate::output::{Table, eprint_line, redraw, show};
+use crate::output::{Table, eprint_line, screen, show};
 use crate::reconnect::too_old;
 use crate::transfer::is_unknown_endpoint;
-use crate::{Failure, Format, Globals, Outcome, project};
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetStats, ReplicaStats, StatsQuery, StatsView};
-use jaco_model::ErrorCode;
 use std::time::Duration;
 
 /// The pause between two readings, each of which takes half a second.
@@ -30,27 +29,28 @@ pub(crate) struct Stats {
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Stats) -> Outcome {
     let targets = verb.targets.iter().map(|given| project::target(globals, client, Some(given)));
-    let targets = targets.collect::<Result<Vec<_>, _>>()?;
+    let mut targets = targets.collect::<Result<Vec<_>, _>>()?;
+    if targets.is_empty() {
+        targets.extend(project::filter(globals, client, None)?);
+    }
     let query = StatsQuery { target: (!targets.is_empty()).then(|| targets.join(",")) };
-    let is_live = globals.output == Format::Table && globals.redraws();
-    let work = async {
-        let mut view = measure(client, &query).await?;
-        if verb.once || verb.no_stream || !is_live {
-            show(globals, &view.replicas, || table(&view.replicas, globals.width()));
-            view.errors.iter().for_each(|fault| eprint_line(&format!("Error: {fault}")));
-            return if view.errors.is_empty() { Ok(()) } else { Err(Failure::Silent(1)) };
-        }
-        let mut is_first = true;
-        loop {
-            redraw(&table(&view.replicas, globals.width()), std::mem::take(&mut is_first));
-            view.errors
-                .iter()
-                .for_each(|fault| eprint_line(&format!("warning: {}", fault.message)));
-            tokio::time::sleep(PAUSE).await;
-            view = measure(client, &query).await?;
-        }
+    if verb.once || verb.no_stream || !globals.redraws() {
+        let view = client.block_on(measure(client, &query))?;
+        show(globals, &view.replicas, || table(&view.replicas, globals.width()));
+        view.errors.iter().for_each(|fault| eprint_line(&format!("Error: {fault}")));
+        return if view.errors.is_empty() { Ok(()) } else { Err(Failure::Silent(1)) };
+    }
+    let render = |view: &StatsView| {
+        // The warnings come first, because a small screen hides the last lines.
+        let warnings = view.errors.iter().map(|fault| format!("warning: {}\n", fault.message));
+        warnings.chain([table(&view.replicas, globals.width())]).collect()
     };
-    client.until_interrupted(work).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+    screen::watch(client, render, async |show| {
+        loop {
+            show(measure(client, &query).await?);
+            tokio::time::sleep(PAUSE).await;
+        }
+    })
 }
 
 async fn measure(client: &Client, query: &StatsQuery) -> Result<StatsView, Failure> {

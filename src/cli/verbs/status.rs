@@ -1,9 +1,10 @@
 //! `jaco status`: the current state of deployments, replicas, routes and certificates.
 
+use super::ps::row_name;
 use crate::client::Client;
-use crate::output::{Table, notice, print, redraw, short_id, show, state, yaml};
-use crate::stream::for_each_item;
-use crate::{Format, Globals, Outcome, failed_revision};
+use crate::output::{Table, notice, one_line, print, screen, short_id, show, state, yaml};
+use crate::stream::{for_each_item, read_items};
+use crate::{Format, Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetStatus, StatusQuery};
 use jaco_model::view::{
@@ -15,14 +16,14 @@ use std::collections::BTreeMap;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "status")]
 pub(crate) struct Status {
-    /// a deployment, deployment/service or replica (default: everything)
+    /// a deployment, service or replica (default: everything)
     #[argh(positional, arg_name = "TARGET")]
     target: Option<String>,
     /// show every change until Ctrl-C
     #[argh(switch, short = 'w')]
     watch: bool,
     /// include stopped replicas
-    #[argh(switch)]
+    #[argh(switch, short = 'a')]
     all: bool,
     /// check with the leader, so that all acknowledged changes are included
     #[argh(switch)]
@@ -31,6 +32,7 @@ pub(crate) struct Status {
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Status) -> Outcome {
     let Status { target, all, watch, consistent } = verb;
+    let target = project::filter(globals, client, target.as_deref())?;
     let call = GetStatus { query: StatusQuery { target, all, watch, consistent } };
     if !watch {
         let mut view = client.call(call)?;
@@ -44,6 +46,10 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Status) -> Outcome {
         }
         return Ok(());
     }
+    if globals.redraws() {
+        let render = |view: &StatusView| text(globals, view);
+        return screen::watch(client, render, async |show| read_items(client, call, show).await);
+    }
     let mut first = true;
     for_each_item(client, call, |view: StatusView| {
         snapshot(globals, &view, first);
@@ -56,7 +62,6 @@ fn snapshot(globals: &Globals, view: &StatusView, first: bool) {
     match globals.output {
         Format::Json => show(globals, view, String::new),
         Format::Yaml => print(&format!("---\n{}", yaml(view))),
-        Format::Table if globals.redraws() => redraw(&text(globals, view), first),
         Format::Table => {
             let line = if first { "" } else { "---\n" };
             print(&format!("{line}{}", text(globals, view)));
@@ -73,14 +78,17 @@ fn text(globals: &Globals, view: &StatusView) -> String {
         .optional("PREVIOUS", |it| it.previous_revision)
         .column("STATUS", |it| state(globals, &it.status))
         .column("DETAILS", details_and_rollout)
-        .column("REPLICAS", |it| format!("{}/{}", it.running, it.wanted));
+        .column("REPLICAS", |it| format!("{}/{}", it.running, it.wanted))
+        .spare(&["PREVIOUS"])
+        .whole("DETAILS");
     let replicas = Table::of(&view.replicas)
-        .column("REPLICA_ID", |it| &it.id)
+        .column("REPLICA_ID", row_name(globals, &view.replicas, false))
         .column("STATE", |it| state(globals, &it.state))
         .column("HOST", |it| &it.host)
         .column("CONTAINER_ID", |it| short_id(globals, &it.container_id))
         .optional("LAST_HEALTH_AT", |it| it.last_health_at.as_ref())
-        .column("REASON", |it| reason(it.code.as_deref(), it.message.as_deref(), &it.details));
+        .column("REASON", |it| reason(it.code.as_deref(), it.message.as_deref(), &it.details))
+        .spare(&["CONTAINER_ID", "LAST_HEALTH_AT"]);
     let routes = Table::of(&view.routes)
         .column("DOMAIN", |it| &it.domain)
         .column("PATH", |it| &it.path)
@@ -88,12 +96,13 @@ fn text(globals: &Globals, view: &StatusView) -> String {
         .column("SERVICE", |it| &it.service)
         .optional("PORT", |it| it.port)
         .column("TLS", |it| &it.tls)
-        .column("READY", |it| format!("{}/{}", it.ready_replicas, it.total_replicas));
+        .column("READY", |it| format!("{}/{}", it.ready_replicas, it.total_replicas))
+        .spare(&["PORT", "DEPLOYMENT"]);
     let certs = match view.certs.is_empty() {
         true => String::new(),
         false => format!("\nCerts:\n{}", certs(globals, &view.certs)),
     };
-    let (files, backups) = (written_files(&view.written_files), backups(&view.backups));
+    let (files, backups) = (written_files(&view.written_files), backups(&view.backups, width));
     let mut failures: String =
         view.deployments.iter().map(|row| failed_revision::text(&row.failure)).collect();
     if !failures.is_empty() {
@@ -115,14 +124,14 @@ pub(super) fn stale_text(warnings: &[Warning]) -> String {
     warnings.iter().map(line).collect()
 }
 
-/// Lists the reason of each deployment in full, because the tables cut it to the terminal.
+/// Lists the reason for the state of each deployment.
 fn problems(rows: &[DeploymentRow]) -> String {
     let line = |row: &DeploymentRow| {
         let subject = row.details.get("replica").unwrap_or(&row.name);
         // A paused rollout is reported as a failed revision.
         let (code, message) = (row.code.as_ref()?, row.message.as_ref()?);
         (row.state != "paused" || row.failure.is_empty())
-            .then(|| format!("{subject}: {code}: {message}\n"))
+            .then(|| format!("{subject}: {code}: {}\n", one_line(message)))
     };
     let lines: String = rows.iter().filter_map(line).collect();
     if lines.is_empty() { lines } else { format!("\nReasons:\n{lines}") }
@@ -141,13 +150,13 @@ fn written_files(rows: &[WrittenFileRow]) -> String {
     title.to_owned() + &rows.iter().map(line).collect::<String>()
 }
 
-fn backups(rows: &[BackupRow]) -> String {
+fn backups(rows: &[BackupRow], width: Option<usize>) -> String {
     let table = Table::of(rows)
         .column("HOST", |it| &it.host)
         .column("SCHEDULE", |it| &it.schedule)
         .optional("LAST_SUCCESS", |it| it.last_success.as_ref())
         .optional("ERROR", |it| it.error.as_ref());
-    if rows.is_empty() { String::new() } else { format!("\nBackups:\n{}", table.text()) }
+    if rows.is_empty() { String::new() } else { format!("\nBackups:\n{}", table.fit(width)) }
 }
 
 fn certs(globals: &Globals, rows: &[CertificateView]) -> String {
@@ -158,6 +167,7 @@ fn certs(globals: &Globals, rows: &[CertificateView]) -> String {
         .optional("LAST_RENEWAL_AT", |it| it.last_renewal_at.as_ref())
         .column("STATE", |it| state(globals, &it.state))
         .column("REASON", certificate_reason)
+        .spare(&["LAST_RENEWAL_AT", "ENVIRONMENT"])
         .fit(globals.width())
 }
 
@@ -203,7 +213,7 @@ pub(super) fn reason(
     let Some(code) = code else { return String::new() };
     match (details.get("exit_code"), message) {
         (Some(exit), _) => format!("{code} (exit {exit})"),
-        (None, Some(message)) if !message.is_empty() => format!("{code}: {message}"),
+        (None, Some(message)) if !message.is_empty() => format!("{code}: {}", one_line(message)),
         (None, _) => code.to_owned(),
     }
 }

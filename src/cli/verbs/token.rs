@@ -109,8 +109,10 @@ fn list(globals: &Globals, client: &Client) -> Outcome {
         .column("PRIVILEGED", |it| if it.allows_privileged { "yes" } else { "no" })
         .column("EXPIRES", |it| it.expires_at.as_deref().unwrap_or("-"))
         .column("LAST_USED", |it| it.last_used_at.as_ref().map_or("-".to_owned(), day))
-        .column("ISSUED_BY", |it| &it.issued_by);
-    show(globals, &tokens, || table.text());
+        .column("ISSUED_BY", |it| &it.issued_by)
+        .spare(&["ISSUED", "ISSUED_BY"])
+        .whole("SCOPES");
+    show(globals, &tokens, || table.fit(globals.width()));
     Ok(())
 }
 

@@ -44,7 +44,7 @@ struct FieldRow {
 }
 
 pub(crate) fn run(globals: &Globals, verb: Validate) -> Outcome {
-    let flags = verb.input_flags(verb.path.as_ref());
+    let flags = verb.input_flags(globals, verb.path.as_ref());
     let report = report(globals, &flags);
     if globals.output == Format::Table {
         print_report(globals, &report);
@@ -131,6 +131,6 @@ fn print_report(globals: &Globals, report: &Report) {
             .column("FIELD", |it| &it.path)
             .column("TREATMENT", |it| &it.treatment)
             .column("NOTE", |it| &it.note);
-        print(&table.text());
+        print(&table.fit(globals.width()));
     }
 }

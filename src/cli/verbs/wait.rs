@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::output::{print, show};
 use crate::progress::{follow, parse_timeout, wait_for};
-use crate::{Failure, Format, Globals, Outcome};
+use crate::{Failure, Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::ErrorCode;
 use jaco_model::view::WaitFor;
@@ -13,9 +13,9 @@ use serde::Serialize;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "wait")]
 pub(crate) struct Wait {
-    /// deployment or deployment/service
+    /// deployment or service (default: this directory's project)
     #[argh(positional, arg_name = "TARGET")]
-    target: String,
+    target: Option<String>,
     /// active, running, healthy, completed, deleted or revision=N (default: active)
     #[argh(option, long = "for", default = "String::from(\"active\")")]
     condition: String,
@@ -41,9 +41,14 @@ pub(super) struct WaitReport {
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
     let (goal, revision) = condition(&verb.condition)?;
-    let (deployment, service) = match verb.target.split_once('/') {
+    let target = match goal {
+        // The name of a deployment that is already gone must not turn into that of a service.
+        WaitFor::Deleted => project::deployment(globals, verb.target.as_deref())?,
+        _ => project::target(globals, client, verb.target.as_deref())?,
+    };
+    let (deployment, service) = match target.split_once('/') {
         Some((deployment, service)) => (deployment, Some(service.to_owned())),
-        None => (verb.target.as_str(), None),
+        None => (target.as_str(), None),
     };
     let limit = parse_timeout(&verb.timeout)?;
     let mut wanted = wait_for(deployment, goal, revision, limit);
@@ -60,7 +65,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
         ended = follow(globals, client, &wanted)?;
     }
     let response = WaitReport {
-        target: verb.target.clone(),
+        target: target.clone(),
         condition: verb.condition.clone(),
         reached: ended.error.is_none(),
         state: ended.status.clone(),
@@ -71,7 +76,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
     let code = ended.code();
     match (globals.output, ended.error) {
         (Format::Table, Some(error)) => return Err(error.into()),
-        (Format::Table, None) => print(&format!("{}: {}\n", verb.target, ended.status)),
+        (Format::Table, None) => print(&format!("{target}: {}\n", ended.status)),
         (Format::Json | Format::Yaml, _) => show(globals, &response, String::new),
     }
     if code == 0 { Ok(()) } else { Err(Failure::Silent(code)) }

@@ -1,8 +1,8 @@
 //! `jaco why`: prints a chain of checks and highlights the first that fails.
 
 use crate::client::Client;
-use crate::output::show;
-use crate::{Failure, Globals, Outcome, failed_revision};
+use crate::output::{hanging, show};
+use crate::{Failure, Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::{WhyQuestion, WhyStep, WhyView};
 
@@ -23,7 +23,7 @@ pub(super) const KINDS: [&str; 6] = ["cert", "name", "node", "path", "replica", 
     example = "{command_name} cert shop.example.com"
 )]
 pub(crate) struct Why {
-    /// a deployment, replica, node or domain; or one of: name NAME, path FROM TO, node HOST, route
+    /// a deployment, service, replica, node or domain; or one of: name NAME, path FROM TO, node HOST, route
     /// DOMAIN[/PATH], cert DOMAIN. FROM and TO are replicas; TO may also be an IPv4 address and may
     /// end in :PORT or :PORT/udp
     #[argh(positional, arg_name = "SUBJECT")]
@@ -34,11 +34,36 @@ pub(crate) struct Why {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Why) -> Outcome {
-    let question = question(&verb.words, verb.from.as_deref())?;
-    let mut view = client.call(jaco_endpoints::Why { query: question })?;
+    let question = match (verb.words.as_slice(), &verb.from) {
+        ([], None) => {
+            WhyQuestion { subject: Some(project::deployment(globals, None)?), ..Default::default() }
+        }
+        (words, from) => question(words, from.as_deref())?,
+    };
+    // A node or domain wins over a service of its name, and only the daemon knows those.
+    let mut view = match client.call(jaco_endpoints::Why { query: question.clone() }) {
+        Err(failure) if project::is_unknown(&failure) => {
+            client.call(jaco_endpoints::Why { query: with_services(globals, client, question)? })?
+        }
+        view => view?,
+    };
     client.block_on(failed_revision::add_log_tail(client, &mut view.failure));
     show(globals, &view, || text(globals, &view) + &failed_revision::text(&view.failure));
     Ok(())
+}
+
+/// Replaces the bare names of the project's services.
+fn with_services(
+    globals: &Globals,
+    client: &Client,
+    mut question: WhyQuestion,
+) -> Result<WhyQuestion, Failure> {
+    for word in [&mut question.subject, &mut question.from, &mut question.to].into_iter().flatten()
+    {
+        let (name, port) = word.split_at(word.find(':').unwrap_or(word.len()));
+        *word = project::target(globals, client, Some(name))? + port;
+    }
+    Ok(question)
 }
 
 /// Parses the arguments. `<deployment>/<service>` is accepted wherever a replica is.
@@ -84,11 +109,9 @@ fn text(globals: &Globals, view: &WhyView) -> String {
         is_first &= link.ok;
         let code = link.code.as_ref().map(|code| format!("{code}: ")).unwrap_or_default();
         let (step, detail, source) = (&link.step, &link.detail, &link.source);
-        text.push_str(&format!("{mark} {step:width$}  {code}{detail}"));
-        if source != "state" {
-            text.push_str(&format!("  [{source}]"));
-        }
-        text.push('\n');
+        let source = if source == "state" { String::new() } else { format!("  [{source}]") };
+        let prefix = format!("{mark} {step:width$}  ");
+        text.push_str(&hanging(globals, &prefix, &format!("{code}{detail}{source}")));
     }
     if let Some(hint) = &view.hint {
         text.push_str(&format!("Fix: {hint}\n"));

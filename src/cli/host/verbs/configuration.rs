@@ -35,7 +35,8 @@ pub(crate) fn run(globals: &Globals, path: Option<&str>) -> Outcome {
     let table = Table::of(&loaded.effective)
         .column("KEY", |it| it.key)
         .column("VALUE", |it| &it.value)
-        .column("ORIGIN", |it| &it.origin);
-    print(&table.text());
+        .column("ORIGIN", |it| &it.origin)
+        .whole("VALUE");
+    print(&table.fit(globals.width()));
     Ok(())
 }

@@ -59,7 +59,7 @@ pub(crate) fn run(globals: &Globals, verb: &CheckHost) -> Outcome {
     checks.extend(network(&client, config, &verb.peer, &report));
     report.ok = !checks.iter().any(Check::has_failed);
     report.checks = checks.into_iter().map(|check| check.on_host(&report.node)).collect();
-    show(globals, &report, || check::table(&report.checks));
+    show(globals, &report, || check::table(&report.checks, globals.width()));
     if report.ok { Ok(()) } else { Err(Failure::Silent(1)) }
 }
 

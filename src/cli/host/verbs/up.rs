@@ -6,11 +6,12 @@ mod embedded;
 use crate::client::Client;
 use crate::input_flags::InputFlags;
 use crate::manifest::{Checked, load_valid};
+use crate::notices::Notices;
 use crate::output::{notice, print};
 use crate::progress::{parse_timeout, reach, wait_for};
 use crate::server::Server;
 use crate::{Failure, Globals, Outcome};
-use crate::{build, log_stream, origin, upload};
+use crate::{addresses, build, log_stream, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use embedded::Embedded;
 use jaco_endpoints::{DeleteDeployment, GetCluster, GetHistory, LogsRequest};
@@ -52,8 +53,8 @@ pub(crate) struct Up {
 const STOP_TIMEOUT: Millis = Millis::secs(300);
 
 pub(crate) fn run(globals: &Globals, verb: &Up) -> Outcome {
-    let checked =
-        load_valid(globals, &InputFlags { path: verb.path.clone(), ..InputFlags::default() })?;
+    let path = verb.path.clone().or_else(|| globals.project.path.clone());
+    let checked = load_valid(globals, &InputFlags { path, ..globals.project.clone() })?;
     let client = Client::new(globals)?;
     crate::verbs::apply::confirm_routes(globals, &client, &checked)?;
     let dir = state_dir(verb, &checked.loaded.compose_dir)?;
@@ -148,8 +149,13 @@ impl Session<'_> {
             origin: origin::of(&self.checked.loaded.compose_dir),
             ..ApplyRequest::default()
         };
-        let (applied, headline) =
-            crate::verbs::apply::send(globals, client, &self.checked, request)?;
+        let (applied, headline) = crate::verbs::apply::send(
+            globals,
+            client,
+            &self.checked,
+            request,
+            &mut Notices::default(),
+        )?;
         notice(globals, &headline);
         Ok(applied)
     }
@@ -163,6 +169,7 @@ impl Session<'_> {
             Err(Failure::Silent(_)) => return Ok(()),
             other => other?,
         }
+        addresses::print(globals, client, name);
         notice(globals, "Following the logs; Ctrl-C stops and removes the containers.");
         client.until_interrupted(follow_logs(globals, client, name)).unwrap_or(Ok(()))
     }

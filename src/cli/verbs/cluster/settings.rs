@@ -86,6 +86,7 @@ fn print(globals: &Globals, view: &SettingsView) {
     let table = Table::of(&settings)
         .column("KEY", |(key, _)| key)
         .column("VALUE", |(_, it)| &it.value)
-        .column("SOURCE", |(_, it)| &it.source);
-    show(globals, view, || table.text());
+        .column("SOURCE", |(_, it)| &it.source)
+        .whole("VALUE");
+    show(globals, view, || table.fit(globals.width()));
 }

@@ -46,6 +46,7 @@ fn table(globals: &Globals, rows: &[CertificateView], now: u64) -> String {
         .column("NOT_AFTER", |it| format_time(it.not_after.as_deref(), now))
         .column("NEXT_ATTEMPT", |it| format_time(it.next_attempt_at.as_deref(), now))
         .optional("LAST_ERROR", |it| it.last_error.as_ref())
+        .spare(&["ISSUER", "ENVIRONMENT"])
         .fit(globals.width())
 }
 

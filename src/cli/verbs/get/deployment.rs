@@ -3,19 +3,19 @@
 use super::key_values;
 use crate::client::Client;
 use crate::output::{Table, notice, show, state};
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{DeploymentQuery, GetDeployment, ListDeployments};
 use jaco_model::ErrorCode;
 use jaco_model::view::{DeploymentView, ServiceSummary};
 
 /// show one deployment with its services and documents
-#[derive(Debug, FromArgs, ArgsInfo)]
+#[derive(Debug, Default, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "deployment")]
 pub(super) struct Deployment {
-    /// deployment
+    /// deployment (default: this directory's project)
     #[argh(positional, arg_name = "DEPLOYMENT")]
-    deployment: String,
+    deployment: Option<String>,
     /// a retained revision (default: the current one)
     #[argh(option)]
     revision: Option<u64>,
@@ -25,10 +25,21 @@ pub(super) struct Deployment {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Deployment) -> Outcome {
+    project::with_deployment(globals, client, verb.deployment.as_deref(), |name| {
+        show_revision(globals, client, name, verb)
+    })
+}
+
+pub(in crate::verbs) fn show_current(globals: &Globals, client: &Client, name: &str) -> Outcome {
+    show_revision(globals, client, name, &Deployment::default())
+}
+
+fn show_revision(globals: &Globals, client: &Client, name: &str, verb: &Deployment) -> Outcome {
+    let needs_documents = verb.revision.is_some() || verb.reveal;
     let query = DeploymentQuery { revision: verb.revision, reveal: verb.reveal };
-    let view = match client.call(GetDeployment { name: verb.deployment.clone(), query }) {
-        Err(failure) if failure.is(ErrorCode::Forbidden) => {
-            return summary(globals, client, verb, failure);
+    let view = match client.call(GetDeployment { name: name.to_owned(), query }) {
+        Err(failure) if failure.is(ErrorCode::Forbidden) && !needs_documents => {
+            return summary(globals, client, name, failure);
         }
         view => view?,
     };
@@ -37,12 +48,9 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Deployment) -> Outc
 }
 
 /// Shows what a token without access to the documents may read, or fails with `refusal`.
-fn summary(globals: &Globals, client: &Client, verb: &Deployment, refusal: Failure) -> Outcome {
-    if verb.revision.is_some() || verb.reveal {
-        return Err(refusal);
-    }
+fn summary(globals: &Globals, client: &Client, name: &str, refusal: Failure) -> Outcome {
     let all = client.call(ListDeployments {})?;
-    let found = all.iter().find(|it| it.name == verb.deployment).ok_or(refusal)?;
+    let found = all.iter().find(|it| it.name == name).ok_or(refusal)?;
     show(globals, found, || {
         key_values(&[
             ("Deployment", found.name.clone()),
@@ -73,7 +81,9 @@ fn text(globals: &Globals, view: &DeploymentView) -> String {
         .column("HOSTS", |it| it.hosts.join(", "))
         .column("NETWORKS", |it| it.networks.join(", "))
         .column("IMAGE", |it| &it.image)
-        .column("DIGEST", |it| &it.digest);
+        .column("DIGEST", |it| &it.digest)
+        .spare(&["DIGEST", "NETWORKS"])
+        .whole("IMAGE");
     text.push_str(&format!("\nServices:\n{}", table.fit(globals.width())));
     for (name, document) in [("jaco.yaml", &view.jaco_yaml), ("compose.yaml", &view.compose_yaml)] {
         if !document.is_empty() {

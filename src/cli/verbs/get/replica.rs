@@ -16,16 +16,16 @@ use std::collections::BTreeMap;
 pub(super) struct Replica {
     /// replica such as shop-web-0, or instance such as shop-web-0.g3
     #[argh(positional, arg_name = "REPLICA")]
-    id: String,
+    pub(super) id: String,
 }
 
-pub(super) fn run(globals: &Globals, client: &Client, verb: &Replica) -> Outcome {
-    let view = client.call(GetReplica { id: verb.id.clone() })?;
+pub(in crate::verbs) fn show_one(globals: &Globals, client: &Client, id: &str) -> Outcome {
+    let view = client.call(GetReplica { id: id.to_owned() })?;
     show(globals, &view, || text(globals, &view));
     Ok(())
 }
 
-fn text(globals: &Globals, view: &ReplicaDetail) -> String {
+pub(in crate::verbs) fn text(globals: &Globals, view: &ReplicaDetail) -> String {
     let row = &view.row;
     let mut text = key_values(&[
         ("Replica", row.id.clone()),
@@ -55,7 +55,7 @@ fn text(globals: &Globals, view: &ReplicaDetail) -> String {
         text.push_str(&format!("\nDepends on:\n{}", dependencies(&view.depends_on)));
     }
     if !view.state_history.is_empty() {
-        text.push_str(&format!("\nHistory:\n{}", history(&view.state_history)));
+        text.push_str(&format!("\nHistory:\n{}", history(globals, &view.state_history)));
     }
     if !view.past.is_empty() {
         let table = Table::of(&view.past)
@@ -77,13 +77,13 @@ fn dependencies(list: &[DependencyView]) -> String {
         .text()
 }
 
-fn history(list: &[TransitionView]) -> String {
+fn history(globals: &Globals, list: &[TransitionView]) -> String {
     Table::of(list)
         .column("TIME", |it| &it.ts)
         .column("FROM", |it| upper(&it.from))
         .column("TO", |it| upper(&it.to))
         .column("REASON", |it| reason(it.code.as_deref(), it.message.as_deref(), &BTreeMap::new()))
-        .text()
+        .fit(globals.width())
 }
 
 #[cfg(test)]

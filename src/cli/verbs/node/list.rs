@@ -5,10 +5,19 @@ use crate::output::{Table, pairs, show, state, upper};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::ListNodes;
 use jaco_model::view::NodeView;
+use jaco_model::{ErrorCode, Fault};
 
 /// Fetches the nodes without retries, for callers that poll.
 pub(super) fn members(client: &Client) -> Result<Vec<NodeView>, Failure> {
     Ok(client.call_once(ListNodes {})?.nodes)
+}
+
+pub(super) fn member(client: &Client, host: &str) -> Result<NodeView, Failure> {
+    let found = members(client)?.into_iter().find(|node| node.hostname == host);
+    found.ok_or_else(|| {
+        let fault = Fault::new(ErrorCode::NotFound, format!("there is no node named \"{host}\""));
+        fault.with("kind", "node").with("name", host).into()
+    })
 }
 
 pub(super) fn list(globals: &Globals, client: &Client) -> Outcome {
@@ -20,13 +29,14 @@ pub(super) fn list(globals: &Globals, client: &Client) -> Outcome {
         .column("SCHEDULABLE", |it| it.schedulable)
         .column("SUFFRAGE", |it| upper(&it.suffrage))
         .column("VERSION", |it| &it.version)
-        .column("LABELS", |it| pairs(&it.labels, ","));
-    show(globals, &nodes, || table.text());
+        .column("LABELS", |it| pairs(&it.labels, ","))
+        .spare(&["SUFFRAGE", "VERSION"]);
+    show(globals, &nodes, || table.fit(globals.width()));
     Ok(())
 }
 
 /// Formats the STATUS column: the status, the conditions and any mesh path problem.
-fn status_cell(globals: &Globals, node: &NodeView) -> String {
+pub(super) fn status_cell(globals: &Globals, node: &NodeView) -> String {
     let conditions = node.conditions.iter().map(|condition| upper(condition));
     let path = node.wireguard.as_ref().and_then(|mesh| mesh.path.as_deref());
     let path = path.filter(|path| *path != "ok").map(|path| format!("MESH_{}", upper(path)));

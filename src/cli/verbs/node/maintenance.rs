@@ -1,8 +1,8 @@
-//! Node maintenance: `jaco node cordon`, `uncordon`, `drain`, `label` and `inspect`.
+//! Node maintenance: `jaco node cordon`, `uncordon`, `drain` and `label`.
 
-use super::list::members;
+use super::list::member;
 use crate::client::Client;
-use crate::output::{notice, pairs, show, yaml};
+use crate::output::{notice, pairs, show};
 use crate::time::parse_duration_flag;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -10,7 +10,7 @@ use jaco_endpoints::{
     CordonNode, DrainNode, LabelNode, ListReplicas, ReplicasQuery, Restart, UncordonNode,
 };
 use jaco_kit::Clock;
-use jaco_model::view::{DrainNodeRequest, LabelNodeRequest, NodeView, RestartRequest};
+use jaco_model::view::{DrainNodeRequest, LabelNodeRequest, RestartRequest};
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 
@@ -65,15 +65,6 @@ pub(crate) struct Label {
     /// move replicas whose constraints the node no longer satisfies
     #[argh(switch)]
     apply_now: bool,
-}
-
-/// show the details of a node
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "inspect")]
-pub(crate) struct Inspect {
-    /// hostname
-    #[argh(positional, arg_name = "HOST")]
-    host: String,
 }
 
 pub(super) fn cordon(globals: &Globals, client: &Client, verb: &Cordon) -> Outcome {
@@ -132,14 +123,6 @@ fn drain_timeout_error(client: &Client, host: &str) -> Result<Fault, Failure> {
         .with("hint", "`jaco status` shows why; --force stops replicas that cannot move"))
 }
 
-fn member(client: &Client, host: &str) -> Result<NodeView, Failure> {
-    let found = members(client)?.into_iter().find(|node| node.hostname == host);
-    found.ok_or_else(|| {
-        let fault = Fault::new(ErrorCode::NotFound, format!("there is no node named \"{host}\""));
-        fault.with("kind", "node").with("name", host).into()
-    })
-}
-
 pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome {
     let mut request = LabelNodeRequest::default();
     for label in &verb.labels {
@@ -170,11 +153,5 @@ pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome
             );
         }
     }
-    Ok(())
-}
-
-pub(super) fn inspect(globals: &Globals, client: &Client, verb: &Inspect) -> Outcome {
-    let node = member(client, &verb.host)?;
-    show(globals, &node, || yaml(&node));
     Ok(())
 }

@@ -1,0 +1,293 @@
+//! Answers the command lines of Docker, Compose and Swarm. One that means the same in JACO is
+//! rewritten; any other fails and names the command to use. JACO's own words always win.
+
+mod tables;
+#[cfg(test)]
+mod tests;
+
+use super::{Rewriter, is_flag, reject_value};
+use crate::input_flags::InputFlags;
+use crate::{Failure, OPTIONS, SWITCHES};
+use jaco_model::{ErrorCode, Fault};
+use tables::{Answer, COMMANDS, FLAGS, FlagAnswer, OF_CONTAINERS, TAKE_A_PROJECT};
+
+/// Rewrites the command at the start of `args`, and stores the flags that Compose takes before it.
+pub(super) fn translate(args: &[String], project: &mut InputFlags) -> Result<Vec<String>, Failure> {
+    let mut line = Line { flags: Vec::new(), rest: args };
+    loop {
+        line.take_globals();
+        match line.rest.first().map(String::as_str) {
+            // `compose ps` is about the project, while `ps` is about the cluster.
+            Some("compose") => _ = project.path.get_or_insert_with(|| ".".to_owned()),
+            Some("docker") => {}
+            _ if line.take_project_flag(project)? => continue,
+            _ => break,
+        }
+        line.rest = &line.rest[1..];
+    }
+    if project.path.as_ref().is_some_and(|it| it != ".") && !project.compose.is_empty() {
+        let hint = "the directory of the first compose file is that of the project";
+        return Err(refusal("--project-directory and -f exclude each other".to_owned(), hint));
+    }
+    let start = line.clone();
+    let Some((typed, answer)) = line.take_command() else { return start.run("") };
+    let hint = match answer {
+        Answer::Runs(command) => return line.run(command),
+        Answer::Advice(advice) => advice.to_owned(),
+        Answer::Names(command) if typed.starts_with("service ") => {
+            line.hint(command, shown(line.rest).iter().map(|word| service_name(word)).collect())
+        }
+        Answer::Names(command) => line.hint(command, shown(line.rest)),
+        Answer::Apply => line.hint("apply", apply_arguments(&typed, line.rest, project)),
+    };
+    Err(refusal(format!("`{typed}` is not a command of jaco"), &hint))
+}
+
+/// A command line that is being read.
+#[derive(Clone)]
+struct Line<'a> {
+    /// The global flags so far.
+    flags: Vec<String>,
+    rest: &'a [String],
+}
+
+impl Line<'_> {
+    fn take_globals(&mut self) {
+        while let Some(count) = self.rest.first().and_then(|word| global_length(word)) {
+            let (taken, rest) = self.rest.split_at(count.min(self.rest.len()));
+            self.flags.extend_from_slice(taken);
+            self.rest = rest;
+        }
+    }
+
+    /// Returns false if the next word is not a flag that selects a project.
+    fn take_project_flag(&mut self, project: &mut InputFlags) -> Result<bool, Failure> {
+        let Some((word, mut rest)) = self.rest.split_first() else { return Ok(false) };
+        let (flag, mut value) = split_flag(word);
+        let set: fn(&mut InputFlags, String) = match flag {
+            "-f" | "--file" => |it, file| it.compose.push(file),
+            "-p" | "--project-name" => |it, name| it.name = Some(name),
+            "--project-directory" => |it, path| it.path = Some(path),
+            "--profile" => |it, profile| it.profile.push(profile),
+            "--env-file" => |it, file| it.env_file.push(file),
+            _ => return Ok(false),
+        };
+        if let (None, Some((next, after))) = (value, rest.split_first()) {
+            (value, rest) = (Some(next.as_str()), after);
+        }
+        let value = value.filter(|it| !it.is_empty());
+        set(project, value.ok_or_else(|| Failure::usage(format!("{flag} needs a value")))?.into());
+        self.rest = rest;
+        Ok(true)
+    }
+
+    /// Takes the words of a command that JACO lacks, and returns them with their answer.
+    fn take_command(&mut self) -> Option<(String, Answer)> {
+        let (first, rest) = self.rest.split_first()?;
+        self.rest = rest;
+        if first == "up" {
+            let flag = flags(rest).find(|it| matches!(*it, "-d" | "--detach" | "--wait"))?;
+            return Some((format!("up {flag}"), Answer::Apply));
+        }
+        let mut inner = self.clone();
+        inner.take_globals();
+        if let Some((second, rest)) = inner.rest.split_first() {
+            // `docker container X` is the long form of `docker X`.
+            let is_own = first == "container" && has(OF_CONTAINERS, second);
+            let answer = find(first, second);
+            if let Some(answer) =
+                answer.or_else(|| find("", second).filter(|_| first == "container"))
+            {
+                *self = Line { rest, ..inner };
+                return Some((format!("{first} {second}"), answer));
+            } else if is_own {
+                *self = inner;
+                return Some((first.clone(), Answer::Runs("")));
+            }
+        }
+        Some((first.clone(), find("", first)?))
+    }
+
+    /// Returns the line with `command` in place of the words that were taken.
+    fn run(self, command: &str) -> Result<Vec<String>, Failure> {
+        let command = command.split_whitespace().map(str::to_owned);
+        let words: Vec<String> = command.chain(self.rest.iter().cloned()).collect();
+        // Compose would delete data here, and `-v` is `--verbose` in every command of JACO.
+        if let Some(verb) = words.first().filter(|verb| matches!(verb.as_str(), "down" | "rm"))
+            && flags(&words)
+                .any(|flag| flag[1..].split(['-', 'o', 'p']).take(1).any(|it| it.contains('v')))
+        {
+            let hint =
+                format!("`jaco {verb} --volumes` deletes the volumes and their data as well");
+            return Err(refusal("-v does not mean --volumes in jaco".to_owned(), &hint));
+        }
+        Ok([self.flags, words].concat())
+    }
+
+    /// Formats a command for the same cluster as this line.
+    fn hint(&self, command: &str, arguments: Vec<String>) -> String {
+        let words =
+            [vec!["jaco".to_owned()], shown(&self.flags), vec![command.to_owned()], arguments];
+        format!("use `{}`", words.concat().join(" "))
+    }
+}
+
+fn find(group: &str, verb: &str) -> Option<Answer> {
+    let found = COMMANDS.iter().find(|(of, verbs, _)| *of == group && has(verbs, verb));
+    found.map(|(.., answer)| *answer)
+}
+
+/// Returns true if a list that is separated by `|` has the word.
+fn has(list: &str, word: &str) -> bool {
+    list.split('|').any(|it| it == word)
+}
+
+fn flags(args: &[String]) -> impl Iterator<Item = &str> {
+    args.iter().map(String::as_str).take_while(|it| *it != "--").filter(|it| it.starts_with('-'))
+}
+
+/// Splits `--flag=value` and `-fvalue`.
+fn split_flag(word: &str) -> (&str, Option<&str>) {
+    let parts = match word.starts_with("--") {
+        true => word.split_once('='),
+        false => word.split_at_checked(2).map(|(flag, it)| (flag, it.trim_start_matches('='))),
+    };
+    match parts.filter(|(flag, _)| word.starts_with('-') && *flag != word) {
+        Some((flag, value)) => (flag, Some(value)),
+        None => (word, None),
+    }
+}
+
+/// Returns the number of words of a global flag, or `None` if `word` is not one.
+fn global_length(word: &str) -> Option<usize> {
+    let is = |known: &[(&str, Option<char>)], flag| {
+        known.iter().any(|(long, short)| is_flag(flag, long, *short))
+    };
+    match split_flag(word) {
+        (flag, value) if is(OPTIONS, flag) || has("-c|--ansi", flag) => {
+            Some(1 + usize::from(value.is_none()))
+        }
+        // The last of combined switches may be the option `-o`.
+        (flag, value) if is(SWITCHES, flag) => Some(
+            1 + usize::from(value.is_some_and(|it| it.trim_start_matches(['q', 'v', 'y']) == "o")),
+        ),
+        ("--compatibility" | "--no-ansi", _) => Some(1),
+        _ => None,
+    }
+}
+
+/// Returns words as they may be repeated in an error: quoted for a shell, and without secrets.
+fn shown(words: &[String]) -> Vec<String> {
+    let before = std::iter::once("").chain(words.iter().map(String::as_str));
+    let show = |(word, before): (&String, &str)| match split_flag(word) {
+        _ if matches!(before, "--token" | "--env") => "…".to_owned(),
+        (flag @ ("--token" | "--env"), Some(_)) => format!("{flag}=…"),
+        _ if word.contains(' ') => format!("'{word}'"),
+        _ => word.clone(),
+    };
+    words.iter().zip(before).map(show).collect()
+}
+
+/// Converts Swarm's `stack_service` to `deployment/service`.
+fn service_name(word: &str) -> String {
+    if word.starts_with('-') || word.contains('/') {
+        word.into()
+    } else {
+        word.replacen('_', "/", 1)
+    }
+}
+
+/// Converts the arguments of `up -d` or `stack deploy` to those of `apply`.
+fn apply_arguments(typed: &str, args: &[String], project: &InputFlags) -> Vec<String> {
+    let InputFlags { path, compose, name, profile, env_file, .. } = project;
+    let mut found: Vec<String> = path.iter().filter(|it| *it != ".").cloned().collect();
+    let selected = [
+        ("-f", &compose[..]),
+        ("--name", name.as_slice()),
+        ("--profile", profile),
+        ("--env-file", env_file),
+    ];
+    for (flag, values) in selected {
+        found.extend(values.iter().flat_map(|value| [flag.to_owned(), value.clone()]));
+    }
+    let mut args = args.iter();
+    while let Some(word) = args.next() {
+        let (flag, inline) = split_flag(word);
+        let mut value = || inline.map(str::to_owned).or_else(|| args.next().cloned());
+        let mut keep = |flag: &str, value: Option<String>| {
+            found.extend(std::iter::once(flag.to_owned()).chain(value));
+        };
+        match flag {
+            "-c" | "--compose-file" | "-f" | "--file" => keep("-f", value()),
+            "-p" | "--project-name" => keep("--name", value()),
+            "--pull" | "--resolve-image" | "--profile" | "--env-file" => keep(flag, value()),
+            _ if OPTIONS.iter().any(|(long, short)| is_flag(flag, long, *short)) => {
+                keep(flag, value())
+            }
+            "--build" | "--force-recreate" | "--dry-run" | "--adopt-volumes" | "--new-volumes" => {
+                keep(flag, None)
+            }
+            "-t" | "--timeout" | "--wait-timeout" | "--scale" => drop(value()),
+            _ if flag.starts_with('-') => {}
+            _ if has("deploy|stack deploy|stack up", typed) => keep("--name", Some(word.clone())),
+            // Compose takes services here, and `apply` always takes all of them.
+            _ if word.contains(['/', '.']) => keep(word, None),
+            _ => {}
+        }
+    }
+    shown(&found)
+}
+
+fn refusal(message: String, hint: &str) -> Failure {
+    Fault::new(ErrorCode::Usage, message).with("hint", hint).into()
+}
+
+impl Rewriter<'_> {
+    /// Handles a flag that JACO lacks. Returns false if Docker and Compose lack it too.
+    pub(super) fn habit(&mut self, flag: &str, given: Option<String>) -> Result<bool, Failure> {
+        let command = self.command_name();
+        let reads_files = self.takes_value(|known| known.long == "--compose").is_some();
+        if has("-p|--project-name", flag) && (reads_files || has(TAKE_A_PROJECT, &command)) {
+            let name = Some(self.value_of(flag, given)?).filter(|it| !it.is_empty());
+            let name = name.ok_or_else(|| Failure::usage(format!("{flag} needs a value")))?;
+            self.globals.project.name = Some(name);
+            return Ok(true);
+        }
+        let is_for = |commands: &str| match commands {
+            "*" => !has("exec|debug", &command),
+            _ => has(commands, &command),
+        };
+        let found = FLAGS.iter().find(|(commands, flags, _)| is_for(commands) && has(flags, flag));
+        match found.map(|(.., answer)| *answer) {
+            None => return Ok(false),
+            Some(FlagAnswer::Option(own)) => {
+                let value = self.value_of(flag, given)?;
+                self.long(&format!("{own}={value}"))?;
+            }
+            Some(FlagAnswer::Switch(own)) => {
+                self.long(own)?;
+                self.after_switch(flag, given)?;
+            }
+            Some(FlagAnswer::Needless) => self.after_switch(flag, given)?,
+            Some(FlagAnswer::Format) => match self.value_of(flag, given)?.as_str() {
+                format @ ("json" | "yaml" | "table") => self.globals.set("--output", format)?,
+                _ => {
+                    let message = "--format takes no template in jaco".to_owned();
+                    return Err(refusal(message, "select the fields from `-o json`, as with jq"));
+                }
+            },
+            Some(FlagAnswer::Advice(advice)) => {
+                return Err(refusal(format!("unknown flag {flag}"), advice));
+            }
+        }
+        Ok(true)
+    }
+
+    /// Handles the rest of a switch's word, which for a short one holds further flags.
+    fn after_switch(&mut self, flag: &str, rest: Option<String>) -> Result<(), Failure> {
+        match flag.starts_with("--") {
+            true => reject_value(flag, rest),
+            false => self.short(&rest.unwrap_or_default()),
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Tables, and their layout in a terminal that is too narrow for them.
+
+use super::one_line;
+use super::width::{Overflow, width, words, wrap};
+use std::fmt::Display;
+
+/// The space between two columns.
+const GAP: usize = 2;
+
+/// Spare columns are dropped until the column that stays whole has this width.
+const WHOLE_WANTED: usize = 40;
+
+/// Other columns are cut to leave the column that stays whole a width in this range.
+const WHOLE_MIN: (usize, usize) = (16, 24);
+
+/// A table: headings in capitals, two spaces between columns, `-` for empty cells.
+#[derive(Debug)]
+pub(crate) struct Table<'a, T> {
+    items: &'a [T],
+    layout: Layout,
+}
+
+/// The part of a table that does not depend on the type of its items.
+#[derive(Debug, Default)]
+struct Layout {
+    /// Each column is its heading, then one cell for each item.
+    columns: Vec<Vec<String>>,
+    spare: &'static [&'static str],
+    whole: Option<&'static str>,
+}
+
+impl<'a, T> Table<'a, T> {
+    pub(crate) fn of(items: &'a [T]) -> Self {
+        Table { items, layout: Layout::default() }
+    }
+
+    pub(crate) fn column<C: Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.optional(heading, |item| Some(cell(item)))
+    }
+
+    /// Adds a column in which some items have no value.
+    pub(crate) fn optional<C: Display>(
+        mut self,
+        heading: &str,
+        cell: impl Fn(&'a T) -> Option<C>,
+    ) -> Self {
+        let mut column = vec![heading.to_owned()];
+        for item in self.items {
+            column.push(cell_text(cell(item).map(|it| it.to_string()).unwrap_or_default()));
+        }
+        self.layout.columns.push(column);
+        self
+    }
+
+    /// Names the columns that a narrow terminal loses, in that order.
+    pub(crate) fn spare(mut self, headings: &'static [&'static str]) -> Self {
+        self.layout.spare = headings;
+        self
+    }
+
+    /// Names the column that is never cut. By default it is the last one.
+    pub(crate) fn whole(mut self, heading: &'static str) -> Self {
+        self.layout.whole = Some(heading);
+        self
+    }
+
+    /// Renders the table with one line for each item. The last column is not padded.
+    pub(crate) fn text(&self) -> String {
+        self.fit(None)
+    }
+
+    /// Renders the table in `limit` columns. It drops spare columns, then wraps cells between words,
+    /// and only then cuts words.
+    pub(crate) fn fit(&self, limit: Option<usize>) -> String {
+        render(&self.layout.fit(limit.unwrap_or(usize::MAX)))
+    }
+}
+
+fn cell_text(text: String) -> String {
+    match text.chars().next() {
+        None => "-".to_owned(),
+        // Only a coloured state starts with an escape code.
+        Some('\u{1b}') => text,
+        Some(_) => one_line(&text),
+    }
+}
+
+/// A column with its place in the terminal.
+struct Column<'a> {
+    cells: &'a [String],
+    width: usize,
+    /// The width of the longest word.
+    word: usize,
+    overflow: Overflow,
+}
+
+impl Layout {
+    fn fit(&self, limit: usize) -> Vec<Column<'_>> {
+        let whole = self.whole.or(self.columns.last().map(|cells| cells[0].as_str()));
+        let mut columns: Vec<_> =
+            self.columns.iter().map(|cells| Column::new(cells, whole)).collect();
+        for spare in self.spare {
+            let wanted = |it: &Column<'_>| match it.overflow {
+                Overflow::Break => it.width.min(WHOLE_WANTED),
+                Overflow::Cut => it.width,
+            };
+            if total(columns.iter().map(wanted)) > limit {
+                columns.retain(|it| it.cells[0] != *spare);
+            }
+        }
+        let floor = |column: &Column<'_>, otherwise: usize| match column.overflow {
+            Overflow::Break => column.word.clamp(WHOLE_MIN.0, WHOLE_MIN.1),
+            Overflow::Cut => otherwise,
+        };
+        shrink(&mut columns, limit, |_, it| floor(it, it.word));
+        // The first column names the row, so it is cut after the others.
+        shrink(&mut columns, limit, |at, it| {
+            floor(it, if at == 0 { it.word } else { it.cells[0].len().max(8) })
+        });
+        shrink(&mut columns, limit, |_, _| 2);
+        columns
+    }
+}
+
+impl<'a> Column<'a> {
+    fn new(cells: &'a [String], whole: Option<&str>) -> Column<'a> {
+        let words = cells.iter().flat_map(|cell| words(cell)).map(|word| width(word.trim_end()));
+        Column {
+            cells,
+            width: cells.iter().map(|cell| width(cell)).max().unwrap_or_default(),
+            word: words.max().unwrap_or_default(),
+            overflow: if whole == Some(&cells[0]) { Overflow::Break } else { Overflow::Cut },
+        }
+    }
+}
+
+fn total(widths: impl Iterator<Item = usize>) -> usize {
+    widths.map(|width| width + GAP).sum::<usize>().saturating_sub(GAP)
+}
+
+/// Narrows the widest column that is above its floor, until all fit.
+fn shrink(columns: &mut [Column<'_>], limit: usize, floor: impl Fn(usize, &Column<'_>) -> usize) {
+    for _ in limit..total(columns.iter().map(|it| it.width)) {
+        let above = columns.iter_mut().enumerate().filter(|(at, it)| it.width > floor(*at, it));
+        let Some((_, widest)) = above.max_by_key(|(_, it)| it.width) else { return };
+        widest.width -= 1;
+    }
+}
+
+fn render(columns: &[Column<'_>]) -> String {
+    let mut text = String::new();
+    for row in 0..columns.first().map_or(0, |it| it.cells.len()) {
+        let cells = columns.iter().map(|it| wrap(&it.cells[row], it.width, it.overflow));
+        let cells: Vec<Vec<String>> = cells.collect();
+        for at in 0..cells.iter().map(Vec::len).max().unwrap_or_default() {
+            let mut line = String::new();
+            for (lines, column) in cells.iter().zip(columns) {
+                let part = lines.get(at).map_or("", String::as_str);
+                line.push_str(part);
+                line.push_str(&" ".repeat((column.width + GAP).saturating_sub(width(part))));
+            }
+            text.push_str(line.trim_end());
+            text.push('\n');
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_line_up_and_hold_no_control_characters() {
+        let items = [("shop-web-0", "\u{1b}[32mRUNNING\u{1b}[0m"), ("a\r\nb\u{1b}[2J", "")];
+        let table = Table::of(&items).column("NAME", |it| it.0).column("STATE", |it| it.1);
+        let wanted = "NAME        STATE\nshop-web-0  \u{1b}[32mRUNNING\u{1b}[0m\na b [2J     -\n";
+        assert_eq!(table.text(), wanted);
+    }
+
+    fn replicas(limit: usize) -> String {
+        let reason = "start_timeout: the health check did not pass";
+        let items = [["shop-web-0", "0123456789ab", "example.com/shop/web:1.2", reason]];
+        Table::of(&items)
+            .column("ID", |it| it[0])
+            .column("CONTAINER", |it| it[1])
+            .column("IMAGE", |it| it[2])
+            .column("REASON", |it| it[3])
+            .spare(&["CONTAINER"])
+            .fit(Some(limit))
+    }
+
+    #[test]
+    fn a_narrow_table_drops_then_wraps_then_cuts() {
+        let tables = [96, 82, 60, 44].map(replicas).concat();
+        let wanted = "\
+ID          CONTAINER     IMAGE                     REASON
+shop-web-0  0123456789ab  example.com/shop/web:1.2  start_timeout: the health check did not pass
+ID          IMAGE                     REASON
+shop-web-0  example.com/shop/web:1.2  start_timeout: the health check did not pass
+ID          IMAGE                     REASON
+shop-web-0  example.com/shop/web:1.2  start_timeout: the
+                                      health check did not
+                                      pass
+ID          IMAGE           REASON
+shop-web-0  exampl…web:1.2  start_timeout:
+                            the health check
+                            did not pass
+";
+        assert_eq!(tables, wanted);
+    }
+
+    #[test]
+    fn a_table_fits_every_terminal() {
+        for limit in 10..100 {
+            let table = replicas(limit);
+            assert!(table.lines().all(|line| width(line) <= limit), "{limit}:\n{table}");
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! `jaco node inspect`: the details of a node.
+
+use super::list::{member, status_cell};
+use crate::client::Client;
+use crate::output::{key_values, pairs, show, upper, yaml};
+use crate::{Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_model::view::NodeView;
+
+/// show the details of a node
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "inspect")]
+pub(super) struct Inspect {
+    /// hostname
+    #[argh(positional, arg_name = "HOST")]
+    host: String,
+}
+
+pub(super) fn run(globals: &Globals, client: &Client, verb: &Inspect) -> Outcome {
+    let node = member(client, &verb.host)?;
+    // Scripts read YAML from this command.
+    show(globals, &node, || globals.width().map_or_else(|| yaml(&node), |_| text(globals, &node)));
+    Ok(())
+}
+
+pub(in crate::verbs) fn show_one(globals: &Globals, client: &Client, host: &str) -> Outcome {
+    let node = member(client, host)?;
+    show(globals, &node, || text(globals, &node));
+    Ok(())
+}
+
+fn text(globals: &Globals, node: &NodeView) -> String {
+    let NodeView { capacity, reserved, platform, .. } = node;
+    let gibibytes = |bytes: u64| bytes as f64 / f64::from(1 << 30);
+    let memory = (gibibytes(reserved.memory_bytes), gibibytes(capacity.memory_bytes));
+    let mesh = node.wireguard.as_ref().map(|it| format!("{}, {}, MTU {}", it.ip, it.kind, it.mtu));
+    let mut lines = vec![
+        ("Node", node.hostname.clone()),
+        ("Status", status_cell(globals, node)),
+        ("Schedulable", if node.schedulable { "yes" } else { "no" }.to_owned()),
+        ("Suffrage", upper(&node.suffrage)),
+        ("Address", node.address.clone()),
+        ("Mesh", mesh.unwrap_or_default()),
+        ("Version", node.version.clone()),
+        ("Docker", node.engine_version.clone()),
+        ("Platform", format!("{}/{}", platform.os, platform.arch)),
+        ("CPUs", format!("{} of {} reserved", reserved.cpus, capacity.cpus)),
+        ("Memory", format!("{:.1} of {:.1} GiB reserved", memory.0, memory.1)),
+        ("Replicas", node.replicas.to_string()),
+        ("Labels", pairs(&node.labels, ", ")),
+    ];
+    let misplaced = Some(node.constraint_violated.join(", ")).filter(|it| !it.is_empty());
+    let occasional = [
+        ("Last contact", node.last_contact_seconds.map(|seconds| format!("{seconds}s ago"))),
+        ("Down since", node.down_since.clone()),
+        ("Flapping until", node.flapping_until.clone()),
+        ("Constraints unmet", misplaced),
+    ];
+    lines.extend(occasional.into_iter().filter_map(|(key, value)| Some((key, value?))));
+    key_values(&lines)
+}
