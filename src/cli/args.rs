@@ -29,7 +29,7 @@ pub(super) enum Parsed {
 /// in that format.
 pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
     let mut globals = Globals::from_environment().map_err(|fault| (fault, Format::Table))?;
-    let words = rewrite(args, &mut globals).map_err(|fault| (fault, globals.output))?;
+    let words = rewrite(args, &mut globals).map_err(|fault| refuse(fault, &globals))?;
     if words.iter().take_while(|word| *word != "--").any(|word| word == "--version") {
         return Ok(Parsed::Print(format!("{}\n", jaco_version::VERSION)));
     }
@@ -37,15 +37,22 @@ pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
     let words = if words.is_empty() { vec!["--help"] } else { words };
     match Jaco::from_args(&["jaco"], &words) {
         Ok(jaco) => {
-            globals.access.check_flags().map_err(|fault| (fault.into(), globals.output))?;
+            globals.access.check_flags().map_err(|fault| refuse(fault.into(), &globals))?;
             Ok(Parsed::Run(Box::new(globals), Box::new(jaco)))
         }
         Err(exit) if exit.status.is_ok() => Ok(Parsed::Print(with_globals(&exit.output))),
         Err(exit) => {
             // argh spreads its message over several lines; join them into one.
             let words: Vec<&str> = exit.output.split_whitespace().collect();
-            Err((Failure::usage(words.join(" ")), globals.output))
+            Err(refuse(Failure::usage(words.join(" ")), &globals))
         }
+    }
+}
+
+fn refuse(failure: Failure, globals: &Globals) -> (Failure, Format) {
+    match globals.access.command.runs_a_program() {
+        true => (super::verbs::exec::with_exit_code(failure), globals.output),
+        false => (failure, globals.output),
     }
 }
 
@@ -105,8 +112,11 @@ impl<'a> Rewriter<'a> {
             } else {
                 self.word(arg)?;
             }
+            // Flags end at the program's name, which follows the target.
+            if self.arguments.len() == 2 && self.globals.access.command.runs_a_program() {
+                self.arguments.extend(self.args.by_ref().cloned());
+            }
         }
-        self.globals.access.command = Command(self.command_name());
         if !self.arguments.is_empty() {
             self.words.push("--".to_owned());
             self.words.append(&mut self.arguments);
@@ -134,6 +144,7 @@ impl<'a> Rewriter<'a> {
         match command.commands.iter().find(|sub| sub.name == word) {
             Some(sub) => {
                 self.commands.push(&sub.command);
+                self.globals.access.command = Command(self.command_name());
                 crate::host::require(&self.command_name())?;
             }
             None if word == "help" => {}

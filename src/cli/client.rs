@@ -3,6 +3,7 @@
 //! `session` chooses among the servers, `exchange` runs a request on one of them, and `pool` keeps
 //! the connections.
 
+mod duplex;
 mod exchange;
 mod http;
 mod pool;
@@ -12,6 +13,7 @@ mod tests;
 pub(crate) mod tls;
 mod tunnel;
 
+pub(crate) use duplex::Duplex;
 pub(crate) use pool::socket_fault;
 pub(crate) use session::Session;
 pub(crate) use tunnel::CONNECTED;

@@ -19,6 +19,9 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// The detail that overrides the exit code of an error's code.
+    pub(crate) const EXIT_CODE: &str = "exit_status";
+
     /// Returns the failure of a command that the client form lacks.
     pub(crate) fn needs_linux(command: &str) -> Failure {
         let message = format!("`{command}` needs Linux, and this jaco is only a client");
@@ -65,17 +68,23 @@ impl Failure {
 
     /// Prints the failure to standard error and returns the exit code.
     pub(crate) fn report(self, format: Format) -> ExitCode {
-        let body = match self {
-            Failure::Silent(code) => return ExitCode::from(code),
+        ExitCode::from(self.print(format))
+    }
+
+    /// Like [`Failure::report`], for a command that goes on.
+    pub(crate) fn print(self, format: Format) -> u8 {
+        let mut body = match self {
+            Failure::Silent(code) => return code,
             Failure::Fault(body) => body,
         };
+        let code = body.error.details.remove(Failure::EXIT_CODE).and_then(|it| it.parse().ok());
         let text = match format {
             Format::Json => serde_json::to_string(&body).unwrap_or_default(),
             Format::Yaml => output::yaml(&*body).trim_end().to_owned(),
             Format::Table => text(&body),
         };
         output::eprint_line(&text);
-        ExitCode::from(body.error.code.exit_code())
+        code.unwrap_or(body.error.code.exit_code())
     }
 }
 

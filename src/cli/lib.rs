@@ -38,6 +38,7 @@ mod reconnect;
 mod release;
 mod server;
 mod ssh;
+mod stdio;
 mod stream;
 mod time;
 mod transfer;

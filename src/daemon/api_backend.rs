@@ -6,7 +6,7 @@ use crate::content::{ClusterHandle, Content};
 use crate::hub::{StatusChannels, overloaded};
 use crate::network_setup::forwarders;
 use jaco_acme::Resolvers;
-use jaco_api::{Admission, Backend, BoxFuture, Cluster, NodeConfig, PeerReachability};
+use jaco_api::{Admission, Backend, BoxFuture, ByteStream, Cluster, NodeConfig, PeerReachability};
 use jaco_backup::{Backups, Parts};
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{
@@ -23,6 +23,7 @@ use jaco_model::view::{
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::NodeFiles;
+use jaco_sessions::Work;
 use jaco_state::State;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -235,6 +236,10 @@ impl Backend for DaemonBackend {
 
     fn logs(&self, instance: &Instance, host: &str, selection: Selection) -> LogEntries {
         jaco_inspect::logs(&self.channels.rpc, instance, host, selection)
+    }
+
+    fn session(&self, instance: &Instance, work: Work, input: ByteStream) -> ByteStream {
+        jaco_sessions::open(&self.channels.rpc, instance, work, input)
     }
 
     fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>> {

@@ -113,7 +113,8 @@ pub(crate) fn start(
     let disk = Persister::spawn(store, mailboxes.raft.sender())?;
     let engine = start_engine(options, &cluster, &mailboxes.runtime);
 
-    let handlers = Arc::new(super::calls::table(options.requests, &engine, options.content));
+    let table = super::calls::table(options.requests, &engine, options.content, &channels.sessions);
+    let handlers = Arc::new(table);
     channels.rpc.set_own(node.clone(), handlers.clone());
 
     channels.membership.send_replace(Membership::CatchingUp);

@@ -7,8 +7,14 @@ use jaco_membership::calls::{Admit, DescribeLog, Renew};
 use jaco_model::{Fault, NodeId};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::DriverHandle;
+use jaco_sessions::Sessions;
 
-pub(crate) fn table(hub: &HubHandle, engine: &DriverHandle, content: &Content) -> Handlers {
+pub(crate) fn table(
+    hub: &HubHandle,
+    engine: &DriverHandle,
+    content: &Content,
+    sessions: &Sessions,
+) -> Handlers {
     let mut table = Table { handlers: Handlers::default(), hub };
     table.on_hub(async |hub, from, Ping(beat)| Ok(Ping(hub.handle_probe(from, beat))));
     table.on_hub(async |hub, from, Forward(entry)| hub.handle_forward(&from, &entry).await);
@@ -27,6 +33,7 @@ pub(crate) fn table(hub: &HubHandle, engine: &DriverHandle, content: &Content) -
     handlers.call(engine.clone(), |driver, _, it: TakeInventory| it.serve(driver.engine()));
     handlers.stream(engine.clone(), |driver, _, it: ReadLogs, _| it.serve(driver));
     handlers.call((), |(), _, it: MeasureUsage| it.serve());
+    sessions.register(&mut handlers, engine, &content.images);
     content.store.register(&mut handlers);
     content.images.register(&mut handlers);
     handlers

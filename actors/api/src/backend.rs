@@ -11,6 +11,7 @@ use jaco_model::view::{
     ProjectFiles, RecoverRequest, RecoveryView, SettingsView, WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
+use jaco_sessions::Work;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -21,7 +22,7 @@ use std::time::Duration;
 /// A future that may move between threads.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The bytes of a download. An error aborts it.
+/// The bytes of a download or a session. An error aborts it.
 pub type ByteStream = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Fault>> + Send>>;
 
 /// The cluster membership of this daemon.
@@ -142,6 +143,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Log lines of one instance.
     fn logs(&self, instance: &Instance, host: &str, selection: Selection) -> LogEntries;
+
+    /// Opens a session with an instance. Takes pieces of frames, and returns whole ones.
+    fn session(&self, instance: &Instance, work: Work, input: ByteStream) -> ByteStream;
 
     /// Measures what containers on `node` use.
     fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>>;

@@ -9,6 +9,7 @@ use crate::caller::Caller;
 use crate::context::{Api, Handle};
 use crate::request::{RequestContext, read_body};
 use crate::response::{ApiResult, Respond};
+use crate::sessions::read_first_line;
 use actix_web::web::{self, Payload, ServiceConfig};
 use actix_web::{HttpRequest, HttpResponse};
 use jaco_endpoints::{Method, Request, Route, Visit};
@@ -68,12 +69,18 @@ async fn accept(
     };
     check_class(&caller, route)?;
     let context = RequestContext::of(caller, route, http)?;
+    let read = async {
+        match route.is_session {
+            true => read_first_line(payload, http).await,
+            false => read_body(payload, BODY_MAX).await,
+        }
+    };
     let body = match route.method {
         // A body that is held back must not carry a request past the end of its token.
         Method::Post => tokio::select! {
             biased;
             fault = token_ended(http) => return Err(fault),
-            body = read_body(payload, BODY_MAX) => body?,
+            body = read => body?,
         },
         Method::Get | Method::Delete => Vec::new(),
     };

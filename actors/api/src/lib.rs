@@ -51,6 +51,7 @@ mod request;
 mod response;
 mod secrets_configs;
 mod server;
+mod sessions;
 mod settings;
 mod states;
 mod stats;

@@ -67,13 +67,16 @@ pub(crate) fn download(
             };
             Some((next.map(Bytes::from).map_err(ApiError::from), (parts, ended)))
         });
-    // JSON escapes all other control characters, which a header must not have.
-    let description =
-        String::from_utf8_lossy(&line(&description)).trim_end().replace('\x7f', "\\u007f");
     HttpResponse::Ok()
         .content_type(media_type)
-        .insert_header((DESCRIPTION, description))
+        .insert_header(description_header(&description))
         .streaming(parts)
+}
+
+/// Returns the header that describes a download or a session.
+pub(crate) fn description_header(description: &impl Serialize) -> (&'static str, String) {
+    // JSON escapes all other control characters, which a header must not have.
+    (DESCRIPTION, String::from_utf8_lossy(&line(description)).trim_end().replace('\x7f', "\\u007f"))
 }
 
 fn line(value: &impl Serialize) -> Bytes {

@@ -214,6 +214,10 @@ impl Backend for TestDaemon {
         Box::pin(futures_util::stream::empty())
     }
 
+    fn session(&self, _: &Instance, _: jaco_sessions::Work, input: ByteStream) -> ByteStream {
+        input
+    }
+
     /// Node `b` is too old to measure.
     fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>> {
         let usages = request.containers.into_iter().map(|id| (id, Default::default())).collect();

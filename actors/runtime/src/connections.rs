@@ -5,6 +5,10 @@ use crate::error::fault;
 use jaco_runtime_core::{Connections, EngineFault};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::time::Duration;
+use tokio::net::TcpStream;
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 /// `TCP_LISTEN`, and `TCP_ESTABLISHED` and `TCP_SYN_RECV`, of linux/net/tcp_states.h.
 const LISTEN: &[&str] = &["0A"];
@@ -32,6 +36,52 @@ impl Engine {
     /// The TCP ports that a container listens on, without those on loopback.
     pub(crate) async fn open_ports(&self, container: &str) -> Result<BTreeSet<u16>, EngineFault> {
         Ok(listening(&self.network_tables(container, &["tcp", "tcp6"]).await?))
+    }
+
+    /// Connects from the host to a TCP port of a container.
+    pub async fn connect_to_port(
+        &self,
+        container: &str,
+        port: u16,
+    ) -> Result<TcpStream, EngineFault> {
+        let failed = |reason| EngineFault { op: "connect", reason, retry: true };
+        let mut refusal = "it has no network".to_owned();
+        // The addresses are read for each connection: another container may have them by now.
+        for address in self.addresses(container).await? {
+            match tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect((address, port))).await {
+                Ok(Ok(socket)) => return Ok(socket),
+                Ok(Err(error)) => refusal = format!("cannot connect to port {port}: {error}"),
+                Err(_) => refusal = format!("port {port} does not answer"),
+            }
+        }
+        let table = self.network_tables(container, &["tcp", "tcp6"]).await?;
+        Err(failed(match sockets(&table, LISTEN).any(|(_, listed, _)| listed == port) {
+            false => format!("nothing listens on port {port}"),
+            true if listening(&table).contains(&port) => refusal,
+            true => format!(
+                "port {port} listens only on the container's loopback; have it listen on 0.0.0.0"
+            ),
+        }))
+    }
+
+    /// The addresses under which the host reaches a running container.
+    async fn addresses(&self, container: &str) -> Result<Vec<Ipv4Addr>, EngineFault> {
+        let found = self.query_client().inspect_container(container, None).await;
+        let found = found.map_err(|error| fault("inspect", &error))?;
+        if found.state.and_then(|state| state.running) != Some(true) {
+            return Err(EngineFault {
+                op: "connect",
+                reason: "it has stopped".into(),
+                retry: true,
+            });
+        }
+        let mode = found.host_config.and_then(|it| it.network_mode).unwrap_or_default();
+        if let Some(owner) = mode.strip_prefix("container:") {
+            return Box::pin(self.addresses(owner)).await;
+        }
+        let networks = found.network_settings.and_then(|it| it.networks).unwrap_or_default();
+        let own = networks.into_values().filter_map(|it| it.ip_address?.parse().ok());
+        Ok(own.chain((mode == "host").then_some(Ipv4Addr::LOCALHOST)).collect())
     }
 
     /// Concatenates files of proc_pid_net(5).

@@ -62,6 +62,7 @@ impl FromStr for ApiVersion {
 pub struct Engine {
     docker: Docker,
     api: ApiVersion,
+    socket: Arc<Path>,
     /// It changes only with a restart of the engine, which ends this connection.
     confinement: Arc<tokio::sync::OnceCell<Confinement>>,
     /// Start of the engine, in milliseconds since the Unix epoch.
@@ -97,12 +98,22 @@ impl Engine {
         };
         let docker = docker.with_request_modifier(move |request| with_version(request, api));
         let started_at_ms = started_at_ms(Path::new(path));
-        Ok(Engine { docker, api, confinement: Arc::default(), started_at_ms })
+        Ok(Engine {
+            docker,
+            api,
+            socket: Path::new(path).into(),
+            confinement: Arc::default(),
+            started_at_ms,
+        })
     }
 
     /// The API version in use.
     pub fn api(&self) -> ApiVersion {
         self.api
+    }
+
+    pub(crate) fn socket(&self) -> &Path {
+        &self.socket
     }
 
     /// Queries the engine's version and the capabilities of its host.

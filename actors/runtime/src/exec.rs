@@ -2,13 +2,15 @@
 
 use crate::engine::Engine;
 use crate::error::{fault, last_512};
+use crate::processes;
 use bollard::exec::StartExecResults;
 use bollard::models::ExecConfig;
 use futures_util::StreamExt as _;
+use jaco_kit::task;
 use jaco_model::Millis;
 use jaco_model::spec::Hook;
 use jaco_runtime_core::{EngineFault, ExecOutcome};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Pid;
 
 /// Output kept while a command runs; enough for the last 512 bytes that are reported.
 const OUTPUT_MAX: usize = 4096;
@@ -73,19 +75,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Kills the process from the host, because the engine has no API to end an exec. The cgroup is
-    /// checked first: if the engine runs in another PID namespace, the pid names another process
-    /// here.
     async fn kill_exec(&self, container: &str, exec: &str) {
         let Ok(state) = self.query_client().inspect_exec(exec).await else { return };
         let pid = state.pid.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         let Some(pid) = pid.filter(|_| state.running == Some(true)) else { return };
-        let cgroup = format!("/proc/{}/cgroup", pid.as_raw_nonzero());
-        let cgroup = tokio::fs::read_to_string(cgroup).await.unwrap_or_default();
-        if cgroup.contains(container)
-            && let Err(error) = kill_process(pid, Signal::KILL)
-        {
-            tracing::warn!(container, %error, "cannot kill a command that timed out");
-        }
+        let container = container.to_owned();
+        task::blocking(move || processes::kill_command(&container, pid)).await;
     }
 }

@@ -6,10 +6,12 @@
 
 #![forbid(unsafe_code)]
 
+mod attach;
 mod confinement;
 mod connections;
 mod container;
 mod create;
+mod debug_container;
 mod driver;
 mod engine;
 mod error;
@@ -23,6 +25,7 @@ mod load_sampler;
 mod logs;
 mod networks_volumes;
 mod probe;
+pub mod process;
 mod processes;
 mod purge;
 mod runs;
@@ -32,6 +35,7 @@ mod watch;
 mod writers;
 
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
+pub use debug_container::DebugContainer;
 pub use driver::{DriverHandle, EngineConfig, engine_unavailable};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
@@ -41,7 +45,7 @@ pub use image::{
     Archive, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage, WantedImage,
     check_layers, pin_of,
 };
-pub use jaco_runtime_core::{PullFault, PullReason};
+pub use jaco_runtime_core::{EngineFault, PullFault, PullReason};
 pub use lease_watchdog::Watchdog;
 pub use load_sampler::LoadSampler;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};

@@ -2,7 +2,7 @@
 
 use jaco_runtime_core::{EngineFault, Processes};
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
@@ -26,7 +26,8 @@ pub(crate) async fn find(containers: BTreeSet<String>, socket: &Path) -> Option<
 /// Kills all processes of a container, or sends SIGTERM to those whose parent is outside of it.
 pub(crate) fn terminate(container: &str, by_force: bool) -> Result<(), EngineFault> {
     let pids: Vec<Pid> = of(container).collect();
-    let is_first = |pid: &&Pid| parent(**pid).is_none_or(|parent| !pids.contains(&parent));
+    let is_first =
+        |pid: &&Pid| parent_and_session(**pid).is_none_or(|(parent, _)| !pids.contains(&parent));
     for pid in pids.iter().filter(|pid| by_force || is_first(pid)) {
         match kill_process(*pid, if by_force { Signal::KILL } else { Signal::TERM }) {
             Ok(()) | Err(Errno::SRCH) => {}
@@ -38,6 +39,44 @@ pub(crate) fn terminate(container: &str, by_force: bool) -> Result<(), EngineFau
     Ok(())
 }
 
+/// Signals the process group of a command in a container.
+pub(crate) fn signal_group(container: &str, leader: Pid, signal: Signal) {
+    if belongs_to(container, leader) {
+        // The command may just have ended.
+        let _ = kill_process_group(leader, signal);
+    }
+}
+
+/// Kills a command in a container, with all that it has started. The engine has no call for that.
+pub(crate) fn kill_command(container: &str, leader: Pid) {
+    let mut stopped = Vec::new();
+    // All stop first, or the reader of a pipe would take the death of its writer for the end of input.
+    loop {
+        let is_related = |pid: &Pid| {
+            let Some((parent, session)) = parent_and_session(*pid) else { return false };
+            *pid == leader || session == leader || stopped.contains(&parent)
+        };
+        let found = pids().filter(|pid| !stopped.contains(pid)).filter(is_related);
+        let found: Vec<Pid> = found.filter(|pid| belongs_to(container, *pid)).collect();
+        if found.is_empty() {
+            break;
+        }
+        found.iter().for_each(|pid| _ = kill_process(*pid, Signal::STOP));
+        stopped.extend(found);
+    }
+    for pid in stopped {
+        match kill_process(pid, Signal::KILL) {
+            Ok(()) | Err(Errno::SRCH) => {}
+            Err(error) => tracing::warn!(container, %error, "cannot kill a command"),
+        }
+    }
+}
+
+/// If the engine runs in another PID namespace, its pids name other processes here.
+fn belongs_to(container: &str, pid: Pid) -> bool {
+    cgroups_of(pid).is_some_and(|cgroups| is_in(&cgroups, container))
+}
+
 /// The processes of a container.
 pub(crate) fn of(container: &str) -> impl Iterator<Item = Pid> {
     all().filter_map(move |(pid, cgroups)| is_in(&cgroups, container).then_some(pid))
@@ -45,15 +84,24 @@ pub(crate) fn of(container: &str) -> impl Iterator<Item = Pid> {
 
 /// Every process with the text of its `/proc/PID/cgroup`.
 pub(crate) fn all() -> impl Iterator<Item = (Pid, String)> {
-    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| {
-        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-        Some((pid, fs::read_to_string(entry.path().join("cgroup")).ok()?))
-    })
+    pids().filter_map(|pid| Some((pid, cgroups_of(pid)?)))
 }
 
-fn parent(pid: Pid) -> Option<Pid> {
-    let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
-    Pid::from_raw(status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?)
+fn pids() -> impl Iterator<Item = Pid> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
+}
+
+fn cgroups_of(pid: Pid) -> Option<String> {
+    fs::read_to_string(format!("/proc/{}/cgroup", pid.as_raw_nonzero())).ok()
+}
+
+/// Reads proc_pid_stat(5), whose second field is a name of any bytes.
+fn parent_and_session(pid: Pid) -> Option<(Pid, Pid)> {
+    let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
+    let fields = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
+    let field = |at| Pid::from_raw(fields.split_ascii_whitespace().nth(at)?.parse().ok()?);
+    Some((field(1)?, field(3)?))
 }
 
 /// Returns true if `/proc/PID/cgroup` names a container. Only a whole id counts.

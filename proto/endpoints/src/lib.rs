@@ -10,11 +10,13 @@ mod access;
 mod bearer;
 mod endpoint;
 mod events;
+pub mod frame;
 mod logs;
 mod query;
 pub mod reply;
 mod request;
 mod route;
+mod session;
 mod stats;
 mod table;
 
@@ -26,6 +28,7 @@ pub use logs::{LogCursor, LogEvent, LogPosition, LogPositions, LogsRequest};
 pub use query::*;
 pub use request::{Body, Chunk, Chunks, Request, bad_request};
 pub use route::{Method, Route};
+pub use session::{ExecRequest, ForwardRequest, Opened, SessionQuery};
 pub use stats::{ReplicaStats, StatsQuery, StatsView, Usage};
 pub use table::*;
 

@@ -29,6 +29,11 @@ pub const DESCRIPTION: &str = "jaco-description";
 #[derive(Debug)]
 pub struct Download<D>(PhantomData<D>);
 
+/// [Frames](crate::frame) in the bodies of request and response, which run at the same time. The
+/// response has an [`Opened`](crate::Opened) in its [`DESCRIPTION`].
+#[derive(Debug)]
+pub enum Session {}
+
 /// A reply that a client can read at once.
 pub trait Whole {
     type Value;

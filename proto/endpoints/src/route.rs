@@ -33,15 +33,21 @@ pub struct Route {
     pub media_type: &'static str,
     /// The request may move gigabytes, so a client waits as long as the daemon is alive.
     pub is_slow: bool,
+    /// The body is one line, after which the request goes on with the frames of a session.
+    pub is_session: bool,
 }
 
 pub(crate) const fn get(path: &'static str, access: Access) -> Route {
     let (method, media_type) = (Method::Get, "application/json");
-    Route { method, path, access, status: 200, media_type, is_slow: false }
+    Route { method, path, access, status: 200, media_type, is_slow: false, is_session: false }
 }
 
 pub(crate) const fn post(path: &'static str, access: Access) -> Route {
     Route { method: Method::Post, ..get(path, access) }
+}
+
+pub(crate) const fn session(path: &'static str) -> Route {
+    Route { is_session: true, ..post(path, Access::Operate) }.media_type("application/octet-stream")
 }
 
 pub(crate) const fn delete(path: &'static str, access: Access) -> Route {

@@ -10,9 +10,10 @@ use crate::endpoint::{Endpoint, Visit, endpoints};
 use crate::events::{EventPage, EventsQuery};
 use crate::logs::{LogEvent, LogsRequest};
 use crate::query::*;
-use crate::reply::{Download, Json, JsonOrLines, Lines, Raw};
+use crate::reply::{Download, Json, JsonOrLines, Lines, Raw, Session};
 use crate::request::{Body, Chunk, Chunks, Request, decode_query, encode_query};
-use crate::route::{Route, delete, get, post};
+use crate::route::{Route, delete, get, post, session};
+use crate::session::*;
 use crate::stats::{StatsQuery, StatsView};
 use jaco_model::entity::{AuditEvent, ClusterNetwork, CredentialKey};
 use jaco_model::view::*;
@@ -128,6 +129,15 @@ endpoints! {
     /// Lists audit events, oldest first.
     ListAudit { query: AuditQuery } -> JsonOrLines<Vec<AuditEvent>, AuditEvent>
         = get("/v1/audit", Read), on Visible;
+
+    // Sessions with containers
+
+    /// Runs a command in a container, or beside it.
+    Exec { query: SessionQuery, body: ExecRequest } -> Session
+        = session("/v1/exec"), on Target(query.target);
+    /// Carries TCP connections to the ports of a container.
+    ForwardPorts { query: SessionQuery, body: ForwardRequest } -> Session
+        = session("/v1/port-forward"), on Target(query.target);
 
     // Nodes
 

@@ -6,7 +6,8 @@
 #[path = "../../../tests/interface/mod.rs"]
 mod interface;
 
-use jaco_endpoints::reply::{Download, Json, JsonOrLines, Lines, NDJSON, Raw};
+use jaco_endpoints::frame::Control;
+use jaco_endpoints::reply::{Download, Json, JsonOrLines, Lines, NDJSON, Raw, Session};
 use jaco_endpoints::{Access, Chunk, Chunks, Endpoint, Method, OPENAPI, Visit, visit_all};
 use jaco_model::access::TokenScope::{Admin, Deploy, DeployOne, Read};
 use jaco_model::view::ErrorBody;
@@ -241,6 +242,13 @@ impl<T: JsonSchema, L: JsonSchema> Content for JsonOrLines<T, L> {
 impl<D> Content for Download<D> {
     fn content(media_type: &str, schemas: &mut SchemaGenerator) -> Value {
         Raw::content(media_type, schemas)
+    }
+}
+
+/// A session is described by its messages. The body of its request is one line, before the frames.
+impl Content for Session {
+    fn content(media_type: &str, schemas: &mut SchemaGenerator) -> Value {
+        Json::<Vec<Control>>::content(media_type, schemas)
     }
 }
 

@@ -57,6 +57,11 @@ impl Command {
         self.0 != "config" && !self.0.split(' ').any(|word| READING.contains(&word))
     }
 
+    /// Returns true if the command passes arguments to a program, and exits with its code.
+    pub(crate) fn runs_a_program(&self) -> bool {
+        matches!(self.0.as_str(), "exec" | "debug")
+    }
+
     /// Returns false for completion, which runs while the user types.
     pub(crate) fn may_prompt(&self) -> bool {
         self.0 != "completion"

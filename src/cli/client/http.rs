@@ -4,6 +4,7 @@
 //! for each response, and every further connection over SSH costs a login.
 
 use jaco_endpoints::Request;
+use jaco_endpoints::frame::Frame;
 use jaco_endpoints::reply::DESCRIPTION;
 use std::io::{self, ErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
@@ -49,14 +50,22 @@ impl Requests {
         let mut bytes = Vec::new();
         for (request, key) in requests {
             let (method, length) = (request.route.method.as_str(), request.body.len());
+            let framing = match request.route.is_session {
+                true => "Transfer-Encoding: chunked".to_owned(),
+                false => format!("Content-Length: {length}"),
+            };
             let head = format!(
                 "{method} {} HTTP/1.1\r\n{}Content-Type: application/json\r\n\
-                 Content-Length: {length}\r\nIdempotency-Key: {key:032x}\r\n\r\n",
+                 {framing}\r\nIdempotency-Key: {key:032x}\r\n\r\n",
                 request.uri(),
                 self.headers,
             );
             bytes.extend_from_slice(head.as_bytes());
-            if length <= HEAD_MAX {
+            if request.route.is_session {
+                // The request never ends, so its connection serves no other.
+                self.started += 1;
+                append_chunk(&mut bytes, |out| out.extend(request.body.iter().chain(b"\n")));
+            } else if length <= HEAD_MAX {
                 bytes.extend_from_slice(&request.body);
             } else {
                 self.writer.write_all(&std::mem::take(&mut bytes)).await?;
@@ -65,9 +74,29 @@ impl Requests {
         }
         self.writer.write_all(&bytes).await?;
         self.writer.flush().await?;
-        self.written = self.started;
+        self.written += requests.len() as u64;
         Ok(())
     }
+
+    /// Continues the request of a session.
+    pub(super) async fn write_frame(&mut self, frame: &Frame) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        append_chunk(&mut bytes, |out| frame.encode_into(out));
+        self.writer.write_all(&bytes).await?;
+        self.writer.flush().await
+    }
+}
+
+/// Appends a chunk with what `fill` appends.
+fn append_chunk(bytes: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>)) {
+    let head = bytes.len();
+    bytes.extend_from_slice(b"00000000\r\n");
+    let body = bytes.len();
+    fill(bytes);
+    let size = format!("{:08x}", bytes.len() - body);
+    bytes[head..head + size.len()].copy_from_slice(size.as_bytes());
+    bytes.reserve_exact(2);
+    bytes.extend_from_slice(b"\r\n");
 }
 
 /// The receiving half. A cancelled read loses no data.
@@ -78,7 +107,7 @@ pub(super) struct Responses {
     /// The number of heads that have been read.
     read: u64,
     is_last: bool,
-    /// The description in the last head, if it began a download.
+    /// The description in the last head, if it began a download or a session.
     pub(super) description: String,
 }
 

@@ -86,6 +86,11 @@ impl Pool {
         }
     }
 
+    /// Makes up for a connection that a session keeps.
+    pub(super) fn allow_another(&self) {
+        self.permits.add_permits(1);
+    }
+
     async fn connect(
         &self,
         server: usize,

@@ -13,6 +13,7 @@ mod dial_stdio;
 mod diff;
 mod doctor;
 mod events;
+pub(crate) mod exec;
 mod get;
 mod history;
 mod image;
@@ -24,6 +25,7 @@ mod logs;
 mod network;
 mod node;
 mod plan;
+mod port_forward;
 mod ps;
 mod registry;
 mod restart;
@@ -82,6 +84,9 @@ enum Verb {
     Logs(logs::Logs),
     Stats(stats::Stats),
     Audit(audit::Audit),
+    Exec(exec::Exec),
+    Debug(exec::DebugVerb),
+    PortForward(port_forward::PortForward),
     Events(events::Events),
     Cluster(cluster::Cluster),
     Node(node::Node),
@@ -135,6 +140,9 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Stats(verb) => stats::run(globals, &client()?, verb),
         Verb::Audit(verb) => audit::run(globals, &client()?, verb),
         Verb::Events(verb) => events::run(globals, &client()?, verb),
+        Verb::Exec(verb) => exec::exec(globals, verb),
+        Verb::Debug(verb) => exec::debug(globals, verb),
+        Verb::PortForward(verb) => port_forward::run(globals, &client()?, &verb),
         Verb::Cluster(verb) => cluster::run(globals, &client()?, verb),
         Verb::Node(verb) => node::run(globals, &client()?, verb),
         Verb::Volume(verb) => volume::run(globals, &client()?, &verb),

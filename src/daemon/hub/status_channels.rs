@@ -10,6 +10,7 @@ use jaco_model::NodeId;
 use jaco_netmesh_core::MeshView;
 use jaco_peers::rpc::Rpc;
 use jaco_peers::transport::Peers;
+use jaco_sessions::Sessions;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,6 +39,8 @@ pub(crate) struct StatusChannels {
     pub(crate) peers: watch::Sender<Option<Peers>>,
     /// Calls other nodes and this one.
     pub(crate) rpc: Rpc,
+    /// The sessions with the containers of this node.
+    pub(crate) sessions: Sessions,
     /// Set when this member must end.
     pub(crate) exit: watch::Sender<Option<Exit>>,
 }
@@ -66,6 +69,7 @@ impl Default for StatusChannels {
             closed: watch::Sender::new(BTreeMap::new()),
             meters: watch::Sender::new(None),
             peers: watch::Sender::new(None),
+            sessions: Sessions::default(),
             exit: watch::Sender::new(None),
         }
     }

@@ -28,6 +28,7 @@ impl Daemon {
         let member = self.member().filter(|_| code == 0);
         let ingress = member.map(|member| member.hub.ingress_handles());
         tokio::join!(self.hand_over(code), self.drain(ingress.as_ref(), within));
+        self.channels.sessions.close().await;
         self.supervisor.shutting_down();
         api.stop(true).await;
         if let Some(ingress) = ingress {

@@ -130,6 +130,17 @@ impl PullTable {
         outcome
     }
 
+    /// Gets an image that belongs to no instance, from the cluster or else from its registry.
+    pub async fn fetch(&self, engine: &Engine, image: WantedImage, logins: &[Login]) -> Outcome {
+        let pull = Pull { engine: engine.clone(), image, progress: Progress::default() };
+        if let Some(sources) = &self.sources
+            && let Some(Ok(())) = pull.load(sources.as_ref(), true).await
+        {
+            return Ok(());
+        }
+        pull.download(logins).await
+    }
+
     /// Joins the running pull of this image, or starts one.
     fn join(
         &self,

@@ -1,0 +1,94 @@
+//! The instance that the target of a session means.
+
+use crate::response::invalid_field;
+use crate::target::Target;
+use jaco_endpoints::SessionQuery;
+use jaco_model::entity::{Desired, Instance, InstanceState, Slot};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
+use jaco_state::State;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Returns the ready instance with the lowest index, else a running one. `suspects` come last.
+pub(super) fn choose(
+    state: &State,
+    query: &SessionQuery,
+    suspects: &BTreeSet<NodeId>,
+) -> Result<Arc<Instance>, Fault> {
+    let target = match Target::parse(state, &query.target)? {
+        Target::Deployment(name) => only_service(state, name)?,
+        target => target,
+    };
+    if query.index.is_some() && !matches!(target, Target::Service(..)) {
+        let message = format!("{} is one replica; an index needs a service", query.target);
+        return Err(invalid_field("index", "conflict", message));
+    }
+    let is_meant = |it: &&Arc<Instance>| match &target {
+        Target::Instance(id) => it.id == *id,
+        _ => {
+            target.contains(&it.deployment, &it.service, &it.id.replica)
+                && query.index.is_none_or(|index| it.slot == Slot::Index(index))
+        }
+    };
+    let rank = |it: &&Arc<Instance>| {
+        let (current, is_suspect) = (it.status.state, suspects.contains(&it.node));
+        let fitness = (!current.has_process(), is_suspect, is_leaving(it), !current.is_ready());
+        (fitness, it.slot.clone(), Reverse(it.id.generation))
+    };
+    let best = state.instances.values().filter(is_meant).min_by_key(rank);
+    let is_fit = |it: &Instance| match query.ready {
+        true => it.status.state.is_ready() && !is_leaving(it) && !suspects.contains(&it.node),
+        false => it.status.state.has_process(),
+    };
+    match best {
+        Some(instance) if is_fit(instance) => Ok(instance.clone()),
+        Some(instance) => Err(not_running(state, instance)),
+        None => Err(no_instance(state, &target, query)),
+    }
+}
+
+/// Returns true if an instance should get no new connections.
+pub(super) fn is_leaving(instance: &Instance) -> bool {
+    use InstanceState::{Degraded, Running, Starting};
+    instance.desired == Desired::Stop
+        || !matches!(instance.status.state, Starting | Running | Degraded)
+}
+
+fn only_service(state: &State, deployment: DeploymentName) -> Result<Target, Fault> {
+    let spec = state.current(&deployment).map(|record| &record.spec);
+    let services: Vec<_> = spec.iter().flat_map(|spec| spec.services.keys()).collect();
+    if let [service] = services[..] {
+        return Ok(Target::Service(deployment, service.clone()));
+    }
+    let names: Vec<String> = services.iter().map(|it| format!("{deployment}/{it}")).collect();
+    let message = format!("name one service of {deployment}: {}", names.join(", "));
+    Err(invalid_field("target", "ambiguous", message))
+}
+
+fn not_running(state: &State, instance: &Instance) -> Fault {
+    let (replica, status) = (&instance.id.replica, &instance.status);
+    let cause = status.fault.as_ref().map(|it| format!(": {}", it.message)).unwrap_or_default();
+    let (word, host) = (status.state.as_str(), jaco_state::host_of(state, &instance.node));
+    let message = format!("{replica} on {host} is {word}{cause}");
+    Fault::new(ErrorCode::NotFound, message).with("hint", format!("jaco why {replica}"))
+}
+
+fn no_instance(state: &State, target: &Target, query: &SessionQuery) -> Fault {
+    let name = &query.target;
+    let service = match target {
+        Target::Service(deployment, service) => Some((deployment, service)),
+        Target::Replica(id) => state.replicas.get(id).map(|it| (&it.deployment, &it.service)),
+        Target::Deployment(_) | Target::Instance(_) => None,
+    };
+    if let Some((deployment, service)) = service
+        && state.is_stopped(deployment, service)
+    {
+        return jaco_state::stopped_fault(deployment, Some(service));
+    }
+    let message = match query.index {
+        Some(index) => format!("{name} has no running replica with the index {index}"),
+        None => format!("{name} has no running container"),
+    };
+    Fault::new(ErrorCode::NotFound, message).with("hint", format!("jaco ps {name}"))
+}

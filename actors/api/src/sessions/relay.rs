@@ -1,0 +1,173 @@
+//! Passes the bytes of a session between the client and the node of the container.
+
+use super::Admitted;
+use super::choice::is_leaving;
+use crate::authenticate::token_ended;
+use crate::backend::ByteStream;
+use crate::hangup::hangup;
+use crate::response::Respond;
+use crate::states::States;
+use crate::stream::description_header;
+use actix_web::web::{Bytes, Payload};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse};
+use futures_util::stream::{self, LocalBoxStream, StreamExt};
+use jaco_endpoints::frame::{Control, FRAME_MAX, Frame};
+use jaco_endpoints::reply::Session;
+use jaco_endpoints::{Route, bad_request};
+use jaco_kit::task;
+use jaco_link::{CLIENT_SILENCE_MAX, unless_silent};
+use jaco_model::{ErrorCode, Fault, InstanceId};
+use std::convert::Infallible;
+use std::future::{pending, ready};
+use std::time::Duration;
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::time::timeout;
+
+/// The silence after which the node counts as lost. A client waits longer, and so learns the cause.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The time for a client whose token has ended to read why.
+const FAREWELL: Duration = Duration::from_secs(5);
+/// Pieces that wait in each direction. With more, their sender waits.
+const QUEUED: usize = 4;
+
+/// The request after its first line.
+struct Rest(LocalBoxStream<'static, Bytes>);
+
+/// Reads the body of a session's request, and keeps its frames for the response.
+pub(crate) async fn read_first_line(
+    payload: Payload,
+    http: &HttpRequest,
+) -> Result<Vec<u8>, Fault> {
+    // To the node, a cut request and a finished one are the same: only a frame ends data.
+    let mut pieces = payload.scan((), |(), piece| ready(piece.ok())).fuse().boxed_local();
+    let mut line = Vec::new();
+    while let Some(mut piece) = pieces.next().await {
+        let end = piece.iter().position(|byte| *byte == b'\n');
+        line.extend_from_slice(&piece.split_to(end.map_or(piece.len(), |at| at + 1)));
+        if line.len() > FRAME_MAX {
+            return Err(bad_request("body", &"the command is too long"));
+        } else if end.is_some() {
+            let rest = Some(piece).filter(|it| !it.is_empty());
+            pieces = stream::iter(rest).chain(pieces).boxed_local();
+            break;
+        }
+    }
+    http.extensions_mut().insert(Rest(pieces));
+    Ok(line)
+}
+
+impl Respond for Session {
+    type Output = Admitted;
+
+    fn respond(admitted: Admitted, route: Route, http: &HttpRequest) -> HttpResponse {
+        let header = description_header(&admitted.opened);
+        let rest = http.extensions_mut().remove::<Rest>();
+        let mut input = rest.map_or_else(|| stream::empty().boxed_local(), |Rest(it)| it);
+        let ((output, frames), token_ended, hangup) =
+            (channel(QUEUED), token_ended(http), hangup(http));
+        // A task of its own ends the session also while the client reads nothing.
+        actix_web::rt::spawn(task::connection(async move {
+            let session = async {
+                let ended = relay(admitted, &mut input, &output).await;
+                finish(ended, &mut input, &output).await;
+            };
+            let fault = tokio::select! {
+                biased;
+                fault = token_ended => fault,
+                () = hangup => return,
+                () = output.closed() => return,
+                () = session => return,
+            };
+            let _ = timeout(FAREWELL, finish(Err(fault), &mut input, &output)).await;
+        }));
+        let frames = received(frames).map(|frame| Ok::<_, Infallible>(Bytes::from(frame)));
+        HttpResponse::Ok().content_type(route.media_type).insert_header(header).streaming(frames)
+    }
+}
+
+/// Runs until the node has sent its last frame.
+async fn relay(
+    Admitted { api, instance, work, opened }: Admitted,
+    input: &mut LocalBoxStream<'static, Bytes>,
+    output: &Sender<Vec<u8>>,
+) -> Result<(), Fault> {
+    // A client that has seen no response sends its request again, so nothing may run before that.
+    let first = unless_silent(CLIENT_SILENCE_MAX, input.next()).await.flatten();
+    let first = first.ok_or_else(|| bad_request("body", &"no frame follows the first line"))?;
+    let (to_node, pieces) = channel(QUEUED);
+    let frames = api.backend.session(&instance, work, received(pieces).map(Ok).boxed());
+    let upstream = async move {
+        let mut input = stream::iter([first]).chain(input);
+        while let Some(piece) = input.next().await
+            && to_node.send(piece.into()).await.is_ok()
+        {}
+        drop(to_node);
+        pending().await
+    };
+    let announce = async {
+        until_leaving(api.states.clone(), &instance.id).await;
+        let _ = output.send(Frame::from(Control::Leaving).to_bytes()).await;
+        pending().await
+    };
+    tokio::select! {
+        ended = downstream(frames, output, &opened.host) => ended,
+        never = upstream => never,
+        never = announce => never,
+    }
+}
+
+async fn downstream(
+    mut frames: ByteStream,
+    output: &Sender<Vec<u8>>,
+    host: &str,
+) -> Result<(), Fault> {
+    let lost = |how: &str| {
+        Fault::new(ErrorCode::NodeUnreachable, format!("{host} {how}")).with("host", host)
+    };
+    loop {
+        match unless_silent(SILENCE_MAX, frames.next())
+            .await
+            .ok_or_else(|| lost("has stopped answering"))?
+        {
+            Some(Ok(frame)) => _ = output.send(frame).await,
+            Some(Err(fault)) if fault.code == ErrorCode::VersionSkew => {
+                return Err(fault.with("hint", format!("{host} runs an older JACO; upgrade it")));
+            }
+            Some(Err(fault)) if fault.detail("outcome").is_some() => {
+                return Err(lost("or its daemon was lost"));
+            }
+            Some(Err(fault)) => return Err(fault),
+            None => return Ok(()),
+        }
+    }
+}
+
+/// Reports a failure, and leaves the close to the client: closing a socket with unread input would
+/// discard its unsent output.
+async fn finish(
+    ended: Result<(), Fault>,
+    input: &mut LocalBoxStream<'static, Bytes>,
+    output: &Sender<Vec<u8>>,
+) {
+    let report = async {
+        if let Err(error) = ended {
+            let _ = output.send(Frame::from(Control::Failed { error }).to_bytes()).await;
+        }
+    };
+    let drain = async {
+        while let Some(Some(_)) = unless_silent(CLIENT_SILENCE_MAX, input.next()).await {}
+    };
+    tokio::join!(report, drain);
+}
+
+async fn until_leaving(mut states: States, id: &InstanceId) {
+    while states.take_current().instances.get(id).is_some_and(|it| !is_leaving(it)) {
+        if states.changed().await.is_none() {
+            return;
+        }
+    }
+}
+
+fn received<T: Send>(mut queue: Receiver<T>) -> impl futures_util::Stream<Item = T> + Send {
+    stream::poll_fn(move |context| queue.poll_recv(context))
+}

@@ -1,0 +1,83 @@
+//! The engine's connections to the standard streams of a process.
+//!
+//! bollard guesses from the first byte whether output has headers, and hides the socket.
+
+use crate::engine::Engine;
+use jaco_runtime_core::EngineFault;
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+
+const ATTACH_WITHIN: Duration = Duration::from_secs(10);
+/// The most that is read of a response's head or error.
+const TEXT_MAX: u64 = 4096;
+/// The engine writes frames of 32 KiB.
+const FRAME_MAX: usize = 1 << 20;
+/// Frames that are ready are joined up to this size.
+const JOINED_MAX: usize = 128 << 10;
+const HEADER: usize = 8;
+
+/// The output of a process.
+#[derive(Debug)]
+pub(crate) struct Output(BufReader<OwnedReadHalf>);
+
+impl Engine {
+    /// Posts a request that turns its connection into the streams of a process.
+    pub(crate) async fn attach(&self, path: &str) -> Result<(Output, OwnedWriteHalf), EngineFault> {
+        // Without `Tty` the output has headers, also for a process with a terminal.
+        let request = format!(
+            "POST /v{}{path} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\
+             Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{{}}",
+            self.api()
+        );
+        let attach = async {
+            let (reader, mut writer) = UnixStream::connect(self.socket()).await?.into_split();
+            writer.write_all(request.as_bytes()).await?;
+            let (mut reader, mut head) =
+                (BufReader::with_capacity(JOINED_MAX, reader), String::new());
+            let mut text = (&mut reader).take(TEXT_MAX);
+            while !head.ends_with("\r\n\r\n") && text.read_line(&mut head).await? > 0 {}
+            if head.split(' ').nth(1) == Some("101") {
+                return Ok((Output(reader), writer));
+            }
+            let mut body = String::new();
+            text.read_line(&mut body).await?;
+            let error: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
+            let reason = error["message"].as_str().or(head.lines().next());
+            Err(io::Error::other(reason.unwrap_or("the engine closed the connection")))
+        };
+        let attached = tokio::time::timeout(ATTACH_WITHIN, attach).await;
+        let attached =
+            attached.unwrap_or(Err(io::Error::other("the engine did not answer in time")));
+        attached.map_err(|error| EngineFault {
+            op: "attach",
+            reason: error.to_string(),
+            retry: true,
+        })
+    }
+}
+
+impl Output {
+    /// Completes when there is output, or its end. Cancel safe.
+    pub(crate) async fn ready(&mut self) {
+        let _ = self.0.fill_buf().await;
+    }
+
+    /// Returns bytes, and whether they are from standard error. `None` is the end, or a failure.
+    pub(crate) async fn read(&mut self) -> Option<(bool, Vec<u8>)> {
+        let (mut header, mut bytes) = ([0; HEADER], Vec::new());
+        loop {
+            self.0.read_exact(&mut header).await.ok()?;
+            let [stream, _, _, _, length @ ..] = header;
+            let length = Some(u32::from_be_bytes(length) as usize).filter(|it| *it <= FRAME_MAX)?;
+            bytes.reserve(length.max(self.0.buffer().len()));
+            let read = (&mut self.0).take(length as u64).read_to_end(&mut bytes).await.ok()?;
+            let next = self.0.buffer().first();
+            if read < length || next != Some(&stream) || bytes.len() >= JOINED_MAX {
+                return Some((stream == 2, bytes));
+            }
+        }
+    }
+}

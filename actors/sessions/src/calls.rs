@@ -1,0 +1,92 @@
+//! The streams between the node that admits a session and the node of its container.
+
+use crate::session::Sessions;
+use crate::{exec, forward};
+use futures_util::{StreamExt, TryStreamExt};
+use jaco_endpoints::ExecRequest;
+use jaco_images::Images;
+use jaco_model::access::Rights;
+use jaco_model::entity::Instance;
+use jaco_model::{DeploymentName, InstanceId};
+use jaco_peers::rpc::{Handlers, Items, Method, Raw, Rpc, StreamCall};
+use jaco_runtime::DriverHandle;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The purpose of a session that has been admitted.
+#[derive(Clone, Debug)]
+pub enum Work {
+    /// With the rights of the caller.
+    Exec(ExecRequest, Rights),
+    ForwardPorts,
+}
+
+/// The request of a session's stream.
+#[derive(Debug, Serialize, Deserialize)]
+struct Call<R> {
+    container: Container,
+    request: R,
+}
+
+/// The container of a session.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Container {
+    /// The engine's id.
+    pub(crate) id: String,
+    pub(crate) instance: InstanceId,
+    pub(crate) deployment: DeploymentName,
+}
+
+/// Declares the streams. The caller's items are pieces of frames, and the handler's whole frames.
+macro_rules! streams {
+    ($($request:ty => $method:ident,)+) => {$(
+        impl StreamCall for Call<$request> {
+            const METHOD: Method = Method::$method;
+            type Input = Raw;
+            type Output = Raw;
+        }
+    )+};
+}
+
+streams! {
+    exec::Command => Exec,
+    forward::Ports => ForwardPort,
+}
+
+/// Opens a session with an instance on any node.
+pub fn open(rpc: &Rpc, instance: &Instance, work: Work, input: Items<Vec<u8>>) -> Items<Vec<u8>> {
+    let container = Container {
+        id: instance.status.container_id.clone().unwrap_or_else(|| instance.id.to_string()),
+        instance: instance.id.clone(),
+        deployment: instance.deployment.clone(),
+    };
+    let (node, input) = (&instance.node, input.map_ok(Raw).boxed());
+    let output = match work {
+        Work::Exec(request, rights) => {
+            let request = exec::Command::new(request, &rights);
+            rpc.duplex(node, Call { container, request }, input)
+        }
+        Work::ForwardPorts => {
+            rpc.duplex(node, Call { container, request: forward::Ports {} }, input)
+        }
+    };
+    output.map_ok(|Raw(frame)| frame).boxed()
+}
+
+impl Sessions {
+    /// Adds the handlers of all sessions.
+    pub fn register(&self, handlers: &mut Handlers, driver: &DriverHandle, images: &Arc<Images>) {
+        let context = (self.clone(), driver.clone(), images.clone());
+        handlers.stream(
+            context.clone(),
+            |(all, driver, images), _, call: Call<exec::Command>, input| {
+                all.spawn(driver, call.container, input, |it, input| {
+                    exec::run(it, input, call.request, images)
+                })
+            },
+        );
+        handlers.stream(context, |(all, driver, _), _, call: Call<forward::Ports>, input| {
+            all.spawn(driver, call.container, input, forward::run)
+        });
+    }
+}

@@ -1,0 +1,14 @@
+//! A node's side of sessions with its containers: commands, copies and forwarded ports.
+//!
+//! The API of any node admits a session and relays its frames. Each session is one task here, which
+//! is dropped when the client is lost.
+
+#![forbid(unsafe_code)]
+
+mod calls;
+mod exec;
+mod forward;
+mod session;
+
+pub use calls::{Work, open};
+pub use session::Sessions;

@@ -1,0 +1,57 @@
+//! The arguments of the endpoints that open a session with a container.
+
+use crate::frame::Size;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::ops::Not;
+
+/// Selects the instance of a session.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SessionQuery {
+    /// `deployment/service`, a deployment with one service, a replica or an instance. A service
+    /// means its ready replica with the lowest index, else a running one.
+    pub target: String,
+    /// The index of the service's replica, from 0.
+    pub index: Option<u32>,
+    /// Take only a replica that is ready.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub ready: bool,
+}
+
+/// The instance with which a session is open.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Opened {
+    pub replica: String,
+    pub instance: String,
+    pub host: String,
+    /// The other replicas of the service have other data.
+    pub has_own_data: bool,
+    /// Explains why the audit log lacks this session.
+    pub warning: Option<String>,
+}
+
+/// A command to run in a container.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ExecRequest {
+    /// The program and its arguments. Empty for `bash`, or else `sh`.
+    pub command: Vec<String>,
+    /// Asks for a terminal of this size.
+    pub terminal: Option<Size>,
+    /// `user[:group]`, by name or number.
+    pub user: Option<String>,
+    pub working_dir: Option<String>,
+    /// Additional variables, as `NAME=value`.
+    pub environment: Vec<String>,
+    /// Gives the command all capabilities.
+    pub privileged: bool,
+    /// Runs the command in a container of this image, which shares the processes and the network
+    /// of the target.
+    pub image: Option<String>,
+}
+
+/// The options of forwarding ports. Each connection names its port.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ForwardRequest {}

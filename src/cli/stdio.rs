@@ -1,0 +1,91 @@
+//! The standard streams of this process as the ends of a session, with a thread each: they may be
+//! files, and must not be made non-blocking for the other processes that share them.
+
+use jaco_endpoints::frame::{Control, Frame, READ_SIZE, STDERR, STDIN, Size};
+use rustix::io::Errno;
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use std::io::{self, IsTerminal};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+
+/// Blocks that wait for a standard stream, or for the session.
+pub(crate) const QUEUED: usize = 8;
+
+/// Reads standard input in the background. The last item is [`Control::End`] or an error.
+pub(crate) fn read_input() -> mpsc::Receiver<io::Result<Frame>> {
+    let (sender, frames) = mpsc::channel(QUEUED);
+    std::thread::spawn(move || {
+        let mut buffer = vec![0; READ_SIZE];
+        let last = loop {
+            match patiently(|| rustix::io::read(io::stdin(), &mut buffer)) {
+                Ok(0) => break Ok(Control::End { channel: STDIN }.into()),
+                Ok(size) => {
+                    _ = sender.blocking_send(Ok(Frame::Data(STDIN, buffer[..size].to_vec())))
+                }
+                Err(error) => break Err(error),
+            }
+        };
+        let _ = sender.blocking_send(last);
+    });
+    frames
+}
+
+/// Writes each block to the stream of its channel in the background. The result comes after the
+/// sender is dropped and all is written, or at the first error.
+pub(crate) fn write_output() -> (mpsc::Sender<(u32, Vec<u8>)>, oneshot::Receiver<io::Result<()>>) {
+    let ((sender, mut blocks), (done, result)) = (mpsc::channel(QUEUED), oneshot::channel());
+    std::thread::spawn(move || {
+        let (out, err) = (io::stdout(), io::stderr());
+        let written = std::iter::from_fn(|| blocks.blocking_recv()).try_for_each(
+            |(channel, bytes): (u32, Vec<u8>)| {
+                write_all(if channel == STDERR { err.as_fd() } else { out.as_fd() }, &bytes)
+            },
+        );
+        let _ = done.send(written);
+    });
+    (sender, result)
+}
+
+fn write_all(stream: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        bytes = &bytes[patiently(|| rustix::io::write(stream, bytes))?..];
+    }
+    Ok(())
+}
+
+/// Repeats a call on a stream that another process has made non-blocking.
+fn patiently(mut call: impl FnMut() -> Result<usize, Errno>) -> io::Result<usize> {
+    loop {
+        match call() {
+            Err(Errno::AGAIN | Errno::INTR) => std::thread::sleep(Duration::from_millis(1)),
+            result => return Ok(result?),
+        }
+    }
+}
+
+/// Returns the size of the terminal, if both input and output are one.
+pub(crate) fn terminal_size() -> Option<Size> {
+    let size = tcgetwinsize(io::stdout()).ok().filter(|_| io::stdin().is_terminal())?;
+    Some(Size { columns: size.ws_col, rows: size.ws_row })
+}
+
+/// Passes every key on, until it is dropped.
+pub(crate) struct RawMode(Termios);
+
+impl RawMode {
+    pub(crate) fn enter() -> io::Result<RawMode> {
+        let before = tcgetattr(io::stdin())?;
+        let mut raw = before.clone();
+        raw.make_raw();
+        tcsetattr(io::stdin(), OptionalActions::Now, &raw)?;
+        Ok(RawMode(before))
+    }
+}
+
+impl Drop for RawMode {
+    fn drop(&mut self) {
+        // The terminal may be gone.
+        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
+    }
+}

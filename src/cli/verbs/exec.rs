@@ -1,0 +1,141 @@
+//! `jaco exec` and `jaco debug`: run a command in a container, or beside it.
+
+mod all;
+mod attached;
+
+use crate::client::Client;
+use crate::stdio::terminal_size;
+use crate::{Failure, Globals, Outcome, project};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{ExecRequest, SessionQuery};
+
+/// The exit code of every failure that is not the command's own.
+const FAILED: u8 = 125;
+
+/// Declares a verb with the flags that both have.
+macro_rules! verb {
+    ($(#[$attribute:meta])+ $name:ident { $($own:tt)* }) => {
+        #[derive(Debug, FromArgs, ArgsInfo)]
+        $(#[$attribute])+
+        pub(crate) struct $name {
+            $($own)*
+            /// the index of the service's replica (default: the first ready one)
+            #[argh(option)]
+            index: Option<u32>,
+            /// the user, as NAME or UID, with an optional :GROUP
+            #[argh(option, short = 'u')]
+            user: Option<String>,
+            /// the working directory
+            #[argh(option, short = 'w')]
+            workdir: Option<String>,
+            /// set a variable: NAME=VALUE, or NAME for its value here (repeatable)
+            #[argh(option, short = 'e')]
+            env: Vec<String>,
+            /// give the command all capabilities
+            #[argh(switch)]
+            privileged: bool,
+            /// use no terminal, although input and output are one
+            #[argh(switch, short = 'T')]
+            no_tty: bool,
+            /// no effect: input is always attached
+            #[argh(switch, short = 'i')]
+            #[expect(dead_code, reason = "a habit from Docker")]
+            interactive: bool,
+            /// no effect: there is a terminal if input and output are one
+            #[argh(switch, short = 't')]
+            #[expect(dead_code, reason = "a habit from Docker")]
+            tty: bool,
+            /// a service, deployment/service or replica
+            #[argh(positional, arg_name = "TARGET")]
+            target: String,
+            /// the program and its arguments (default: bash, or else sh)
+            #[argh(positional, arg_name = "COMMAND")]
+            command: Vec<String>,
+        }
+
+        impl $name {
+            fn call(self, globals: &Globals, client: &Client) -> Result<jaco_endpoints::Exec, Failure> {
+                let target = project::target(globals, client, Some(&self.target))?;
+                let body = ExecRequest {
+                    command: self.command,
+                    terminal: terminal_size().filter(|_| !self.no_tty),
+                    user: self.user,
+                    working_dir: self.workdir,
+                    environment: environment(self.env)?,
+                    privileged: self.privileged,
+                    image: None,
+                };
+                let query = SessionQuery { target, index: self.index, ready: false };
+                Ok(jaco_endpoints::Exec { query, body })
+            }
+        }
+    };
+}
+
+verb! {
+    /// run a command in a replica, on any node
+    #[argh(subcommand, name = "exec")]
+    Exec {
+        /// run it in every replica, without input, and name the replica before each line
+        #[argh(switch)]
+        all: bool,
+    }
+}
+
+verb! {
+    /// run the tools of an image beside a replica, with its processes and network
+    #[argh(subcommand, name = "debug")]
+    DebugVerb {
+        /// an image with sh and the tools, such as busybox
+        #[argh(option)]
+        image: String,
+    }
+}
+
+pub(crate) fn exec(globals: &Globals, verb: Exec) -> Outcome {
+    conclude(globals, |client| match (verb.all, verb.call(globals, client)?) {
+        (true, call) => all::run(client, call),
+        (false, call) => attached::run(globals, client, call),
+    })
+}
+
+pub(crate) fn debug(globals: &Globals, verb: DebugVerb) -> Outcome {
+    conclude(globals, |client| {
+        let image = Some(verb.image.clone());
+        let mut call = verb.call(globals, client)?;
+        call.body.image = image;
+        attached::run(globals, client, call)
+    })
+}
+
+/// Exits with the code of the command.
+fn conclude(globals: &Globals, run: impl FnOnce(&Client) -> Result<u8, Failure>) -> Outcome {
+    match Client::new(globals).and_then(|client| run(&client)) {
+        Ok(0) => Ok(()),
+        Ok(code) => Err(Failure::Silent(code)),
+        Err(failure) => Err(with_exit_code(failure)),
+    }
+}
+
+/// Gives a failure an exit code that programs do not use for themselves.
+pub(crate) fn with_exit_code(failure: Failure) -> Failure {
+    match failure {
+        Failure::Fault(mut body) => {
+            body.error.details.entry(Failure::EXIT_CODE.to_owned()).or_insert(FAILED.to_string());
+            Failure::Fault(body)
+        }
+        silent @ Failure::Silent(_) => silent,
+    }
+}
+
+/// Completes variables without a value from this process's environment, as Docker does.
+fn environment(given: Vec<String>) -> Result<Vec<String>, Failure> {
+    if given.iter().any(|it| it.is_empty() || it.starts_with('=')) {
+        return Err(Failure::usage("--env needs NAME=VALUE or NAME"));
+    }
+    let complete = |variable: String| match variable.contains('=') {
+        true => Some(variable),
+        false => Some(format!("{variable}={}", std::env::var(&variable).ok()?)),
+    };
+    Ok(given.into_iter().filter_map(complete).collect())
+}

@@ -1,0 +1,148 @@
+//! One command that has the standard streams, the terminal and the signals of this process.
+
+use crate::client::Client;
+use crate::ssh::printable;
+use crate::stdio::{QUEUED, RawMode, read_input, terminal_size, write_output};
+use crate::{Failure, Globals};
+use jaco_endpoints::Exec;
+use jaco_endpoints::frame::{Control, Frame, STDERR, Signal};
+use jaco_model::{ErrorCode, Fault};
+use std::convert::Infallible;
+use std::future::pending;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+use tokio::signal::unix::{self, SignalKind, signal};
+use tokio::sync::mpsc::{Sender, channel};
+use tokio::time::{sleep, timeout};
+
+/// The time for a command to end after a signal, before it is killed.
+const GRACE: Duration = Duration::from_secs(10);
+/// Ctrl-C also ends the writer of a pipe, and its end of input may be noticed before the signal.
+const SIGNAL_DELAY: Duration = Duration::from_millis(30);
+/// The exit code of a filter whose reader has left.
+const BROKEN_PIPE: u8 = 141;
+
+/// Runs the command and returns its exit code.
+pub(super) fn run(globals: &Globals, client: &Client, call: Exec) -> Result<u8, Failure> {
+    let has_terminal = call.body.terminal.is_some();
+    client.block_on(async {
+        let session = client.duplex(call).await?;
+        let local =
+            |error: io::Error| Failure::internal(format!("cannot use the terminal: {error}"));
+        let mut signals = Signals::catch().map_err(local)?;
+        let _raw = has_terminal.then(RawMode::enter).transpose().map_err(local)?;
+        let ((input, frames), (output, written)) = (channel(QUEUED), write_output());
+        let receive = async move |frame| {
+            let block = match frame {
+                Frame::Data(channel, bytes) => (channel, bytes),
+                Frame::Control(Control::Notice { message }) if !globals.quiet => {
+                    let end = if has_terminal { "\r\n" } else { "\n" };
+                    (STDERR, (printable(&message) + end).into_bytes())
+                }
+                Frame::Control(_) => return Ok(()),
+            };
+            // The writer reports its error.
+            let _ = output.send(block).await;
+            Ok(())
+        };
+        let command = async {
+            let ended = async { Ok(session.run(frames, receive).await) };
+            // What has arrived is written also after a failure.
+            let (ended, ()) = tokio::try_join!(ended, async { check_output(written.await) })?;
+            ended.map_err(explain_cut)
+        };
+        let mut command = std::pin::pin!(command);
+        let first = tokio::select! {
+            biased;
+            signal = signals.next() => signal,
+            Err(failure) = send_input(&input) => return Err(failure),
+            never = send_sizes(&input), if has_terminal => match never {},
+            ended = &mut command => return ended,
+        };
+        // The input stays open from here on: it is not whole.
+        let passed_on = async {
+            let _ = input.send(Control::Signal { signal: first.0 }.into()).await;
+            signals.next().await
+        };
+        tokio::select! {
+            ended = command => Ok(ended.unwrap_or(first.1)),
+            _ = timeout(GRACE, passed_on) => Ok(first.1),
+        }
+    })
+}
+
+/// Converts the result of writing the standard streams.
+pub(super) fn check_output<E>(written: Result<io::Result<()>, E>) -> Result<(), Failure> {
+    match written.unwrap_or(Err(ErrorKind::Other.into())) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(Failure::Silent(BROKEN_PIPE)),
+        Err(error) => {
+            let message = format!("cannot write the output, which is incomplete: {error}");
+            Err(Fault::new(ErrorCode::StorageFailed, message).into())
+        }
+    }
+}
+
+/// Adds to the failure of a session what it means for the command.
+pub(super) fn explain_cut(failure: Failure) -> Failure {
+    let Some(fault) = failure.fault().cloned() else { return failure };
+    let fate = match fault.code {
+        ErrorCode::Canceled | ErrorCode::TokenRevoked | ErrorCode::TokenExpired => {
+            "the command was killed"
+        }
+        ErrorCode::Unreachable | ErrorCode::NodeUnreachable => "the command may have gone on",
+        ErrorCode::DockerError if fault.detail("op") == Some("wait") => {
+            "the command may have gone on"
+        }
+        _ => return failure,
+    };
+    let message = format!("{}; the output is incomplete, and {fate}", fault.message);
+    Fault { message, ..fault }.into()
+}
+
+async fn send_input(session: &Sender<Frame>) -> Result<Infallible, Failure> {
+    let mut frames = read_input();
+    while let Some(frame) = frames.recv().await {
+        let frame = frame.map_err(|error| {
+            Failure::usage(format!("cannot read the input, so the command was killed: {error}"))
+        })?;
+        if matches!(frame, Frame::Control(_)) {
+            sleep(SIGNAL_DELAY).await;
+        }
+        // The session reports its own end.
+        let _ = session.send(frame).await;
+    }
+    pending().await
+}
+
+async fn send_sizes(session: &Sender<Frame>) -> Infallible {
+    if let Ok(mut changes) = signal(SignalKind::window_change()) {
+        // The first covers a change while the session opened.
+        while let Some(size) = terminal_size() {
+            let _ = session.send(Control::Resize(size).into()).await;
+            changes.recv().await;
+        }
+    }
+    pending().await
+}
+
+/// The signals that are passed on.
+struct Signals([unix::Signal; 3]);
+
+impl Signals {
+    fn catch() -> io::Result<Signals> {
+        let [interrupt, terminate, quit] =
+            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()].map(signal);
+        Ok(Signals([interrupt?, terminate?, quit?]))
+    }
+
+    /// Returns the next signal, and the exit code of a program that it ends.
+    async fn next(&mut self) -> (Signal, u8) {
+        let [interrupt, terminate, quit] = &mut self.0;
+        tokio::select! {
+            _ = interrupt.recv() => (Signal::Interrupt, 130),
+            _ = quit.recv() => (Signal::Quit, 131),
+            _ = terminate.recv() => (Signal::Terminate, 143),
+        }
+    }
+}
