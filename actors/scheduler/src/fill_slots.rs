@@ -54,7 +54,8 @@ impl<'a> Pass<'a> {
             let waits =
                 waits_for_dependencies(service, slot) && self.displaced(service, slot).is_none();
             let reason = waits.then(|| (*unmet).clone()).flatten();
-            let reason = reason.or_else(|| slot.is_restarted().then(|| (*starting).clone())?);
+            let is_requested = waits || slot.is_restarted();
+            let reason = reason.or_else(|| is_requested.then(|| (*starting).clone())?);
             if reason.is_some() {
                 service.slots[index].waiting_reason = reason;
                 continue;

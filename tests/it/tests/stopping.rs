@@ -7,7 +7,7 @@ use std::process::Child;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Run, Stack, checked, list, probe, with_cluster};
+use jaco_it::{Cluster, Node, Run, Stack, checked, list, only, probe, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -31,7 +31,6 @@ fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {
         c.node(0).ok(&["apply", &stack.path()])?;
         let _follower = follow(c, &output)?;
         let before = placement(c.node(0))?;
-        let volumes = c.node(0).ok(&["volume", "ls"])?;
 
         stop(c, &stack).context("stop")?;
         until_followed(c.node(0), &output)?;
@@ -45,10 +44,11 @@ fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {
         let apply = c.node(0).jaco(&["apply", &stack.path()])?.exits(0)?;
         let note = "shop/web is scaled to 2, the files say 1";
         ensure!(apply.stdout.contains("No changes") && apply.stderr.contains(note), "{apply:?}");
-        ensure!(route_status(c.node(0))? == "200", "the route is not served");
+        until("the route", TIMEOUT, || Ok((route_status(c.node(0))? == "200").then_some(())))?;
         let after = placement(c.node(0))?;
         ensure!(before.iter().all(|it| after.contains(it)), "{before:?} became {after:?}");
-        ensure!(c.node(0).ok(&["volume", "ls"])? == volumes, "the volumes have changed");
+        let volumes = c.node(0).ok(&["volume", "ls"])?;
+        ensure!(only(&volumes)?["in_use_by"] == json!(["shop-db-0.g2"]), "{volumes:#}");
 
         c.node(1).ok(&["stop", "shop/db"])?;
         ensure!(c.nodes_running("shop", "db")?.is_empty(), "db runs");
@@ -125,6 +125,7 @@ fn check_order(events: &[Value]) -> Result<()> {
     for (first, then) in [
         (("shop-web-0.g1", "stopped"), ("shop-db-0.g1", "stopping")),
         (("shop-db-0.g2", "running"), ("shop-web-0.g2", "pending")),
+        (("shop-db-0.g2", "running"), ("shop-web-1.g1", "pending")),
     ] {
         let is_ordered = position(first).zip(position(then)).is_some_and(|(a, b)| a < b);
         ensure!(is_ordered, "{first:?} is not before {then:?}: {events:#?}");

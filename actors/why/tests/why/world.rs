@@ -184,8 +184,8 @@ impl World {
 }
 
 fn state_of(text: &str) -> InstanceState {
-    use InstanceState::{Degraded, Failed, Pending, Pulling, Running, Starting};
-    let all = [Pending, Pulling, Starting, Running, Degraded, Failed];
+    use InstanceState::{Degraded, Failed, Pending, Pulling, Running, Starting, Stopped};
+    let all = [Pending, Pulling, Starting, Running, Degraded, Failed, Stopped];
     all.into_iter().find(|state| state.as_str() == text).unwrap()
 }
 
