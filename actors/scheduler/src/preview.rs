@@ -235,12 +235,11 @@ impl DryRun {
     /// Returns one entry for each existing or new replica.
     fn changes(&self, before: &State) -> Vec<ChangeView> {
         let mut changes: BTreeMap<ReplicaId, ReplicaChange> = BTreeMap::new();
-        for instance in before.instances.values().filter(|i| i.deployment == self.name) {
-            if instance.desired == Desired::Run {
-                let change = changes.entry(instance.id.replica.clone()).or_default();
-                change.service = instance.service.to_string();
-                change.old_instance = Some(instance.clone());
-            }
+        for replica in before.replicas.values().filter(|it| it.deployment == self.name) {
+            let change = changes.entry(replica.id.clone()).or_default();
+            change.service = replica.service.to_string();
+            let active = before.instances_of(&replica.id).filter(|it| it.desired == Desired::Run);
+            change.old_instance = active.last().cloned();
         }
         for (step, decided) in &self.decided {
             match decided {

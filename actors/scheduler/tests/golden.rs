@@ -268,6 +268,7 @@ impl Script {
         };
         let mut text = format!("revision {} -> {}\n", view.from_revision, view.to_revision);
         for change in &view.changes {
+            assert!(change.replica.contains(&format!("-{}-", change.service)), "{change:?}");
             let to = change.to_host.as_ref().map(|to| format!(" to {to}")).unwrap_or_default();
             let host = change.host.as_deref().unwrap_or("-");
             let order = change.order.as_deref().unwrap_or("-");

@@ -89,6 +89,8 @@ fn stop(c: &Cluster, stack: &Stack) -> Result<()> {
     let shop = &c.node(1).ok(&["status", "shop"])?["deployments"][0];
     ensure!(shop["state"] == "stopped" && shop["wanted"] == 3, "{shop:#}");
     ensure!(route_status(c.node(1))? == "503", "the route does not answer 503");
+    let logs = c.node(1).jaco(&["logs", "shop/web"])?.exits(0)?;
+    ensure!(logs.stdout.contains("shop-web-0"), "the last lines are gone: {logs:?}");
     let why = c.node(1).jaco(&["why", "shop"])?;
     ensure!(why.stdout.contains("jaco start shop"), "{why:?}");
     Ok(())

@@ -17,11 +17,13 @@ pub(super) struct Roster {
 }
 
 impl Roster {
-    /// Selects the present instances. An ended one is read only if a target names it.
+    /// Selects the present instances. An ended one is read only if a target names it, or it is the
+    /// last one of a stopped replica.
     pub(super) fn new(targets: Vec<Target>, state: &State) -> Roster {
         let position = |instance: &Instance| {
             let is_named = targets.contains(&Target::Instance(instance.id.clone()));
-            match (is_named || is_present(state, &instance.id), has_container(instance)) {
+            let is_read = is_named || is_last_before_stop(state, instance);
+            match (is_read || is_present(state, &instance.id), has_container(instance)) {
                 (false, _) => LogPosition::End,
                 (true, false) => LogPosition::Start,
                 (true, true) => LogPosition::Tail,
@@ -167,6 +169,12 @@ pub(super) fn find<'s>(state: &'s State, id: &InstanceId) -> Option<&'s Instance
 
 pub(super) fn is_present(state: &State, id: &InstanceId) -> bool {
     state.instances.contains_key(id)
+}
+
+fn is_last_before_stop(state: &State, instance: &Instance) -> bool {
+    let replica = state.replicas.get(&instance.id.replica);
+    state.is_stopped(&instance.deployment, &instance.service)
+        && replica.is_some_and(|it| it.generation == instance.id.generation)
 }
 
 fn has_container(Instance { status, .. }: &Instance) -> bool {
