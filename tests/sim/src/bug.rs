@@ -27,7 +27,7 @@ pub enum Bug {
     ForgetfulApply,
     /// Containers start without waiting for the firewall.
     UnfilteredStarts,
-    /// The DNS responder sometimes misses a table update.
+    /// The DNS responder misses most table updates. Only the last ones count for the check.
     LostTables,
     /// Only the daemon stops a singleton whose lease has expired.
     NoWatchdog,

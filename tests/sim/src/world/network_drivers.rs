@@ -75,7 +75,7 @@ impl World {
     }
 
     fn loses_tables(&mut self) -> bool {
-        self.plan.bug == Some(crate::bug::Bug::LostTables) && self.random.chance(500)
+        self.plan.bug == Some(crate::bug::Bug::LostTables) && self.random.chance(980)
     }
 
     /// Handles an effect of the ingress core.
