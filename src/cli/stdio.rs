@@ -12,6 +12,9 @@ use tokio::sync::{mpsc, oneshot};
 /// Blocks that wait for a standard stream, or for the session.
 pub(crate) const QUEUED: usize = 8;
 
+/// Output, after its channel.
+pub(crate) type Block = (u32, Vec<u8>);
+
 /// Reads standard input in the background. The last item is [`Control::End`] or an error.
 pub(crate) fn read_input() -> mpsc::Receiver<io::Result<Frame>> {
     let (sender, frames) = mpsc::channel(QUEUED);
@@ -33,12 +36,12 @@ pub(crate) fn read_input() -> mpsc::Receiver<io::Result<Frame>> {
 
 /// Writes each block to the stream of its channel in the background. The result comes after the
 /// sender is dropped and all is written, or at the first error.
-pub(crate) fn write_output() -> (mpsc::Sender<(u32, Vec<u8>)>, oneshot::Receiver<io::Result<()>>) {
+pub(crate) fn write_output() -> (mpsc::Sender<Block>, oneshot::Receiver<io::Result<()>>) {
     let ((sender, mut blocks), (done, result)) = (mpsc::channel(QUEUED), oneshot::channel());
     std::thread::spawn(move || {
         let (out, err) = (io::stdout(), io::stderr());
         let written = std::iter::from_fn(|| blocks.blocking_recv()).try_for_each(
-            |(channel, bytes): (u32, Vec<u8>)| {
+            |(channel, bytes): Block| {
                 write_all(if channel == STDERR { err.as_fd() } else { out.as_fd() }, &bytes)
             },
         );
@@ -55,6 +58,7 @@ fn write_all(stream: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Repeats a call on a stream that another process has made non-blocking.
+#[expect(clippy::disallowed_methods, reason = "the thread has nothing else to do")]
 fn patiently(mut call: impl FnMut() -> Result<usize, Errno>) -> io::Result<usize> {
     loop {
         match call() {

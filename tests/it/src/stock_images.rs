@@ -67,7 +67,7 @@ pub fn import_stock_images(c: &Cluster) -> Result<()> {
 
     let mut postgres = Image::default();
     for (package, names) in [
-        ("postgresql", "initdb psql pg_isready"),
+        ("postgresql", "initdb psql pg_dump pg_isready"),
         ("coreutils", "cat chown sleep stat"),
         ("util-linux", "setpriv"),
     ] {

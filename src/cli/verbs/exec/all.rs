@@ -3,7 +3,7 @@
 use super::attached::{check_output, explain_cut};
 use super::with_exit_code;
 use crate::client::Client;
-use crate::stdio::write_output;
+use crate::stdio::{Block, write_output};
 use crate::{Failure, Format};
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::frame::{Control, Frame, STDERR, STDIN, STDOUT};
@@ -47,7 +47,7 @@ pub(super) fn run(client: &Client, mut call: Exec) -> Result<u8, Failure> {
     })
 }
 
-async fn run_one(client: &Client, call: Exec, output: &Sender<(u32, Vec<u8>)>) -> u8 {
+async fn run_one(client: &Client, call: Exec, output: &Sender<Block>) -> u8 {
     let replica = call.query.target.clone();
     let ran = async {
         let session = client.duplex(call).await?;
