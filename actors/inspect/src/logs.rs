@@ -1,5 +1,6 @@
 //! Streams the logs of a container from the engine of its node.
 
+mod continuity;
 mod cursor;
 mod reader;
 

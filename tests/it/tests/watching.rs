@@ -29,6 +29,8 @@ fn logs_and_stats_hold_through_failures() -> Result<()> {
         wait_for_run(&followers, 1)?;
         stats_agree_with_the_engine(c)?;
 
+        // Docker 20.10 repeats lines at each rotation.
+        c.node(2).post(8081, "/log?n=300&ms=5")?;
         crash(c, &followers).context("a crash")?;
         selections(c.node(0)).context("selections")?;
         roll_out(c, &stack, &followers).context("a rollout")?;

@@ -11,6 +11,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::continuity::Continuity;
 use super::cursor::{Skip, Verdict, advance, is_anchor};
 use super::{LogEntries, LogEntry, Selection, rfc3339};
 use futures_util::StreamExt;
@@ -22,16 +23,13 @@ use jaco_model::{ErrorCode, Fault, WallMs};
 use std::fmt;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// The tails in which a cursor is sought. Most readers are only a few lines behind.
-const TAILS: [Option<u64>; 4] = [Some(64), Some(2_048), Some(65_536), None];
+const TAILS: [Option<u64>; 5] = [Some(64), Some(512), Some(4_096), Some(32_768), None];
 
 /// The pause between attempts, and between checks of a silent read.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
-
-/// An engine skips the files that it rotates while a follower stalls, and does not say so.
-const STALL: Duration = Duration::from_secs(5);
 
 /// The facts about an instance that its reader acts on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +68,8 @@ pub struct LogReader {
     failures: u32,
     /// The gap after the current position has been reported.
     has_gap: bool,
+    /// The line that the last read ended at. It is in its place if it comes next again.
+    doubted: Option<LogLine>,
 }
 
 /// The ways in which a read ends without an error.
@@ -102,6 +102,7 @@ impl LogReader {
             is_delayed,
             failures: 0,
             has_gap: false,
+            doubted: None,
         }
     }
 
@@ -167,23 +168,33 @@ impl LogReader {
                 self.note_success().await;
             }
         }
-        let mut read = self.open(subject, selection)?;
+        let read = self.open(subject, selection)?;
+        self.send_lines(read, skip).await
+    }
+
+    async fn send_lines(&mut self, mut read: Read, mut skip: Skip) -> Result<Ended, Fault> {
+        let mut continuity = read.opened.as_ref().map(|_| Continuity::new(now()));
+        let mut expected = self.doubted.take();
         while let Some(LogEntry { line, is_cut }) = read.next().await? {
+            let verdict = skip.judge(&line);
+            let is_new = verdict == Verdict::New;
+            let is_doubted = continuity.as_mut().is_some_and(|it| it.doubts(&line, is_new));
             let expects_all = self.position == LogPosition::Start || self.is_delayed;
             if is_cut && expects_all && self.cursor().is_none() {
                 self.report_gap("the log no longer has its first lines", Some(&line.ts)).await;
             }
-            match skip.judge(&line) {
-                Verdict::Old => continue,
+            match verdict {
+                Verdict::Old => {}
                 Verdict::Missed => return Ok(Ended::Early),
+                Verdict::New if is_doubted && expected.as_ref() != Some(&line) => {
+                    self.doubted = Some(line);
+                    return Ok(Ended::Early);
+                }
                 Verdict::New if self.is_after_until(&line) => return Ok(Ended::Selection),
-                Verdict::New => {}
-            }
-            let before = Instant::now();
-            self.send_line(line).await;
-            // The lines on their way are all that is left of a removed container.
-            if may_grow && before.elapsed() > STALL && !self.subject.borrow().is_gone {
-                return Ok(Ended::Early);
+                Verdict::New => {
+                    expected = None;
+                    self.send_line(line).await;
+                }
             }
         }
         // The container may have been removed since the cursor was found.
@@ -227,8 +238,11 @@ impl LogReader {
         subject: &LogSubject,
         cursor: LogCursor,
     ) -> Result<(Option<u64>, Skip), Fault> {
-        let mut next = None;
+        let (mut next, mut is_short) = (None, false);
         for tail in TAILS {
+            if is_short && tail.is_some() {
+                continue;
+            }
             let mut read = self.open(subject, Selection::tail(tail))?;
             let (mut seen, mut has_other_time) = (0, false);
             next = None;
@@ -244,6 +258,7 @@ impl LogReader {
                     next = Some(line.ts);
                 }
             }
+            is_short = Some(seen) < tail;
         }
         let reason = "the log was rotated, or removed with its container";
         self.report_gap(reason, next.as_deref()).await;
@@ -274,7 +289,8 @@ impl LogReader {
     async fn send_line(&mut self, line: LogLine) {
         self.note_success().await;
         let cursor = advance(self.cursor(), &line);
-        (self.position, self.has_gap) = (LogPosition::After(cursor.clone()), false);
+        self.position = LogPosition::After(cursor.clone());
+        self.has_gap = false;
         if self.wanted.query.since.is_none_or(|since| line.ts >= timestamp(since)) {
             let instance = self.subject.borrow().instance.id.to_string();
             self.send(LogEvent::Line { line, instance, cursor }).await;

@@ -16,6 +16,8 @@ struct Log {
     rotated: usize,
     /// The next read that reaches this many lines breaks.
     breaks_after: Option<usize>,
+    /// The next followed read repeats that many lines at its end.
+    repeats: usize,
 }
 
 impl Log {
@@ -26,13 +28,17 @@ impl Log {
         }
     }
 
-    fn read(&mut self, tail: Option<u64>) -> LogEntries {
+    fn read(&mut self, LogQuery { tail, follow, .. }: LogQuery) -> LogEntries {
         let skipped = tail.map_or(0, |tail| self.lines.len().saturating_sub(tail as usize));
         let mut is_cut = tail.is_none() && self.rotated > 0;
         let entry = |line: &LogLine| {
             Ok(LogEntry { line: line.clone(), is_cut: std::mem::take(&mut is_cut) })
         };
         let mut entries = Vec::from_iter(self.lines[skipped.max(self.rotated)..].iter().map(entry));
+        if follow {
+            let first = entries.len().saturating_sub(std::mem::take(&mut self.repeats));
+            entries.extend_from_within(first..);
+        }
         if let Some(count) = self.breaks_after.take_if(|count| *count <= entries.len()) {
             entries.truncate(count);
             entries.push(Err(Fault::new(ErrorCode::NodeUnreachable, "a: the connection broke")));
@@ -61,7 +67,7 @@ impl Follower {
         let subject = LogSubject { instance, host, reach, is_gone: false, is_last: false };
         let (subject, (sender, events)) = (watch::Sender::new(subject), mpsc::channel(100_000));
         let source = log.clone();
-        let open: OpenLog = Box::new(move |_, wanted| source.borrow_mut().read(wanted.query.tail));
+        let open: OpenLog = Box::new(move |_, wanted| source.borrow_mut().read(wanted.query));
         let wanted = Selection { query: LogQuery { follow: true, ..query }, is_ended_run: false };
         let reader =
             LogReader::new(open, wanted, subject.subscribe(), (position.clone(), false), sender);
@@ -119,6 +125,9 @@ enum Step {
     Read {
         breaks_after: Option<usize>,
     },
+    Repeat {
+        count: usize,
+    },
     /// The client continues with what it has received.
     Resume,
 }
@@ -129,6 +138,7 @@ fn step() -> impl Strategy<Value = Step> {
         5 => (count, -5..5_i64).prop_map(|(count, seconds)| Step::Write { count, seconds }),
         1 => (0..100_usize).prop_map(|kept| Step::Rotate { kept }),
         3 => prop::option::of(0..80_usize).prop_map(|breaks_after| Step::Read { breaks_after }),
+        1 => (1..64_usize).prop_map(|count| Step::Repeat { count }),
         1 => Just(Step::Resume),
     ]
 }
@@ -153,6 +163,7 @@ proptest! {
                     log.borrow_mut().breaks_after = breaks_after;
                     follower.read();
                 }
+                Step::Repeat { count } => log.borrow_mut().repeats = count,
                 Step::Resume => {
                     follower.reader.position = follower.position.clone();
                     follower.reader.has_gap = false;
