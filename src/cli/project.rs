@@ -4,7 +4,7 @@
 use crate::client::Client;
 use crate::manifest::{OsFiles, load_options};
 use crate::{Failure, Globals, Outcome};
-use jaco_endpoints::{GetReplica, ListDeployments};
+use jaco_endpoints::{GetReplica, ListDeployments, ListReplicas, ReplicasQuery};
 use jaco_manifest::Identity;
 use jaco_model::suggest::closest;
 use jaco_model::{ErrorCode, Fault};
@@ -66,6 +66,27 @@ pub(crate) fn target(
         true => format!("{}/{word}", project.name),
         false => word.to_owned(),
     })
+}
+
+/// Like [`target`], for a verb that changes several, one after the other. It checks that all exist,
+/// so that a typing error fails before the first change.
+pub(crate) fn targets(
+    globals: &Globals,
+    client: &Client,
+    given: &[String],
+) -> Result<Vec<String>, Failure> {
+    if given.is_empty() {
+        return Ok(vec![deployment(globals, None)?]);
+    }
+    let resolve = |word: &String| {
+        let target = target(globals, client, Some(word))?;
+        if given.len() > 1 {
+            let query = ReplicasQuery { target: Some(target.clone()), ..ReplicasQuery::default() };
+            client.call(ListReplicas { query })?;
+        }
+        Ok(target)
+    };
+    given.iter().map(resolve).collect()
 }
 
 /// Like [`target`], for a verb that shows the whole cluster unless a target or project is given.

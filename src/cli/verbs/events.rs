@@ -34,7 +34,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Events) -> Outcome {
     let Events { target, follow: follows, since, after, kinds } = verb;
     let since = since.as_deref().or(after.is_none().then_some("1h"));
     let since = parse_time_flag("--since", since, now())?;
-    let target = target.map(|it| project::target(globals, client, Some(&it))).transpose()?;
+    let target = project::filter(globals, client, target.as_deref())?;
     let query = EventsQuery { target, kinds, since, after, follow: follows };
     let outcome = if follows {
         let canceled = Err(Failure::Silent(ErrorCode::Canceled.exit_code()));
@@ -47,7 +47,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Events) -> Outcome {
 
 fn list(globals: &Globals, client: &Client, query: EventsQuery) -> Outcome {
     let page = client.call(ListEvents { query })?;
-    show(globals, &page.events, || table(&page.events, now()));
+    show(globals, &page.events, || table(&page.events, now(), globals.width()));
     page.gap.iter().for_each(|gap| warn(&gap.message));
     page.stale.iter().for_each(warn_of_staleness);
     Ok(())
@@ -89,13 +89,13 @@ fn warn_of_staleness(cause: &Fault) {
 }
 
 /// Renders the events. No line is cut, because the cause is at its end.
-fn table(events: &[EventView], now: u64) -> String {
+fn table(events: &[EventView], now: u64, width: Option<usize>) -> String {
     Table::of(events)
         .column("TIME", |it| format_relative(&it.ts, now))
         .column("TYPE", |it| &it.kind)
         .column("SUBJECT", subject)
         .column("MESSAGE", |it| &it.message)
-        .text()
+        .fit(width)
 }
 
 /// Formats a row with fixed column widths, because a stream's rows are not known in advance.

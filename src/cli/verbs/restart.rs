@@ -5,7 +5,6 @@ use crate::output::show;
 use crate::progress::{parse_timeout, reach, wait_for};
 use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{ListReplicas, ReplicasQuery};
 use jaco_model::Millis;
 use jaco_model::view::{RestartRequest, WaitFor};
 
@@ -29,19 +28,7 @@ pub(crate) struct Restart {
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Restart) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
-    let mut targets = Vec::new();
-    for given in &verb.targets {
-        targets.push(project::target(globals, client, Some(given))?);
-    }
-    if targets.is_empty() {
-        targets.push(project::deployment(globals, None)?);
-    } else if targets.len() > 1 {
-        // A wrong name must fail before anything is restarted.
-        for target in &targets {
-            let query = ReplicasQuery { target: Some(target.clone()), ..ReplicasQuery::default() };
-            client.call(ListReplicas { query })?;
-        }
-    }
+    let targets = project::targets(globals, client, &verb.targets)?;
     targets.into_iter().try_for_each(|target| restart(globals, client, verb, target, limit))
 }
 

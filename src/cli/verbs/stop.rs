@@ -6,7 +6,7 @@ use crate::progress::{parse_timeout, reach, wait_for};
 use crate::reconnect::or_too_old;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{ListReplicas, ReplicasQuery, StartServices, StopServices};
+use jaco_endpoints::{StartServices, StopServices};
 use jaco_model::view::{SwitchRequest, SwitchedView, WaitFor};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +85,7 @@ impl Direction {
         timeout: &str,
     ) -> Outcome {
         let limit = parse_timeout(timeout)?;
-        let targets = resolve(globals, client, given)?;
+        let targets = project::targets(globals, client, given)?;
         // All changes are committed first, so that one slow deployment holds up no other.
         let mut changes = Vec::new();
         for (name, services) in by_deployment(&targets) {
@@ -117,23 +117,6 @@ impl Direction {
             (true, true) => format!("{}: {name}\n", self.unchanged),
         }
     }
-}
-
-/// Returns the targets as the API names them.
-fn resolve(globals: &Globals, client: &Client, given: &[String]) -> Result<Vec<String>, Failure> {
-    if given.is_empty() {
-        return Ok(vec![project::target(globals, client, None)?]);
-    }
-    let resolve = |word: &String| {
-        let target = project::target(globals, client, Some(word))?;
-        // Each deployment takes a request, and a typing error must fail before the first.
-        if given.len() > 1 {
-            let query = ReplicasQuery { target: Some(target.clone()), ..ReplicasQuery::default() };
-            client.call(ListReplicas { query })?;
-        }
-        Ok(target)
-    };
-    given.iter().map(resolve).collect()
 }
 
 /// Groups the services by deployment. A deployment that is named as a whole has an empty list.
