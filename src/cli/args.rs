@@ -59,7 +59,7 @@ fn refuse(failure: Failure, globals: &Globals) -> (Failure, Format) {
 /// Reorders the arguments for argh: verbs, their flags, then `--` and the positional arguments.
 /// Global flags are removed and stored in `globals`.
 fn rewrite(args: &[String], globals: &mut Globals) -> Result<Vec<String>, Failure> {
-    let args = habits::translate(args, &mut globals.project)?;
+    let args = habits::translate(args, globals)?;
     let info = Jaco::get_args_info();
     let (words, arguments) = (Vec::new(), Vec::new());
     Rewriter { globals, args: args.iter(), commands: vec![&info], words, arguments }.rewrite()

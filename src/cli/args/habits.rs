@@ -7,13 +7,28 @@ mod tests;
 
 use super::{Rewriter, is_flag, reject_value};
 use crate::input_flags::InputFlags;
-use crate::{Failure, OPTIONS, SWITCHES};
+use crate::{Failure, Globals, OPTIONS, SWITCHES};
 use jaco_model::{ErrorCode, Fault};
 use tables::{Answer, COMMANDS, FLAGS, FlagAnswer, OF_CONTAINERS, TAKE_A_PROJECT};
 
 /// Rewrites the command at the start of `args`, and stores the flags that Compose takes before it.
-pub(super) fn translate(args: &[String], project: &mut InputFlags) -> Result<Vec<String>, Failure> {
-    let mut line = Line { flags: Vec::new(), rest: args };
+pub(super) fn translate(args: &[String], globals: &mut Globals) -> Result<Vec<String>, Failure> {
+    translate_for(args, &mut globals.project).inspect_err(|_| set_format(args, globals))
+}
+
+/// Applies `-o`, so that a refusal has that format although the flags are never parsed.
+fn set_format(args: &[String], globals: &mut Globals) {
+    for (at, word) in args.iter().enumerate() {
+        if let ("-o" | "--output", value) = split_flag(word) {
+            let value = value.or(args.get(at + 1).map(String::as_str));
+            // The refusal matters more than a misspelt format.
+            let _ = globals.set("--output", value.unwrap_or_default());
+        }
+    }
+}
+
+fn translate_for(args: &[String], project: &mut InputFlags) -> Result<Vec<String>, Failure> {
+    let mut line = Line { flags: Vec::new(), selection: Vec::new(), rest: args };
     loop {
         line.take_globals();
         match line.rest.first().map(String::as_str) {
@@ -38,7 +53,7 @@ pub(super) fn translate(args: &[String], project: &mut InputFlags) -> Result<Vec
             line.hint(command, shown(line.rest).iter().map(|word| service_name(word)).collect())
         }
         Answer::Names(command) => line.hint(command, shown(line.rest)),
-        Answer::Apply => line.hint("apply", apply_arguments(&typed, line.rest, project)),
+        Answer::Apply => line.hint("apply", apply_arguments(&typed, line.rest)),
     };
     Err(refusal(format!("`{typed}` is not a command of jaco"), &hint))
 }
@@ -48,6 +63,8 @@ pub(super) fn translate(args: &[String], project: &mut InputFlags) -> Result<Vec
 struct Line<'a> {
     /// The global flags so far.
     flags: Vec<String>,
+    /// The flags that select a project.
+    selection: Vec<String>,
     rest: &'a [String],
 }
 
@@ -77,6 +94,7 @@ impl Line<'_> {
         }
         let value = value.filter(|it| !it.is_empty());
         set(project, value.ok_or_else(|| Failure::usage(format!("{flag} needs a value")))?.into());
+        self.selection.extend_from_slice(&self.rest[..self.rest.len() - rest.len()]);
         self.rest = rest;
         Ok(true)
     }
@@ -114,8 +132,7 @@ impl Line<'_> {
         let words: Vec<String> = command.chain(self.rest.iter().cloned()).collect();
         // Compose would delete data here, and `-v` is `--verbose` in every command of JACO.
         if let Some(verb) = words.first().filter(|verb| matches!(verb.as_str(), "down" | "rm"))
-            && flags(&words)
-                .any(|flag| flag[1..].split(['-', 'o', 'p']).take(1).any(|it| it.contains('v')))
+            && flags(&words).any(|flag| short_switches(flag).contains('v'))
         {
             let hint =
                 format!("`jaco {verb} --volumes` deletes the volumes and their data as well");
@@ -124,11 +141,10 @@ impl Line<'_> {
         Ok([self.flags, words].concat())
     }
 
-    /// Formats a command for the same cluster as this line.
+    /// Formats a command for the same cluster and project as this line.
     fn hint(&self, command: &str, arguments: Vec<String>) -> String {
-        let words =
-            [vec!["jaco".to_owned()], shown(&self.flags), vec![command.to_owned()], arguments];
-        format!("use `{}`", words.concat().join(" "))
+        let words = [shown(&self.flags), shown(&self.selection), vec![command.into()], arguments];
+        format!("use `jaco {}`", words.concat().join(" "))
     }
 }
 
@@ -146,6 +162,11 @@ fn flags(args: &[String]) -> impl Iterator<Item = &str> {
     args.iter().map(String::as_str).take_while(|it| *it != "--").filter(|it| it.starts_with('-'))
 }
 
+/// Returns the letters of `-abc` before the value of `-o` or `-p`, and none for a long flag.
+fn short_switches(flag: &str) -> &str {
+    flag[1..].split(['-', 'o', 'p']).next().unwrap_or_default()
+}
+
 /// Splits `--flag=value` and `-fvalue`.
 fn split_flag(word: &str) -> (&str, Option<&str>) {
     let parts = match word.starts_with("--") {
@@ -158,17 +179,18 @@ fn split_flag(word: &str) -> (&str, Option<&str>) {
     }
 }
 
+fn is_among(known: &[(&str, Option<char>)], flag: &str) -> bool {
+    known.iter().any(|(long, short)| is_flag(flag, long, *short))
+}
+
 /// Returns the number of words of a global flag, or `None` if `word` is not one.
 fn global_length(word: &str) -> Option<usize> {
-    let is = |known: &[(&str, Option<char>)], flag| {
-        known.iter().any(|(long, short)| is_flag(flag, long, *short))
-    };
     match split_flag(word) {
-        (flag, value) if is(OPTIONS, flag) || has("-c|--ansi", flag) => {
+        (flag, value) if is_among(OPTIONS, flag) || has("-c|--ansi", flag) => {
             Some(1 + usize::from(value.is_none()))
         }
         // The last of combined switches may be the option `-o`.
-        (flag, value) if is(SWITCHES, flag) => Some(
+        (flag, value) if is_among(SWITCHES, flag) => Some(
             1 + usize::from(value.is_some_and(|it| it.trim_start_matches(['q', 'v', 'y']) == "o")),
         ),
         ("--compatibility" | "--no-ansi", _) => Some(1),
@@ -198,18 +220,10 @@ fn service_name(word: &str) -> String {
 }
 
 /// Converts the arguments of `up -d` or `stack deploy` to those of `apply`.
-fn apply_arguments(typed: &str, args: &[String], project: &InputFlags) -> Vec<String> {
-    let InputFlags { path, compose, name, profile, env_file, .. } = project;
-    let mut found: Vec<String> = path.iter().filter(|it| *it != ".").cloned().collect();
-    let selected = [
-        ("-f", &compose[..]),
-        ("--name", name.as_slice()),
-        ("--profile", profile),
-        ("--env-file", env_file),
-    ];
-    for (flag, values) in selected {
-        found.extend(values.iter().flat_map(|value| [flag.to_owned(), value.clone()]));
-    }
+fn apply_arguments(typed: &str, args: &[String]) -> Vec<String> {
+    const KEPT_OPTIONS: &str = "--pull|--resolve-image|--name|--jaco|--profile|--env-file|--env";
+    const KEPT_SWITCHES: &str = "--build|--force-recreate|--dry-run|--adopt-volumes|--new-volumes";
+    let mut found = Vec::new();
     let mut args = args.iter();
     while let Some(word) = args.next() {
         let (flag, inline) = split_flag(word);
@@ -220,14 +234,9 @@ fn apply_arguments(typed: &str, args: &[String], project: &InputFlags) -> Vec<St
         match flag {
             "-c" | "--compose-file" | "-f" | "--file" => keep("-f", value()),
             "-p" | "--project-name" => keep("--name", value()),
-            "--pull" | "--resolve-image" | "--profile" | "--env-file" => keep(flag, value()),
-            _ if OPTIONS.iter().any(|(long, short)| is_flag(flag, long, *short)) => {
-                keep(flag, value())
-            }
-            "--build" | "--force-recreate" | "--dry-run" | "--adopt-volumes" | "--new-volumes" => {
-                keep(flag, None)
-            }
-            "-t" | "--timeout" | "--wait-timeout" | "--scale" => drop(value()),
+            _ if has(KEPT_OPTIONS, flag) || is_among(OPTIONS, flag) => keep(flag, value()),
+            _ if has(KEPT_SWITCHES, flag) => keep(flag, None),
+            "-t" | "--timeout" | "--wait-timeout" | "--scale" | "--data-dir" => drop(value()),
             _ if flag.starts_with('-') => {}
             _ if has("deploy|stack deploy|stack up", typed) => keep("--name", Some(word.clone())),
             // Compose takes services here, and `apply` always takes all of them.

@@ -19,7 +19,8 @@ fn answer(line: &str) -> String {
         Err(failure) => {
             let fault = failure.fault().unwrap();
             assert_eq!(fault.code.exit_code(), 2, "{line}");
-            return format!("error: {}", fault.detail("hint").unwrap_or(&fault.message));
+            let format = if globals.output == Format::Json { " [json]" } else { "" };
+            return format!("error{format}: {}", fault.detail("hint").unwrap_or(&fault.message));
         }
     };
     let parsed = Jaco::from_args(&["jaco"], &Vec::from_iter(words.iter().map(String::as_str)));
