@@ -8,7 +8,7 @@ pub(crate) use relay::read_first_line;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
-use jaco_endpoints::{Exec, ForwardPorts, Opened, SessionQuery};
+use jaco_endpoints::{CopyFiles, CopyRequest, Exec, ForwardPorts, Opened, SessionQuery};
 use jaco_inspect::InventoryRequest;
 use jaco_model::command::{Command, SessionKind};
 use jaco_model::entity::Instance;
@@ -41,6 +41,16 @@ impl Handle for Exec {
         }
         let kind = if self.body.image.is_some() { SessionKind::Debug } else { SessionKind::Exec };
         admit(api, &request, &self.query, kind, Work::Exec(self.body, rights)).await
+    }
+}
+
+impl Handle for CopyFiles {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Admitted> {
+        let kind = match self.body {
+            CopyRequest::Download { .. } => SessionKind::CopyOut,
+            CopyRequest::Upload { .. } => SessionKind::CopyIn,
+        };
+        admit(api, &request, &self.query, kind, Work::Copy(self.body)).await
     }
 }
 

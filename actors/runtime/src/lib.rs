@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod archives;
 mod attach;
 mod confinement;
 mod connections;
@@ -34,6 +35,7 @@ mod usage;
 mod watch;
 mod writers;
 
+pub use archives::{PathEntry, Storage};
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use debug_container::DebugContainer;
 pub use driver::{DriverHandle, EngineConfig, engine_unavailable};

@@ -1,9 +1,9 @@
 //! The streams between the node that admits a session and the node of its container.
 
 use crate::session::Sessions;
-use crate::{exec, forward};
+use crate::{copy, exec, forward};
 use futures_util::{StreamExt, TryStreamExt};
-use jaco_endpoints::ExecRequest;
+use jaco_endpoints::{CopyRequest, ExecRequest};
 use jaco_images::Images;
 use jaco_model::access::Rights;
 use jaco_model::entity::Instance;
@@ -18,6 +18,7 @@ use std::sync::Arc;
 pub enum Work {
     /// With the rights of the caller.
     Exec(ExecRequest, Rights),
+    Copy(CopyRequest),
     ForwardPorts,
 }
 
@@ -50,6 +51,7 @@ macro_rules! streams {
 
 streams! {
     exec::Command => Exec,
+    CopyRequest => Copy,
     forward::Ports => ForwardPort,
 }
 
@@ -66,6 +68,7 @@ pub fn open(rpc: &Rpc, instance: &Instance, work: Work, input: Items<Vec<u8>>) -
             let request = exec::Command::new(request, &rights);
             rpc.duplex(node, Call { container, request }, input)
         }
+        Work::Copy(request) => rpc.duplex(node, Call { container, request }, input),
         Work::ForwardPorts => {
             rpc.duplex(node, Call { container, request: forward::Ports {} }, input)
         }
@@ -85,6 +88,9 @@ impl Sessions {
                 })
             },
         );
+        handlers.stream(context.clone(), |(all, driver, _), _, call: Call<CopyRequest>, input| {
+            all.spawn(driver, call.container, input, |it, input| copy::run(it, input, call.request))
+        });
         handlers.stream(context, |(all, driver, _), _, call: Call<forward::Ports>, input| {
             all.spawn(driver, call.container, input, forward::run)
         });

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod calls;
+mod copy;
 mod exec;
 mod forward;
 mod session;

@@ -14,6 +14,8 @@ pub const STDIN: u32 = 0;
 pub const STDOUT: u32 = 1;
 /// The channel of a command's messages.
 pub const STDERR: u32 = 2;
+/// The channel of the first answer to a copy, which is JSON.
+pub const COPY_PLAN: u32 = 3;
 const CONTROL: u32 = u32::MAX;
 
 /// The most bytes in a frame.

@@ -8,6 +8,7 @@
 
 mod access;
 mod bearer;
+mod copy;
 mod endpoint;
 mod events;
 pub mod frame;
@@ -22,6 +23,7 @@ mod table;
 
 pub use access::{Access, Subject};
 pub use bearer::BearerToken;
+pub use copy::{CopyRequest, CopySource, CopyTarget, PathKind, names_directory, no_such_directory};
 pub use endpoint::{Endpoint, Visit};
 pub use events::{EventPage, EventView, EventsQuery};
 pub use logs::{LogCursor, LogEvent, LogPosition, LogPositions, LogsRequest};

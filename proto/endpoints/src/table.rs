@@ -6,6 +6,7 @@
 
 use crate::Access::{Admin, Authenticated, Documents, Host, Operate, Public, Read, Share};
 use crate::Subject;
+use crate::copy::CopyRequest;
 use crate::endpoint::{Endpoint, Visit, endpoints};
 use crate::events::{EventPage, EventsQuery};
 use crate::logs::{LogEvent, LogsRequest};
@@ -135,6 +136,9 @@ endpoints! {
     /// Runs a command in a container, or beside it.
     Exec { query: SessionQuery, body: ExecRequest } -> Session
         = session("/v1/exec"), on Target(query.target);
+    /// Copies files into or out of a container, as a tar archive.
+    CopyFiles { query: SessionQuery, body: CopyRequest } -> Session
+        = session("/v1/copy"), on Target(query.target);
     /// Carries TCP connections to the ports of a container.
     ForwardPorts { query: SessionQuery, body: ForwardRequest } -> Session
         = session("/v1/port-forward"), on Target(query.target);

@@ -7,7 +7,9 @@ use crate::client::Client;
 use crate::stdio::terminal_size;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{ExecRequest, SessionQuery};
+use jaco_endpoints::{ExecRequest, ListReplicas, ReplicasQuery, SessionQuery};
+use jaco_model::{ErrorCode, Fault};
+use std::collections::BTreeSet;
 
 /// The exit code of every failure that is not the command's own.
 const FAILED: u8 = 125;
@@ -126,6 +128,18 @@ pub(crate) fn with_exit_code(failure: Failure) -> Failure {
         }
         silent @ Failure::Silent(_) => silent,
     }
+}
+
+/// Returns the replicas that `--all` means. Fails if there is none.
+pub(crate) fn replicas_of(client: &Client, target: &str) -> Result<BTreeSet<String>, Failure> {
+    let query = ReplicasQuery { target: Some(target.to_owned()), ..Default::default() };
+    let rows = client.call(ListReplicas { query })?.into_iter();
+    let replicas: BTreeSet<_> = rows.filter(|it| it.state != "completed").map(|it| it.id).collect();
+    if replicas.is_empty() {
+        let message = format!("{target} has no running container");
+        return Err(Fault::new(ErrorCode::NotFound, message).into());
+    }
+    Ok(replicas)
 }
 
 /// Completes variables without a value from this process's environment, as Docker does.

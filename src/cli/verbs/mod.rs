@@ -8,6 +8,7 @@ mod cluster;
 mod completion;
 mod config;
 mod context;
+mod cp;
 mod delete;
 mod dial_stdio;
 mod diff;
@@ -86,6 +87,7 @@ enum Verb {
     Audit(audit::Audit),
     Exec(exec::Exec),
     Debug(exec::DebugVerb),
+    Cp(cp::Cp),
     PortForward(port_forward::PortForward),
     Events(events::Events),
     Cluster(cluster::Cluster),
@@ -142,6 +144,7 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Events(verb) => events::run(globals, &client()?, verb),
         Verb::Exec(verb) => exec::exec(globals, verb),
         Verb::Debug(verb) => exec::debug(globals, verb),
+        Verb::Cp(verb) => cp::run(globals, &verb),
         Verb::PortForward(verb) => port_forward::run(globals, &client()?, &verb),
         Verb::Cluster(verb) => cluster::run(globals, &client()?, verb),
         Verb::Node(verb) => node::run(globals, &client()?, verb),

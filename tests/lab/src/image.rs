@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+use crate::host::Host;
 use crate::lab::Lab;
 use crate::tar;
 
@@ -44,6 +45,13 @@ fn hex(content: &[u8]) -> String {
     Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+impl Host {
+    /// Loads (path, content) pairs as image `tag`, which has no entrypoint.
+    pub fn import_files(&self, files: &[(&str, &[u8])], tag: &str) -> Result<()> {
+        self.engine().load(&archive_of(files, &json!({}), tag)?)
+    }
+}
+
 impl Lab {
     /// Loads the static binary at `path` as image `tag` on every host, with entrypoint `/probe`.
     pub fn import_probe_everywhere(&self, path: &Path, tag: &str) -> Result<()> {
@@ -69,7 +77,7 @@ impl Lab {
 
     fn load_everywhere(&self, archive: &[u8]) -> Result<()> {
         thread::scope(|scope| {
-            let load = |host: &crate::Host| host.engine().load(archive);
+            let load = |host: &Host| host.engine().load(archive);
             let loads: Vec<_> =
                 self.hosts().iter().map(|host| scope.spawn(move || load(host))).collect();
             loads.into_iter().try_for_each(|load| match load.join() {

@@ -1,7 +1,7 @@
 //! Servers of Debian's packages on a host, such as a registry for images.
 
 use std::fs;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -26,10 +26,13 @@ impl Server {
         fs::write(&file, config)?;
         let mut command = host.command(program.path());
         command.envs(program.command().get_envs().filter_map(|(name, value)| Some((name, value?))));
-        let server = Server(
-            command.args(args).arg(file).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?,
-        );
-        until(&format!("{} to listen", program.path().display()), Duration::from_secs(30), || {
+        Server::spawn(host, command.args(args).arg(file), port)
+    }
+
+    /// Starts a command of `host`, and waits until it listens.
+    pub fn spawn(host: &Host, command: &mut Command, port: u16) -> Result<Server> {
+        let server = Server(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+        until(&format!("{command:?} to listen"), Duration::from_secs(30), || {
             let listed = host.command("ss").args(["-Hltn", &format!("sport = {port}")]).output()?;
             Ok((!listed.stdout.is_empty()).then_some(()))
         })?;

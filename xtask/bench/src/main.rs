@@ -14,6 +14,7 @@ mod access;
 mod first_release;
 mod images;
 mod ingress;
+mod inside;
 mod measure;
 mod netns;
 mod network;
@@ -52,6 +53,7 @@ enum Suite {
     Images(images::Images),
     Ingress(ingress::Ingress),
     IngressHost(ingress::ProxyProcess),
+    Inside(inside::Inside),
     Network(network::Network),
     DnsHost(network::ResponderProcess),
     Raft(raft::Raft),
@@ -67,6 +69,7 @@ fn main() -> ExitCode {
         Suite::Images(suite) => suite.run(write),
         Suite::Ingress(suite) => suite.run(write),
         Suite::IngressHost(suite) => suite.run(),
+        Suite::Inside(suite) => suite.run(write),
         Suite::Network(suite) => suite.run(write),
         Suite::DnsHost(suite) => suite.run(),
         Suite::Raft(suite) => suite.run(write),

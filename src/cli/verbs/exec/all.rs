@@ -1,15 +1,13 @@
 //! `jaco exec --all`: one command in every replica, with the replica's name before each line.
 
 use super::attached::{check_output, explain_cut};
-use super::with_exit_code;
+use super::{replicas_of, with_exit_code};
 use crate::client::Client;
 use crate::stdio::{Block, write_output};
 use crate::{Failure, Format};
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::frame::{Control, Frame, STDERR, STDIN, STDOUT};
-use jaco_endpoints::{Exec, ListReplicas, ReplicasQuery, SessionQuery};
-use jaco_model::{ErrorCode, Fault};
-use std::collections::BTreeSet;
+use jaco_endpoints::{Exec, SessionQuery};
 use tokio::sync::mpsc::{Sender, channel};
 
 /// The most commands that run at a time.
@@ -23,16 +21,7 @@ pub(super) fn run(client: &Client, mut call: Exec) -> Result<u8, Failure> {
         return Err(Failure::usage("--all needs a command, and takes no --index"));
     }
     call.body.terminal = None;
-    let target = call.query.target.clone();
-    let query = ReplicasQuery { target: Some(target.clone()), ..Default::default() };
-    let rows =
-        client.call(ListReplicas { query })?.into_iter().filter(|it| it.state != "completed");
-    let replicas: BTreeSet<String> = rows.map(|row| row.id).collect();
-    if replicas.is_empty() {
-        return Err(
-            Fault::new(ErrorCode::NotFound, format!("{target} has no running container")).into()
-        );
-    }
+    let replicas = replicas_of(client, &call.query.target)?;
     let (output, written) = write_output();
     let commands = async move {
         let in_replica = |target| {

@@ -84,8 +84,13 @@ impl Jaco {
         serde_json::from_str(&text).with_context(|| format!("output of jaco {}", args.join(" ")))
     }
 
+    /// Builds a `jaco` command that runs on a member's host.
+    pub(crate) fn command(&self, member: usize, args: &[&str]) -> Result<Command> {
+        Ok(self.member(member)?.daemon.jaco(args))
+    }
+
     /// The API of a member.
-    pub(super) fn api(&self, member: usize) -> Result<Engine> {
+    pub(crate) fn api(&self, member: usize) -> Result<Engine> {
         Ok(Engine::new(self.socket(member)?))
     }
 

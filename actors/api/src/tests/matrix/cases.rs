@@ -65,6 +65,7 @@ pub(super) const CASES: &[Case] = &[
     ("GetReplica", Observe, "$-web-0", "", ""),
     ("Exec", Deploy, "", "target=$/web", ""),
     ("Exec", Deploy, "", "target=$-web-0.g1", ""),
+    ("CopyFiles", Deploy, "", "target=$/web", r#"{"direction":"download","path":"/"}"#),
     ("ForwardPorts", Deploy, "", "target=$", ""),
     ("GetLogs", Observe, "", "target=$", ""),
     ("GetLogs", Observe, "", "target=$-web-0.g1", ""),

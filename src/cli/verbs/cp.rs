@@ -1,0 +1,71 @@
+//! `jaco cp`: copies files into and out of a container, with the paths of `docker cp`.
+
+mod archive;
+mod download;
+mod pack;
+#[cfg(test)]
+mod tests;
+mod transfer;
+mod unpack;
+mod upload;
+
+use crate::client::Client;
+use crate::{Failure, Globals, Outcome, project};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::SessionQuery;
+
+/// The local path that stands for a tar archive on standard input or output.
+const STREAM: &str = "-";
+
+/// copy files into or out of a replica, on any node
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "cp")]
+pub(crate) struct Cp {
+    /// keep the numeric owners of the files
+    #[argh(switch, short = 'a')]
+    archive: bool,
+    /// if SRC is a symbolic link, copy what it points to
+    #[argh(switch, short = 'L')]
+    follow_link: bool,
+    /// the index of the service's replica
+    #[argh(option)]
+    index: Option<u32>,
+    /// copy into every replica
+    #[argh(switch)]
+    all: bool,
+    /// TARGET:PATH, a local path, or - for a tar archive; DIR/. means the contents of DIR
+    #[argh(positional, arg_name = "SRC")]
+    source: String,
+    /// TARGET:PATH, a local path, or - for a tar archive
+    #[argh(positional, arg_name = "DST")]
+    destination: String,
+}
+
+pub(crate) fn run(globals: &Globals, verb: &Cp) -> Outcome {
+    let (target, path, is_upload) = match (remote(&verb.source), remote(&verb.destination)) {
+        (None, Some((target, path))) => (target, path, true),
+        (Some((target, path)), None) => (target, path, false),
+        _ => {
+            return Err(Failure::usage(
+                "exactly one of SRC and DST must be TARGET:PATH, such as web:/etc/app.conf; \
+                 start a local path that has a colon with ./",
+            ));
+        }
+    };
+    if [target, path, &verb.source, &verb.destination].contains(&"") {
+        return Err(Failure::usage("a target or path is empty; write TARGET:PATH"));
+    }
+    if verb.all && (!is_upload || verb.source == STREAM || verb.index.is_some()) {
+        return Err(Failure::usage("--all needs a local file or directory as SRC, and no --index"));
+    }
+    let client = Client::new(globals)?;
+    let target = project::target(globals, &client, Some(target))?;
+    let query = SessionQuery { target, index: verb.index, ..SessionQuery::default() };
+    let run = if is_upload { upload::run } else { download::run };
+    run(globals, &client, verb, query, path)
+}
+
+/// Splits `TARGET:PATH`. As for Docker, a path that starts with `/` or `.` is local.
+fn remote(argument: &str) -> Option<(&str, &str)> {
+    argument.split_once(':').filter(|_| !argument.starts_with(['/', '.']))
+}

@@ -1,0 +1,177 @@
+//! `jaco cp` through another node than the replica's, with an image that has no tools.
+
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use jaco_it::{Cluster, Node, Run, Stack, jaco_binary, probe, with_cluster};
+use jaco_lab::until;
+use serde_json::json;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The nodes of the command and of the replicas.
+const CLIENT: usize = 0;
+const SERVER: usize = 1;
+
+const TREE: &str = "
+    mkdir -p tree/sub/empty; cd tree
+    head -c 5000000 /dev/urandom >large
+    echo text >sub/$(printf 'long-name%.0s' {1..15}); : >'with space'
+    ln large sub/twin; ln -s ../large sub/link; ln -s /nowhere dangling
+    chown 70:71 large; chmod 4750 large; chmod 500 sub
+    find . -exec touch -h -d 2020-02-02 {} +";
+
+/// Prints all that a copy of the current directory has to keep.
+const DESCRIBE: &str = "find . -printf '%p %y %m %U:%G %T@ %n %l\n' | sort
+    find . -type f -exec sha256sum {} + | sort";
+
+#[test]
+fn files_are_copied_whole_or_not_at_all() -> Result<()> {
+    with_cluster("copying", 2, 2, |c| {
+        let (client, server) = (c.node(CLIENT), c.node(SERVER));
+        for node in [client, server] {
+            shell(node, "mkdir data small; mount -t tmpfs -o size=1m small small")?;
+        }
+        let deploy = json!({ "placement": { "constraints": ["node.hostname == node-2"] } });
+        let volumes = ["/srv/data:/data", "/srv/data:/frozen:ro", "/srv/small:/small"];
+        let services = json!({
+            "app": probe(json!({ "deploy": deploy, "volumes": volumes, "tmpfs": ["/scratch"] })),
+            "pair": probe(json!({ "scale": 2 })),
+        });
+        let stack = Stack::new("shop", json!({ "services": services }))?;
+        client.ok(&["apply", &stack.path()])?;
+        shell(client, TREE)?;
+        both_ways(client, server)?;
+        several_replicas(client)?;
+        refusals(client)?;
+        full_disks(client, server)?;
+        cut_copies(c)
+    })
+}
+
+fn both_ways(client: &Node, server: &Node) -> Result<()> {
+    let original = shell(client, &format!("cd tree; {DESCRIBE}"))?;
+    let notices = shell(
+        client,
+        "exec 2>&1
+        $JACO cp -a tree shop/app:/data
+        $JACO cp -a shop/app:/data/tree back
+        $JACO cp shop/app:/data/tree/. - | $JACO cp - shop/app:/data/tree/sub/empty/
+        mkdir streamed; $JACO cp shop/app:/data/tree/sub/empty/. - | tar -xC streamed
+        diff -r --no-dereference tree streamed",
+    )?;
+    ensure!(notices.is_empty(), "{notices}");
+    shell(client, "$JACO cp -a tree/. shop/app:/data/contents")?;
+    for (node, copy) in [(client, "back"), (server, "data/contents")] {
+        let found = shell(node, &format!("cd {copy}; {DESCRIBE}"))?;
+        ensure!(found == original, "{copy}:\n{found}\nthe original:\n{original}");
+    }
+    let links = shell(
+        client,
+        "$JACO cp shop/app:/data/tree/sub/link link; readlink link
+        $JACO cp -L shop/app:/data/tree/sub/link followed; cmp followed tree/large
+        $JACO cp -L tree/sub/link shop/app:/data/followed
+        stat -c '%u %a' followed",
+    )?;
+    ensure!(links == "../large\n0 750", "{links}");
+    let owner = shell(server, "stat -c '%u %s' data/followed; ls -A data")?;
+    ensure!(owner == "0 5000000\ncontents\nfollowed\ntree", "{owner}");
+    Ok(())
+}
+
+fn several_replicas(client: &Node) -> Result<()> {
+    let refused = Run::of(&mut command(client, "$JACO cp tree/large shop/pair:/")?)?.exits(2)?;
+    ensure!(refused.stderr.contains("--all"), "{}", refused.stderr);
+    let notices = shell(client, "echo both >note; $JACO cp --all note shop/pair:/ 2>&1")?;
+    ensure!(notices.matches("the next rollout drops").count() == 2, "{notices}");
+    let notes = shell(
+        client,
+        "echo second >note; $JACO cp --index 1 note shop/pair:/
+        for index in 0 1; do $JACO cp --index $index shop/pair:note - | tar -xO; done",
+    )?;
+    ensure!(notes == "both\nsecond", "{notes}");
+    Ok(())
+}
+
+fn refusals(client: &Node) -> Result<()> {
+    shell(client, "mkdir -p root/scratch; touch root/scratch/file")?;
+    for (script, cause) in [
+        ("$JACO cp note shop/app:/scratch/", "jaco exec"),
+        ("$JACO cp note shop/app:/dev/shm/note", "jaco exec"),
+        ("$JACO cp shop/app:/proc/1/status .", "jaco exec"),
+        ("$JACO cp root/. shop/app:/", "jaco exec"),
+        ("tar -cC root scratch/file | $JACO cp - shop/app:/", "jaco exec"),
+        ("$JACO cp note shop/app:/frozen", "is read-only"),
+        ("$JACO cp note shop/app:/data/none/", "does not exist"),
+        ("$JACO cp shop/app:/data/none .", "does not exist"),
+        ("$JACO cp none shop/app:/data", "No such file"),
+        ("$JACO cp shop/app:/data/tree note", "cannot replace the file"),
+        ("tar -c note | head -c 1024 | $JACO cp - shop/app:/data", "ends too early"),
+    ] {
+        fails(client, script, cause)?;
+    }
+    Ok(())
+}
+
+fn full_disks(client: &Node, server: &Node) -> Result<()> {
+    for (node, script) in [
+        (server, "$JACO cp tree/large shop/app:/small/file"),
+        (client, "$JACO cp shop/app:/data/tree/large small/file"),
+    ] {
+        shell(node, "echo old >small/file")?;
+        fails(client, script, "o space left on device")?;
+        has_only_the_old_file(node, "small")?;
+    }
+    fails(client, "$JACO cp shop/app:/data/tree - >/dev/full", "No space left on device")
+}
+
+/// The files are sparse, and too large to arrive before the cut.
+fn cut_copies(c: &mut Cluster) -> Result<()> {
+    let (client, server) = (c.node(CLIENT), c.node(SERVER));
+    let prepare = "cd data; truncate -s 1T huge; mkdir cut; echo old >cut/file";
+    shell(client, prepare).and(shell(server, prepare))?;
+    let mut upload = under_way(client, "data/huge shop/app:/data/cut/file", server)?;
+    upload.kill().and_then(|()| upload.wait())?;
+    until("the node to clean up", TIMEOUT, || Ok(has_only_the_old_file(server, "data/cut").ok()))?;
+
+    let download = under_way(client, "shop/app:/data/huge data/cut/file", client)?;
+    c.node_mut(SERVER).daemon().kill()?;
+    let ended = download.wait_with_output()?;
+    ensure!(ended.status.code() == Some(1), "{ended:?}");
+    has_only_the_old_file(c.node(CLIENT), "data/cut")
+}
+
+/// Starts a copy, and waits until `receiver` has a part of it.
+fn under_way(client: &Node, paths: &str, receiver: &Node) -> Result<Child> {
+    let mut copy =
+        command(client, &format!("exec $JACO cp {paths}"))?.stderr(Stdio::piped()).spawn()?;
+    let started = until("the first bytes", TIMEOUT, || {
+        Ok((!shell(receiver, "find data/cut -type f -size +100k")?.is_empty()).then_some(()))
+    });
+    started.inspect_err(|_| _ = copy.kill()).map(|()| copy)
+}
+
+fn has_only_the_old_file(node: &Node, directory: &str) -> Result<()> {
+    let found = shell(node, &format!("cd {directory}; ls -A; head -c 9 file"))?;
+    ensure!(found == "file\nold", "{directory} of {}: {found:?}", node.name());
+    Ok(())
+}
+
+fn fails(node: &Node, script: &str, cause: &str) -> Result<()> {
+    let run = Run::of(&mut command(node, script)?)?.exits(1)?;
+    ensure!(run.stderr.contains(cause), "{script}: {}", run.stderr);
+    Ok(())
+}
+
+fn shell(node: &Node, script: &str) -> Result<String> {
+    Ok(Run::of(&mut command(node, script)?)?.exits(0)?.stdout.trim().to_owned())
+}
+
+/// Builds a script that runs in the host's own `/srv`.
+fn command(node: &Node, script: &str) -> Result<Command> {
+    let mut command = node.host().command("bash");
+    command.args(["-ec", &format!("set -o pipefail; cd /srv; {script}")]);
+    command.env("JACO", jaco_binary()?).env("JACO_SOCKET", node.socket()).env_remove("JACO_OUTPUT");
+    Ok(command)
+}
