@@ -18,6 +18,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const OUTAGE_MAX: Duration = Duration::from_secs(300);
 const RETRY_EVERY: Duration = Duration::from_millis(500);
 
+/// A daemon without a leader reports that sooner, so an older connection has had one.
+const HAD_LEADER_AFTER: Duration = Duration::from_secs(30);
+
 /// The connections of one stream.
 pub(crate) struct Reconnector<'a> {
     client: &'a Client,
@@ -26,12 +29,14 @@ pub(crate) struct Reconnector<'a> {
     silence: Duration,
     /// The number of other servers that may have a leader.
     untried: usize,
+    opened_at: Instant,
 }
 
 impl<'a> Reconnector<'a> {
     pub(crate) fn new(globals: &Globals, client: &'a Client, subject: &'static str) -> Self {
         let silence = globals.request_timeout.max(SILENCE_MAX);
-        Reconnector { client, subject, silence, untried: client.server_count() - 1 }
+        let untried = client.server_count() - 1;
+        Reconnector { client, subject, silence, untried, opened_at: Instant::now() }
     }
 
     /// Returns the next line. Silence and the end of the connection are errors.
@@ -55,6 +60,9 @@ impl<'a> Reconnector<'a> {
 
     /// Turns from a server without a leader to the next one. Returns false if all have been tried.
     pub(crate) fn try_another_server(&mut self) -> bool {
+        if self.opened_at.elapsed() > HAD_LEADER_AFTER {
+            self.untried = self.client.server_count() - 1;
+        }
         let has_another = self.untried > 0;
         if has_another {
             self.untried -= 1;
@@ -67,7 +75,7 @@ impl<'a> Reconnector<'a> {
 
     /// Opens the stream again after `cause` has broken it, unless that cause is final.
     pub(crate) async fn reopen<E: Endpoint<Reply: Streamed> + Clone>(
-        &self,
+        &mut self,
         cause: Failure,
         call: E,
     ) -> Result<Lines<'a, Line<E>>, Failure> {
@@ -79,6 +87,7 @@ impl<'a> Reconnector<'a> {
             sleep(RETRY_EVERY).await;
             let (may_pass, failure) = match client.lines(call.clone()).await {
                 Ok(lines) => {
+                    self.opened_at = Instant::now();
                     let (at, server) = (WallMs(now()), client.server());
                     warn(&format!("{subject} resumed at {at} through {server}"));
                     return Ok(lines);
