@@ -28,7 +28,7 @@ impl Handle for GetLogs {
         let LogsQuery { target, follow, since, until, tail, previous } = self.query;
         let targets = vec![target];
         let request = LogsRequest { targets, follow, since, until, tail, previous, resume: None };
-        let items = open(api, request).await?.filter_map(|event| ready(item(event)));
+        let items = open(api, request).await?.filter_map(move |event| ready(item(event, follow)));
         // A followed stream of this endpoint ends at the limit of streams.
         let items = futures_util::stream::unfold(Some(items), move |items| async move {
             let mut items = items?;
@@ -42,7 +42,11 @@ impl Handle for GetLogs {
 }
 
 /// Reduces an event to the two kinds of items that every client can decode.
-fn item(event: LogEvent) -> Option<LogItem> {
+fn item(event: LogEvent, is_followed: bool) -> Option<LogItem> {
+    // An error would make a client before 0.6 exit with 1 after the kept lines of a container.
+    if !is_followed && matches!(event, LogEvent::Gap(_)) {
+        return None;
+    }
     match event {
         LogEvent::Line { line, .. } => Some(LogItem::Log(line)),
         LogEvent::Gap(error) | LogEvent::Interrupted(error) | LogEvent::Failed(error) => {

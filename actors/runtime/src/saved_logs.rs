@@ -48,14 +48,15 @@ impl SavedLogs {
         }
     }
 
-    /// Returns the saved lines of an instance that match `query`, and whether the log may have had
-    /// more before them.
+    /// Returns the saved lines of an instance that match `query`, and whether `query` would have
+    /// selected earlier ones that may be lost.
     pub(crate) async fn read(&self, instance: &str, query: &LogQuery) -> Option<(LogStream, bool)> {
         let bytes = tokio::fs::read(self.0.join(Path::new(instance).file_name()?)).await.ok()?;
         let mut lines: Vec<Stored> = serde_json::from_slice(&bytes).ok()?;
         let span = query.since.map_or(0, |at| at.0)..=query.until.map_or(u64::MAX, |at| at.0);
         let is_cut = lines.len() as u64 >= LINES && span.contains(&(lines[0].0 / 1_000_000));
         lines.retain(|(ts_ns, ..)| span.contains(&(ts_ns / 1_000_000)));
+        let is_cut = is_cut && query.tail.is_none_or(|tail| tail > lines.len() as u64);
         let skipped = lines.len().saturating_sub(query.tail.unwrap_or(LINES).min(LINES) as usize);
         let lines = stream::iter(lines).skip(skipped).map(|(ts_ns, is_stderr, line)| {
             Ok(LogLine {

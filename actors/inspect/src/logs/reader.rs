@@ -179,8 +179,7 @@ impl LogReader {
             let verdict = skip.judge(&line);
             let is_new = verdict == Verdict::New;
             let is_doubted = continuity.as_mut().is_some_and(|it| it.doubts(&line, is_new));
-            let expects_all = self.position == LogPosition::Start || self.is_delayed;
-            if is_cut && expects_all && self.cursor().is_none() {
+            if is_cut && self.cursor().is_none() && self.expects_first_lines() {
                 self.report_gap("the log no longer has its first lines", Some(&line.ts)).await;
             }
             match verdict {
@@ -280,6 +279,11 @@ impl LogReader {
             LogPosition::After(cursor) => Some(cursor),
             LogPosition::Tail | LogPosition::Start | LogPosition::End => None,
         }
+    }
+
+    /// Returns false for the earlier lines of a present container, whose rotation is no surprise.
+    fn expects_first_lines(&self) -> bool {
+        self.position == LogPosition::Start || self.is_delayed || self.subject.borrow().is_gone
     }
 
     fn is_after_until(&self, line: &LogLine) -> bool {

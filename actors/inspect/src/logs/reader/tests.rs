@@ -200,6 +200,19 @@ fn a_tail_applies_once_even_if_it_is_empty() {
 }
 
 #[test]
+fn the_kept_lines_of_a_removed_container_do_not_look_whole() {
+    for is_gone in [false, true] {
+        let mut follower = Follower::new(LogPosition::Tail, LogQuery::default());
+        follower.write(2, 1);
+        follower.log.borrow_mut().rotated = 1;
+        follower.subject.send_modify(|it| it.is_gone = is_gone);
+        follower.read();
+        assert_eq!(follower.numbers, [1]);
+        assert_eq!(follower.gaps.len(), usize::from(is_gone));
+    }
+}
+
+#[test]
 fn the_first_line_after_until_ends_the_log() {
     let query = LogQuery { until: Some(WallMs(2_000)), ..LogQuery::default() };
     let mut follower = Follower::new(LogPosition::Start, query);
