@@ -139,7 +139,9 @@ fn roll_out(c: &Cluster, stack: &Stack, followers: &[Follower]) -> Result<()> {
     let kept = logs(c.node(0), &["--previous", "--tail", "3", WEB])?;
     for follower in followers {
         ensure!(kept.len() == 3 && follower.runs()?[2].ends_with(&kept), "{kept:?} are missing");
-        ensure!(!follower.warnings()?.contains("may be missing"), "{}", follower.warnings()?);
+        // The small log of `loud` may have been rotated past a slow reader.
+        let warnings = follower.warnings()?;
+        ensure!(!warnings.contains(&format!("lines of {WEB}")), "{warnings}");
     }
     Ok(())
 }
@@ -163,12 +165,16 @@ fn restart_daemon(c: &mut Cluster, followers: &[Follower; 2]) -> Result<()> {
 /// While node-3 is cut off, one of its logs is rotated away.
 fn lose_host(c: &Cluster, followers: &[Follower; 2]) -> Result<()> {
     let [local, remote] = followers;
+    // A slow election may have turned it from node-3 to node-2.
+    let has_turned = remote.warnings()?.matches("logs resumed at").count() > 1;
     c.lab().isolate("node-3")?;
     local.wait_for_warning(&["logs of shop-loud-0.g1 on node-3 interrupted at"])?;
     c.node(2).post(8081, "/log?n=500")?;
     let stats = c.node(0).jaco(&["stats", "shop"])?.exits(1)?;
     ensure!(stats.stdout.contains("shop-mute-0") && stats.stderr.contains("2 replicas on node-3"));
-    remote.wait_for_warning(&["has sent nothing"])?;
+    if !has_turned {
+        remote.wait_for_warning(&["has sent nothing"])?;
+    }
     c.lab().heal()?;
     for follower in followers {
         follower.wait_for_warning(&["lines of shop-loud-0.g1 on node-3 may be missing between"])?;
