@@ -69,7 +69,8 @@ pub(crate) fn written(state: &State, of: Option<&DeploymentName>) -> Vec<Written
         of.map_or(state.deployments.contains_key(&it.deployment), |name| it.deployment == *name)
     });
     let rows = copies.map(|copy| {
-        let users = state.users_of_file(copy).map(|it| it.id.replica.to_string());
+        let users = state.users_of_file(copy).chain(state.stopped_users(copy));
+        let users = users.map(|it| it.id.replica.to_string());
         WrittenFileRow {
             deployment: copy.deployment.to_string(),
             path: copy.key.clone(),

@@ -92,12 +92,13 @@ pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {
     let users = state.instances_on(&volume.node).filter(|i| mounts(state, i, &volume.name));
     let users = users.filter(|instance| instance.deployment == volume.deployment);
     let users = users.map(AsRef::as_ref).chain(state.users_of_file(volume));
+    let stopped = state.stopped_users(volume).map(|last| last.id.replica.to_string());
     VolumeView {
         name: volume.name.clone(),
         deployment: volume.deployment.to_string(),
         host: host_of(state, &volume.node),
         driver: volume.driver.clone(),
-        in_use_by: users.map(|instance| instance.id.to_string()).collect(),
+        in_use_by: users.map(|instance| instance.id.to_string()).chain(stopped).collect(),
         adopted: state.is_adopted(volume),
         lost: !state.nodes.contains_key(&volume.node),
     }

@@ -227,7 +227,8 @@ pub(super) fn remove(tx: &mut Tx<'_>, id: &NodeId, leaving: Leaving) -> Result<R
     }
     check_quorum_without(tx, &member)?;
     if leaving == Leaving::Drain {
-        check_not_pinned(tx, &member).map_err(|fault| {
+        let stopped = || super::stop::check_no_data_on(tx.state, &member);
+        check_not_pinned(tx, &member).and_then(|()| stopped()).map_err(|fault| {
             let hint = "--force removes the node all the same; what its volumes hold stays there";
             fault.with("hint", hint)
         })?;

@@ -1,11 +1,14 @@
 //! The `stop` and `start` commands. They mark services, and the scheduler acts on the marks.
+//!
+//! A stopped replica has no instance, so its data needs checks of its own.
 
 use super::Tx;
 use super::restart::{check_service, request_replacement, resume, slots};
+use crate::State;
 use jaco_model::command::Reply;
-use jaco_model::entity::{AuditType, Deployment, Desired};
+use jaco_model::entity::{AuditType, Deployment, Desired, Instance, Node, Slot, Volume};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, Fault, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -53,6 +56,38 @@ pub(super) fn start_services(
         }
     }
     started
+}
+
+/// Rejects the removal of a volume that a stopped replica mounts.
+pub(super) fn check_unused(state: &State, volume: &Volume) -> Result<(), Fault> {
+    let Some(user) = state.stopped_users(volume).next() else { return Ok(()) };
+    let message = format!("{} is stopped, and uses volume \"{}\"", user.id.replica, volume.name);
+    Err(Fault::new(ErrorCode::InUse, message)
+        .with("kind", "volume")
+        .with("name", &volume.name)
+        .with("by", &user.id.replica)
+        .with("hint", format!("`jaco scale {}/{}=0` releases it", user.deployment, user.service)))
+}
+
+/// Rejects the removal of a node that has the data of a stopped replica.
+pub(super) fn check_no_data_on(state: &State, node: &Node) -> Result<(), Fault> {
+    let has_folder = |last: &&Instance| {
+        state.current_specs_of(last).is_some_and(|(_, service)| service.data_folder().is_some())
+    };
+    let volumes = state.volumes.values().filter(|volume| volume.node == node.id);
+    let pinned: BTreeSet<&str> = volumes
+        .flat_map(|volume| state.stopped_users(volume))
+        .chain(state.stopped_on(&node.id).filter(has_folder))
+        .filter(|last| matches!(last.slot, Slot::Index(_)))
+        .map(|last| last.id.replica.as_str())
+        .collect();
+    if pinned.is_empty() {
+        return Ok(());
+    }
+    let list = Vec::from_iter(pinned).join(", ");
+    let message = format!("{} has the data of stopped replicas: {list}", node.name);
+    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "node");
+    Err(fault.with("name", &node.name).with("by", list))
 }
 
 fn validate(

@@ -277,6 +277,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
             let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
             return Err(fault.with("name", name).with("by", &user.id.replica));
         }
+        super::stop::check_unused(tx.state, volume)?;
     }
     for volume in existing {
         discard(tx, &volume);

@@ -2,10 +2,10 @@
 
 use super::{Verdict, assess_instance, wanted_count};
 use crate::State;
-use jaco_model::entity::{Deployment, Instance, InstanceState};
+use jaco_model::entity::{Deployment, Instance, InstanceState, Volume};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::view::OverrideView;
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
 
 impl State {
     /// Returns true if the service is stopped, or is being stopped.
@@ -52,6 +52,30 @@ impl State {
     /// repeat it.
     fn outlasts_stop(&self, instance: &Instance) -> bool {
         self.is_finished(instance) && assess_instance(self, instance).1 == Verdict::Finished
+    }
+
+    /// Returns the last instance of each stopped replica that ran on a member. The replicas of a
+    /// removed node do not count, so that their data can be given up.
+    pub(crate) fn stopped_on<'a>(&'a self, node: &'a NodeId) -> impl Iterator<Item = &'a Instance> {
+        let services = self.deployments.values().flat_map(|deployment| {
+            deployment.stopped.iter().map(move |it| (deployment.name.clone(), it.clone()))
+        });
+        services
+            .flat_map(move |service| self.replicas_of(&service))
+            .filter(move |replica| self.instances_of(&replica.id).next().is_none())
+            .filter_map(|replica| replica.past.last())
+            .filter(move |last| last.node == *node && self.nodes.contains_key(node))
+    }
+
+    /// Returns the last instance of each stopped replica that mounts a volume or written file at
+    /// its start.
+    pub fn stopped_users<'a>(&'a self, volume: &'a Volume) -> impl Iterator<Item = &'a Instance> {
+        self.stopped_on(&volume.node).filter(move |last| {
+            let Some((spec, service)) = self.current_specs_of(last) else { return false };
+            let volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
+            let files = service.container.files.iter().filter_map(|it| it.copy_name(&spec.name));
+            volumes.map(|it| it.name_for(&last.slot)).chain(files).any(|name| name == volume.name)
+        })
     }
 
     /// Returns the replica counts of the files that `jaco scale` overrides.
