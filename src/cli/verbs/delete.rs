@@ -95,11 +95,15 @@ fn of_project(globals: &Globals, client: &Client, removal: &Removal) -> Result<S
     let found = project::identify(globals)?;
     let name = found.name.name.to_string();
     let refusal = |message: String| {
-        let hint = format!("`jaco delete {name}` removes it");
+        let volumes = if removal.volumes { " --volumes" } else { "" };
+        let hint = format!("`jaco delete {name}{volumes}` removes it");
         Err(Fault::new(ErrorCode::Usage, message).with("hint", hint).into())
     };
-    // A script whose variable for the name is empty must not lose the project.
-    if removal.verb == "delete" && !has_terminal() && (!globals.yes || removal.volumes) {
+    // A script whose variable for the name is empty must not lose data, in a terminal either.
+    if removal.verb == "delete" && globals.yes && removal.volumes {
+        return refusal("delete --volumes --yes needs the name of the deployment".to_owned());
+    }
+    if removal.verb == "delete" && !globals.yes && !has_terminal() {
         return refusal("delete needs the name of the deployment without a terminal".to_owned());
     }
     if !found.name.explicit

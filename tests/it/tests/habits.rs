@@ -175,6 +175,8 @@ fn nothing_is_removed_by_surprise(user: &User<'_>) -> Result<()> {
         user.run(2, line)?;
     }
 
+    ensure!(user.terminal(80, "delete --volumes -y")?.exit_code()? == 2);
+
     // A directory that only has the name of a deployment.
     let checkout = other.dir().join("shop");
     fs::create_dir(&checkout)?;
