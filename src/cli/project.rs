@@ -17,6 +17,8 @@ pub(crate) struct Project {
     pub(crate) services: Vec<String>,
     /// All deployments of the cluster.
     pub(crate) deployments: Vec<String>,
+    /// The command line selects the project, with `compose`, `-p` or the like.
+    pub(crate) is_selected: bool,
 }
 
 impl Project {
@@ -26,14 +28,14 @@ impl Project {
             Some(name) => (name.clone(), Vec::new()),
             None => match identify(globals) {
                 Ok(found) => (found.name.name.to_string(), found.services),
-                Err(failure) if !globals.project.compose.is_empty() => return Err(failure),
+                Err(failure) if is_selected(globals) => return Err(failure),
                 Err(_) => return Ok(None),
             },
         };
         let all = client.call(ListDeployments {})?;
         services.extend(all.iter().filter(|it| it.name == name).flat_map(|it| it.services.clone()));
         let deployments = all.into_iter().map(|it| it.name).collect();
-        Ok(Some(Project { name, services, deployments }))
+        Ok(Some(Project { name, services, deployments, is_selected: is_selected(globals) }))
     }
 
     /// Returns true if `word` means one of the services. A deployment or replica of that name wins.
@@ -41,6 +43,10 @@ impl Project {
     fn means_service(&self, word: &str, is_replica: impl FnOnce() -> bool) -> bool {
         let services = || self.services.iter().map(String::as_str);
         let deployments = || self.deployments.iter().map(String::as_str);
+        // `compose stop db` must not stop another deployment that is named `db`.
+        if self.is_selected && deployments().any(|name| name == word) {
+            return word != self.name || services().any(|name| name == word);
+        }
         let is_meant = services().any(|name| name == word)
             || (closest(word, services()).is_some() && closest(word, deployments()).is_none());
         // The id of a replica starts with the name of its deployment.
@@ -95,9 +101,12 @@ pub(crate) fn filter(
     client: &Client,
     given: Option<&str>,
 ) -> Result<Option<String>, Failure> {
+    (given.is_some() || is_selected(globals)).then(|| target(globals, client, given)).transpose()
+}
+
+fn is_selected(globals: &Globals) -> bool {
     let flags = &globals.project;
-    let is_selected = flags.name.is_some() || flags.path.is_some() || !flags.compose.is_empty();
-    (given.is_some() || is_selected).then(|| target(globals, client, given)).transpose()
+    flags.name.is_some() || flags.path.is_some() || !flags.compose.is_empty()
 }
 
 /// Runs a verb that takes only whole deployments, and explains that if it was given a service.
@@ -141,7 +150,10 @@ pub(crate) fn identify(globals: &Globals) -> Result<Identity, Failure> {
         let cause = problems.faults().into_iter().next().map(|it| it.message).unwrap_or_default();
         // That advice is for the verbs that read the files.
         let cause = cause.trim_end_matches("; pass --compose explicitly");
-        let message = "name a deployment, or run this in the directory of a project";
+        let message = match is_selected(globals) {
+            true => "the project was not found; run this in its directory, or name it with -p",
+            false => "name a deployment, or run this in the directory of a project",
+        };
         Fault::new(ErrorCode::Usage, message).with("cause", cause).into()
     })
 }
@@ -156,7 +168,8 @@ mod tests {
         let project = Project {
             name: "shop".to_owned(),
             services: names("web blog blog-db-0 blog-feed worker"),
-            deployments: names("shop blog"),
+            deployments: names("shop blog redis"),
+            is_selected: false,
         };
         for (word, wanted) in [
             ("web", true),
@@ -169,6 +182,10 @@ mod tests {
             ("postgres", false),
         ] {
             assert_eq!(project.means_service(word, || word.ends_with("-0")), wanted, "{word}");
+        }
+        let selected = Project { is_selected: true, ..project };
+        for (word, wanted) in [("blog", true), ("redis", true), ("shop", false)] {
+            assert_eq!(selected.means_service(word, || false), wanted, "{word}");
         }
     }
 }

@@ -118,7 +118,15 @@ fn of_project(globals: &Globals, client: &Client, removal: &Removal) -> Result<S
 /// such a name is not what the user means.
 fn refuse_services(globals: &Globals, client: &Client, names: &[String]) -> Outcome {
     let found = Project::find(globals, client)?;
-    let Some(Project { name: project, services, deployments }) = found else { return Ok(()) };
+    let Some(Project { name: project, services, deployments, is_selected }) = found else {
+        return Ok(());
+    };
+    let is_foreign = |name: &&String| is_selected && **name != project && !services.contains(*name);
+    if let Some(name) = names.iter().find(is_foreign) {
+        let message = format!("{name} is not a part of project {project}");
+        let hint = format!("`jaco delete {name}` removes a deployment of that name");
+        return Err(Fault::new(ErrorCode::Usage, message).with("hint", hint).into());
+    }
     let Some(name) = names.iter().find(|name| services.contains(name)) else { return Ok(()) };
     let mut hint = format!(
         "`jaco stop {project}/{name}` stops it; to remove it, delete it from the compose file and \
