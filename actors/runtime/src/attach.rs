@@ -3,10 +3,13 @@
 //! bollard guesses from the first byte whether output has headers, and hides the socket.
 
 use crate::engine::Engine;
+use bytes::BytesMut;
 use jaco_runtime_core::EngineFault;
 use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, ReadBuf};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -17,11 +20,13 @@ const TEXT_MAX: u64 = 4096;
 const FRAME_MAX: usize = 1 << 20;
 /// Frames that are ready are joined up to this size.
 const JOINED_MAX: usize = 128 << 10;
+/// More than the pipes and the engine's buffers hold for the two streams of a process.
+const AHEAD_MAX: usize = 4 << 20;
 const HEADER: usize = 8;
 
 /// The output of a process.
 #[derive(Debug)]
-pub(crate) struct Output(BufReader<OwnedReadHalf>);
+pub(crate) struct Output(BufReader<Source>);
 
 impl Engine {
     /// Posts a request that turns its connection into the streams of a process.
@@ -35,8 +40,7 @@ impl Engine {
         let attach = async {
             let (reader, mut writer) = UnixStream::connect(self.socket()).await?.into_split();
             writer.write_all(request.as_bytes()).await?;
-            let (mut reader, mut head) =
-                (BufReader::with_capacity(JOINED_MAX, reader), String::new());
+            let (Output(mut reader), mut head) = (Output::new(reader), String::new());
             let mut text = (&mut reader).take(TEXT_MAX);
             while !head.ends_with("\r\n\r\n") && text.read_line(&mut head).await? > 0 {}
             if head.split(' ').nth(1) == Some("101") {
@@ -60,9 +64,24 @@ impl Engine {
 }
 
 impl Output {
+    fn new(socket: OwnedReadHalf) -> Output {
+        Output(BufReader::with_capacity(JOINED_MAX, Source { ahead: BytesMut::new(), socket }))
+    }
+
     /// Completes when there is output, or its end. Cancel safe.
     pub(crate) async fn ready(&mut self) {
         let _ = self.0.fill_buf().await;
+    }
+
+    /// Takes output from the engine for later reads, up to its end or [`AHEAD_MAX`]. Cancel safe.
+    pub(crate) async fn read_ahead(&mut self) {
+        let Source { ahead, socket } = self.0.get_mut();
+        while ahead.len() < AHEAD_MAX {
+            ahead.reserve(JOINED_MAX);
+            if !matches!(socket.read_buf(ahead).await, Ok(1..)) {
+                return;
+            }
+        }
     }
 
     /// Returns bytes, and whether they are from standard error. `None` is the end, or a failure.
@@ -79,5 +98,59 @@ impl Output {
                 return Some((stream == 2, bytes));
             }
         }
+    }
+}
+
+/// A socket, after the bytes that were read ahead from it.
+#[derive(Debug)]
+struct Source {
+    ahead: BytesMut,
+    socket: OwnedReadHalf,
+}
+
+impl AsyncRead for Source {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let Source { ahead, socket } = self.get_mut();
+        if ahead.is_empty() {
+            return Pin::new(socket).poll_read(context, buffer);
+        }
+        let size = ahead.len().min(buffer.remaining());
+        buffer.put_slice(&ahead.split_to(size));
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn output_that_was_read_ahead_is_whole_and_in_order() {
+        let (socket, mut engine) = UnixStream::pair().unwrap();
+        let (reader, _writer) = socket.into_split();
+        let mut output = Output::new(reader);
+        // More than a socket holds, so the engine can finish only if its output is taken.
+        let sent: Vec<u8> = (0..64).flat_map(|fill| vec![fill; 0x8000]).collect();
+        let write = async {
+            for frame in sent.chunks(0x8000) {
+                engine.write_all(&[1, 0, 0, 0, 0, 0, 0x80, 0]).await.unwrap();
+                engine.write_all(frame).await.unwrap();
+            }
+            engine.shutdown().await.unwrap();
+        };
+        let read = async {
+            let (_, first) = output.read().await.unwrap();
+            output.read_ahead().await;
+            first
+        };
+        let ((), mut received) = tokio::join!(write, read);
+        while let Some((_, bytes)) = output.read().await {
+            received.extend(bytes);
+        }
+        assert!(received == sent, "{} of {} bytes", received.len(), sent.len());
     }
 }

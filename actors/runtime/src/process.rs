@@ -10,6 +10,8 @@ use jaco_kit::task;
 use jaco_runtime_core::EngineFault;
 use rustix::process::Pid;
 pub use rustix::process::Signal;
+use std::convert::Infallible;
+use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -26,6 +28,8 @@ const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-^";
 /// The time for the engine to start a process, or to tell its exit code after its output.
 const SETTLE_WITHIN: Duration = Duration::from_secs(30);
 const POLL_EVERY: Duration = Duration::from_millis(25);
+/// Far less than the time for which the engine keeps the output of a command that has ended.
+const CHECK_END_EVERY: Duration = Duration::from_millis(100);
 
 /// A command and its surroundings.
 #[derive(Debug)]
@@ -131,6 +135,18 @@ impl Process {
     /// Returns output, and whether it is from standard error, or `None` at its end.
     pub async fn read(&self) -> Option<(bool, Vec<u8>)> {
         self.output.lock().await.read().await
+    }
+
+    /// Stores the rest of the output once the command has ended. A caller must poll this whenever it
+    /// does not read: 2 s after the end, the engine drops what is left in the command's pipes and
+    /// reports a normal end. Cancel safe.
+    pub async fn keep_output(&self) -> Infallible {
+        // The engine answers no question about the command during those 2 s.
+        while self.pid.is_some_and(|pid| processes::belongs_to(&self.container, pid)) {
+            sleep(CHECK_END_EVERY).await;
+        }
+        self.output.lock().await.read_ahead().await;
+        pending().await
     }
 
     /// Writes input, as fast as the command reads it. Input that it no longer takes is dropped.

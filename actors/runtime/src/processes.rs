@@ -73,7 +73,7 @@ pub(crate) fn kill_command(container: &str, leader: Pid) {
 }
 
 /// If the engine runs in another PID namespace, its pids name other processes here.
-fn belongs_to(container: &str, pid: Pid) -> bool {
+pub(crate) fn belongs_to(container: &str, pid: Pid) -> bool {
     cgroups_of(pid).is_some_and(|cgroups| is_in(&cgroups, container))
 }
 

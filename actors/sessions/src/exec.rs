@@ -131,7 +131,12 @@ async fn pass_output(
     output: &Output,
 ) -> Result<u8, Fault> {
     while let Some((is_stderr, bytes)) = process.read().await {
-        output.send(Frame::Data(if is_stderr { STDERR } else { STDOUT }, bytes)).await?;
+        let frame = Frame::Data(if is_stderr { STDERR } else { STDOUT }, bytes);
+        tokio::select! {
+            biased;
+            sent = output.send(frame) => sent?,
+            never = process.keep_output() => match never {},
+        }
     }
     process.exit_code().await.map_err(|fault| engine_fault(container, &fault))
 }
