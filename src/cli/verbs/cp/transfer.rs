@@ -56,6 +56,10 @@ pub(super) fn run(
         }
         Some(Err(Failure::Fault(mut body))) => {
             body.error.message = plain(&body.error.message);
+            // The node has ended the session. The exit code of `Canceled` would claim a Ctrl-C.
+            if body.error.code == ErrorCode::Canceled {
+                body.error.code = ErrorCode::NodeUnreachable;
+            }
             Err(Failure::Fault(body))
         }
         Some(Err(silent)) => Err(silent),
