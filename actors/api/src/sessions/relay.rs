@@ -16,7 +16,8 @@ use jaco_endpoints::reply::Session;
 use jaco_endpoints::{Route, bad_request};
 use jaco_kit::task;
 use jaco_link::{CLIENT_SILENCE_MAX, unless_silent};
-use jaco_model::{ErrorCode, Fault, InstanceId};
+use jaco_model::entity::Instance;
+use jaco_model::{ErrorCode, Fault};
 use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::time::Duration;
@@ -105,7 +106,7 @@ async fn relay(
         pending().await
     };
     let announce = async {
-        until_leaving(api.states.clone(), &instance.id).await;
+        until_leaving(api.states.clone(), &instance).await;
         let _ = output.send(Frame::from(Control::Leaving).to_bytes()).await;
         pending().await
     };
@@ -160,8 +161,11 @@ async fn finish(
     tokio::join!(report, drain);
 }
 
-async fn until_leaving(mut states: States, id: &InstanceId) {
-    while states.take_current().instances.get(id).is_some_and(|it| !is_leaving(it)) {
+async fn until_leaving(mut states: States, entered: &Instance) {
+    // A session is bound to one container, and the states between two may never be reported.
+    let stays =
+        |it: &Instance| !is_leaving(it) && it.status.container_id == entered.status.container_id;
+    while states.take_current().instances.get(&entered.id).is_some_and(|it| stays(it)) {
         if states.changed().await.is_none() {
             return;
         }
