@@ -8,6 +8,8 @@ use std::str::FromStr;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
+const FREE_PORT_RETRIES: usize = 8;
+
 /// A local port, which is 0 for a free one, and the container's port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mapping {
@@ -43,22 +45,15 @@ impl Listeners {
         mappings: &[Mapping],
     ) -> Result<Listeners, Fault> {
         let mut listeners = Vec::new();
-        for &Mapping { local, remote } in mappings {
-            let first = SocketAddr::new(address.unwrap_or(Ipv4Addr::LOCALHOST.into()), local);
-            let bound = TcpListener::bind(first).await.and_then(|it| Ok((it.local_addr()?, it)));
-            let (first, listener) = bound.map_err(|error| refusal(first, remote, &error))?;
-            listeners.push((listener, first, remote));
-            let second = SocketAddr::new(Ipv6Addr::LOCALHOST.into(), first.port());
-            if address.is_none() {
-                match TcpListener::bind(second).await {
-                    Ok(listener) => listeners.push((listener, second, remote)),
-                    Err(error) if error.kind() == ErrorKind::AddrInUse => {
-                        return Err(refusal(second, remote, &error));
-                    }
-                    // This host has no IPv6.
-                    Err(_) => {}
+        for &mapping in mappings {
+            let mut bound = bind_mapping(address, mapping).await;
+            // The port that is free on 127.0.0.1 may be in use on ::1.
+            for _ in 0..FREE_PORT_RETRIES {
+                if mapping.local == 0 && bound.is_err() {
+                    bound = bind_mapping(address, mapping).await;
                 }
             }
+            listeners.extend(bound?);
         }
         Ok(Listeners(listeners))
     }
@@ -78,6 +73,28 @@ impl Listeners {
             }
         }
     }
+}
+
+async fn bind_mapping(
+    address: Option<IpAddr>,
+    Mapping { local, remote }: Mapping,
+) -> Result<Vec<(TcpListener, SocketAddr, u16)>, Fault> {
+    let first = SocketAddr::new(address.unwrap_or(Ipv4Addr::LOCALHOST.into()), local);
+    let bound = TcpListener::bind(first).await.and_then(|it| Ok((it.local_addr()?, it)));
+    let (first, listener) = bound.map_err(|error| refusal(first, remote, &error))?;
+    let mut listeners = vec![(listener, first, remote)];
+    let second = SocketAddr::new(Ipv6Addr::LOCALHOST.into(), first.port());
+    if address.is_none() {
+        match TcpListener::bind(second).await {
+            Ok(listener) => listeners.push((listener, second, remote)),
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                return Err(refusal(second, remote, &error));
+            }
+            // This host has no IPv6.
+            Err(_) => {}
+        }
+    }
+    Ok(listeners)
 }
 
 fn refusal(address: SocketAddr, remote: u16, error: &io::Error) -> Fault {
