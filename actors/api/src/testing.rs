@@ -18,7 +18,7 @@ use jaco_model::view::{
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::rpc::{Handlers, Rpc};
 use jaco_state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -31,6 +31,7 @@ pub(crate) struct TestDaemon {
     directory: tempfile::TempDir,
     /// The volumes, paths and writers of each node. A node without an entry has none.
     pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
+    pub(crate) suspects: Mutex<BTreeSet<NodeId>>,
     /// The number of consistent reads.
     pub(crate) reads: AtomicUsize,
 }
@@ -46,6 +47,7 @@ impl TestDaemon {
             },
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
+            suspects: Mutex::default(),
             reads: AtomicUsize::default(),
         })
     }
@@ -169,7 +171,7 @@ impl Backend for TestDaemon {
     }
 
     fn peer_reachability(&self) -> PeerReachability {
-        PeerReachability::default()
+        PeerReachability { suspects: self.suspects.lock().unwrap().clone(), ..Default::default() }
     }
 
     fn connect(&self, address: String) -> BoxFuture<Result<(), String>> {

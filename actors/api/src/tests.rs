@@ -6,6 +6,7 @@ mod every_endpoint;
 mod matrix;
 mod reach;
 mod resources;
+mod sessions;
 mod stop;
 mod tokens;
 mod uploads;
