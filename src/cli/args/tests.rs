@@ -46,6 +46,28 @@ fn words_are_rewritten_for_argh() {
 }
 
 #[test]
+fn flags_end_at_the_first_word_of_a_program() {
+    for (typed, given) in [
+        ("exec db pg_dump -t users", "exec -- db pg_dump -t users"),
+        ("exec -it db -u app psql -u other", "exec -i -t -u app -- db psql -u other"),
+        ("exec db -- ls -l", "exec -- db ls -l"),
+        ("exec db git log -- a --", "exec -- db git log -- a --"),
+        ("exec db tool -qv -o json --tail=5", "exec -- db tool -qv -o json --tail=5"),
+        ("debug --image tools web ps --image", "debug --image tools -- web ps --image"),
+        ("docker compose exec -T db rm -v a", "exec -T -- db rm -v a"),
+    ] {
+        assert_eq!(rewritten(typed), given, "{typed}");
+    }
+    let Ok(Parsed::Run(globals, jaco)) = parse(&words("exec db help --help --version -q -- a"))
+    else {
+        panic!("the words are the program's")
+    };
+    let (parsed, command) =
+        (format!("{jaco:?}"), r#"["help", "--help", "--version", "-q", "--", "a"]"#);
+    assert!(!globals.quiet && parsed.contains(command), "{parsed}");
+}
+
+#[test]
 fn global_flags_are_accepted_in_any_position() {
     for line in [
         "-o json -qy --socket /s status shop",
