@@ -57,7 +57,7 @@ fn both_ways(client: &Node, server: &Node) -> Result<()> {
         "exec 2>&1
         $JACO cp -a tree shop/app:/data
         $JACO cp -a shop/app:/data/tree back
-        $JACO cp shop/app:/data/tree/. - | $JACO cp - shop/app:/data/tree/sub/empty/
+        $JACO cp shop/app:/data/tree/. - >tree.tar; $JACO cp - shop/app:/data/tree/sub/empty/ <tree.tar
         mkdir streamed; $JACO cp shop/app:/data/tree/sub/empty/. - | tar -xC streamed
         diff -r --no-dereference tree streamed",
     )?;

@@ -31,6 +31,7 @@ fn sessions_reach_every_replica_and_never_pass_a_part_for_the_whole() -> Result<
         codes_and_streams_are_the_programs_own(c, &team)?;
         an_editor_has_a_terminal(c, &team)?;
         debug_brings_tools(c, &team)?;
+        a_stalled_reader_gets_the_end(c, &team)?;
         a_forward_outlives_a_rollout(c, &team)?;
         a_cut_dump_is_not_taken(c, &team)
     })
@@ -74,7 +75,12 @@ impl Team {
     fn new(c: &Cluster) -> Result<Team> {
         import_stock_images(c)?;
         let mut tools = with_libraries(&Program::fetch("nano", "nano")?, "bin/nano")?;
-        tools.extend(with_libraries(&Program::fetch("coreutils", "cat")?, "bin/cat")?);
+        for name in ["cat", "dd", "timeout"] {
+            tools.extend(with_libraries(
+                &Program::fetch("coreutils", name)?,
+                &format!("bin/{name}"),
+            )?);
+        }
         tools.extend(
             [("bin/sh", "/bin/dash"), ("lib/terminfo/x/xterm", "/lib/terminfo/x/xterm")]
                 .into_iter()
@@ -177,7 +183,7 @@ fn codes_and_streams_are_the_programs_own(c: &Cluster, team: &Team) -> Result<()
 }
 
 fn an_editor_has_a_terminal(c: &Cluster, team: &Team) -> Result<()> {
-    let shell = team.shell(c, Way::Tls, "jaco debug --image tools:1 web")?;
+    let shell = team.shell(c, Way::Ssh, "jaco debug --image tools:1 web")?;
     let tmux = Tmux::start(team.laptop.host(), &shell, 80, 24)?;
     tmux.wait_for("#")?;
     tmux.type_text("nano /note; cat /note; exit 3\n")?;
@@ -210,6 +216,15 @@ fn debug_brings_tools(c: &Cluster, team: &Team) -> Result<()> {
         let lists = c.nodes().iter().map(list).collect::<Result<Vec<Run>>>()?;
         Ok(lists.iter().all(|it| it.stdout.is_empty()).then_some(()))
     })
+}
+
+/// The command ends while all buffers are full. The engine keeps its last output for only 2 s.
+fn a_stalled_reader_gets_the_end(c: &Cluster, team: &Team) -> Result<()> {
+    let line = "jaco debug --image tools:1 db sh -c 'timeout -s INT 2 dd if=/dev/zero bs=4096 2>/n; cat /n >&2' \
+        | { dd bs=1 count=1 status=none; sleep 6; cat; } | wc -c";
+    let run = team.run(c, Way::Node(0), line)?;
+    ensure!(run.stderr.contains(&format!("\n{} bytes", run.stdout.trim())), "{run:?}");
+    Ok(())
 }
 
 fn a_forward_outlives_a_rollout(c: &Cluster, team: &Team) -> Result<()> {

@@ -86,6 +86,10 @@ fn no_instance(state: &State, target: &Target, query: &SessionQuery) -> Fault {
     {
         return jaco_state::stopped_fault(deployment, Some(service));
     }
+    if let Target::Instance(_) = target {
+        // It does not come back, so a client must not wait for it.
+        return Fault::new(ErrorCode::NotFound, format!("{name} has ended")).with("name", name);
+    }
     let message = match query.index {
         Some(index) => format!("{name} has no running replica with the index {index}"),
         None => format!("{name} has no running container"),

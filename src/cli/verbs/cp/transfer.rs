@@ -1,6 +1,7 @@
 //! Connects a copy session to a thread that reads or writes local files.
 
 use crate::client::Client;
+use crate::ssh::printable;
 use crate::stdio::QUEUED;
 use crate::{Failure, Globals, Outcome, notice};
 use jaco_endpoints::frame::{Control, Frame, READ_SIZE, STDIN, STDOUT};
@@ -36,7 +37,9 @@ pub(super) fn run(
     let session = async move {
         let receive = async |frame| {
             match frame {
-                Frame::Control(Control::Notice { message }) => notice(globals, &plain(&message)),
+                Frame::Control(Control::Notice { message }) => {
+                    notice(globals, &printable(&message))
+                }
                 Frame::Control(_) => {}
                 Frame::Data(..) => _ = to_thread.send(frame).await,
             }
@@ -55,7 +58,7 @@ pub(super) fn run(
             Ok(())
         }
         Some(Err(Failure::Fault(mut body))) => {
-            body.error.message = plain(&body.error.message);
+            body.error.message = printable(&body.error.message);
             // The node has ended the session. The exit code of `Canceled` would claim a Ctrl-C.
             if body.error.code == ErrorCode::Canceled {
                 body.error.code = ErrorCode::NodeUnreachable;
@@ -66,11 +69,6 @@ pub(super) fn run(
         None => Err(Fault::new(ErrorCode::Canceled, "the copy was interrupted").into()),
     };
     (outcome, thread)
-}
-
-/// Messages name paths that the container has chosen.
-fn plain(message: &str) -> String {
-    message.replace(char::is_control, "?")
 }
 
 /// Converts an error of a local file or of an archive.

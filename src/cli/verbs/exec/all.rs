@@ -3,6 +3,7 @@
 use super::attached::{check_output, explain_cut};
 use super::{replicas_of, with_exit_code};
 use crate::client::Client;
+use crate::ssh::printable;
 use crate::stdio::{Block, write_output};
 use crate::{Failure, Format};
 use futures_util::{StreamExt, stream};
@@ -45,11 +46,16 @@ async fn run_one(client: &Client, call: Exec, output: &Sender<Block>) -> u8 {
         let (input, frames) = channel(1);
         let _ = input.try_send(Control::End { channel: STDIN }.into());
         let receive = async |frame| {
-            if let Frame::Data(channel, bytes) = frame {
-                let (_, lines) = &mut lines[usize::from(channel == STDERR)];
-                // The writer reports its error.
-                let _ = output.send((channel, lines.push(&bytes))).await;
-            }
+            let (channel, bytes) = match frame {
+                Frame::Data(channel, bytes) => (channel, bytes),
+                Frame::Control(Control::Notice { message }) => {
+                    (STDERR, format!("{}\n", printable(&message)).into_bytes())
+                }
+                Frame::Control(_) => return Ok(()),
+            };
+            let (_, lines) = &mut lines[usize::from(channel == STDERR)];
+            // The writer reports its error.
+            let _ = output.send((channel, lines.push(&bytes))).await;
             Ok(())
         };
         let ended = session.run(frames, receive).await;
