@@ -19,7 +19,7 @@ const TREE: &str = "
     head -c 5000000 /dev/urandom >large
     echo text >sub/$(printf 'long-name%.0s' {1..15}); : >'with space'
     ln large sub/twin; ln -s ../large sub/link; ln -s /nowhere dangling
-    chown 70:71 large; chmod 4750 large; chmod 500 sub
+    echo run >tool; chown 70:71 large tool; chmod 750 large; chmod 4750 tool; chmod 500 sub
     find . -exec touch -h -d 2020-02-02 {} +";
 
 /// Prints all that a copy of the current directory has to keep.
@@ -72,7 +72,7 @@ fn both_ways(client: &Node, server: &Node) -> Result<()> {
         "$JACO cp shop/app:/data/tree/sub/link link; readlink link
         $JACO cp -L shop/app:/data/tree/sub/link followed; cmp followed tree/large
         $JACO cp -L tree/sub/link shop/app:/data/followed
-        stat -c '%u %a' followed",
+        $JACO cp shop/app:/data/tree/tool .; stat -c '%u %a' tool",
     )?;
     ensure!(links == "../large\n0 750", "{links}");
     let owner = shell(server, "stat -c '%u %s' data/followed; ls -A data")?;

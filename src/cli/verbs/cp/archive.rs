@@ -7,6 +7,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Component, Path, PathBuf};
 
 pub(super) const BLOCK: usize = 512;
+/// The set-user-ID and set-group-ID bits of a mode.
+pub(super) const SET_ID: u32 = 0o6000;
 
 /// The first bytes of gzip, bzip2, xz and zstd streams, which the engine unpacks itself.
 const COMPRESSED: [&[u8]; 4] = [b"\x1f\x8b\x08", b"BZh", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd"];

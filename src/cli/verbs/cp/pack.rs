@@ -2,7 +2,7 @@
 //!
 //! Nothing is written after an error, so an archive that lacks something also lacks its end.
 
-use super::archive::{BLOCK, naming};
+use super::archive::{BLOCK, SET_ID, naming};
 use jaco_endpoints::CopyTarget;
 use jaco_endpoints::frame::READ_SIZE;
 use std::collections::BTreeMap;
@@ -61,14 +61,17 @@ impl Packer<'_> {
     fn file(&mut self, path: &Path, name: &Path) -> io::Result<()> {
         let file = File::open(path)?;
         let found = file.metadata()?;
-        if found.nlink() > 1 {
+        // The engine drops these bits when it creates a hard link.
+        let may_link = found.mode() & SET_ID == 0;
+        let staging = self.staging.filter(|_| may_link);
+        if may_link && found.nlink() > 1 {
             let first =
                 self.linked.entry((found.dev(), found.ino())).or_insert(name.into()).clone();
             if first != name {
                 return self.header(EntryType::Link, name, &found, Some(&first));
             }
         }
-        self.header(EntryType::Regular, self.staging.unwrap_or(name), &found, None)?;
+        self.header(EntryType::Regular, staging.unwrap_or(name), &found, None)?;
         let size = found.len();
         let mut content = io::BufReader::with_capacity(READ_SIZE, file.take(size));
         if io::copy(&mut content, self.output)? < size {
@@ -76,7 +79,7 @@ impl Packer<'_> {
         }
         let padding = size.next_multiple_of(BLOCK as u64) - size;
         self.output.write_all(&[0; BLOCK][..padding as usize])?;
-        match self.staging {
+        match staging {
             Some(staging) => self.header(EntryType::Link, name, &found, Some(staging)),
             None => Ok(()),
         }

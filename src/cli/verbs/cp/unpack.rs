@@ -4,7 +4,7 @@
 //! is whole. Each entry must lie in a directory of the same archive, so none is written through a
 //! link.
 
-use super::archive::{for_each_entry, leaves_destination, naming, relative};
+use super::archive::{SET_ID, for_each_entry, leaves_destination, naming, relative};
 use jaco_endpoints::CopySource;
 use jaco_endpoints::frame::READ_SIZE;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
@@ -14,9 +14,6 @@ use std::io::{self, BufReader, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 use tar::{Entry, EntryType, Header};
-
-/// Set-user-ID and set-group-ID. On a file of another owner they would grant that owner's rights.
-const SET_ID: u32 = 0o6000;
 
 /// Unpacks the archive of `source` as `target`, or into it if that is a directory already. Returns
 /// the pipes and devices, which are left out.
@@ -204,6 +201,7 @@ impl Attributes {
         let has_owner =
             self.owner.is_some_and(|(uid, gid)| lchown(path, Some(uid), Some(gid)).is_ok());
         if let Some(mode) = self.mode {
+            // On a file of another owner these bits would grant that owner's rights.
             let mode = if has_owner || path.is_dir() { mode } else { mode & !SET_ID };
             fs::set_permissions(path, Permissions::from_mode(mode))?;
         }
