@@ -4,7 +4,7 @@
 //! the container, and does not see what exists only in the container's mount namespace.
 
 use crate::engine::Engine;
-use crate::error::{fault, is_not_found};
+use crate::error::{fault, is_not_found, status};
 use bollard::models::{ContainerInspectResponse, MountPoint};
 use bollard::query_parameters::{
     ContainerArchiveInfoOptionsBuilder, DownloadFromContainerOptionsBuilder,
@@ -53,7 +53,7 @@ impl Engine {
         &self,
         container: &str,
     ) -> Result<Vec<(String, Storage)>, EngineFault> {
-        let found = self.command_client().inspect_container(container, None).await;
+        let found = self.inspect_container(container).await;
         found.map(mount_points).map_err(|error| fault("inspect", &error))
     }
 
@@ -81,7 +81,7 @@ impl Engine {
     ) -> impl Stream<Item = Result<Bytes, EngineFault>> {
         let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
         let archive = self.command_client().download_from_container(container, Some(options));
-        archive.map_err(|error| fault("copy", &error))
+        archive.map_err(|error| copy_fault(&error))
     }
 
     /// Unpacks a tar archive in a directory. No file replaces a directory, and no directory a file.
@@ -96,7 +96,7 @@ impl Engine {
         let options = options.no_overwrite_dir_non_dir("true").build();
         let (docker, body) = (self.client(UPLOAD_TIMEOUT), bollard::body_try_stream(archive));
         let sent = docker.upload_to_container(container, Some(options), body).await;
-        sent.map_err(|error| fault("copy", &error))
+        sent.map_err(|error| copy_fault(&error))
     }
 
     /// Creates the private directory `name` in `directory`, for files that get their real names by
@@ -131,6 +131,14 @@ impl Engine {
         let left = self.path_entry(container, &format!("{directory}/{name}")).await;
         left.is_ok_and(|it| it == PathEntry::Missing)
     }
+}
+
+fn copy_fault(error: &bollard::errors::Error) -> EngineFault {
+    let mut fault = fault("copy", error);
+    if status(error).is_none() {
+        fault.reason = format!("the Docker Engine has broken off the copy: {}", fault.reason);
+    }
+    fault
 }
 
 fn mount_points(container: ContainerInspectResponse) -> Vec<(String, Storage)> {

@@ -66,7 +66,7 @@ impl Engine {
 
     /// The addresses under which the host reaches a running container.
     async fn addresses(&self, container: &str) -> Result<Vec<Ipv4Addr>, EngineFault> {
-        let found = self.query_client().inspect_container(container, None).await;
+        let found = self.inspect_container(container).await;
         let found = found.map_err(|error| fault("inspect", &error))?;
         if found.state.and_then(|state| state.running) != Some(true) {
             return Err(EngineFault {
@@ -87,7 +87,7 @@ impl Engine {
     /// Concatenates files of proc_pid_net(5).
     async fn network_tables(&self, container: &str, names: &[&str]) -> Result<String, EngineFault> {
         const OP: &str = "read sockets";
-        let found = self.query_client().inspect_container(container, None).await;
+        let found = self.inspect_container(container).await;
         let found = found.map_err(|error| fault(OP, &error))?;
         let pid = found.state.and_then(|state| state.pid).unwrap_or_default();
         let mut lines = String::new();

@@ -48,7 +48,7 @@ impl Engine {
     /// Returns the engine's status of a container, such as `running` or `exited`, by id or name.
     /// Returns `None` if the container does not exist.
     pub async fn container_state(&self, container: &str) -> Result<Option<String>, EngineFault> {
-        match self.query_client().inspect_container(container, None).await {
+        match self.inspect_container(container).await {
             Ok(found) => {
                 let status = found.state.and_then(|state| state.status);
                 Ok(status.map(|status| status.to_string()))
@@ -63,7 +63,7 @@ impl Engine {
         &self,
         container: &str,
     ) -> Result<Option<ContainerFacts>, EngineFault> {
-        match self.query_client().inspect_container(container, None).await {
+        match self.inspect_container(container).await {
             Ok(response) => Ok(Some(container_facts(response))),
             Err(error) if is_not_found(&error) => Ok(None),
             Err(error) => Err(fault("inspect", &error)),
@@ -145,7 +145,7 @@ impl Engine {
         if shift == IdShift::default() {
             return Ok(shift);
         }
-        let found = self.query_client().inspect_container(container, None).await;
+        let found = self.inspect_container(container).await;
         let host = found.map_err(|error| fault("start", &error))?.host_config;
         let is_host = host.and_then(|it| it.userns_mode).is_some_and(|mode| mode == "host");
         Ok(if is_host { IdShift::default() } else { shift })
@@ -170,7 +170,8 @@ impl Engine {
         let seconds = i32::try_from(whole_seconds(grace)).unwrap_or(i32::MAX);
         let options = StopContainerOptionsBuilder::new().t(seconds).build();
         let docker = self.client(grace.std() + STOP_MARGIN);
-        ignore_not_found("stop", docker.stop_container(container, Some(options)).await)
+        let stop = docker.stop_container(container, Some(options));
+        ignore_not_found("stop", self.cutting_copies(container, stop).await)
     }
 
     /// Like [`Engine::stop`], but does not signal a process again that a previous daemon has
@@ -197,7 +198,8 @@ impl Engine {
         let _ = tokio::time::timeout(left, Box::pin(docker.wait_container(container, None)).next())
             .await;
         files.remove(&note).await;
-        match self.command_client().kill_container(container, None).await {
+        let docker = self.command_client();
+        match self.cutting_copies(container, docker.kill_container(container, None)).await {
             // 409 means that the container is not running.
             Err(error) if status(&error) == Some(409) => Ok(()),
             killed => ignore_not_found("stop", killed),
@@ -206,7 +208,7 @@ impl Engine {
 
     /// Removes a stopped container and its anonymous volumes.
     pub(crate) async fn remove(&self, container: &str, files: &Files) -> Result<(), EngineFault> {
-        let found = self.query_client().inspect_container(container, None).await;
+        let found = self.inspect_container(container).await;
         let name = found.ok().and_then(|found| found.name);
         let name = name.as_deref().map(|name| name.trim_start_matches('/'));
         if let Some(name) = name {
@@ -268,7 +270,7 @@ impl Engine {
         plan: &ContainerPlan,
         conflict: ClientError,
     ) -> Result<Option<String>, EngineFault> {
-        let found = self.query_client().inspect_container(name, None).await;
+        let found = self.inspect_container(name).await;
         let found = found.map_err(|_| fault("create", &conflict))?;
         let theirs = found.config.as_ref().and_then(|config| config.labels.clone());
         let theirs = theirs.unwrap_or_default();

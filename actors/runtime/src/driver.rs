@@ -185,7 +185,10 @@ impl Inner {
                 Input::Inspected { op, result: request.await }
             }
             Effect::Exec { op, container, hook, timeout } => {
-                let request = async { self.engine("exec")?.exec(&container, &hook, timeout).await };
+                let request = async {
+                    let engine = self.engine("exec")?;
+                    engine.cutting_copies(&container, engine.exec(&container, &hook, timeout)).await
+                };
                 Input::Executed { op, result: request.await }
             }
             Effect::Probe { op, address, check, timeout, container } => {
@@ -259,7 +262,12 @@ impl Inner {
             working_dir: None,
             environment: BTreeMap::new(),
         };
-        let request = async { self.engine("exec")?.exec(container, &hook, timeout).await };
+        let request = async {
+            let engine = self.engine("exec")?;
+            // The engine's own checks wait as well.
+            engine.until_unlocked(container).await;
+            engine.exec(container, &hook, timeout).await
+        };
         match request.await {
             Ok(ended) if ended.exit_code == 0 => Ok(()),
             Ok(ended) => Err(last_512(&format!("exit code {}: {}", ended.exit_code, ended.output))),

@@ -3,6 +3,7 @@
 use crate::confinement::Confinement;
 use crate::error::{Error, error_message, fault};
 use crate::inspect::parse_rfc3339_ms;
+use crate::locks::Locks;
 use bollard::models::LocalNodeState;
 use bollard::{BollardRequest, Docker};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -67,6 +68,7 @@ pub struct Engine {
     confinement: Arc<tokio::sync::OnceCell<Confinement>>,
     /// Start of the engine, in milliseconds since the Unix epoch.
     started_at_ms: u64,
+    locks: Locks,
 }
 
 impl Engine {
@@ -104,6 +106,7 @@ impl Engine {
             socket: Path::new(path).into(),
             confinement: Arc::default(),
             started_at_ms,
+            locks: Locks::default(),
         })
     }
 
@@ -114,6 +117,10 @@ impl Engine {
 
     pub(crate) fn socket(&self) -> &Path {
         &self.socket
+    }
+
+    pub(crate) fn locks(&self) -> &Locks {
+        &self.locks
     }
 
     /// Queries the engine's version and the capabilities of its host.

@@ -23,6 +23,7 @@ mod image;
 mod inspect;
 mod lease_watchdog;
 mod load_sampler;
+mod locks;
 mod logs;
 mod networks_volumes;
 mod probe;
@@ -50,5 +51,6 @@ pub use image::{
 pub use jaco_runtime_core::{EngineFault, PullFault, PullReason};
 pub use lease_watchdog::Watchdog;
 pub use load_sampler::LoadSampler;
+pub use locks::CopyLock;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
 pub use usage::{Cgroup, Counters};

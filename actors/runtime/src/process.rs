@@ -87,7 +87,7 @@ impl Engine {
     /// Returns true if a container runs. The engine learns of its end after that of its commands.
     pub async fn keeps_running(&self, container: &str) -> bool {
         sleep(Duration::from_millis(200)).await;
-        let found = self.query_client().inspect_container(container, None).await;
+        let found = self.inspect_container(container).await;
         found.is_ok_and(|it| it.state.and_then(|state| state.running) == Some(true))
     }
 }

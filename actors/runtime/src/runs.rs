@@ -28,7 +28,7 @@ async fn restarts(files: &Files, container: &str) -> Vec<u64> {
 impl Engine {
     /// Returns true if the container runs, and the time of its latest start, if it had one.
     pub(crate) async fn latest_run(&self, container: &str) -> Option<(bool, u64)> {
-        let state = self.query_client().inspect_container(container, None).await.ok()?.state?;
+        let state = self.inspect_container(container).await.ok()?.state?;
         Some((state.running?, parse_rfc3339_ms(&state.started_at?)?))
     }
 

@@ -68,7 +68,7 @@ impl Engine {
     }
 
     async fn add_times(&self, writer: &mut Writer) -> Result<(), EngineFault> {
-        let found = match self.query_client().inspect_container(&writer.id, None).await {
+        let found = match self.inspect_container(&writer.id).await {
             Ok(found) => found,
             Err(error) if is_not_found(&error) => return Ok(()),
             Err(error) => return Err(fault("inspect", &error)),

@@ -18,12 +18,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 /// The longest pause of a client in the middle of an archive. The engine locks the container during
-/// a copy, so that it can be neither checked nor stopped.
+/// a copy, so that health checks, commands and new readers of its log wait.
 const STALL_MAX: Duration = Duration::from_secs(60);
 /// Pieces of an archive that wait for the engine.
 const QUEUED_PIECES: usize = 4;
 
 pub(crate) async fn run(session: Session, input: Input, request: CopyRequest) -> Result<u8, Fault> {
+    session.await_copies().await?;
     let (engine, container) = (session.engine.clone(), session.container.clone());
     let mounts = engine.mount_points(&container.id).await;
     let mounts = mounts.map_err(|fault| engine_fault(&container, &fault))?;
@@ -39,13 +40,31 @@ pub(crate) async fn run(session: Session, input: Input, request: CopyRequest) ->
     let mut paths = Paths::new(&replica, &lookup, mounts).await?;
     match request {
         CopyRequest::Download { path, follow_link } => {
-            download(&session, paths.download(&path, follow_link).await?).await?;
+            let plan = paths.download(&path, follow_link).await?;
+            locking(&session, download(&session, plan)).await?;
         }
         CopyRequest::Upload { path, source } => {
             upload(&session, input, paths.upload(&path, &source).await?).await?;
         }
     }
     Ok(0)
+}
+
+/// Runs an archive call, unless the container has to stop first.
+async fn locking(
+    session: &Session,
+    call: impl Future<Output = Result<(), Fault>>,
+) -> Result<(), Fault> {
+    let Session { engine, container, .. } = session;
+    let lock = engine.lock_for_copy(&container.id).await;
+    let lock = lock.map_err(|fault| engine_fault(container, &fault))?;
+    tokio::select! {
+        ended = call => ended,
+        () = lock.until_cut() => {
+            let message = format!("the copy was cut, because {} is stopping", container.instance);
+            Err(Fault::new(ErrorCode::Conflict, message))
+        }
+    }
 }
 
 async fn download(session: &Session, plan: Download) -> Result<(), Fault> {
@@ -120,12 +139,15 @@ async fn receive(session: &Session, mut input: Input, plan: Upload) -> Result<()
         let piece = pieces.poll_recv(cx);
         piece.map(|it| it.map_or_else(cut, |it: Option<Vec<u8>>| it.map(|it| Ok(it.into()))))
     });
-    tokio::select! {
-        unpacked = engine.upload(&container.id, &plan.target.directory, archive) => {
-            unpacked.map_err(|fault| engine_fault(container, &fault))?;
+    let unpack = async {
+        tokio::select! {
+            unpacked = engine.upload(&container.id, &plan.target.directory, archive) => {
+                unpacked.map_err(|fault| engine_fault(container, &fault))
+            }
+            Err(fault) = pass_pieces(first, &mut input, &sender) => Err(fault),
         }
-        Err(fault) = pass_pieces(first, &mut input, &sender) => return Err(fault),
-    }
+    };
+    locking(session, unpack).await?;
     for notice in plan.notices {
         output.notice(notice).await?;
     }

@@ -39,6 +39,7 @@ pub(crate) async fn run(
     command: Command,
     images: Arc<Images>,
 ) -> Result<u8, Fault> {
+    session.await_copies().await?;
     let debug = match &command.request.image {
         Some(image) => Some(start_debug_container(&session, image, &command, &images).await?),
         None => None,

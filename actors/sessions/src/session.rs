@@ -14,6 +14,8 @@ use tokio::time::timeout;
 
 /// The time that a stopping daemon gives its sessions to end.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
+/// A longer wait for a copy draws a notice.
+const QUIET_WAIT: Duration = Duration::from_secs(1);
 /// Frames that wait for the client. With more, the session waits.
 const QUEUED_FRAMES: usize = 8;
 
@@ -29,6 +31,18 @@ pub(crate) struct Session {
     pub(crate) engine: Engine,
     pub(crate) container: Container,
     pub(crate) output: Output,
+}
+
+impl Session {
+    /// Waits while a copy locks the container.
+    pub(crate) async fn await_copies(&self) -> Result<(), Fault> {
+        let Container { id, instance, .. } = &self.container;
+        if timeout(QUIET_WAIT, self.engine.until_unlocked(id)).await.is_err() {
+            self.output.notice(format!("Waiting for a `jaco cp` that locks {instance}")).await?;
+            self.engine.until_unlocked(id).await;
+        }
+        Ok(())
+    }
 }
 
 impl Sessions {

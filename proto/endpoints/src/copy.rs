@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// A copy into or out of a container. A relative `path` starts at the container's root.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case", tag = "direction")]
+#[serde(rename_all = "snake_case", tag = "direction", deny_unknown_fields)]
 pub enum CopyRequest {
     /// The node describes the source on channel 3, and then sends a tar archive on channel 1.
     Download {

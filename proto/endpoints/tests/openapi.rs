@@ -56,7 +56,8 @@ fn a_path_has_at_most_one_parameter_and_a_query_is_flat() {
 fn only_reads_are_open_to_readers() {
     for (call, operation) in operations() {
         let is_open = operation["x-access"] == "public" || operation["x-access"] == "read";
-        assert!(!is_open || call.starts_with("GET "), "{call}");
+        // The positions from which logs resume are too long for a query.
+        assert!(!is_open || call.starts_with("GET ") || call == "POST /v1/logs/stream", "{call}");
     }
 }
 

@@ -1,9 +1,10 @@
 //! `jaco cp` through another node than the replica's, with an image that has no tools.
 
+use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Node, Run, Stack, jaco_binary, probe, with_cluster};
 use jaco_lab::until;
 use serde_json::json;
@@ -135,11 +136,32 @@ fn cut_copies(c: &mut Cluster) -> Result<()> {
     upload.kill().and_then(|()| upload.wait())?;
     until("the node to clean up", TIMEOUT, || Ok(has_only_the_old_file(server, "data/cut").ok()))?;
 
+    a_stop_cuts_a_copy(client)?;
     let download = under_way(client, "shop/app:/data/huge data/cut/file", client)?;
     c.node_mut(SERVER).daemon().kill()?;
     let ended = download.wait_with_output()?;
     ensure!(ended.status.code() == Some(1), "{ended:?}");
     has_only_the_old_file(c.node(CLIENT), "data/cut")
+}
+
+/// The engine answers no request about a container while it copies.
+fn a_stop_cuts_a_copy(client: &Node) -> Result<()> {
+    let script = "$JACO cp shop/app:/data/huge - |
+        while [ $(head -c 2000000 | wc -c) != 0 ]; do touch begun; sleep 0.5; done";
+    let copy = command(client, script)?.stderr(Stdio::piped()).spawn()?;
+    until("the first bytes", TIMEOUT, || Ok(shell(client, "test -e begun").ok()))?;
+    let mut exec = command(client, "exec $JACO exec shop/app none")?;
+    let mut exec = exec.stdin(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    let waiting = BufReader::new(exec.stderr.take().context("no stderr")?).lines().next();
+    exec.kill().and_then(|()| exec.wait())?;
+    let waiting = waiting.context("no notice")??;
+    shell(client, "$JACO restart --timeout 40s shop/app")?;
+    let ended = copy.wait_with_output()?;
+    ensure!(waiting.contains("Waiting for a `jaco cp`"), "{waiting}");
+    ensure!(String::from_utf8_lossy(&ended.stderr).contains("is stopping"), "{ended:?}");
+    let events = shell(client, "$JACO events")?;
+    ensure!(!events.contains("engine_unavailable"), "{events}");
+    Ok(())
 }
 
 /// Starts a copy, and waits until `receiver` has a part of it.

@@ -125,19 +125,24 @@ async fn downstream(
     let lost = |how: &str| {
         Fault::new(ErrorCode::NodeUnreachable, format!("{host} {how}")).with("host", host)
     };
+    let mut has_begun = false;
     loop {
         match unless_silent(SILENCE_MAX, frames.next())
             .await
             .ok_or_else(|| lost("has stopped answering"))?
         {
-            Some(Ok(frame)) => _ = output.send(frame).await,
+            Some(Ok(frame)) => {
+                has_begun = true;
+                _ = output.send(frame).await;
+            }
             Some(Err(fault)) if fault.code == ErrorCode::VersionSkew => {
                 return Err(fault.with("hint", format!("{host} runs an older JACO; upgrade it")));
             }
             Some(Err(fault)) if fault.detail("outcome").is_some() => {
                 return Err(lost("or its daemon was lost"));
             }
-            Some(Err(fault)) => return Err(fault),
+            Some(Err(fault)) if has_begun => return Err(fault),
+            Some(Err(fault)) => return Err(fault.with("outcome", "not_started")),
             None => return Ok(()),
         }
     }

@@ -49,10 +49,14 @@ async fn an_unknown_field_is_named_as_version_skew() {
     let server = Server::with_shop().await;
     for (request, has_query, has_json) in samples() {
         let bad_query = Request { query: "nope=1".to_owned(), ..request.clone() };
-        // The outer key of a push selects its form.
-        let is_push = request.route.path == "/v1/images";
-        let body = if is_push { r#"{"engine": {"nope": 1}}"# } else { r#"{"nope": 1}"# };
-        let bad_body = Request { body: body.into(), ..request };
+        // In two bodies, a key selects the form.
+        let body = match request.route.path {
+            "/v1/images" => r#"{"engine": {"nope": 1}}"#,
+            "/v1/copy" => r#"{"direction": "download", "nope": 1}"#,
+            _ => r#"{"nope": 1}"#,
+        };
+        let query = if request.route.is_session { "target=shop" } else { "" };
+        let bad_body = Request { body: body.into(), query: query.to_owned(), ..request };
         for request in
             has_query.then_some(bad_query).into_iter().chain(has_json.then_some(bad_body))
         {

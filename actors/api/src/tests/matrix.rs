@@ -78,7 +78,7 @@ impl Client {
         let (parameter, query, body) = (fill(case.2), fill(case.3), fill(case.4).into_bytes());
         self.server.daemon.change(|state| *state = start.clone());
         let response = self.server.send(Request { route, parameter, query, body }).await?;
-        Ok(String::from_utf8(read_body(response).await.into()).unwrap())
+        Ok(String::from_utf8_lossy(&read_body(response).await).into_owned())
     }
 
     /// Returns the words that no reply about `object` may contain.

@@ -10,7 +10,11 @@ use jaco_model::{ErrorCode, Fault};
 use std::io::{self, Cursor, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::thread::JoinHandle;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
+
+/// The exit code of a program that SIGTERM has ended.
+const TERMINATED: u8 = 143;
 
 /// The thread's end of the session. Reading reaches its end only after the node has reported success.
 pub(super) struct Node {
@@ -50,7 +54,15 @@ pub(super) fn run(
         Ok(())
     };
     let worked = async { worked.await.map_err(|_| Failure::internal("the copy has panicked"))? };
-    let outcome = match client.until_interrupted(async { tokio::try_join!(session, worked) }) {
+    let copy = async {
+        // Its default action would leave partial files.
+        let terminated = async { signal(SignalKind::terminate()).ok()?.recv().await };
+        tokio::select! {
+            copied = async { tokio::try_join!(session, worked) } => copied,
+            Some(()) = terminated => Err(Failure::Silent(TERMINATED)),
+        }
+    };
+    let outcome = match client.until_interrupted(copy) {
         Some(Ok(((), skipped))) => {
             for path in skipped {
                 notice(globals, &format!("{path:?} is a socket, pipe or device, and is left out"));

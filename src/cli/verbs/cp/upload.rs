@@ -42,6 +42,7 @@ pub(super) fn run(
     let mut outcome = Ok(());
     for replica in replicas_of(client, &query.target)? {
         match copy(SessionQuery { target: replica.clone(), ..SessionQuery::default() }) {
+            Err(silent @ Failure::Silent(_)) => return Err(silent),
             Err(failure) if failure.is(ErrorCode::Canceled) => return Err(failure),
             Err(failure) => {
                 outcome =

@@ -87,6 +87,7 @@ pub(super) fn check_output<E>(written: Result<io::Result<()>, E>) -> Result<(), 
 pub(super) fn explain_cut(failure: Failure) -> Failure {
     let Some(fault) = failure.fault().cloned() else { return failure };
     let fate = match fault.code {
+        _ if fault.detail("outcome") == Some("not_started") => return failure,
         ErrorCode::Canceled | ErrorCode::TokenRevoked | ErrorCode::TokenExpired => {
             "the command was killed"
         }
