@@ -253,11 +253,6 @@ fn a_forward_outlives_a_rollout(c: &Cluster, team: &Team) -> Result<()> {
     // A query that meets the server's own stop fails; those after it wait for the successor.
     ensure!(apply.wait()?.success() && answers.first().is_some_and(|it| it == "30000\n"));
     ensure!(team.sh(c, Way::Tls, &psql(15432))? == "30000\n");
-    println!(
-        "{} of {} queries failed",
-        answers.iter().filter(|it| it.is_empty()).count(),
-        answers.len()
-    );
     forward.kill()?;
     let messages = String::from_utf8(forward.wait_with_output()?.stderr)?;
     let expected = ["nothing listens on port 9", "Forwarding to shop-db-0.g2 on node-3"];
