@@ -15,6 +15,9 @@ use jaco_runtime::{DriverHandle, LogError, LogQuery};
 use serde::{Deserialize, Serialize};
 use std::ops::Not;
 
+/// The `reason` of a read that has waited for its engine in vain.
+const STALLED: &str = "stalled";
+
 /// Selects lines of an instance's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
@@ -109,7 +112,9 @@ impl ReadLogs {
                     .with("op", "logs")
             })?;
             if let Some(EndedRun { until }) = ended_run {
-                query = driver.ended_run(&engine, &container, LogQuery { until, ..query }).await;
+                let narrowed = driver.ended_run(&engine, &container, LogQuery { until, ..query });
+                query =
+                    engine.unless_stalled(&container, narrowed).await.map_err(|it| fault(&it))?;
             }
             let is_whole = since.is_none() && tail.is_none();
             let (lines, mut is_cut) = match engine.logs(&container, query.clone()).await {
@@ -146,12 +151,13 @@ fn rfc3339(ns: u64) -> String {
 }
 
 fn fault(error: &LogError) -> Fault {
-    let code = match error {
-        LogError::Missing(_) => ErrorCode::NotFound,
-        LogError::Unreadable { .. } => ErrorCode::Unsupported,
-        LogError::Engine { .. } => ErrorCode::DockerError,
-    };
-    Fault::new(code, error.to_string()).with("op", "logs")
+    let fault = |code| Fault::new(code, error.to_string()).with("op", "logs");
+    match error {
+        LogError::Missing(_) => fault(ErrorCode::NotFound),
+        LogError::Unreadable { .. } => fault(ErrorCode::Unsupported),
+        LogError::Engine { .. } => fault(ErrorCode::DockerError),
+        LogError::Stalled => fault(ErrorCode::DockerError).with("reason", STALLED),
+    }
 }
 
 #[cfg(test)]

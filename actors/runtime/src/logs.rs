@@ -12,14 +12,21 @@ use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use jaco_model::WallMs;
 use std::collections::VecDeque;
-use std::future::ready;
+use std::future::{pending, ready};
 use std::pin::Pin;
 use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
 /// A line is emitted unfinished once it reaches this many bytes.
 const LINE_MAX: usize = 1024 * 1024;
 /// The size at which the engine splits lines.
 const PIECE: usize = 16 * 1024;
+
+/// A followed log can be idle indefinitely, and the search in a large one takes long.
+const NO_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
+/// The silence after which the engine is probed, and the number of such ticks that a probe may take.
+const TICK: Duration = Duration::from_secs(1);
+const PROBE_TICKS: u32 = 8;
 
 /// Lines of one container in the order of the engine.
 pub type LogStream = Pin<Box<dyn Stream<Item = Result<LogLine, LogError>> + Send>>;
@@ -79,6 +86,9 @@ pub enum LogError {
     /// The engine does not answer or the stream broke.
     #[error("logs of {container}: {reason}")]
     Engine { container: String, reason: String },
+    /// The engine sends no line, and does not answer a probe of the container either.
+    #[error("the Docker Engine does not answer; it is frozen, or a copy holds the container")]
+    Stalled,
 }
 
 impl Engine {
@@ -98,6 +108,34 @@ impl Engine {
                 let tail = Some(self.count_pieces(container, lines).await?);
                 self.pieces(container, LogQuery { tail, ..query }).await
             }
+        }
+    }
+
+    /// Waits for `work` as long as the engine answers for the container.
+    pub async fn unless_stalled<T>(
+        &self,
+        container: &str,
+        work: impl Future<Output = T>,
+    ) -> Result<T, LogError> {
+        self.with_probes(container, usize::MAX, work).await
+    }
+
+    /// Waits for `work`, and meanwhile inspects the container up to `probes` times. An inspection
+    /// needs the container's lock, as the opening of its log does.
+    async fn with_probes<T>(
+        &self,
+        container: &str,
+        probes: usize,
+        work: impl Future<Output = T>,
+    ) -> Result<T, LogError> {
+        let probe = move || async move {
+            // An error is an answer too.
+            let _ = self.client(NO_TIMEOUT).inspect_container(container, None).await;
+        };
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            () = stall(TICK, probes, probe) => Err(LogError::Stalled),
         }
     }
 
@@ -148,15 +186,25 @@ impl Engine {
         if let Some(until) = query.until {
             options = options.until(i32::try_from(until.0.div_ceil(1_000)).unwrap_or(i32::MAX));
         }
-        // No timeout: a followed log can be idle indefinitely.
-        let docker = self.client(Duration::from_secs(u64::from(u32::MAX)));
+        let docker = self.client(NO_TIMEOUT);
         let mut frames = Box::pin(docker.logs(container, Some(options.build()))).peekable();
+        // A follower of a quiet container must not keep the engine busy.
+        let probes = if query.follow { 1 } else { usize::MAX };
         // The request is only sent when the stream is polled, so peek to report errors early.
+        let first = async {
+            let _ = Pin::new(&mut frames).peek().await;
+        };
+        self.with_probes(container, probes, first).await?;
         if let Some(Err(error)) = Pin::new(&mut frames).peek().await {
             return Err(self.explain(container, error).await);
         }
         let state = (frames, Assembler::new(&query), container.to_owned());
-        Ok(Box::pin(futures_util::stream::unfold(state, next_line)))
+        let lines: LogStream = Box::pin(futures_util::stream::unfold(state, next_line));
+        if query.follow {
+            return Ok(lines);
+        }
+        let state = Some((self.clone(), container.to_owned(), lines));
+        Ok(Box::pin(futures_util::stream::unfold(state, next_unless_stalled)))
     }
 
     async fn explain(&self, container: &str, error: &ClientError) -> LogError {
@@ -171,6 +219,34 @@ impl Engine {
         let found = self.query_client().inspect_container(container, None).await.ok();
         let driver = found.and_then(|found| found.host_config?.log_config?.typ).unwrap_or_default();
         LogError::Unreadable { container: container.to_owned(), driver }
+    }
+}
+
+/// Ends when a probe gets no answer. It counts ticks, so that the time in which a slow reader does
+/// not poll it counts as one tick at most.
+async fn stall<F: Future<Output = ()>>(tick: Duration, probes: usize, probe: impl Fn() -> F) {
+    for _ in 0..probes {
+        sleep(tick).await;
+        let (mut answer, mut ticks) = (Box::pin(probe()), 0);
+        while timeout(tick, &mut answer).await.is_err() {
+            ticks += 1;
+            if ticks == PROBE_TICKS {
+                return;
+            }
+        }
+    }
+    pending::<()>().await;
+}
+
+/// A read that is not followed, with its engine and container. `None` once it has stalled.
+type FiniteRead = Option<(Engine, String, LogStream)>;
+
+async fn next_unless_stalled(read: FiniteRead) -> Option<(Result<LogLine, LogError>, FiniteRead)> {
+    let (engine, container, mut lines) = read?;
+    let next = engine.unless_stalled(&container, lines.next()).await;
+    match next {
+        Ok(line) => Some((line?, Some((engine, container, lines)))),
+        Err(error) => Some((Err(error), None)),
     }
 }
 
@@ -357,5 +433,21 @@ mod tests {
         let line = lines.ready.pop_front().unwrap();
         assert_eq!(line.line, format!("{long}{long}end"));
         assert!(lines.ready.is_empty());
+    }
+
+    #[tokio::test]
+    async fn only_an_unanswered_probe_is_a_stall() {
+        let sent = std::cell::Cell::new(0);
+        let probe = || {
+            sent.set(sent.get() + 1);
+            let is_answered = sent.get() <= 3;
+            async move {
+                if !is_answered {
+                    pending::<()>().await;
+                }
+            }
+        };
+        stall(Duration::ZERO, usize::MAX, probe).await;
+        assert_eq!(sent.get(), 4);
     }
 }

@@ -213,9 +213,10 @@ impl Merge {
 }
 
 fn reach(state: &State, peers: &PeerReachability, instance: &Instance) -> Reach {
-    match (state.nodes.contains_key(&instance.node), peers.is_silent(&instance.node)) {
-        (false, _) => Reach::Removed,
-        (true, true) => Reach::Silent,
-        (true, false) => Reach::Answers,
+    match state.nodes.get(&instance.node) {
+        None => Reach::Removed,
+        Some(_) if peers.is_silent(&instance.node) => Reach::Silent,
+        Some(node) if node.lacks_engine() => Reach::LacksEngine,
+        Some(_) => Reach::Answers,
     }
 }

@@ -13,7 +13,7 @@ mod tests;
 
 use super::continuity::Continuity;
 use super::cursor::{Skip, Verdict, advance, is_anchor};
-use super::{LogEntries, LogEntry, Selection, rfc3339};
+use super::{LogEntries, LogEntry, STALLED, Selection, rfc3339};
 use futures_util::StreamExt;
 use jaco_endpoints::{LogCursor, LogEvent, LogPosition};
 use jaco_kit::Clock;
@@ -47,6 +47,8 @@ pub struct LogSubject {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     Answers,
+    /// The node has reported that its engine does not answer.
+    LacksEngine,
     Silent,
     /// The node has left the cluster.
     Removed,
@@ -322,8 +324,11 @@ impl LogReader {
             self.send(LogEvent::Failed(self.about(Fault { message, ..fault }))).await;
             return Some(false);
         }
-        (self.failures, self.is_delayed) = (self.failures.saturating_add(1), true);
-        if self.failures == 2 {
+        // One failure is not worth a warning, unless it has taken long.
+        let (earlier, is_stalled) = (self.failures, fault.detail("reason") == Some(STALLED));
+        self.failures = earlier.saturating_add(if is_stalled { 2 } else { 1 });
+        self.is_delayed = true;
+        if earlier < 2 && self.failures >= 2 {
             let last = self.cursor().map(|it| format!(" after its line of {}", it.ts));
             let (name, last, reason) = (self.name(), last.unwrap_or_default(), &fault.message);
             let message =
@@ -382,8 +387,8 @@ pub fn gap(name: &str, from: Option<&str>, to: Option<&str>, reason: &str) -> Fa
     times.fold(fault, |fault, (key, at)| fault.with(key, at))
 }
 
-/// One read of a log. A connection to a host that has died stays open, so a silent read is checked
-/// against the state.
+/// One read of a log. A connection to a dead host or a frozen engine stays open, so a silent read is
+/// checked against the state.
 struct Read {
     entries: LogEntries,
     subject: watch::Receiver<LogSubject>,
@@ -401,6 +406,10 @@ impl Read {
             }
             let subject = self.subject.borrow();
             check_reach(&subject)?;
+            if subject.reach == Reach::LacksEngine {
+                let message = format!("{}: the Docker Engine does not answer", subject.host);
+                return Err(Fault::new(ErrorCode::DockerError, message));
+            }
             if self.opened.as_ref().is_some_and(|run| *run != Run::of(&subject)) {
                 self.is_outdated = true;
                 return Ok(None);
@@ -427,7 +436,8 @@ impl Run {
 
 fn check_reach(subject: &LogSubject) -> Result<(), Fault> {
     let reason = match subject.reach {
-        Reach::Answers => return Ok(()),
+        // The engine may be back before the state says so.
+        Reach::Answers | Reach::LacksEngine => return Ok(()),
         Reach::Silent => "the node cannot be reached",
         Reach::Removed => "the node has left the cluster",
     };

@@ -3,6 +3,7 @@
 use super::*;
 use crate::LogQuery;
 use futures_util::stream;
+use jaco_runtime::LogError;
 use proptest::prelude::*;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -246,4 +247,29 @@ fn an_outage_and_its_gap_are_each_reported_once_with_their_times() {
     assert!(gap.starts_with(&format!("lines of {name} may be missing between {first} and {last}")));
     assert!(resumed.starts_with(&format!("logs of {name} resumed at ")));
     assert!(removed.ends_with(&format!("missing after {last}: a: the node has left the cluster")));
+}
+
+#[test]
+fn a_stalled_engine_is_reported_at_the_first_failure_and_only_then() {
+    let mut follower = Follower::new(LogPosition::Start, LogQuery::default());
+    follower.reader.open = failing(LogError::Stalled);
+    for _ in 0..3 {
+        assert!(!follower.read());
+        assert_eq!(follower.warnings.len(), 1);
+    }
+    assert!(follower.warnings[0].starts_with("logs of shop-web-0.g7 on a interrupted at"));
+}
+
+#[test]
+fn a_silent_read_ends_if_its_node_lacks_the_engine() {
+    let mut follower = Follower::new(LogPosition::Start, LogQuery::default());
+    follower.reader.open = Box::new(|_, _| stream::pending().boxed());
+    follower.reader.failures = 1;
+    follower.subject.send_modify(|it| it.reach = Reach::LacksEngine);
+    assert!(!follower.read());
+    assert!(follower.warnings[0].ends_with("a: the Docker Engine does not answer; retrying"));
+}
+
+fn failing(error: LogError) -> OpenLog {
+    Box::new(move |_, _| stream::iter([Err(crate::logs::fault(&error))]).boxed())
 }
