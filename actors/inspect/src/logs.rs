@@ -17,6 +17,8 @@ use std::ops::Not;
 
 /// The `reason` of a read that has waited for its engine in vain.
 const STALLED: &str = "stalled";
+/// The `reason` of a read that ends before the kept lines of a removed container.
+const NOT_KEPT: &str = "not_kept";
 
 /// Selects lines of an instance's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -154,6 +156,7 @@ fn fault(error: &LogError) -> Fault {
     let fault = |code| Fault::new(code, error.to_string()).with("op", "logs");
     match error {
         LogError::Missing(_) => fault(ErrorCode::NotFound),
+        LogError::NotKept => fault(ErrorCode::NotFound).with("reason", NOT_KEPT),
         LogError::Unreadable { .. } => fault(ErrorCode::Unsupported),
         LogError::Engine { .. } => fault(ErrorCode::DockerError),
         LogError::Stalled => fault(ErrorCode::DockerError).with("reason", STALLED),

@@ -75,8 +75,11 @@ impl LogSource {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
     /// There is no such container.
-    #[error("container {0} does not exist on this node")]
+    #[error("container {0} no longer exists, and its node has kept none of its lines")]
     Missing(String),
+    /// The selection ends before the saved lines of a removed container.
+    #[error("its container was removed, and only later lines were kept")]
+    NotKept,
     /// The log driver does not support reading.
     #[error(
         "logs of {container} go to log driver {driver:?}, which cannot be read back; read them \

@@ -13,7 +13,7 @@ mod tests;
 
 use super::continuity::Continuity;
 use super::cursor::{Skip, Verdict, advance, is_anchor};
-use super::{LogEntries, LogEntry, STALLED, Selection, rfc3339};
+use super::{LogEntries, LogEntry, NOT_KEPT, STALLED, Selection, rfc3339};
 use futures_util::StreamExt;
 use jaco_endpoints::{LogCursor, LogEvent, LogPosition};
 use jaco_kit::Clock;
@@ -314,8 +314,10 @@ impl LogReader {
     async fn note_failure(&mut self, subject: &LogSubject, fault: Fault) -> Option<bool> {
         let is_followed = self.wanted.query.follow;
         let is_lost = fault.code == ErrorCode::NotFound || subject.reach == Reach::Removed;
-        if is_followed && is_lost {
-            self.report_gap(&fault.message, None).await;
+        if (is_followed && is_lost) || fault.detail("reason") == Some(NOT_KEPT) {
+            if self.wanted.query.until.is_none_or(|until| until >= subject.instance.created_at) {
+                self.report_gap(&fault.message, None).await;
+            }
             // The node creates a missing container again, unless the instance is gone.
             return (subject.is_gone || subject.is_last).then_some(subject.is_gone);
         }

@@ -270,6 +270,21 @@ fn a_silent_read_ends_if_its_node_lacks_the_engine() {
     assert!(follower.warnings[0].ends_with("a: the Docker Engine does not answer; retrying"));
 }
 
+#[test]
+fn a_selection_before_the_kept_lines_is_a_gap_unless_it_is_before_the_instance() {
+    for (until, gaps) in [(9, 0), (11, 1)] {
+        let query = LogQuery { until: Some(WallMs(until)), ..LogQuery::default() };
+        let mut follower = Follower::new(LogPosition::Tail, query);
+        follower.reader.wanted.query.follow = false;
+        follower.reader.open = failing(LogError::NotKept);
+        follower
+            .subject
+            .send_modify(|it| (it.instance.created_at, it.is_last) = (WallMs(10), true));
+        assert!(follower.read());
+        assert_eq!(follower.gaps.len(), gaps);
+    }
+}
+
 fn failing(error: LogError) -> OpenLog {
     Box::new(move |_, _| stream::iter([Err(crate::logs::fault(&error))]).boxed())
 }
