@@ -90,6 +90,7 @@ impl Merge {
                 self.add_readers(&state, is_last).await;
             }
             self.inform_readers(&state, is_last);
+            let is_unreadable = self.is_unreadable(&state);
             drop(state);
             if beat.elapsed() >= HEARTBEAT {
                 beat = Instant::now();
@@ -107,7 +108,9 @@ impl Merge {
             let mut changed = pin!(states.settled_within(POLL_EVERY));
             loop {
                 self.remove_readers().await;
-                if self.running.is_empty() && (is_last || self.roster.is_exhausted()) {
+                if self.running.is_empty()
+                    && (is_last || is_unreadable || self.roster.is_exhausted())
+                {
                     return self.send(LogEvent::End).await;
                 }
                 tokio::select! {
@@ -189,6 +192,13 @@ impl Merge {
                 std::mem::replace(old, new) != *old
             });
         }
+    }
+
+    /// Returns true if all readers have ended for good, although their instances are not gone.
+    fn is_unreadable(&self, state: &State) -> bool {
+        self.running.is_empty()
+            && self.gone.is_empty()
+            && self.roster.is_unreadable(state, |id| self.readers.contains_key(id))
     }
 
     async fn remove_readers(&mut self) {

@@ -69,6 +69,36 @@ impl Roster {
         })
     }
 
+    /// Returns true if each target has replicas, and the newest instance of each `has_failed`.
+    pub(super) fn is_unreadable(
+        &self,
+        state: &State,
+        has_failed: impl Fn(&InstanceId) -> bool,
+    ) -> bool {
+        self.targets.iter().all(|target| {
+            let mut replicas = state
+                .replicas
+                .values()
+                .filter(|it| match target {
+                    Target::Deployment(name) => it.deployment == *name,
+                    Target::Service(name, service) => {
+                        it.deployment == *name && it.service == *service
+                    }
+                    Target::Replica(id) => it.id == *id,
+                    Target::Instance(id) => it.id == id.replica,
+                })
+                .peekable();
+            replicas.peek().is_some()
+                && replicas.all(|it| match target {
+                    Target::Instance(id) => has_failed(id),
+                    _ => has_failed(&InstanceId {
+                        replica: it.id.clone(),
+                        generation: it.generation,
+                    }),
+                })
+        })
+    }
+
     /// Returns the instances whose logs have not ended, the older ones of each replica first.
     pub(super) fn unread<'s>(
         &self,
@@ -274,5 +304,16 @@ mod tests {
         assert_eq!(previous(state(1..=1, 0)), []);
         assert_eq!(previous(state(1..=3, 0)), [(2, LogPosition::Tail)]);
         assert_eq!(previous(state(1..=3, 1)), [(3, LogPosition::Tail)]);
+    }
+
+    #[test]
+    fn a_follow_is_unreadable_only_if_no_replica_is_left_to_wait_for() {
+        let state = state(1..=2, 0);
+        let is_unreadable = |targets, failed: u64| {
+            Roster::new(targets, &state).is_unreadable(&state, |id| id.generation.0 == failed)
+        };
+        assert!(is_unreadable(shop(), 2));
+        assert!(!is_unreadable(shop(), 1));
+        assert!(!is_unreadable(vec![Target::Deployment("blog".into())], 2));
     }
 }
