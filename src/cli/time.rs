@@ -22,8 +22,8 @@ pub(crate) fn parse_duration_flag(flag: &str, text: &str) -> Result<Millis, Fail
     })
 }
 
-/// Parses a flag such as `--since`: a duration before `now`, or an RFC 3339 timestamp. Returns
-/// milliseconds since the Unix epoch.
+/// Parses a flag such as `--since`: a duration before `now`, a date or time, or Unix seconds.
+/// Returns milliseconds since the Unix epoch.
 pub(crate) fn parse_time_flag(
     flag: &str,
     text: Option<&str>,
@@ -31,12 +31,37 @@ pub(crate) fn parse_time_flag(
 ) -> Result<Option<u64>, Failure> {
     let Some(text) = text else { return Ok(None) };
     let ago = parse_duration(text).map(|ago| now.saturating_sub(ago.0));
-    ago.or_else(|| parse(text)).map(Some).ok_or_else(|| {
+    ago.or_else(|| parse_date(text)).or_else(|| parse_unix(text)).map(Some).ok_or_else(|| {
         Failure::usage(format!(
-            "{flag}: {text} is neither a duration such as 5m nor a time such as \
-             2026-01-31T12:00:00Z"
+            "{flag}: {text} is neither a duration such as 5m nor a time such as 2026-01-31, \
+             2026-01-31T12:00 (both UTC), 2026-01-31T12:00:00+01:00 or 1769860800"
         ))
     })
+}
+
+/// Parses RFC 3339, in which the clock or its last parts may be missing. The default zone is UTC.
+fn parse_date(text: &str) -> Option<u64> {
+    let (date, rest) = text.split_at_checked("2026-01-31".len())?;
+    let (clock, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-']).unwrap_or(rest.len()));
+    let missing = match clock.matches(':').count() {
+        0 if clock.is_empty() => "T00:00:00",
+        0 => ":00:00",
+        1 => ":00",
+        _ => "",
+    };
+    let zone = if zone.is_empty() { "Z" } else { zone };
+    parse(text).or_else(|| parse(&format!("{date}{clock}{missing}{zone}")))
+}
+
+/// Parses seconds since the Unix epoch. A shorter number is more likely a duration without its unit,
+/// and a longer one milliseconds.
+fn parse_unix(text: &str) -> Option<u64> {
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    let is_digits = seconds.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+    if !is_digits || !(9..=11).contains(&seconds.len()) {
+        return None;
+    }
+    format!("{seconds}{fraction:0<3.3}").parse().ok()
 }
 
 /// Formats the time elapsed since a timestamp in its largest unit: `12s`, `5m`, `3h`, `2d`.
@@ -76,6 +101,28 @@ mod tests {
         assert_eq!(parse_time_flag("--since", Some("5m"), 1_000_000).unwrap(), Some(700_000));
         assert_eq!(parse_time_flag("--since", None, 1_000_000).unwrap(), None);
         assert!(parse_time_flag("--since", Some("yesterday"), 0).is_err());
+    }
+
+    #[test]
+    fn times_are_written_as_for_docker() {
+        let at = |text| parse_time_flag("--since", Some(text), 0).ok().flatten();
+        for (text, ms) in [
+            ("1970-01-02", DAY),
+            ("1970-01-02Z", DAY),
+            ("1970-01-02+01:00", DAY - HOUR),
+            ("1970-01-02T03", DAY + 3 * HOUR),
+            ("1970-01-02 03:04", DAY + 3 * HOUR + 4 * MINUTE),
+            ("1970-01-02T00:04-01:00", DAY + HOUR + 4 * MINUTE),
+            ("1970-01-02T00:00:05.25", DAY + 5_250),
+            ("1769860800", 1_769_860_800_000),
+            ("1769860800.123456789", 1_769_860_800_123),
+        ] {
+            assert_eq!(at(text), Some(ms), "{text}");
+        }
+        for text in ["30", "20260131", "1769860800000", "2026-13-01", "2026-01-31T", "2026-01-3ü"]
+        {
+            assert_eq!(at(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "audit")]
 pub(crate) struct Audit {
-    /// only events since this time: a duration such as 1h, or RFC 3339
+    /// only events since this time: 1h, a date or time (UTC by default), or Unix seconds
     #[argh(option)]
     since: Option<String>,
-    /// only events before this time: a duration such as 1h, or RFC 3339
+    /// only events before this time: 1h, a date or time (UTC by default), or Unix seconds
     #[argh(option)]
     until: Option<String>,
     /// only these types, separated by commas

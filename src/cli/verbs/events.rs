@@ -19,7 +19,7 @@ pub(crate) struct Events {
     /// keep streaming new events, through lost daemons
     #[argh(switch, short = 'f')]
     follow: bool,
-    /// only events since this time: a duration or RFC 3339 (default: 1h)
+    /// only events since this time: 5m, a date or time (UTC by default), or Unix seconds (default: 1h)
     #[argh(option)]
     since: Option<String>,
     /// start after the event with this id, as -o json prints it

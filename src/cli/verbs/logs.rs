@@ -6,8 +6,8 @@ use crate::time::{now, parse_time_flag};
 use crate::{Failure, Globals, Outcome, log_stream, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::LogsRequest;
-use jaco_model::ErrorCode;
 use jaco_model::view::LogLine;
+use jaco_model::{ErrorCode, WallMs};
 use regex_lite::Regex;
 
 /// show the logs of replicas
@@ -20,10 +20,10 @@ pub(crate) struct Logs {
     /// keep streaming new lines, through restarts, rollouts and lost connections
     #[argh(switch, short = 'f')]
     follow: bool,
-    /// only lines since this time: a duration such as 5m, or RFC 3339
+    /// only lines since this time: 5m, a date or time (UTC by default), or Unix seconds
     #[argh(option)]
     since: Option<String>,
-    /// only lines before this time: a duration such as 5m, or RFC 3339
+    /// only lines before this time: 5m, a date or time (UTC by default), or Unix seconds
     #[argh(option)]
     until: Option<String>,
     /// last lines of each replica: a number or all (default: all)
@@ -72,11 +72,20 @@ fn request(verb: &Logs, now: u64) -> Result<LogsRequest, Failure> {
             Failure::usage(format!("--tail: {number} is neither a number nor all"))
         })?),
     };
+    let since = parse_time_flag("--since", verb.since.as_deref(), now)?;
+    let until = parse_time_flag("--until", verb.until.as_deref(), now)?;
+    if let (Some(since), Some(until)) = (since, until)
+        && since > until
+    {
+        let (since, until) = (WallMs(since), WallMs(until));
+        let message = format!("--since ({since}) is later than --until ({until})");
+        return Err(Failure::usage(message));
+    }
     Ok(LogsRequest {
         follow: verb.follow,
         previous: verb.previous,
-        since: parse_time_flag("--since", verb.since.as_deref(), now)?,
-        until: parse_time_flag("--until", verb.until.as_deref(), now)?,
+        since,
+        until,
         tail,
         ..LogsRequest::default()
     })
@@ -122,5 +131,11 @@ mod tests {
     fn a_tail_is_a_number_or_all() {
         assert!(request(&parse(&["shop", "--tail", "10"]), 0).is_ok());
         assert!(request(&parse(&["shop", "--tail", "ten"]), 0).is_err());
+    }
+
+    #[test]
+    fn since_is_not_later_than_until() {
+        assert!(request(&parse(&["--since", "5s", "--until", "1s"]), 9_000).is_ok());
+        assert!(request(&parse(&["--since", "1s", "--until", "5s"]), 9_000).is_err());
     }
 }
