@@ -23,8 +23,8 @@ use crate::{Failure, Globals, notice};
 use exchange::{Call, Exchange, Response};
 use jaco_endpoints::reply::{Download, Streamed, Whole};
 use jaco_endpoints::{Endpoint, GetCluster, Request};
-use jaco_model::ErrorCode;
 use jaco_model::view::{ClusterView, ErrorBody};
+use jaco_model::{ErrorCode, Fault};
 use pool::Lease;
 use serde::de::DeserializeOwned;
 use std::future::poll_fn;
@@ -296,7 +296,14 @@ impl<T: DeserializeOwned> Lines<'_, T> {
             match self.lease.responses.part(&mut self.buffer).await {
                 Ok(true) => {}
                 Ok(false) if self.buffer.is_empty() => return Ok(None),
-                Ok(false) => return parse_line(&std::mem::take(&mut self.buffer)).map(Some),
+                Ok(false) => {
+                    let last = parse_line(&std::mem::take(&mut self.buffer)).map(Some);
+                    if last.as_ref().is_err_and(is_undecodable) {
+                        let cut = std::io::Error::other("the last line is incomplete");
+                        return Err(self.exchange.lost(&cut).into());
+                    }
+                    return last;
+                }
                 Err(error) => return Err(self.exchange.lost(&error).into()),
             }
         }
@@ -304,7 +311,13 @@ impl<T: DeserializeOwned> Lines<'_, T> {
 }
 
 fn undecodable(error: serde_json::Error) -> Failure {
-    Failure::internal(format!("cannot decode the daemon's response: {error}"))
+    let message = format!("cannot decode the daemon's response: {error}");
+    Fault::new(ErrorCode::Internal, message).with("reason", "undecodable").into()
+}
+
+/// Returns true for a response that this CLI cannot decode, and would get again if it asked again.
+pub(crate) fn is_undecodable(failure: &Failure) -> bool {
+    failure.fault().is_some_and(|fault| fault.detail("reason") == Some("undecodable"))
 }
 
 /// Parses one line, which holds either a value or the error that ends the stream.

@@ -1,6 +1,6 @@
 //! Keeps a followed stream open through lost daemons, on any server of the context.
 
-use crate::client::{Client, Line, Lines};
+use crate::client::{Client, Line, Lines, is_undecodable};
 use crate::output::eprint_line;
 use crate::time::now;
 use crate::{Failure, Globals};
@@ -108,7 +108,7 @@ impl<'a> Reconnector<'a> {
 
 /// Returns the error of a daemon that is away, starting or without a leader.
 fn passing(failure: &Failure) -> Option<&Fault> {
-    failure.fault().filter(|fault| fault.code.is_retryable())
+    failure.fault().filter(|fault| fault.code.is_retryable() && !is_undecodable(failure))
 }
 
 /// Returns the failure for a daemon that lacks an endpoint.

@@ -136,3 +136,11 @@ fn ctrl_c_between_two_waits_ends_the_second() {
     client.pause(Duration::from_millis(1));
     assert!(wait(Duration::from_secs(10)).is_ok());
 }
+
+#[test]
+fn an_undecodable_line_differs_from_an_error_of_the_daemon() {
+    let body = ErrorBody { error: Fault::new(ErrorCode::Internal, "x"), errors: Vec::new() };
+    let is_final = |line: &[u8]| is_undecodable(&parse_line::<u8>(line).unwrap_err());
+    assert!(is_final(b"{}"));
+    assert!(!is_final(&serde_json::to_vec(&body).unwrap()));
+}
