@@ -24,10 +24,14 @@ pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
         || has_restarted
         || (code(new).is_some() && code(new) != code(old))
     {
-        let message = match has_restarted {
+        let mut message = match has_restarted {
             true => format!("{to} (restart {})", status.restarts),
             false => to.to_owned(),
         };
+        // A start keeps the fault of the attempt before it.
+        if status.state == InstanceState::Starting && status.fault.is_some() {
+            message.push_str("; last error");
+        }
         caused_by(about(tx, new, from, to, message), status.fault.as_ref())
     } else if new.in_place > old.in_place {
         about(tx, new, from, "restarting", format!("restart requested by {}", tx.identity))
@@ -83,7 +87,10 @@ fn about(
 fn why_placed(state: &State, new: &Instance) -> String {
     let past = state.replicas.get(&new.id.replica).into_iter().flat_map(|it| &it.past);
     let earlier = state.instances_of(&new.id.replica).map(AsRef::as_ref).chain(past);
-    let Some(old) = earlier.max_by_key(|it| it.id.generation) else {
+    // A successor that was given up is not the one to be replaced.
+    let is_wanted =
+        |it: &Instance| it.desired == Desired::Run && state.instances.contains_key(&it.id);
+    let Some(old) = earlier.max_by_key(|it| (is_wanted(it), it.id.generation)) else {
         return "new replica".to_owned();
     };
     if old.spec_hash != new.spec_hash {
@@ -112,6 +119,10 @@ fn why_retired(state: &State, instance: &Instance) -> String {
         let n_slots = state.replicas_of(&(name.clone(), service.clone())).count();
         n_slots > wanted_count(state, deployment, spec) as usize
     };
+    let is_superseded = state.instances_of(&instance.id.replica).any(|it| it.id > instance.id);
+    let has_predecessor = state
+        .instances_of(&instance.id.replica)
+        .any(|it| it.id < instance.id && it.desired == Desired::Run);
     node_problem(state, instance).unwrap_or_else(|| {
         let reason = match instance.slot {
             _ if state.replicas.get(&instance.id.replica).is_some_and(|it| is_restarted(it)) => {
@@ -120,6 +131,7 @@ fn why_retired(state: &State, instance: &Instance) -> String {
             _ if instance.status.fault.is_some() => "it has failed",
             Slot::Index(_) if is_surplus() => "scaled down",
             Slot::Node(_) if is_surplus() => "the service no longer runs on this node",
+            _ if has_predecessor && !is_superseded => "the earlier instance stays",
             Slot::Index(_) | Slot::Node(_) => "it is replaced",
         };
         reason.to_owned()
