@@ -86,6 +86,8 @@ impl Engine {
                     retry: true,
                 });
             }
+            // `require_volumes` reports it, and does so for volumes that vanish later too.
+            Err(error) if is_not_found(&error) && plan.holds_data => return Ok(()),
             Err(error) if is_not_found(&error) => {}
             Err(error) => return Err(fault("inspect volume", &error)),
         }
@@ -98,6 +100,20 @@ impl Engine {
         };
         let created = self.command_client().create_volume(request).await;
         created.map(drop).map_err(|error| fault("create volume", &error))
+    }
+
+    /// Fails if a volume is missing. The engine would create an empty one with the container.
+    pub(crate) async fn require_volumes(&self, names: &[String]) -> Result<(), EngineFault> {
+        for name in names {
+            match self.query_client().inspect_volume(name).await {
+                Err(error) if is_not_found(&error) => {
+                    let op = EngineFault::MISSING_VOLUME;
+                    return Err(EngineFault { op, reason: name.clone(), retry: true });
+                }
+                found => found.map_err(|error| fault("inspect volume", &error))?,
+            };
+        }
+        Ok(())
     }
 
     /// Returns whether a running container uses the volume, or `None` if the volume does not exist.

@@ -40,7 +40,7 @@ pub use query::{
     shown_instance, shown_state, target_hash, ticket_secret, token_expires_at, wanted_count,
 };
 pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
-pub use query::{LostData, Preference, stopped_fault};
+pub use query::{LostData, Preference, missing_volume_fault, stopped_fault};
 pub use query::{ReachItem, beyond_reach};
 pub use record::{AuditLine, Counter, RequestRecord};
 pub use snapshot::{Section, SnapshotError};

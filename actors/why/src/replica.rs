@@ -349,7 +349,7 @@ pub(crate) fn fix_for(code: ErrorCode, replica: &ReplicaId) -> String {
             "bring the node back, with `jaco node uncordon` if it is drained or `jaco node join` if \
              it was removed; `jaco volume adopt` takes a copy on another node in place of a removed \
              one; `jaco volume rm` discards the data, and is the only way for a written file of a \
-             removed node"
+             removed node; restore a pruned volume on its node while the service is stopped"
                 .to_owned()
         }
         ErrorCode::CannotSatisfyHostPlacement => {

@@ -54,7 +54,8 @@ fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {
         ensure!(c.nodes_running("shop", "db")?.is_empty(), "db runs");
         ensure!(c.nodes_running("shop", "web")?.len() == 2, "web was stopped with db");
         ensure!(c.node(1).ok(&["start", "shop/db"])?["services"] == json!(["db"]), "not started");
-        check_order(&until_followed(c.node(1), &output)?)
+        check_order(&until_followed(c.node(1), &output)?)?;
+        start_without_volume(c).context("start without the volume")
     })
 }
 
@@ -93,6 +94,25 @@ fn stop(c: &Cluster, stack: &Stack) -> Result<()> {
     ensure!(logs.stdout.contains("shop-web-0"), "the last lines are gone: {logs:?}");
     let why = c.node(1).jaco(&["why", "shop"])?;
     ensure!(why.stdout.contains("jaco start shop"), "{why:?}");
+    Ok(())
+}
+
+/// Removes the volume of a stopped service, as a prune does.
+fn start_without_volume(c: &Cluster) -> Result<()> {
+    let (node, volume) = (c.node(0), "jaco_shop_data");
+    let home = c.node(*c.nodes_running("shop", "db")?.first().context("db does not run")?).host();
+    node.ok(&["stop", "shop/db"])?;
+    until("the volume to be unused", TIMEOUT, || {
+        Ok(home.run_docker(&["volume", "rm", volume]).ok())
+    })?;
+    node.ok(&["start", "-d", "shop/db"])?;
+    let row = node.replica_until("shop-db-0", TIMEOUT, |row| row["code"] == "volume_waiting")?;
+    ensure!(row.to_string().contains("jaco volume rm jaco_shop_data"), "{row}");
+    ensure!(home.run_docker(&["volume", "inspect", volume]).is_err(), "the volume was made anew");
+
+    node.ok(&["volume", "rm", volume, "--yes"])?;
+    node.ok(&["wait", "shop/db"])?;
+    ensure!(only(&node.ok(&["volume", "ls"])?)?["name"] == volume, "the volume has no record");
     Ok(())
 }
 

@@ -68,7 +68,7 @@ pub enum Effect {
         op: OpId,
         plan: NetworkPlan,
     },
-    /// Create a volume unless it exists. An external volume must exist.
+    /// Create a volume unless it exists or has held data. An external volume must exist.
     EnsureVolume {
         /// Answered by `Finished`.
         op: OpId,
@@ -233,6 +233,8 @@ pub struct VolumePlan {
     pub name: String,
     /// The volume must already exist.
     pub external: bool,
+    /// The node has had data in it, so a missing volume is not created anew.
+    pub holds_data: bool,
     pub driver: String,
     pub driver_opts: BTreeMap<String, String>,
     /// JACO's labels and the user's.
@@ -252,6 +254,8 @@ pub struct ContainerPlan {
     pub labels: BTreeMap<String, String>,
     /// Mounts with engine names.
     pub mounts: Vec<PlannedMount>,
+    /// The volumes that hold data. The container is not created while one of them is missing.
+    pub required_volumes: Vec<String>,
     /// Anonymous volumes, those of the image too, are named after the replica and outlive the
     /// container.
     pub keeps_anonymous_volumes: bool,

@@ -47,6 +47,7 @@ impl Task {
                     ErrorCode::DockerError,
                     ErrorCode::SubnetPoolExhausted,
                     ErrorCode::NetworkBlockFull,
+                    ErrorCode::VolumeWaiting,
                 ]);
                 Phase::Created
             }

@@ -331,6 +331,11 @@ pub struct EngineFault {
 }
 
 impl EngineFault {
+    /// The `op` for a required volume that does not exist. The `reason` is the volume's name.
+    pub const MISSING_VOLUME: &str = "find volume";
+}
+
+impl EngineFault {
     /// The `op` of a start that the engine did not answer.
     pub const CONNECT: &str = InstanceStatus::CONNECT;
 

@@ -14,7 +14,7 @@ use crate::{Effect, EngineFacts, EngineFault, Host, PullFault, PullReason, Setti
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::spec::RestartCondition;
 use jaco_model::{ErrorCode, Fault, InstanceId, WallMs};
-use jaco_state::{ServiceKey, State};
+use jaco_state::{ServiceKey, State, missing_volume_fault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -378,6 +378,9 @@ impl Task {
 
 /// Converts an engine error into a fault with an error code.
 pub(crate) fn engine_fault(fault: &EngineFault) -> Fault {
+    if fault.op == EngineFault::MISSING_VOLUME {
+        return missing_volume_fault(&fault.reason);
+    }
     let code = if fault.reason.contains("address pool") {
         ErrorCode::SubnetPoolExhausted
     } else {

@@ -44,6 +44,7 @@ pub(crate) fn container(
     let spec = &service.container;
     let ContainerExtras { shared, name_server, addresses } = extras;
     let endpoints = endpoints(instance, &record.spec, spec, &addresses);
+    let named = volumes(cluster, state, instance, &record.spec, service).into_iter();
     ContainerPlan {
         instance: instance.id.clone(),
         image: instance.image.exact_name(),
@@ -57,6 +58,7 @@ pub(crate) fn container(
             &record.spec,
             &state.task(instance, service).with_mounts(),
         ),
+        required_volumes: named.filter(|it| it.holds_data).map(|it| it.name).collect(),
         endpoints,
         network_of: shared.network,
         ipc_of: shared.ipc,
@@ -115,7 +117,9 @@ pub(crate) fn volumes(
         let VolumeSpec { external, driver, driver_opts, mut labels, .. } =
             state.task(instance, service).volume(&wanted).into_owned();
         labels.extend(own_labels(cluster, &instance.deployment, Label::Volume, key));
-        VolumePlan { name: volume_name(instance, spec, key), external, driver, driver_opts, labels }
+        let holds_data = state.expects_data(instance, &wanted);
+        let name = volume_name(instance, spec, key);
+        VolumePlan { name, external, holds_data, driver, driver_opts, labels }
     };
     service.mounted_volumes().collect::<BTreeSet<_>>().into_iter().map(plan).collect()
 }

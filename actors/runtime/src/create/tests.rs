@@ -151,6 +151,7 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
     let service = ServiceSpec { container, ..fixtures::service("web", &[]) };
     let spec = fixtures::deployment("shop", &[service]);
     ContainerPlan {
+        required_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
         instance: "shop-web-0.g3".parse().unwrap(),
         image: "sha256:abc".to_owned(),

@@ -190,6 +190,7 @@ pub(crate) fn plan(instance: &str, container: ContainerSpec) -> ContainerPlan {
         label("spec_hash", "hash".to_owned()),
     ]);
     ContainerPlan {
+        required_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
         instance,
         image: IMAGE.to_owned(),

@@ -28,6 +28,7 @@ fn volume(driver_opts: &[(&str, &str)]) -> VolumePlan {
     VolumePlan {
         name: "jaco_shop_data".to_owned(),
         external: false,
+        holds_data: false,
         driver: "local".to_owned(),
         driver_opts: opts.collect(),
         labels: labels(),

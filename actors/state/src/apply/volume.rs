@@ -134,10 +134,11 @@ fn has_instances(tx: &Tx<'_>, name: &DeploymentName) -> bool {
     })
 }
 
-/// Marks a volume for removal by its node, or drops only the record if the volume was adopted or the
-/// node was removed.
+/// Marks a volume for removal by its node, or drops only the record if the volume was adopted or is
+/// missing, or the node was removed.
 pub(super) fn discard(tx: &mut Tx<'_>, volume: &Volume) {
-    if tx.state.nodes.contains_key(&volume.node) && !volume.adopted {
+    if tx.state.nodes.contains_key(&volume.node) && !volume.adopted && !tx.state.is_missing(volume)
+    {
         tx.state.put(Volume { removing: true, ..volume.clone() });
     } else {
         tx.state.take::<Volume>(&(volume.name.clone(), volume.node.clone()));
@@ -269,7 +270,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
         let message = format!("volume \"{name}\" is on {hosts}; say which one is meant");
         return Err(invalid(message, "node", "required").with("hosts", hosts));
     }
-    for volume in &existing {
+    for volume in existing.iter().filter(|it| !tx.state.is_missing(it)) {
         let mut here = tx.state.instances_on(&volume.node);
         let user = here.find(|instance| mounts(tx.state, instance).any(|(used, _)| used == name));
         if let Some(user) = user.map(AsRef::as_ref).or(tx.state.users_of_file(volume).next()) {

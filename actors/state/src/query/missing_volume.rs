@@ -1,0 +1,48 @@
+//! Volumes that were removed from a member's engine behind the cluster's back, as by a prune.
+
+use crate::State;
+use jaco_model::entity::{Instance, Volume};
+use jaco_model::spec::VolumeSpec;
+use jaco_model::{ErrorCode, Fault, Revision, level};
+
+impl State {
+    /// Returns true if the instance's node has had data in the volume, so that the instance must
+    /// not start on a new one.
+    pub fn expects_data(&self, instance: &Instance, spec: &VolumeSpec) -> bool {
+        let key = (spec.name_for(&instance.slot), instance.node.clone());
+        let Some(volume) = self.volumes.get(&key) else { return false };
+        // With another driver or with options, the data is elsewhere and outlives the volume.
+        let contains_data = spec.driver == "local" && spec.driver_opts.is_empty();
+        self.feature_level() >= level::LOST_DATA
+            && contains_data
+            && !spec.external
+            && spec.recreate_after.is_none()
+            && !volume.removing
+            && volume.deployment == instance.deployment
+            && !self.is_left_over(volume, instance)
+    }
+
+    /// Returns true if the volume is from a deleted deployment, and the replica has yet to use it.
+    /// `down`, `docker volume rm` and `up` is the usual way to start afresh.
+    fn is_left_over(&self, volume: &Volume, instance: &Instance) -> bool {
+        let first = self.revision(&instance.deployment, Revision(1));
+        first.is_some_and(|first| volume.created_at < first.applied_at)
+            && self.replicas.get(&instance.id.replica).is_some_and(|it| it.past.is_empty())
+    }
+
+    /// Returns true if an instance waits because its node no longer has the volume.
+    pub fn is_missing(&self, volume: &Volume) -> bool {
+        let mut faults = self.instances_on(&volume.node).filter_map(|it| it.status.fault.as_ref());
+        self.feature_level() >= level::LOST_DATA
+            && faults.any(|it| it.detail("missing_volume") == Some(volume.name.as_str()))
+    }
+}
+
+/// Builds the error of an instance whose volume is missing.
+pub fn missing_volume_fault(name: &str) -> Fault {
+    let message = format!(
+        "volume {name} was removed from this node's Docker, as by a prune; stop the service and \
+         restore the volume, or start empty with `jaco volume rm {name}`"
+    );
+    Fault::new(ErrorCode::VolumeWaiting, message).with("missing_volume", name)
+}
