@@ -95,9 +95,14 @@ impl Goal<'_> {
         if self.services(state).any(|it| state.is_stopping(name, &it.name)) {
             return None;
         }
-        let mut replicas = self.services(state).flat_map(|it| self.replicas(state, it));
-        let lost = replicas.find_map(|it| described(state, &it, "may still run"))?;
-        Some(lost.with("hint", "it stops when its node is back; all other replicas have stopped"))
+        let replicas = self.services(state).flat_map(|it| self.replicas(state, it));
+        let mut lost = replicas.filter(|it| it.obstacle().is_some());
+        let mut fault = described(state, &lost.next()?, "may still run")?;
+        let others: Vec<&str> = lost.map(|it| it.replica.id.as_str()).collect();
+        if !others.is_empty() {
+            fault.message = format!("{}; so may {}", fault.message, others.join(", "));
+        }
+        Some(fault.with("hint", "a replica stops when its node and Docker are back"))
     }
 
     /// Returns the error for a goal that has nothing left to run, because of a stop.
