@@ -130,8 +130,8 @@ impl Watcher {
             }
         }
         if self.time_left() == Some(Duration::ZERO) {
-            let error =
-                self.timeout_fault(&services, stale.or_else(|| self.goal().obstacle(state)));
+            let obstacle = stale.or_else(|| self.goal().obstacle(state));
+            let error = self.timeout_fault(&self.awaited(state, &services), obstacle);
             return Check::End(self.ended(error, status, deployment, services));
         }
         Check::Step(Progress::Step { state: status.clone(), status, services })
@@ -225,12 +225,22 @@ impl Watcher {
         Some(Fault::new(ErrorCode::Conflict, message).with("operation", "apply"))
     }
 
-    fn timeout_fault(&self, services: &[ServiceProgress], obstacle: Option<Fault>) -> Fault {
-        let waiting: Vec<String> = services
+    /// Describes the services that have not reached the goal.
+    fn awaited(&self, state: &State, services: &[ServiceProgress]) -> Vec<String> {
+        if self.query.goal == WaitFor::Stopped {
+            let goal = self.goal();
+            let names = goal.services(state).map(|it| &it.name);
+            let left = names.filter(|it| state.left_to_stop(&self.name, it).next().is_some());
+            return left.map(ToString::to_string).collect();
+        }
+        services
             .iter()
             .filter(|service| service.running < service.wanted)
             .map(|service| format!("{} {}/{}", service.name, service.running, service.wanted))
-            .collect();
+            .collect()
+    }
+
+    fn timeout_fault(&self, waiting: &[String], obstacle: Option<Fault>) -> Fault {
         let waiting = if waiting.is_empty() { self.name.to_string() } else { waiting.join(", ") };
         let limit = jaco_model::Millis(self.query.timeout_ms);
         let fault = match obstacle {
