@@ -55,11 +55,16 @@ pub(crate) fn reach_unless_stopped(
     wanted: &Wait,
 ) -> Result<(), Failure> {
     let reached = reach(globals, client, wanted);
-    if !reached.as_ref().is_err_and(|failure| failure.is(ErrorCode::Stopped)) {
+    if !reached.as_ref().is_err_and(|failure| failure.fault().is_some_and(is_target_stopped)) {
         return reached;
     }
     notify_stopped(globals, &wanted.name);
     Ok(())
+}
+
+/// Returns true if a wait has ended because its target is stopped, rather than a dependency.
+pub(crate) fn is_target_stopped(fault: &Fault) -> bool {
+    fault.code == ErrorCode::Stopped && fault.detail("depends_on").is_none()
 }
 
 pub(crate) fn notify_stopped(globals: &Globals, name: &str) {

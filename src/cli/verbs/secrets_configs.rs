@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::manifest::OsFiles;
 use crate::output::{Table, show, yaml};
-use crate::progress::{follow, notify_stopped, parse_timeout, wait_for};
+use crate::progress::{follow, is_target_stopped, notify_stopped, parse_timeout, wait_for};
 use crate::prompt::{confirm_removal, read_hidden};
 use crate::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
@@ -197,9 +197,7 @@ impl<'a> Objects<'a> {
             let wanted =
                 wait_for(&deployment, WaitFor::Active, Some(revision), parse_timeout("10m")?);
             match follow(self.globals, &self.client, &wanted)?.error {
-                Some(it) if it.code == ErrorCode::Stopped => {
-                    notify_stopped(self.globals, &deployment)
-                }
+                Some(it) if is_target_stopped(&it) => notify_stopped(self.globals, &deployment),
                 error => failure = failure.or(error),
             }
         }

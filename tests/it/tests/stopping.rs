@@ -55,7 +55,13 @@ fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {
         ensure!(c.nodes_running("shop", "web")?.len() == 2, "web was stopped with db");
         ensure!(c.node(1).ok(&["start", "shop/db"])?["services"] == json!(["db"]), "not started");
         check_order(&until_followed(c.node(1), &output)?)?;
-        start_without_volume(c).context("start without the volume")
+        start_without_volume(c).context("start without the volume")?;
+
+        c.node(0).ok(&["stop", "shop/db"])?;
+        let held = c.node(0).fails(1, &["restart", "shop/migrate", "--timeout", "30s"])?;
+        let has_hint = held.to_string().contains("jaco start shop/db");
+        ensure!(held["code"] == "stopped" && has_hint, "{held}");
+        Ok(())
     })
 }
 

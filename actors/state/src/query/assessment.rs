@@ -327,7 +327,7 @@ impl<'a> Assessor<'a> {
             let Fault { message, details, .. } = stopped_fault(name, Some(&other));
             let mut fault = because(message);
             fault.details.extend(details);
-            return Verdict::Stuck(fault);
+            return Verdict::Stuck(fault.with("stopped", &other));
         }
         if wanted_count(state, deployment, spec) == 0 {
             return Verdict::Stuck(because(format!("{other} has no replicas")));
@@ -348,7 +348,13 @@ impl<'a> Assessor<'a> {
             (Verdict::Failed(cause), _) if is_final => {
                 Verdict::Failed(because(format!("{id}: {}", cause.message)))
             }
-            (_, Some(cause)) => Verdict::Stuck(because(format!("{id}: {}", cause.message))),
+            (_, Some(cause)) => {
+                let mut fault = because(format!("{id}: {}", cause.message));
+                if let Some((service, hint)) = cause.detail("stopped").zip(cause.detail("hint")) {
+                    fault = fault.with("stopped", service).with("hint", hint);
+                }
+                Verdict::Stuck(fault)
+            }
             _ if has_finished(&first) => Verdict::Stuck(because(format!("{id} has exited"))),
             _ => progressing,
         }

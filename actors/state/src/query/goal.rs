@@ -81,6 +81,7 @@ impl Goal<'_> {
                 return None;
             }
             failure = failure.or_else(|| described(state, failed?, "has failed"));
+            failure = failure.or_else(|| replicas.iter().find_map(|it| held_by_stop(state, it)));
         }
         failure
     }
@@ -165,6 +166,12 @@ impl Goal<'_> {
             }
         }
     }
+}
+
+/// Returns the error for a replica that waits for a stopped service, directly or through others.
+fn held_by_stop(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
+    assessed.obstacle()?.detail("stopped")?;
+    Some(Fault { code: ErrorCode::Stopped, ..described(state, assessed, "is stuck")? })
 }
 
 /// Returns a replica's obstacle, with the replica and its place added.
