@@ -195,10 +195,14 @@ impl Display {
 
 /// Formats one service, such as `web 2/3 running, 1 pulling node-1`.
 fn line(service: &ServiceProgress) -> String {
-    let ServiceProgress { name, wanted, running, failed, doing } = service;
+    let ServiceProgress { name, wanted, running, failed, completed, doing } = service;
     // Old replicas keep serving until they are replaced, so "running" would be misleading.
     let replaced = doing.iter().any(|what| what.contains("to be replaced"));
-    let verb = if replaced { "updated" } else { "running" };
+    let verb = match (*completed, replaced) {
+        (true, _) => "completed",
+        (false, true) => "updated",
+        (false, false) => "running",
+    };
     let mut text = format!("  {name} {running}/{wanted} {verb}");
     if *failed > 0 {
         text.push_str(&format!(", {failed} {}", upper("failed")));
@@ -225,9 +229,12 @@ mod tests {
             wanted: 3,
             running: 1,
             failed: 0,
+            completed: false,
             doing: doing.iter().map(|what| (*what).to_owned()).collect(),
         };
         assert_eq!(line(&service(&["2 to be replaced"])), "  web 1/3 updated, 2 to be replaced");
         assert_eq!(line(&service(&["2 starting node-1"])), "  web 1/3 running, 2 starting node-1");
+        let job = ServiceProgress { wanted: 1, completed: true, ..service(&[]) };
+        assert_eq!(line(&job), "  web 1/1 completed");
     }
 }

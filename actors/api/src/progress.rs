@@ -21,7 +21,10 @@ pub(crate) fn service_progress(
         let (name, wanted) = (service.name.to_string(), wanted_count(state, deployment, service));
         let mut view = ServiceProgress { name, wanted, ..ServiceProgress::default() };
         let mut doing: BTreeMap<String, u32> = BTreeMap::new();
-        for replica in goal.replicas(state, service) {
+        let replicas = goal.replicas(state, service);
+        view.completed = !replicas.is_empty()
+            && replicas.iter().all(|it| it.is_done() && it.verdict == Verdict::Finished);
+        for replica in replicas {
             match replica.verdict {
                 _ if replica.is_done() => view.running += 1,
                 Verdict::Failed(_) if replica.instance.is_some() => view.failed += 1,

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::output::show;
-use crate::progress::{parse_timeout, reach, wait_for};
+use crate::progress::{follow, parse_timeout, wait_for};
 use crate::reconnect::or_too_old;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
@@ -96,20 +96,37 @@ impl Direction {
         }
         for (changed, named) in changes {
             let whole = named.is_empty().then_some(None);
+            let mut completed = Vec::new();
             for service in named.iter().cloned().map(Some).chain(whole).filter(|_| !detach) {
                 let mut wanted = wait_for(&changed.deployment, self.goal, None, limit);
                 wanted.query.service = service;
-                reach(globals, client, &wanted)?;
+                let result = follow(globals, client, &wanted)?;
+                if let Some(error) = result.error {
+                    return Err(error.into());
+                }
+                completed.extend(
+                    result.services.into_iter().filter(|it| it.completed).map(|it| it.name),
+                );
             }
-            show(globals, &changed, || self.text(&changed, &named, detach));
+            show(globals, &changed, || self.text(&changed, &named, &completed, detach));
         }
         Ok(())
     }
 
-    fn text(&self, changed: &SwitchedView, named: &[String], detach: bool) -> String {
+    fn text(
+        &self,
+        changed: &SwitchedView,
+        named: &[String],
+        completed: &[String],
+        detach: bool,
+    ) -> String {
         let name = &changed.deployment;
         let lines = |word: &str, services: &[String]| -> String {
-            services.iter().map(|service| format!("{word} {name}/{service}\n")).collect()
+            let line = |service: &String| {
+                let note = if completed.contains(service) { " (completed)" } else { "" };
+                format!("{word} {name}/{service}{note}\n")
+            };
+            services.iter().map(line).collect()
         };
         match (changed.services.is_empty(), named.is_empty()) {
             (false, _) => lines(if detach { self.doing } else { self.done }, &changed.services),

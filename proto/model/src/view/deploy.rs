@@ -173,6 +173,9 @@ pub struct ServiceProgress {
     pub running: u32,
     /// Replicas that failed.
     pub failed: u32,
+    /// All replicas are one-shots that have completed. They count as `running`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub completed: bool,
     /// Activity of the remaining replicas, such as `1 pulling node-1 (2/5 layers)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doing: Vec<String>,
