@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn the_next_word_follows_from_those_before() {
         for (typed, words) in [
-            ("st", &["status"][..]),
+            ("stat", &["stats", "status"][..]),
             ("get vol", &["volumes"]),
             ("status shop-", &["shop-web-0"]),
             ("status -w ", &["shop", "shop-web-0", "shop/web"]),

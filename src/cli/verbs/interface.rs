@@ -141,7 +141,10 @@ fn list_commands(list: &mut List) {
     list.read("get certs", Fill::make::<Vec<CertificateView>>);
     list.read("get cert", Fill::make::<CertificateView>);
     list.read("logs", Fill::make::<LogLine>);
-    list.read("stats", Fill::make::<Vec<jaco_endpoints::ReplicaStats>>);
+    list.read("stats", |fill| {
+        let (replica, instance, host, usage) = fill.make();
+        vec![jaco_endpoints::ReplicaStats { replica, instance, host, usage }]
+    });
     list.printed("audit", Fill::make::<Vec<audit::Row>>);
     list.read("cluster init", Fill::make::<InitView>);
     list.read("cluster init", Fill::make::<super::cluster::TlsAccess>);

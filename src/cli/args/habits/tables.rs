@@ -74,7 +74,7 @@ pub(super) const COMMANDS: &[(&str, &str, Answer)] = &[
     ("", "kill", Advice("`jaco stop SERVICE` stops it, `jaco restart SERVICE` replaces it, and `jaco exec SERVICE kill -HUP 1` sends a signal")),
     ("", "pause", Names("stop")),
     ("", "unpause", Names("start")),
-    ("", "port", Advice("`jaco ps` shows the published ports; `jaco port-forward SERVICE PORT` reaches any other")),
+    ("", "port", Advice("`jaco ps` shows the published ports; `jaco port-forward SERVICE 5432` reaches any other")),
     ("", "update|rename", Advice(IN_THE_FILE)),
     ("", "watch", Advice("run `jaco apply --build` after a change; `jaco status -w` watches the cluster")),
     ("", "export|commit", Advice("`jaco cp SERVICE:PATH .` copies files out of a replica")),
