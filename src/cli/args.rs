@@ -44,7 +44,8 @@ pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
         Err(exit) => {
             // argh spreads its message over several lines; join them into one.
             let words: Vec<&str> = exit.output.split_whitespace().collect();
-            Err(refuse(Failure::usage(words.join(" ")), &globals))
+            let fault = Fault::new(ErrorCode::Usage, words.join(" "));
+            Err(refuse(with_help(fault, &globals.access.command.0), &globals))
         }
     }
 }
@@ -117,6 +118,7 @@ impl<'a> Rewriter<'a> {
                 self.arguments.extend(self.args.by_ref().cloned());
             }
         }
+        self.check_meaning()?;
         if !self.arguments.is_empty() {
             self.words.push("--".to_owned());
             self.words.append(&mut self.arguments);
@@ -156,7 +158,7 @@ impl<'a> Rewriter<'a> {
             None => {
                 let names = command.commands.iter().map(|sub| sub.name);
                 let message = format!("unknown command \"{word}\"");
-                return Err(suggest(message, word, names));
+                return Err(suggest(message, word, names, &self.command_name()));
             }
         }
         self.words.push(word.to_owned());
@@ -250,7 +252,7 @@ impl<'a> Rewriter<'a> {
         let own = own.filter(|known| !known.hidden).map(|known| known.long);
         let all = own.chain(OPTIONS.iter().chain(SWITCHES).map(|(long, _)| *long));
         let message = format!("unknown flag {flag}");
-        Err(suggest(message, flag, all))
+        Err(suggest(message, flag, all, &self.command_name()))
     }
 }
 
@@ -269,12 +271,23 @@ fn usage(message: String, flag: &str) -> Fault {
     Fault::new(ErrorCode::Usage, message).with("flag", flag)
 }
 
-fn suggest<'b>(message: String, word: &str, known: impl Iterator<Item = &'b str>) -> Failure {
+fn suggest<'b>(
+    message: String,
+    word: &str,
+    known: impl Iterator<Item = &'b str>,
+    command: &str,
+) -> Failure {
     let fault = usage(message, word);
     match closest(word, known) {
         Some(near) => fault.with("suggestion", near).into(),
-        None => fault.with("hint", "jaco --help").into(),
+        None => with_help(fault, command),
     }
+}
+
+/// Points to the help of `command`, which is empty before the verb.
+fn with_help(fault: Fault, command: &str) -> Failure {
+    let command = format!("jaco {command}");
+    fault.with("hint", format!("{} --help", command.trim_end())).into()
 }
 
 #[cfg(test)]

@@ -35,6 +35,8 @@ pub(crate) struct Globals {
     pub(crate) session: Rc<OnceCell<Rc<Session>>>,
     /// Compose's flags that select a project, such as `-f` before the verb.
     pub(crate) project: InputFlags,
+    /// The command is Docker's or Compose's, as `compose ps` and `images` are, so `-q` is theirs too.
+    pub(crate) imitates_docker: bool,
     pub(crate) output: Format,
     /// `None` enables colour if standard output is a terminal.
     color: Option<bool>,

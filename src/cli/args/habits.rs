@@ -7,13 +7,14 @@ mod tests;
 
 use super::{Rewriter, is_flag, reject_value};
 use crate::input_flags::InputFlags;
-use crate::{Failure, Globals, OPTIONS, SWITCHES};
+use crate::{Failure, Format, Globals, OPTIONS, SWITCHES};
 use jaco_model::{ErrorCode, Fault};
+use std::num::NonZeroU32;
 use tables::{Answer, COMMANDS, FLAGS, FlagAnswer, OF_CONTAINERS, TAKE_A_PROJECT};
 
 /// Rewrites the command at the start of `args`, and stores the flags that Compose takes before it.
 pub(super) fn translate(args: &[String], globals: &mut Globals) -> Result<Vec<String>, Failure> {
-    translate_for(args, &mut globals.project).inspect_err(|_| set_format(args, globals))
+    translate_for(args, globals).inspect_err(|_| set_format(args, globals))
 }
 
 /// Applies `-o`, so that a refusal has that format although the flags are never parsed.
@@ -27,7 +28,9 @@ fn set_format(args: &[String], globals: &mut Globals) {
     }
 }
 
-fn translate_for(args: &[String], project: &mut InputFlags) -> Result<Vec<String>, Failure> {
+fn translate_for(args: &[String], globals: &mut Globals) -> Result<Vec<String>, Failure> {
+    let project = &mut globals.project;
+    let mut tool = None;
     let mut line = Line { flags: Vec::new(), selection: Vec::new(), rest: args };
     loop {
         line.take_globals();
@@ -38,6 +41,7 @@ fn translate_for(args: &[String], project: &mut InputFlags) -> Result<Vec<String
             _ if line.take_project_flag(project)? => continue,
             _ => break,
         }
+        tool = line.rest.first().map(String::as_str);
         line.rest = &line.rest[1..];
     }
     if project.path.as_ref().is_some_and(|it| it != ".") && !project.compose.is_empty() {
@@ -45,7 +49,9 @@ fn translate_for(args: &[String], project: &mut InputFlags) -> Result<Vec<String
         return Err(refusal("--project-directory and -f exclude each other".to_owned(), hint));
     }
     let start = line.clone();
-    let Some((typed, answer)) = line.take_command() else { return start.run("") };
+    let command = line.take_command(tool);
+    globals.imitates_docker = tool.is_some() || command.is_some();
+    let Some((typed, answer)) = command else { return start.run("") };
     let hint = match answer {
         Answer::Runs(command) => return line.run(command),
         Answer::Advice(advice) => advice.to_owned(),
@@ -99,10 +105,16 @@ impl Line<'_> {
         Ok(true)
     }
 
-    /// Takes the words of a command that JACO lacks, and returns them with their answer.
-    fn take_command(&mut self) -> Option<(String, Answer)> {
+    /// Takes the words of a command that JACO lacks, and returns them with their answer. `tool` is
+    /// the `compose` or `docker` before them.
+    fn take_command(&mut self, tool: Option<&str>) -> Option<(String, Answer)> {
         let (first, rest) = self.rest.split_first()?;
         self.rest = rest;
+        if let Some(tool) = tool
+            && let Some(answer) = find(tool, first)
+        {
+            return Some((format!("{tool} {first}"), answer));
+        }
         if first == "up" {
             let flag = flags(rest).find(|it| matches!(*it, "-d" | "--detach" | "--wait"))?;
             return Some((format!("up {flag}"), Answer::Apply));
@@ -149,7 +161,7 @@ impl Line<'_> {
 }
 
 fn find(group: &str, verb: &str) -> Option<Answer> {
-    let found = COMMANDS.iter().find(|(of, verbs, _)| *of == group && has(verbs, verb));
+    let found = COMMANDS.iter().find(|(of, verbs, _)| has(of, group) && has(verbs, verb));
     found.map(|(.., answer)| *answer)
 }
 
@@ -290,6 +302,29 @@ impl Rewriter<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// Refuses a flag that JACO has, where Docker and Compose mean something else by it.
+    pub(super) fn check_meaning(&self) -> Result<(), Failure> {
+        let command = self.command_name();
+        let Globals { imitates_docker, quiet, output, .. } = *self.globals;
+        let is_list = command.ends_with(" ls") || command.starts_with("get ");
+        if is_list && imitates_docker && quiet && output == Format::Table {
+            let message = "-q does not reduce this list to names in jaco".to_owned();
+            return Err(refusal(message, "select the names from `-o json`, as with jq"));
+        }
+        let timeout = self.words.iter().skip_while(|word| *word != "--timeout").nth(1);
+        if has("down|restart|stop", &command)
+            && let Some(seconds) = timeout.and_then(|it| it.parse::<NonZeroU32>().ok())
+        {
+            let hint = format!(
+                "`--timeout {seconds}s` limits the wait of this command; \
+                 the time until a container is killed is stop_grace_period in the compose file"
+            );
+            let message = format!("--timeout: {seconds} is not a duration such as 30s");
+            return Err(refusal(message, &hint));
+        }
+        Ok(())
     }
 
     /// Handles the rest of a switch's word, which for a short one holds further flags.

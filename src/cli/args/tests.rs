@@ -99,6 +99,19 @@ fn errors_suggest_the_closest_known_name() {
 }
 
 #[test]
+fn an_unknown_word_points_to_the_help_of_its_command() {
+    for (typed, hint) in [
+        ("frobnicate", "jaco --help"),
+        ("volume frobnicate", "jaco volume --help"),
+        ("volume ls --frobnicate", "jaco volume ls --help"),
+        ("history shop blog", "jaco history --help"),
+    ] {
+        let Err((failure, _)) = parse(&words(typed)) else { panic!("{typed}") };
+        assert_eq!(failure.fault().unwrap().detail("hint"), Some(hint), "{typed}");
+    }
+}
+
+#[test]
 fn an_error_after_the_output_flag_uses_that_format() {
     let Err((failure, format)) = parse(&words("-o json volume rm")) else {
         panic!("volume rm needs a name")

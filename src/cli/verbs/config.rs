@@ -71,6 +71,9 @@ fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
         .ok_or_else(|| Failure::manifest(problems.faults()))?;
     warn(globals, problems);
     loaded.notices.iter().for_each(|text| notice(globals, &format!("notice: {text}")));
+    if globals.imitates_docker && globals.quiet {
+        return Ok(());
+    }
     if verb.services || verb.images || verb.volumes {
         let services = spec.services.keys().filter(|_| verb.services).map(|it| it.as_str());
         let images =

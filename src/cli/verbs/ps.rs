@@ -8,14 +8,15 @@ use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListReplicas, ReplicasQuery};
 use jaco_model::view::ReplicaRow;
+use std::collections::BTreeSet;
 
 /// list replicas with their images, ports and uptime
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "ps")]
 pub(crate) struct Ps {
-    /// a deployment, service or replica (default: everything)
+    /// deployments, services or replicas (default: everything)
     #[argh(positional, arg_name = "TARGET")]
-    target: Option<String>,
+    targets: Vec<String>,
     /// only on this node
     #[argh(option)]
     node: Option<String>,
@@ -25,10 +26,16 @@ pub(crate) struct Ps {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Ps) -> Outcome {
-    let Ps { target, node, all } = verb;
-    let target = project::filter(globals, client, target.as_deref())?;
-    let query = ReplicasQuery { target, node, all, ..Default::default() };
-    let rows = client.call(ListReplicas { query })?;
+    let Ps { targets, node, all } = verb;
+    let everything = targets.is_empty().then_some(None);
+    let mut rows: Vec<ReplicaRow> = Vec::new();
+    for given in targets.iter().map(|it| Some(it.as_str())).chain(everything) {
+        let target = project::filter(globals, client, given)?;
+        let query = ReplicasQuery { target, node: node.clone(), all, ..Default::default() };
+        let mut found = client.call(ListReplicas { query })?;
+        found.retain(|row| !rows.iter().any(|it| it.id == row.id && it.instance == row.instance));
+        rows.append(&mut found);
+    }
     show(globals, &rows, || text(globals, &rows, all, now()));
     // The response is a list, so it has no place for warnings. The rows are useful without them.
     let cluster = client.recent_cluster().unwrap_or_default();
@@ -37,6 +44,10 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Ps) -> Outcome {
 }
 
 fn text(globals: &Globals, rows: &[ReplicaRow], all: bool, now: u64) -> String {
+    if globals.imitates_docker && globals.quiet {
+        let ids: BTreeSet<&str> = rows.iter().map(|it| it.id.as_str()).collect();
+        return ids.iter().map(|id| format!("{id}\n")).collect();
+    }
     Table::of(rows)
         .column("REPLICA_ID", row_name(globals, rows, all))
         .column("SERVICE", |it| &it.service)

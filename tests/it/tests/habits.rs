@@ -131,6 +131,11 @@ fn a_second_apply_prints_only_what_is_new(user: &User<'_>) -> Result<()> {
         after.len() == 2 && before.iter().all(|it| !after.contains(it)),
         "{before:?} {after:?}"
     );
+    ensure!(user.run(0, "compose ps -q")?.stdout == "shop-db-0\nshop-web-0\n");
+    ensure!(user.run(0, "ps -q")?.stdout.starts_with("REPLICA_ID"));
+    let rows = user.run(0, "ps web db shop/web")?.stdout;
+    ensure!(rows.contains("shop-db-0") && rows.matches("shop-web-0").count() == 1, "{rows}");
+    ensure!(user.run(0, "compose config -q")?.stdout.is_empty());
     ensure!(user.run(0, "apply -v")?.stderr.starts_with(NOTICE));
 
     let screen = user.terminal(80, "ps -a web")?.wait_for("8081->8080/tcp")?;

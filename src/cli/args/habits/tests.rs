@@ -29,6 +29,7 @@ fn answer(line: &str) -> String {
     words.extend(project.path.iter().map(|path| format!("[in {path}]")));
     words.extend(project.compose.iter().map(|file| format!("[file {file}]")));
     words.extend(project.name.iter().map(|name| format!("[project {name}]")));
+    words.extend((globals.imitates_docker && globals.quiet).then(|| "[Docker's -q]".to_owned()));
     words.extend((globals.output == Format::Json).then(|| "[json]".to_owned()));
     words.join(" ")
 }
@@ -44,7 +45,7 @@ fn each_command_line_gets_its_answer() {
         }
     });
     let found: String = lines.collect();
-    assert!(!found.contains("error: jaco --help"), "a line has no answer:\n{found}");
+    assert!(!found.contains("error: jaco "), "a line has no answer:\n{found}");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(path, &found).unwrap();
     } else {
