@@ -64,9 +64,8 @@ pub fn main(args: &[String]) -> ExitCode {
 
 fn run(args: &[String]) -> Result<(), (Failure, Format)> {
     match args::parse(args)? {
-        args::Parsed::Run(globals, verb) => {
-            verbs::run(&globals, *verb).map_err(|failure| (failure, globals.output))?
-        }
+        args::Parsed::Run(globals, verb) => verbs::run(&globals, *verb)
+            .map_err(|failure| (project::explain_names(failure), globals.output))?,
         args::Parsed::Print(text) => print(&text),
     }
     Ok(())

@@ -273,7 +273,10 @@ pub(crate) fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checke
 /// unsupported features, and with `--strict` on warnings.
 pub(crate) fn load_silently(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
     let checked = check(flags, &Rules::fetch(globals));
-    let mut checked = checked.map_err(|problems| Failure::manifest(problems.faults()))?;
+    let mut checked = checked.map_err(|problems| {
+        let of_service = super::project::service_as_path(globals, flags);
+        of_service.unwrap_or_else(|| Failure::manifest(problems.faults()))
+    })?;
     let problems = &mut checked.outcome.problems;
     if flags.strict {
         problems.errors.append(&mut problems.warnings);

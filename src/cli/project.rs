@@ -2,6 +2,7 @@
 //! service name its meaning.
 
 use crate::client::Client;
+use crate::input_flags::InputFlags;
 use crate::manifest::{OsFiles, load_options};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::{GetReplica, ListDeployments, ListReplicas, ReplicasQuery};
@@ -129,6 +130,33 @@ pub(crate) fn with_deployment(
         body.error.details.insert("hint".to_owned(), hint);
     }
     outcome
+}
+
+/// Returns the error for a PATH that has no project and is the name of a service, as in `up web`.
+pub(crate) fn service_as_path(globals: &Globals, flags: &InputFlags) -> Option<Failure> {
+    let word = flags.path.as_ref()?;
+    let find = |flags: &InputFlags| jaco_manifest::identify(&load_options(flags), &OsFiles).ok();
+    let project = find(&InputFlags { path: globals.project.path.clone(), ..flags.clone() })?;
+    if !project.services.contains(word) || find(flags).is_some() {
+        return None;
+    }
+    let message = format!("{word} is a service, and this command takes the whole project");
+    let hint = format!(
+        "`jaco apply` replaces only what has changed; `jaco start {word}` starts one service"
+    );
+    Some(Fault::new(ErrorCode::Usage, message).with("hint", hint).into())
+}
+
+/// Explains JACO's names if an unknown one has the form of Swarm's or Compose's, such as `shop_web`.
+pub(crate) fn explain_names(mut failure: Failure) -> Failure {
+    if let Failure::Fault(body) = &mut failure
+        && body.error.code == ErrorCode::DeploymentNotFound
+        && body.error.message.contains('_')
+    {
+        let hint = "a service is DEPLOYMENT/SERVICE, and `jaco ps` lists the names of replicas";
+        body.error.details.entry("hint".to_owned()).or_insert_with(|| hint.to_owned());
+    }
+    failure
 }
 
 /// Returns true if the daemon does not know the name that it was given.

@@ -136,6 +136,8 @@ fn a_second_apply_prints_only_what_is_new(user: &User<'_>) -> Result<()> {
     let rows = user.run(0, "ps web db shop/web")?.stdout;
     ensure!(rows.contains("shop-db-0") && rows.matches("shop-web-0").count() == 1, "{rows}");
     ensure!(user.run(0, "compose config -q")?.stdout.is_empty());
+    ensure!(user.run(2, "apply web")?.stderr.contains("web is a service"));
+    ensure!(user.run(1, "logs shop_web")?.stderr.contains("DEPLOYMENT/SERVICE"));
     ensure!(user.run(0, "apply -v")?.stderr.starts_with(NOTICE));
 
     let screen = user.terminal(80, "ps -a web")?.wait_for("8081->8080/tcp")?;
