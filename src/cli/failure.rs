@@ -81,7 +81,7 @@ impl Failure {
         let text = match format {
             Format::Json => serde_json::to_string(&body).unwrap_or_default(),
             Format::Yaml => output::yaml(&*body).trim_end().to_owned(),
-            Format::Table => text(&body),
+            Format::Table => text(&body, output::columns(std::io::stderr())),
         };
         output::eprint_line(&text);
         code.unwrap_or(body.error.code.exit_code())
@@ -101,21 +101,32 @@ impl From<ErrorBody> for Failure {
 }
 
 /// Formats each error as `Error: <code>: <message>`, followed by the details that the message does
-/// not already contain.
-fn text(body: &ErrorBody) -> String {
+/// not already contain. `columns` is the width of the terminal, if there is one.
+fn text(body: &ErrorBody, columns: Option<usize>) -> String {
     let faults =
         if body.errors.is_empty() { std::slice::from_ref(&body.error) } else { &body.errors };
-    let texts: Vec<String> = faults.iter().map(fault_text).collect();
+    let texts: Vec<String> = faults.iter().map(|fault| fault_text(fault, columns)).collect();
     texts.join("\n")
 }
 
-fn fault_text(fault: &Fault) -> String {
-    let mut text = format!("Error: {fault}");
+fn fault_text(fault: &Fault, columns: Option<usize>) -> String {
+    let fit = |line: String| match columns {
+        Some(limit) if !line.contains('\n') => output::wrap_message(&line, limit),
+        _ => line,
+    };
+    let mut text = fit(format!("Error: {fault}"));
     for (key, value) in &fault.details {
         let positional = matches!(key.as_str(), "line" | "column" | "field");
         if !positional && !value.is_empty() && !fault.message.contains(value.as_str()) {
             let gap = if value.contains('\n') { "\n    " } else { " " };
-            text.push_str(&format!("\n  {key}:{gap}{}", value.replace('\n', gap)));
+            let detail = format!("  {key}:{gap}{}", value.replace('\n', gap));
+            text = match columns {
+                // Below the error, the log would push it off the screen.
+                Some(_) if key == "log_tail" => format!("{}\n{text}", detail.trim_start()),
+                // A bare command must stay on one line to be copied.
+                _ if value.starts_with("jaco ") => format!("{text}\n{detail}"),
+                _ => format!("{text}\n{}", fit(detail)),
+            };
         }
     }
     text
@@ -132,8 +143,36 @@ mod tests {
                 .with("deployment", "shp")
                 .with("suggestion", "shop");
         assert_eq!(
-            fault_text(&fault),
+            fault_text(&fault, None),
             "Error: deployment_not_found: there is no deployment named \"shp\"\n  suggestion: shop"
+        );
+    }
+
+    #[test]
+    fn a_terminal_gets_whole_words_and_commands_and_the_log_first() {
+        let fault = Fault::new(ErrorCode::Usage, "the process ended with code 127")
+            .with("hint", "to reload, run `jaco exec web kill -HUP 1` once")
+            .with("log_tail", "one\ntwo");
+        assert_eq!(
+            fault_text(&fault, Some(34)),
+            "\
+log_tail:
+    one
+    two
+Error: usage: the process ended
+    with code 127
+  hint: to reload, run
+    `jaco exec web kill -HUP 1`
+    once"
+        );
+        assert_eq!(
+            fault_text(&fault, None),
+            "\
+Error: usage: the process ended with code 127
+  hint: to reload, run `jaco exec web kill -HUP 1` once
+  log_tail:
+    one
+    two"
         );
     }
 }

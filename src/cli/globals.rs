@@ -139,8 +139,7 @@ impl Globals {
 
     /// Returns the terminal width, or `None` if standard output is not a terminal.
     pub(crate) fn width(&self) -> Option<usize> {
-        let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
-        Some(usize::from(size.ws_col)).filter(|columns| *columns > 0)
+        crate::output::columns(std::io::stdout())
     }
 
     /// Returns true if a watch may redraw the screen instead of appending to it.

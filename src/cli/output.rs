@@ -5,6 +5,7 @@ mod table;
 mod width;
 
 pub(crate) use table::Table;
+pub(crate) use width::wrap_message;
 
 use super::{Format, Globals};
 use jaco_manifest::node::{Entry, Node, Position, Value};
@@ -12,6 +13,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::{ErrorKind, Write};
+use std::os::fd::AsFd;
 
 /// Prints to standard output. If the pipe is closed, the program exits quietly like a Unix filter.
 /// Any other error, such as a full disk, ends it with exit code 1.
@@ -31,6 +33,12 @@ pub(crate) fn print(text: &str) {
 pub(crate) fn eprint_line(line: &str) {
     // A failure to write to standard error cannot be reported anywhere.
     let _ = writeln!(std::io::stderr(), "{line}");
+}
+
+/// Returns the width of a terminal, or `None` if `stream` is not one.
+pub(crate) fn columns(stream: impl AsFd) -> Option<usize> {
+    let size = rustix::termios::tcgetwinsize(stream).ok()?;
+    Some(usize::from(size.ws_col)).filter(|columns| *columns > 0)
 }
 
 /// Prints a line on standard error unless `-q` was given.

@@ -61,6 +61,29 @@ pub(super) fn wrap(text: &str, limit: usize, overflow: Overflow) -> Vec<String> 
     lines.iter().map(|line| line.trim_end().to_owned()).collect()
 }
 
+/// Wraps one line of a message at spaces, and indents the further lines. A word, and a command in
+/// backticks, stays whole even if it is too long, so that it can be copied.
+pub(crate) fn wrap_message(text: &str, limit: usize) -> String {
+    const INDENT: &str = "    ";
+    let has_pairs = text.matches('`').count().is_multiple_of(2);
+    let (mut lines, mut line, mut unit) = (Vec::new(), String::new(), String::new());
+    for word in text.split_inclusive(' ') {
+        unit.push_str(word);
+        if has_pairs && !unit.matches('`').count().is_multiple_of(2) {
+            continue;
+        }
+        let needed = width(unit.trim_end());
+        if needed > 0 && width(&line) + needed > limit && !line.trim().is_empty() {
+            lines.push(line.trim_end().to_owned());
+            INDENT.clone_into(&mut line);
+        }
+        line.push_str(&unit);
+        unit.clear();
+    }
+    lines.push(line);
+    lines.join("\n")
+}
+
 /// Replaces the middle of a word with `…`, so that it takes at most `limit` columns.
 fn cut(word: &str, limit: usize) -> String {
     fn take(characters: impl Iterator<Item = char>, mut left: usize) -> Vec<char> {
