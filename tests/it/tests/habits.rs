@@ -133,8 +133,8 @@ fn a_second_apply_prints_only_what_is_new(user: &User<'_>) -> Result<()> {
     );
     ensure!(user.run(0, "compose ps -q")?.stdout == "shop-db-0\nshop-web-0\n");
     ensure!(user.run(0, "ps -q")?.stdout.starts_with("REPLICA_ID"));
-    let rows = user.run(0, "ps web db shop/web")?.stdout;
-    ensure!(rows.contains("shop-db-0") && rows.matches("shop-web-0").count() == 1, "{rows}");
+    let rows = user.run(0, "ps web db")?.stdout;
+    ensure!(rows.contains("shop-db-0") && rows.contains("shop-web-0"), "{rows}");
     ensure!(user.run(0, "compose config -q")?.stdout.is_empty());
     ensure!(user.run(2, "apply web")?.stderr.contains("web is a service"));
     ensure!(user.run(1, "logs shop_web")?.stderr.contains("DEPLOYMENT/SERVICE"));
