@@ -83,16 +83,16 @@ impl Sessions {
         handlers.stream(
             context.clone(),
             |(all, driver, images), _, call: Call<exec::Command>, input| {
-                all.spawn(driver, call.container, input, |it, input| {
+                all.start(driver, call.container, input, |it, input| {
                     exec::run(it, input, call.request, images)
                 })
             },
         );
         handlers.stream(context.clone(), |(all, driver, _), _, call: Call<CopyRequest>, input| {
-            all.spawn(driver, call.container, input, |it, input| copy::run(it, input, call.request))
+            all.start(driver, call.container, input, |it, input| copy::run(it, input, call.request))
         });
         handlers.stream(context, |(all, driver, _), _, call: Call<forward::Ports>, input| {
-            all.spawn(driver, call.container, input, forward::run)
+            all.start(driver, call.container, input, forward::run)
         });
     }
 }

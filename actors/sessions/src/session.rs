@@ -54,7 +54,7 @@ impl Sessions {
     }
 
     /// Runs `work`, which returns an exit code, and returns the frames for the client.
-    pub(crate) fn spawn<F: Future<Output = Result<u8, Fault>> + Send + 'static>(
+    pub(crate) fn start<F: Future<Output = Result<u8, Fault>> + Send + 'static>(
         &self,
         driver: DriverHandle,
         container: Container,

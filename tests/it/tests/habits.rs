@@ -1,5 +1,4 @@
-//! What a person types and sees: Compose's habits in a project's directory, and output in terminals
-//! of 80 and 200 columns.
+//! Compose's habits in a project's directory, and output in terminals of 80 and 200 columns.
 
 use std::fs;
 use std::process::Command;

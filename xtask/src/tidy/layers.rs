@@ -29,6 +29,8 @@ enum Layer<'a> {
     Archive,
     /// Certificates and the pinned CA, which the command line shares with the transport.
     Pki,
+    /// Pings and channels of a session, which the command line shares with the node.
+    Link,
     KitCore,
     Kit,
     State,
@@ -75,6 +77,7 @@ impl<'a> Layer<'a> {
             ["proto", "manifest"] => Self::Manifest,
             ["actors", "kit", "core"] => Self::KitCore,
             ["actors", "content", "archive"] => Self::Archive,
+            ["actors", "sessions", "link"] => Self::Link,
             ["actors", "kit"] => Self::Kit,
             ["actors", "state"] => Self::State,
             ["actors", "wiring"] => Self::Wiring,
@@ -100,14 +103,17 @@ impl<'a> Layer<'a> {
             Self::Endpoints | Self::Core(_) | Self::Wiring => true,
             Self::Config | Self::Kit | Self::Shell(_) | Self::Api | Self::Pki => false,
             Self::Release | Self::Version | Self::Daemon | Self::Cli | Self::Root => false,
-            Self::Archive | Self::Simulator | Self::It | Self::Lab | Self::Probe => false,
+            Self::Archive | Self::Link | Self::Simulator | Self::It | Self::Lab | Self::Probe => {
+                false
+            }
             Self::Xtask | Self::Bench | Self::Report | Self::Codegen | Self::Fixtures => false,
         }
     }
 
     /// Returns true for the crates from which the daemon and the command line are built.
     fn is_product(self) -> bool {
-        let is_shared = matches!(self, Self::Config | Self::Archive | Self::Pki | Self::Version);
+        let is_shared =
+            matches!(self, Self::Config | Self::Archive | Self::Link | Self::Pki | Self::Version);
         self.is_pure() || is_shared || matches!(self, Self::Kit | Self::Shell(_) | Self::Api)
     }
 
@@ -120,6 +126,7 @@ impl<'a> Layer<'a> {
             Self::Fixtures => matches!(other, Self::Model | Self::State | Self::Manifest),
             Self::Wire | Self::Endpoints | Self::Manifest | Self::State => other == Self::Model,
             Self::Archive | Self::Version => other == Self::Model,
+            Self::Link => matches!(other, Self::Model | Self::Endpoints),
             Self::Pki => matches!(other, Self::Model | Self::Kit),
             Self::Config => matches!(other, Self::Model | Self::Manifest),
             Self::Kit => matches!(other, Self::Model | Self::KitCore),
@@ -142,6 +149,11 @@ impl<'a> Layer<'a> {
                     matches!(other, Self::Shell("content" | "images" | "membership" | "raft"));
                 is_used || other.is_pure() || matches!(other, Self::Kit | Self::Config)
             }
+            // A session joins a call of a peer to a container, whose image it may have to fetch.
+            Self::Shell("sessions") => {
+                let is_used = matches!(other, Self::Shell("images" | "peers" | "runtime"));
+                is_used || matches!(other, Self::Model | Self::Endpoints | Self::Kit | Self::Link)
+            }
             Self::Shell(name) => {
                 // The transport has no core of its own and carries the messages of two others.
                 let carried = name == "peers" && matches!(other, Self::Core("raft" | "liveness"));
@@ -161,10 +173,11 @@ impl<'a> Layer<'a> {
                 own || shared.contains(&other) || matches!(other, Self::Kit | Self::Wire)
             }
             Self::Api => {
-                let is_called = matches!(other, Self::Shell("content" | "images" | "inspect"));
+                let is_called =
+                    matches!(other, Self::Shell("content" | "images" | "inspect" | "sessions"));
                 // `plan` runs the scheduler on a copy of the state.
                 let is_used = matches!(other, Self::Kit | Self::Manifest | Self::Core("scheduler"))
-                    || other == Self::Archive;
+                    || matches!(other, Self::Archive | Self::Link);
                 shared.contains(&other) || other == Self::Endpoints || is_called || is_used
             }
             Self::Wiring | Self::Simulator => other.is_pure(),

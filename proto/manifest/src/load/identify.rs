@@ -12,7 +12,7 @@ use crate::yaml;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What identifies a project.
+/// The identity of a project.
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub name: NameChoice,
