@@ -100,6 +100,7 @@ fn configuration(sshd: &Program) -> String {
     let mut text = format!(
         "HostKey {HOST_KEY}\n\
          PidFile {PID_FILE}\n\
+         Subsystem sftp internal-sftp\n\
          AuthorizedKeysFile /etc/ssh/authorized_keys/%u\n\
          AuthenticationMethods publickey\n"
     );

@@ -19,7 +19,7 @@ use tokio::sync::mpsc::Sender;
 /// The most connections in one session.
 pub const CONNECTIONS_MAX: usize = 128;
 
-const WINDOW: usize = 1 << 20;
+const WINDOW: usize = 2 << 20;
 
 /// One end of a session. Dropping it resets its connections.
 #[derive(Debug)]

@@ -81,11 +81,20 @@ impl Inside {
             format!("LC_ALL=C {dd} </dev/tcp/127.0.0.1/{port} 2>&1 | tail -1 | cut -d' ' -f1")
         };
         let hash = Some("sha256sum <$DATA/copy && rm $DATA/copy");
+        let (engine, container) = (testbed.server.docker_host(), &testbed.container);
+        let through_docker =
+            format!("ssh $SERVER docker -H {engine} exec {container} cat /data/source | wc -c");
         let transfers = [
             Transfer {
                 name: "exec, output",
                 own: "$JACO exec -T bench/app cat /data/source | wc -c",
                 peer: ("ssh", "ssh $SERVER cat $DATA/source | wc -c"),
+                hash: None,
+            },
+            Transfer {
+                name: "exec, output, beside Docker over SSH",
+                own: "$JACO exec -T bench/app cat /data/source | wc -c",
+                peer: ("ssh docker exec", &through_docker),
                 hash: None,
             },
             Transfer {

@@ -49,7 +49,7 @@ impl Testbed {
         fs::create_dir_all(&data)?;
         let mut random = File::open("/dev/urandom")?.take(bytes);
         io::copy(&mut random, &mut File::create(data.join("source"))?)?;
-        import_image(&server)?;
+        [&hosts[CLIENT], &server].into_iter().try_for_each(import_image)?;
         let cluster = Jaco::start(binary, hosts)?;
         let listen = format!("TCP-LISTEN:{ZEROS_PORT},fork");
         let app = json!({
