@@ -18,7 +18,8 @@ fn every_write_answers_its_retry_like_the_first_attempt() -> Result<()> {
         for (key, write) in (1..).zip(&writes) {
             let response = send(c, 0, key, write)?;
             ensure!(response.0 < 300, "{write:?}: {response:?}");
-            ensure!(send(c, 1, key, write)? == response, "at once: {write:?}: {response:?}");
+            let again = send(c, 1, key, write)?;
+            ensure!(again == response, "at once: {write:?}: {again:?} after {response:?}");
             first.push(response);
         }
         until("the end of the deployment", Duration::from_secs(90), || {
@@ -57,7 +58,8 @@ fn writes(c: &Cluster) -> Result<Vec<Write>> {
         json!({ "documents": { "name": "shop", "compose": compose.to_string() } })
     };
     let login = json!({ "registry": "registry.test", "username": "ann", "secret": "hush" });
-    c.node(0).host().run_docker(&["tag", IMAGE, "pushed:1"])?;
+    // A node that has not applied the first attempt yet looks for the image itself.
+    c.nodes().iter().try_for_each(|it| it.host().run_docker(&["tag", IMAGE, "pushed:1"]))?;
     Ok(vec![
         ("POST", "/v1/deployments", apply("one")),
         ("POST", "/v1/deployments", apply("two")),
@@ -102,7 +104,8 @@ fn send(c: &Cluster, node: usize, key: u128, (method, path, body): &Write) -> Re
         }
     }
     if let Some(fields) = response.body.as_object_mut() {
-        for name in ["state", "status", "duration_seconds", "peer", "alternatives", "command"] {
+        let of_moment = ["state", "status", "overrides", "duration_seconds"];
+        for name in of_moment.into_iter().chain(["peer", "alternatives", "command"]) {
             fields.remove(name);
         }
     }
