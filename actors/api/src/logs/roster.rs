@@ -79,14 +79,7 @@ impl Roster {
             let mut replicas = state
                 .replicas
                 .values()
-                .filter(|it| match target {
-                    Target::Deployment(name) => it.deployment == *name,
-                    Target::Service(name, service) => {
-                        it.deployment == *name && it.service == *service
-                    }
-                    Target::Replica(id) => it.id == *id,
-                    Target::Instance(id) => it.id == id.replica,
-                })
+                .filter(|it| target.contains(&it.deployment, &it.service, &it.id))
                 .peekable();
             replicas.peek().is_some()
                 && replicas.all(|it| match target {
