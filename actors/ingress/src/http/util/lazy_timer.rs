@@ -51,8 +51,9 @@ mod tests {
     async fn a_wait_that_was_given_up_does_not_change_the_next() {
         let mut timer = LazyTimer::default();
         let short = Duration::from_millis(20);
-        let cancelled = tokio::time::timeout(short, wait(&mut timer, short * 2)).await;
-        assert!(cancelled.is_err());
+        // One poll arms the timer, however late the test gets to run.
+        let until = Instant::now() + short * 2;
+        let _ = poll_fn(|cx| Poll::Ready(timer.poll(cx, until))).await;
         assert!(wait(&mut timer, short * 5).await >= short * 5, "it is not shorter");
         let hour = Duration::from_secs(3_600);
         assert!(tokio::time::timeout(short, wait(&mut timer, hour)).await.is_err());
