@@ -52,7 +52,11 @@ impl Handle for StoreCredential {
             let view = view(&credential);
             Ok((ResourceChange::StoreCredential(credential).into(), view))
         };
-        let (_, view) = api.write(&request, prepare).await?;
+        let (_, mut view) = api.write(&request, prepare).await?;
+        // The state machine stamps the credential with the time of the command, which is later.
+        if let Some(applied) = api.state()?.requests.get(&request.id) {
+            view.updated_at = applied.at.to_string();
+        }
         Ok(view)
     }
 }
