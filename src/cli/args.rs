@@ -113,10 +113,7 @@ impl<'a> Rewriter<'a> {
             } else {
                 self.word(arg)?;
             }
-            // Flags end at the program's name, which follows the target.
-            if self.arguments.len() == 2 && self.globals.access.command.runs_a_program() {
-                self.arguments.extend(self.args.by_ref().cloned());
-            }
+            self.take_program();
         }
         self.check_meaning()?;
         if !self.arguments.is_empty() {
@@ -124,6 +121,18 @@ impl<'a> Rewriter<'a> {
             self.words.append(&mut self.arguments);
         }
         Ok(self.words)
+    }
+
+    /// Takes all remaining words once they belong to a program. Flags end at its name, which
+    /// follows the target, but those of `run` end at the service: its entrypoint may take flags.
+    fn take_program(&mut self) {
+        let is_run = self.command_name() == "run";
+        let before = if is_run { 1 } else { 2 };
+        if self.arguments.len() == before && self.globals.access.command.runs_a_program() {
+            let mut rest = self.args.by_ref().peekable();
+            rest.next_if(|word| is_run && *word == "--");
+            self.arguments.extend(rest.cloned());
+        }
     }
 
     /// Returns the subcommands parsed so far, such as `node join`.
@@ -208,6 +217,10 @@ impl<'a> Rewriter<'a> {
                     return Ok(());
                 }
                 Some(false) => self.words.push(flag),
+                // In Compose this is a volume, so it must not pass as `--verbose`.
+                None if letter == 'v' && self.command_name() == "run" => {
+                    return self.habit(&flag, inline).map(drop);
+                }
                 None if self.global_switch(&flag) => {}
                 None => return self.global(&flag, inline),
             }

@@ -12,9 +12,18 @@ const LOG_TAIL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Adds `log_tail` to the failure details if the instance's node responds in time.
 pub(crate) async fn add_log_tail(client: &Client, failure: &mut BTreeMap<String, String>) {
-    let Some(instance) = failure.get("instance") else { return };
-    let (target, tail) = (instance.clone(), Some(LOG_TAIL_LINES));
-    let query = LogsQuery { target, tail, ..Default::default() };
+    if let Some(instance) = failure.get("instance").cloned() {
+        add_log_tail_of(client, instance, failure).await;
+    }
+}
+
+/// Like [`add_log_tail`], for the log of an instance or run.
+pub(crate) async fn add_log_tail_of(
+    client: &Client,
+    target: String,
+    failure: &mut BTreeMap<String, String>,
+) {
+    let query = LogsQuery { target, tail: Some(LOG_TAIL_LINES), ..Default::default() };
     let mut tail = Vec::new();
     let fetch = async {
         let mut lines = client.lines(GetLogs { query }).await.ok()?;

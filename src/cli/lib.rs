@@ -36,6 +36,7 @@ mod prompt;
 mod provision;
 mod reconnect;
 mod release;
+mod runs;
 mod server;
 mod ssh;
 mod stdio;

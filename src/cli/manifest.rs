@@ -86,6 +86,7 @@ pub(crate) fn load_options(flags: &InputFlags) -> LoadOptions {
 /// Loads and compiles the files. Problems are returned, not printed.
 pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Problems> {
     let mut loaded = jaco_manifest::load(&load_options(flags), &OsFiles)?;
+    loaded.keep_disabled(rules.level);
     let (outcome, Contents { secrets, configs, paths, links }) =
         compile_with_contents(&loaded, rules)?;
     let documents = DocumentsRequest {

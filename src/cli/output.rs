@@ -152,8 +152,8 @@ pub(crate) fn state(globals: &Globals, word: &str) -> String {
         return text;
     }
     let colour = match word {
-        "running" | "active" | "ready" | "completed" => 32,
-        "failed" | "degraded" | "lost" | "down" | "expired" | "paused" => 31,
+        "running" | "active" | "ready" | "completed" | "succeeded" => 32,
+        "failed" | "degraded" | "lost" | "down" | "expired" | "paused" | "missed" => 31,
         _ => 33,
     };
     format!("\u{1b}[{colour}m{text}\u{1b}[0m")

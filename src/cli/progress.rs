@@ -9,7 +9,7 @@ use super::time::parse_duration_flag;
 use super::{Failure, Globals};
 use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::Clock;
-use jaco_model::view::{Progress, ServiceProgress, WaitFor};
+use jaco_model::view::{Progress, ServiceProgress, WaitFor, Warning};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::cell::RefCell;
 use std::time::Duration;
@@ -22,6 +22,7 @@ pub(crate) struct WaitResult {
     /// The revision whose content was restored.
     pub(crate) restored: Option<u64>,
     pub(crate) services: Vec<ServiceProgress>,
+    pub(crate) warnings: Vec<Warning>,
     /// Set if the condition was not reached.
     pub(crate) error: Option<Fault>,
 }
@@ -137,18 +138,23 @@ async fn read(
         display.borrow_mut().has_received = true;
         match progress {
             Progress::Step { services, .. } => display.borrow_mut().show(&services),
-            Progress::Reached { status, services, .. } => {
+            Progress::Reached { status, services, warnings, .. } => {
                 display.borrow_mut().show(&services);
-                return Ok(WaitResult { status, restored: None, services, error: None });
+                return Ok(WaitResult { status, restored: None, services, warnings, error: None });
             }
             Progress::Ended {
-                mut error, status, restored_revision: restored, services, ..
+                mut error,
+                status,
+                restored_revision: restored,
+                services,
+                warnings,
+                ..
             } => {
                 display.borrow_mut().show(&services);
                 // Frees the connection for the next request.
                 drop(lines);
                 add_log_tail(client, &mut error.details).await;
-                return Ok(WaitResult { status, restored, services, error: Some(error) });
+                return Ok(WaitResult { status, restored, services, warnings, error: Some(error) });
             }
         }
     }

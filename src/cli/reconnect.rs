@@ -107,7 +107,7 @@ impl<'a> Reconnector<'a> {
 }
 
 /// Returns the error of a daemon that is away, starting or without a leader.
-fn passing(failure: &Failure) -> Option<&Fault> {
+pub(crate) fn passing(failure: &Failure) -> Option<&Fault> {
     failure.fault().filter(|fault| fault.code.is_retryable() && !is_undecodable(failure))
 }
 

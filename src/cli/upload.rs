@@ -1,15 +1,16 @@
 //! Sends project files and the values of secrets and configs to the daemon's content store.
 
 use super::client::Client;
-use super::docker::Docker;
+use super::docker::{self, Docker};
 use super::manifest::{Checked, read_object};
 use super::transfer::{self, Source};
-use super::{Failure, docker_credentials};
+use super::{Failure, Globals, docker_credentials, notice};
 use jaco_archive::Excludes;
 use jaco_manifest::node::Node;
 use jaco_manifest::{Loaded, Problem, Reason, Upload, UploadSource};
-use jaco_model::view::{DocumentsRequest, VolumeChoice};
+use jaco_model::view::{DocumentsRequest, ProjectFiles, VolumeChoice};
 use jaco_model::{ContentId, ErrorCode, Fault};
+use std::collections::BTreeSet;
 use std::io::{self, Cursor};
 use std::path::Path;
 
@@ -31,8 +32,7 @@ pub(crate) fn project(
     project.volumes = volumes;
     let services = checked.outcome.spec.iter().flat_map(|spec| spec.services.values());
     let images = services.map(|it| it.container.image.as_str()).collect();
-    project.images = Docker { client, host: None }.images(&images);
-    project.logins = docker_credentials::find(client, &images);
+    describe_images(client, project, &images);
     let uploads = &checked.outcome.uploads;
     let sent = sources(client, checked, uploads.values().map(|it| &it.source))?;
     for ((name, Upload { at, field, .. }), sent) in uploads.iter().zip(sent) {
@@ -46,6 +46,36 @@ pub(crate) fn project(
         }
     }
     if faults.is_empty() { Ok(documents) } else { Err(Failure::manifest(faults)) }
+}
+
+/// Adds the user's local copies of the images, and the credentials for their registries.
+pub(crate) fn describe_images(
+    client: &Client,
+    project: &mut ProjectFiles,
+    images: &BTreeSet<&str>,
+) {
+    project.images = Docker { client, host: None }.images(images);
+    project.logins = docker_credentials::find(client, images);
+}
+
+/// Uploads the local image that the daemon has rejected a request for lacking. Returns `failure` if
+/// it has another cause.
+pub(crate) fn missing_image(
+    globals: &Globals,
+    client: &Client,
+    project: Option<&mut ProjectFiles>,
+    failure: Failure,
+) -> Result<(), Failure> {
+    let Some((name, project)) = docker::missing_image(&failure).zip(project) else {
+        return Err(failure);
+    };
+    // Each image is uploaded at most once, which bounds the retries.
+    let image = project.images.get(name).filter(|it| !project.content.contains_key(&it.id));
+    let Some(image) = image else { return Err(failure) };
+    notice(globals, &format!("Sending {name} ({} MB)", image.size / 1_000_000));
+    let archive = Docker { client, host: None }.save(&image.id)?.upload(client)?;
+    project.content.insert(image.id.clone(), archive);
+    Ok(())
 }
 
 /// Uploads the project path that the daemon has rejected a request for lacking. Only the daemon has

@@ -113,7 +113,7 @@ pub(crate) fn start(
     let disk = Persister::spawn(store, mailboxes.raft.sender())?;
     let engine = start_engine(options, &cluster, &mailboxes.runtime);
 
-    let table = super::calls::table(options.requests, &engine, options.content, &channels.sessions);
+    let table = super::calls::table(options.requests, &engine, options.content, channels);
     let handlers = Arc::new(table);
     channels.rpc.set_own(node.clone(), handlers.clone());
 

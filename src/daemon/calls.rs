@@ -1,19 +1,19 @@
 //! The table of all calls and streams that this node serves, to its peers and to itself.
 
 use crate::content::Content;
-use crate::hub::{Hub, HubHandle};
+use crate::hub::{Hub, HubHandle, StatusChannels};
 use jaco_inspect::{CollectFacts, MeasureUsage, ReadLogs, TakeInventory};
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
 use jaco_model::{Fault, NodeId};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::DriverHandle;
-use jaco_sessions::Sessions;
+use std::sync::Arc;
 
 pub(crate) fn table(
     hub: &HubHandle,
     engine: &DriverHandle,
     content: &Content,
-    sessions: &Sessions,
+    channels: &StatusChannels,
 ) -> Handlers {
     let mut table = Table { handlers: Handlers::default(), hub };
     table.on_hub(async |hub, from, Ping(beat)| Ok(Ping(hub.handle_probe(from, beat))));
@@ -33,7 +33,9 @@ pub(crate) fn table(
     handlers.call(engine.clone(), |driver, _, it: TakeInventory| it.serve(driver.engine()));
     handlers.stream(engine.clone(), |driver, _, it: ReadLogs, _| it.serve(driver));
     handlers.call((), |(), _, it: MeasureUsage| it.serve());
-    sessions.register(&mut handlers, engine, &content.images);
+    let states = channels.state.subscribe();
+    let progress = Arc::new(move |instance| jaco_inspect::await_start(states.clone(), instance));
+    channels.sessions.register(&mut handlers, engine, &content.images, progress);
     content.store.register(&mut handlers);
     content.images.register(&mut handlers);
     handlers

@@ -125,6 +125,9 @@ async fn serve(
     let handle = cluster.clone();
     let take_back = move || jaco_inspect::take_back_data(handle.clone());
     actix::spawn(task::restarting(Branch::Node, "returned-data", take_back));
+    let (handle, driver) = (cluster.clone(), engine.clone());
+    let serve_runs = move || jaco_inspect::serve_runs(handle.clone(), driver.clone());
+    actix::spawn(task::restarting(Branch::Node, "runs", serve_runs));
     let (stop, ready) = (options.stop.take(), options.ready.take());
     let cluster =
         super::api_backend::cluster(cluster, content.clone(), &host, options.file.clone());

@@ -28,6 +28,9 @@ pub(crate) struct Sim {
     /// run the scenario of a lost majority and its rescue
     #[argh(switch)]
     rescue: bool,
+    /// run the scenario of schedules and a job, with clock jumps and daylight saving
+    #[argh(switch)]
+    schedules: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -57,6 +60,7 @@ impl Sim {
         args.extend(self.bug.iter().flat_map(|bug| ["--bug".to_owned(), bug.clone()]));
         let switches = [
             ("--rescue", self.rescue),
+            ("--schedules", self.schedules),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -78,6 +82,7 @@ mod tests {
             seed: Some(7),
             bug: bug.map(str::to_owned),
             rescue: false,
+            schedules: false,
             trace: true,
             twice: false,
             keep_going: false,

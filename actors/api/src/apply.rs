@@ -3,7 +3,7 @@
 //! | step | file | I/O |
 //! |---|---|---|
 //! | gather facts from the state, the nodes and the registries | `prepare`, `kept_files` | reads |
-//! | decide | `compile`, `project`, `adoption`, `existing_data`, `data_owner`, `pins`, `platform` | none |
+//! | decide | `compile`, `disabled`, `project`, `adoption`, `existing_data`, `data_owner`, `pins`, `platform` | none |
 //! | copy files and images, and propose the revision | this file | writes |
 //!
 //! `plan` ends with a dry run in place of the last step.
@@ -11,6 +11,7 @@
 mod adoption;
 mod compile;
 mod data_owner;
+mod disabled;
 mod dns_provider;
 mod existing_data;
 pub(crate) mod kept_files;
@@ -25,19 +26,23 @@ mod tests;
 use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
 use crate::deployments::applied;
-use crate::files;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
+use crate::{files, schedules};
 use adoption::GivenUp;
 use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, ResourceChange};
-use jaco_model::spec::{DeploymentSpec, FailureAction};
-use jaco_model::view::{AppliedView, ApplyRequest, PlanRequest, PlanView, Warning};
+use jaco_model::entity::ImagePin;
+use jaco_model::spec::{DeploymentSpec, FailureAction, ServiceSpec};
+use jaco_model::view::{
+    AppliedView, ApplyRequest, PlanRequest, PlanView, ProjectFiles, ResolveImage, Warning,
+};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, level};
 use jaco_scheduler::Preview;
 use jaco_state::{State, require_scope};
 use pins::Pins;
-use prepare::{Prepared, prepare};
+pub(crate) use prepare::search;
+use prepare::{Prepared, pin_images, prepare};
 use std::collections::BTreeSet;
 use tokio::sync::Semaphore;
 
@@ -78,13 +83,39 @@ pub(crate) async fn plan(
     command.discard_writes = true;
     existing_data::settle_constraints(&state, &mut command.spec);
     let uploads = files::uploads(&command.spec);
+    let schedules = schedules::planned(&state, &command.spec, cluster.backend.cluster_time());
     let without_nodes = wanted.without_nodes.into_iter().map(NodeName::new).collect();
     let preview = Preview { request: command, without_nodes };
     let mut view = compute(move || jaco_scheduler::preview(&state, &preview)).await??;
-    view.uploads = uploads;
+    (view.uploads, view.schedules) = (uploads, schedules);
     view.warnings.extend(warnings);
     writers.annotate(&mut view);
     Ok(view)
+}
+
+/// Pins the image of one service of `spec` as an apply would, and makes it available to the nodes.
+pub(crate) async fn pin_alone(
+    cluster: &Cluster,
+    request: &RequestContext,
+    spec: &DeploymentSpec,
+    service: ServiceSpec,
+    mut project: ProjectFiles,
+    warnings: &mut Vec<Warning>,
+) -> ApiResult<Option<ImagePin>> {
+    cluster.require_majority().await?;
+    let (state, caller) = (cluster.state()?, &request.caller);
+    cluster.check_content(&state, caller, project.content.values().collect())?;
+    // A confined token gets a credential for a new repository only by an apply.
+    project.logins.retain(|_| caller.rights.deploys_all());
+    let spec =
+        DeploymentSpec { services: [(service.name.clone(), service)].into(), ..spec.clone() };
+    let (rights, resolve) = (&caller.rights, ResolveImage::Always);
+    let pins = pin_images(cluster, &state, rights, &spec, project.into(), resolve).await?;
+    platform::check(&state, &spec, &pins.by_service(), &pins.caller)?;
+    warnings.extend(pins.warnings());
+    share_images(cluster, request, &spec, &pins, warnings).await?;
+    warnings.extend(pins.availability_warnings(&*cluster.state()?, &spec));
+    Ok(pins.by_service().into_values().next())
 }
 
 /// Runs a long computation on a thread of its own. A panic in it fails only the caller.

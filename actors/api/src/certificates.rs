@@ -257,6 +257,7 @@ mod tests {
             epoch: 0,
             paused: false,
             backed_up_at: None,
+            last_run: None,
             created_at: WallMs(0),
             feature_level: 1,
             hash_key: "5a".repeat(32),

@@ -113,7 +113,9 @@ impl Handle for Rollback {
                     && state.feature_level() >= jaco_model::level::WRITTEN_FILES,
                 expected_revision: self.body.expect_revision.map(Revision),
             });
-            let warnings = restored_versions(&api.preview(&command)?, &deployment);
+            let after = api.preview(&command)?;
+            let mut warnings = restored_versions(&after, &deployment);
+            warnings.extend(after.rollback_warnings(&deployment));
             Ok((command, (deployment, warnings)))
         };
         let (reply, (deployment, warnings)) =
@@ -281,9 +283,12 @@ fn services(
             networks: networks.map(|attachment| attachment.network.clone()).collect(),
             image: service.container.image.clone(),
             digest: image.map(|pin| pin.digest.clone()).unwrap_or_default(),
-            mode: match service.mode {
-                ServiceMode::Replicated { .. } => "replicated",
-                ServiceMode::Global => "global",
+            mode: match (&service.mode, record.spec.job(service)) {
+                _ if service.is_scheduled() => "scheduled",
+                (ServiceMode::Replicated { .. }, None) => "replicated",
+                (ServiceMode::Replicated { .. }, Some(_)) => "replicated-job",
+                (ServiceMode::Global, None) => "global",
+                (ServiceMode::Global, Some(_)) => "global-job",
             }
             .to_owned(),
         }

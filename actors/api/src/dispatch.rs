@@ -12,6 +12,7 @@ use crate::response::{ApiResult, Respond};
 use crate::sessions::read_first_line;
 use actix_web::web::{self, Payload, ServiceConfig};
 use actix_web::{HttpRequest, HttpResponse};
+use futures_util::future::LocalBoxFuture;
 use jaco_endpoints::{Method, Request, Route, Visit};
 use jaco_model::Fault;
 use std::sync::Arc;
@@ -27,36 +28,52 @@ pub(crate) struct Router<'a> {
     pub(crate) caller: Caller,
 }
 
+/// The part of a request that differs by endpoint. The rest is not generic, to keep the binary small.
+type Dispatch =
+    fn(Arc<Api>, Request, RequestContext, HttpRequest) -> LocalBoxFuture<'static, Response>;
+type Response = ApiResult<HttpResponse>;
+
 impl<E: Handle> Visit<E> for Router<'_> {
     fn visit(&mut self) {
-        let method = match E::ROUTE.method {
+        self.add(E::ROUTE, dispatch::<E>);
+    }
+}
+
+impl Router<'_> {
+    fn add(&mut self, route: Route, dispatch: Dispatch) {
+        let method = match route.method {
             Method::Get => web::get(),
             Method::Post => web::post(),
             Method::Delete => web::delete(),
         };
         let (api, caller) = (self.api.clone(), self.caller.clone());
-        let handler =
-            move |http, payload| dispatch::<E>(api.clone(), caller.clone(), http, payload);
-        self.config.route(E::ROUTE.path, method.to(handler));
+        let handler = move |http: HttpRequest, payload| {
+            let (api, caller) = (api.clone(), caller.clone());
+            async move {
+                let (request, context) = accept(route, caller, &http, payload).await?;
+                let api = Arc::new(api.for_caller(context.caller.rights.clone()));
+                dispatch(api, request, context, http).await
+            }
+        };
+        self.config.route(route.path, method.to(handler));
     }
 }
 
-async fn dispatch<E: Handle>(
+fn dispatch<E: Handle>(
     api: Arc<Api>,
-    caller: Caller,
+    request: Request,
+    context: RequestContext,
     http: HttpRequest,
-    payload: Payload,
-) -> ApiResult<HttpResponse> {
-    let (request, context) = accept(E::ROUTE, caller, &http, payload).await?;
-    let (call, rights) = (E::decode(request)?, context.caller.rights.clone());
-    let api = Arc::new(api.for_caller(rights.clone()));
-    check_subject(&context.caller, E::ROUTE.access, call.subject(), &api.states)?;
-    let output = call.handle(api, context).await.map_err(|it| confine_error(&rights, it))?;
-    Ok(E::Reply::respond(output, E::ROUTE, &http))
+) -> LocalBoxFuture<'static, Response> {
+    Box::pin(async move {
+        let (call, rights) = (E::decode(request)?, context.caller.rights.clone());
+        check_subject(&context.caller, E::ROUTE.access, call.subject(), &api.states)?;
+        let output = call.handle(api, context).await.map_err(|it| confine_error(&rights, it))?;
+        Ok(E::Reply::respond(output, E::ROUTE, &http))
+    })
 }
 
-/// Finds the caller and checks the endpoint's class, then reads the request. It is not generic, to
-/// keep the binary small.
+/// Finds the caller and checks the endpoint's class, then reads the request.
 async fn accept(
     route: Route,
     caller: Caller,

@@ -49,6 +49,8 @@ mod registries;
 mod replicas;
 mod request;
 mod response;
+mod runs;
+mod schedules;
 mod secrets_configs;
 mod server;
 mod sessions;

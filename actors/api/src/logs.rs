@@ -2,6 +2,7 @@
 
 mod merge;
 mod roster;
+mod run_logs;
 
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
@@ -75,7 +76,11 @@ async fn open(api: Arc<Api>, mut request: LogsRequest) -> ApiResult<LineStream<L
     };
     let may_wait = request.follow && (roster.is_resumed || !roster.is_exhausted());
     if !may_wait && !roster.has_container(&state) {
-        let what = if request.previous { "no ended container" } else { "no container yet" };
+        let what = match (request.previous, roster.has_only_ended_runs(&state)) {
+            (true, _) => "no ended container",
+            (false, true) => "no log, because it was never started",
+            (false, false) => "no container yet",
+        };
         let name = request.targets.join(", ");
         return Err(not_found("container", &name, format!("{name} has {what}")).into());
     }

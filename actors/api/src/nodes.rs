@@ -178,6 +178,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
     conditions.extend(state.is_absent(node).then(|| "not_followed".to_owned()));
     conditions.extend(node.leaving.map(|_| "leaving".to_owned()));
     conditions.extend(contacts.suspects.contains(&node.id).then(|| "suspect".to_owned()));
+    let replicas = state.unfinished_on(&node.id).filter(|it| it.run.is_none());
     let mesh_ip = node.mesh_address.map(|address| address.to_string()).unwrap_or_default();
     NodeView {
         host: node.name.to_string(),
@@ -194,7 +195,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
         platform: facts.platform.clone(),
         capacity: CapacityView::from(&facts.capacity),
         reserved: reserved(state, node),
-        replicas: u32::try_from(state.unfinished_on(&node.id).count()).unwrap_or(u32::MAX),
+        replicas: u32::try_from(replicas.count()).unwrap_or(u32::MAX),
         last_contact_seconds: contacts.ages.get(&node.id).map(Duration::as_secs),
         down_since: node.down_since().map(rfc3339),
         flapping_until: flapping_until.map(rfc3339),

@@ -56,7 +56,7 @@ impl Handle for Restart {
             let state = api.state()?;
             let target = Target::parse(&state, &self.body.target)?;
             let deployment = target.deployment(&state).unwrap_or_else(|| "".into());
-            let (target, in_place) = (target.restart(), self.body.in_place);
+            let (target, in_place) = (target.restart()?, self.body.in_place);
             let command = Command::Restart { target, in_place };
             let mut started = state.stopped_services(&deployment);
             if !started.is_empty() {

@@ -1,22 +1,23 @@
 //! Admits sessions with containers: chooses the instance, checks the right, and records the caller.
 
+mod attach;
 mod choice;
+mod privilege;
 mod relay;
 
+pub(crate) use privilege::check_run_privilege;
 pub(crate) use relay::read_first_line;
 
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use jaco_endpoints::{CopyFiles, CopyRequest, Exec, ForwardPorts, Opened, SessionQuery};
-use jaco_inspect::InventoryRequest;
 use jaco_model::command::{Command, SessionKind};
 use jaco_model::entity::Instance;
-use jaco_model::spec::{MountKind, NetworkMode};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::spec::MountKind;
+use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, RunId};
 use jaco_sessions::Work;
 use jaco_state::State;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +27,16 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 /// A session that may begin.
 pub(crate) struct Admitted {
     api: Arc<Api>,
-    instance: Arc<Instance>,
+    subject: Subject,
     work: Work,
     opened: Opened,
+}
+
+/// The container of a session.
+enum Subject {
+    Instance(Arc<Instance>),
+    /// A run, which may still wait for a node.
+    Run(RunId),
 }
 
 impl Handle for Exec {
@@ -70,38 +78,16 @@ async fn admit(
     let state = api.state()?;
     let instance = choice::choose(&state, query, &api.backend.peer_reachability().suspects)?;
     if !request.caller.rights.privileged {
-        check_unprivileged(&api, &instance, kind).await?;
+        privilege::check_unprivileged(&api, &instance, kind).await?;
     }
     let opened = Opened {
         replica: instance.id.replica.to_string(),
         instance: instance.id.to_string(),
         host: jaco_state::host_of(&state, &instance.node),
         has_own_data: has_own_data(&state, &instance),
-        warning: record(&api, request, &instance, kind).await?,
+        warning: record(&api, request, &instance.deployment, &instance.id, kind).await?,
     };
-    Ok(Admitted { api, instance, work, opened })
-}
-
-/// Rejects a session that would give the caller the privileges of a service.
-async fn check_unprivileged(
-    api: &Api,
-    instance: &Instance,
-    kind: SessionKind,
-) -> Result<(), Fault> {
-    let state = api.states.unfiltered();
-    let (spec, service) = state.specs_of(instance).ok_or_else(|| {
-        Fault::new(ErrorCode::NotFound, format!("{} has been removed", instance.id))
-    })?;
-    // Ports give no privileges, unless they are those of the host.
-    if kind == SessionKind::PortForward && service.container.network_mode == NetworkMode::Networks {
-        return Ok(());
-    }
-    let mut volumes = BTreeSet::new();
-    if spec.mounted_volumes().next().is_some() {
-        let request = InventoryRequest { lists_privileged_volumes: true, ..Default::default() };
-        volumes.extend(api.backend.inventory(&instance.node, &request).await?.privileged_volumes);
-    }
-    state.check_unprivileged_session(spec, &instance.service, &volumes)
+    Ok(Admitted { api, subject: Subject::Instance(instance), work, opened })
 }
 
 fn has_own_data(state: &State, instance: &Instance) -> bool {
@@ -120,10 +106,10 @@ fn has_own_data(state: &State, instance: &Instance) -> bool {
 async fn record(
     api: &Api,
     request: &RequestContext,
-    instance: &Instance,
+    deployment: &DeploymentName,
+    id: &InstanceId,
     kind: SessionKind,
 ) -> Result<Option<String>, Fault> {
-    let Instance { id, deployment, .. } = instance;
     let command =
         Command::RecordSession { kind, deployment: deployment.clone(), instance: id.clone() };
     let recorded = match api.missing_leader() {

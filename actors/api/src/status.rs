@@ -1,4 +1,4 @@
-//! `GET /v1/status`: deployments, replicas, routes and certificates in one response.
+//! `GET /v1/status`: deployments, replicas, schedules, routes and certificates in one response.
 
 use crate::caller::Caller;
 use crate::context::{Api, Handle};
@@ -6,9 +6,9 @@ use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::stream::{POLL_EVERY, Watched};
 use crate::target::Target;
-use crate::{certificates, ingress_routes, replicas};
+use crate::{certificates, ingress_routes, replicas, schedules};
 use futures_util::{StreamExt, stream};
-use jaco_endpoints::GetStatus;
+use jaco_endpoints::{GetStatus, RunsQuery};
 use jaco_model::entity::{Deployment, RolloutState};
 use jaco_model::view::{DeploymentRow, RolloutView, StatusView};
 use jaco_state::State;
@@ -62,6 +62,16 @@ fn status_view(
     let of = target.and_then(|target| target.deployment(state));
     let deployments =
         state.deployments.values().filter(|it| target.is_none() || of.as_ref() == Some(&it.name));
+    let of_service =
+        |service| RunsQuery { deployment: of.as_ref().map(ToString::to_string), service };
+    let query = match target {
+        None | Some(Target::Deployment(_)) => Some(of_service(None)),
+        Some(Target::Service(_, service)) => Some(of_service(Some(service.to_string()))),
+        Some(Target::Replica(_) | Target::Instance(_) | Target::Run(..)) => None,
+    };
+    let now = api.backend.cluster_time();
+    let schedules = query.map(|query| schedules::views(state, &query, now)).unwrap_or_default();
+    let problems = schedules.iter().filter_map(|it| it.problem.clone());
     StatusView {
         deployments: deployments.map(|deployment| deployment_row(state, deployment)).collect(),
         replicas: replicas::rows(state, target, all),
@@ -69,7 +79,8 @@ fn status_view(
         written_files: crate::files::written(state, of.as_ref()),
         certs: certificates::visible_rows(api, of.as_ref()),
         backups: crate::recovery::backup_rows(api, state, caller),
-        warnings: stale.into_iter().collect(),
+        warnings: stale.into_iter().chain(problems).collect(),
+        schedules,
     }
 }
 

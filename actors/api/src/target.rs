@@ -1,9 +1,10 @@
-//! Resolves the target of a request: `<deployment>`, `<deployment>/<service>`, a replica or an
-//! instance.
+//! Resolves the target of a request: `<deployment>`, `<deployment>/<service>`, a replica, an
+//! instance or a run.
 
+use crate::runs::{log_id, unknown_run};
 use jaco_model::command::RestartTarget;
 use jaco_model::entity::Instance;
-use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, ReplicaId, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, ReplicaId, RunId, ServiceName};
 use jaco_state::State;
 
 /// The target of a request. Its names were checked against the state.
@@ -15,6 +16,8 @@ pub(crate) enum Target {
     Replica(ReplicaId),
     /// One generation of a replica.
     Instance(InstanceId),
+    /// A run, with its [`log_id`].
+    Run(RunId, InstanceId),
 }
 
 impl Target {
@@ -31,12 +34,12 @@ impl Target {
         if state.replicas.contains_key(text) {
             return Ok(Target::Replica(ReplicaId::from(text)));
         }
-        if let Ok(instance) = text.parse::<InstanceId>()
-            && state.replicas.contains_key(&instance.replica)
-        {
-            return Ok(Target::Instance(instance));
-        }
-        Err(unknown(state, text))
+        let run = match text.parse::<InstanceId>() {
+            Ok(id) if state.replicas.contains_key(&id.replica) => return Ok(Target::Instance(id)),
+            Ok(id) => state.runs.get(id.replica.as_str()).filter(|run| log_id(run) == id),
+            Err(_) => state.runs.get(text),
+        };
+        run.map(|run| Target::Run(run.id.clone(), log_id(run))).ok_or_else(|| unknown(state, text))
     }
 
     pub(crate) fn deployment(&self, state: &State) -> Option<DeploymentName> {
@@ -45,6 +48,7 @@ impl Target {
             Target::Replica(id) | Target::Instance(InstanceId { replica: id, .. }) => {
                 state.replicas.get(id).map(|replica| replica.deployment.clone())
             }
+            Target::Run(id, _) => state.runs.get(id).map(|run| run.deployment.clone()),
         }
     }
 
@@ -59,26 +63,31 @@ impl Target {
             Target::Deployment(name) => name == deployment,
             Target::Service(name, wanted) => name == deployment && wanted == service,
             Target::Replica(id) => id == replica,
-            Target::Instance(instance) => instance.replica == *replica,
+            Target::Instance(instance) | Target::Run(_, instance) => instance.replica == *replica,
         }
     }
 
-    /// Returns true if the target includes this instance.
+    /// Returns true if the target includes this instance. A run beside the replicas must be named.
     pub(crate) fn selects(&self, instance: &Instance) -> bool {
         match self {
-            Target::Instance(id) => *id == instance.id,
+            Target::Instance(id) | Target::Run(_, id) => *id == instance.id,
+            _ if instance.run.is_some() => false,
             other => other.contains(&instance.deployment, &instance.service, &instance.id.replica),
         }
     }
 
-    pub(crate) fn restart(self) -> RestartTarget {
-        match self {
+    pub(crate) fn restart(self) -> Result<RestartTarget, Fault> {
+        Ok(match self {
             Target::Deployment(deployment) => RestartTarget::Deployment { deployment },
             Target::Service(deployment, service) => RestartTarget::Service { deployment, service },
             Target::Replica(replica) | Target::Instance(InstanceId { replica, .. }) => {
                 RestartTarget::Replica { replica }
             }
-        }
+            Target::Run(id, _) => {
+                let fault = Fault::new(ErrorCode::Usage, format!("{id} is a run, which runs once"));
+                return Err(fault.with("hint", "restart its service, or use `jaco run`"));
+            }
+        })
     }
 }
 
@@ -113,8 +122,11 @@ pub(crate) fn find_service(
     Err(fault.suggesting(name, services.iter().map(ServiceName::as_str)).with("service", name))
 }
 
-/// The fault for a name that is neither a deployment nor a replica.
+/// The fault for a name that is no deployment, replica or run.
 fn unknown(state: &State, text: &str) -> Fault {
+    if text.rsplit_once(".run").is_some_and(|(_, number)| number.starts_with(char::is_numeric)) {
+        return unknown_run(state, text);
+    }
     let replicas = state.replicas.keys().map(ReplicaId::as_str);
     let names = state.deployments.keys().map(DeploymentName::as_str).chain(replicas);
     let code = if text.contains('-') { ErrorCode::NotFound } else { ErrorCode::DeploymentNotFound };

@@ -212,8 +212,16 @@ impl Backend for TestDaemon {
         Box::pin(ready(diagnosis.map(|it| it.explain(&Default::default()))))
     }
 
-    fn logs(&self, _: &Instance, _: &str, _: Selection) -> LogEntries {
-        Box::pin(futures_util::stream::empty())
+    /// Each log has one line, which is the id of its instance.
+    fn logs(&self, instance: &Instance, host: &str, _: Selection) -> LogEntries {
+        let entry = serde_json::json!({
+            "ts": "2026-01-01T00:00:00.000000000Z",
+            "replica": instance.id.replica,
+            "host": host,
+            "stream": "stdout",
+            "line": instance.id,
+        });
+        Box::pin(futures_util::stream::iter([Ok(serde_json::from_value(entry).unwrap())]))
     }
 
     fn session(&self, _: &Instance, _: jaco_sessions::Work, input: ByteStream) -> ByteStream {

@@ -3,9 +3,13 @@
 mod deployments;
 mod events;
 mod every_endpoint;
+mod jobs;
 mod matrix;
 mod reach;
 mod resources;
+mod run_logs;
+mod runs;
+mod schedules;
 mod sessions;
 mod stop;
 mod tokens;

@@ -12,7 +12,7 @@ use futures_util::{StreamExt, stream};
 use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::Clock;
 use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
-use jaco_model::view::{Progress, ServiceProgress, WaitFor};
+use jaco_model::view::{Progress, ServiceProgress, WaitFor, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_state::{Goal, State};
 use std::sync::Arc;
@@ -115,24 +115,27 @@ impl Watcher {
         let services = service_progress(&self.api, state, self.goal(), stale.as_ref());
         if stale.is_none() {
             if let Some(error) = self.failure(state, deployment) {
-                return Check::End(self.ended(error, status, deployment, services));
+                return Check::End(self.ended(state, error, deployment, services));
             }
             if self.goal().is_reached(state) {
                 let revision = deployment.revision.0;
                 return Check::End(match self.rolled_back.take() {
-                    Some(error) => self.ended(error, status, deployment, services),
-                    None => Progress::Reached { state: status.clone(), status, revision, services },
+                    Some(error) => self.ended(state, error, deployment, services),
+                    None => {
+                        let (warnings, state) = (self.warnings(state), status.clone());
+                        Progress::Reached { state, status, revision, services, warnings }
+                    }
                 });
             }
             if let Some(error) = self.goal().failure(state) {
                 let error = self.rolled_back.take().unwrap_or(error);
-                return Check::End(self.ended(error, status, deployment, services));
+                return Check::End(self.ended(state, error, deployment, services));
             }
         }
         if self.time_left() == Some(Duration::ZERO) {
             let obstacle = stale.or_else(|| self.goal().obstacle(state));
             let error = self.timeout_fault(&self.awaited(state, &services), obstacle);
-            return Check::End(self.ended(error, status, deployment, services));
+            return Check::End(self.ended(state, error, deployment, services));
         }
         Check::Step(Progress::Step { state: status.clone(), status, services })
     }
@@ -140,28 +143,42 @@ impl Watcher {
     /// The final line for a deployment that no longer exists.
     fn deleted(&self) -> Progress {
         let (status, revision, services) = ("deleted".to_owned(), self.revision.0, Vec::new());
+        let (state, warnings, restored_revision) = (status.clone(), Vec::new(), None);
         if self.query.goal == WaitFor::Deleted {
-            return Progress::Reached { state: status.clone(), status, revision, services };
+            return Progress::Reached { state, status, revision, services, warnings };
         }
         let message = format!("deployment \"{}\" was deleted meanwhile", self.name);
         let error =
             Fault::new(ErrorCode::DeploymentNotFound, message).with("deployment", &self.name);
-        let state = status.clone();
-        Progress::Ended { error, state, status, revision, restored_revision: None, services }
+        Progress::Ended { error, state, status, revision, restored_revision, services, warnings }
     }
 
     fn ended(
         &self,
+        state: &State,
         error: Fault,
-        status: String,
         deployment: &Deployment,
         services: Vec<ServiceProgress>,
     ) -> Progress {
         let rolled_back = error.code == ErrorCode::RolledBack;
         let restored_revision = rolled_back.then_some(deployment.revision.0);
-        let revision = deployment.revision.0;
+        let warnings = if rolled_back { state.rollback_warnings(&self.name) } else { Vec::new() };
+        let (revision, status) = (deployment.revision.0, status_name(state, &self.name));
         let state = status.clone();
-        Progress::Ended { error, state, status, revision, restored_revision, services }
+        Progress::Ended { error, state, status, revision, restored_revision, services, warnings }
+    }
+
+    /// Returns what a reached goal does not show: jobs that a rollback has not undone, and services
+    /// that may still fail.
+    fn warnings(&self, state: &State) -> Vec<Warning> {
+        if !matches!(self.query.goal, WaitFor::Active | WaitFor::Running | WaitFor::Healthy) {
+            return Vec::new();
+        }
+        let mut warnings = state.rollback_warnings(&self.name);
+        warnings.extend(state.unawaited_notices(&self.name));
+        let service = self.service.as_ref().map(ServiceName::as_str);
+        warnings.retain(|it| service.is_none() || it.detail("service") == service);
+        warnings
     }
 
     /// Returns an error if the change that is followed has stopped or was replaced.

@@ -8,6 +8,7 @@ mod facts;
 mod inventory;
 mod logs;
 mod returned_data;
+mod runs;
 mod stats;
 mod why;
 
@@ -18,5 +19,6 @@ pub use logs::{
     LogEntries, LogEntry, LogReader, LogSubject, OpenLog, Reach, ReadLogs, Selection, gap, logs,
 };
 pub use returned_data::take_back_data;
+pub use runs::{await_start, serve_runs};
 pub use stats::{MeasureUsage, Usages};
 pub use why::{CollectFacts, why};

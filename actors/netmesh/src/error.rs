@@ -13,13 +13,6 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// The kernel rejected a request about links, addresses or routes.
-    #[error("cannot {what}")]
-    Netlink {
-        what: &'static str,
-        #[source]
-        source: rtnetlink::Error,
-    },
     /// The key file at this path is malformed.
     #[error("{0} does not contain a valid private key")]
     InvalidKey(String),
@@ -39,8 +32,15 @@ impl Error {
         move |source| Error::Io { what, source }
     }
 
+    /// Drops the library's error, whose text would link the `Debug` code of every netlink message.
     pub(crate) fn netlink(what: &'static str) -> impl Fn(rtnetlink::Error) -> Error {
-        move |source| Error::Netlink { what, source }
+        move |error| {
+            Error::io(what)(match error {
+                rtnetlink::Error::NetlinkError(refusal) => refusal.to_io(),
+                rtnetlink::Error::RequestFailed => io::Error::other("the netlink request failed"),
+                _ => io::Error::other("a netlink message is invalid or unexpected"),
+            })
+        }
     }
 
     /// Converts the error and its sources into a result for the core.

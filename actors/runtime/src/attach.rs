@@ -23,27 +23,58 @@ const JOINED_MAX: usize = 128 << 10;
 /// More than the pipes and the engine's buffers hold for the two streams of a process.
 const AHEAD_MAX: usize = 4 << 20;
 const HEADER: usize = 8;
+/// The engine cannot do without keys that detach. Its default, Ctrl-P, is a key of every shell.
+pub(crate) const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-^";
+const UPGRADE: &str = "HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp";
 
 /// The output of a process.
 #[derive(Debug)]
 pub(crate) struct Output(BufReader<Source>);
 
 impl Engine {
-    /// Posts a request that turns its connection into the streams of a process.
-    pub(crate) async fn attach(&self, path: &str) -> Result<(Output, OwnedWriteHalf), EngineFault> {
+    /// Starts a command, and returns its streams.
+    pub(crate) async fn attach_exec(
+        &self,
+        exec: &str,
+    ) -> Result<(Output, OwnedWriteHalf), EngineFault> {
         // Without `Tty` the output has headers, also for a process with a terminal.
-        let request = format!(
-            "POST /v{}{path} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\
-             Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{{}}",
-            self.api()
-        );
+        let body = "Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}";
+        self.open(&format!("/exec/{exec}/start {UPGRADE}\r\n{body}"), "101").await
+    }
+
+    /// Returns the streams of a container. With a terminal, its output has no headers.
+    pub(crate) async fn attach_container(
+        &self,
+        container: &str,
+    ) -> Result<(Output, OwnedWriteHalf), EngineFault> {
+        let query = format!("stream=1&stdin=1&stdout=1&stderr=1&detachKeys={DETACH_KEYS}");
+        self.open(&format!("/containers/{container}/attach?{query} {UPGRADE}\r\n\r\n"), "101").await
+    }
+
+    /// Subscribes to the next exit of a container. The response outlasts the container.
+    pub(crate) async fn await_exit(&self, container: &str) -> Result<Output, EngineFault> {
+        // The response to HTTP/1.0 has no chunks.
+        let request = format!("/containers/{container}/wait?condition=next-exit HTTP/1.0\r\n\r\n");
+        let (response, writer) = self.open(&request, "200").await?;
+        // The engine would take a shutdown for a cancellation.
+        writer.forget();
+        Ok(response)
+    }
+
+    /// Posts a request, given from its path on, and reads the head of a response with `status`.
+    async fn open(
+        &self,
+        request: &str,
+        status: &str,
+    ) -> Result<(Output, OwnedWriteHalf), EngineFault> {
+        let request = format!("POST /v{}{request}", self.api());
         let attach = async {
             let (reader, mut writer) = UnixStream::connect(self.socket()).await?.into_split();
             writer.write_all(request.as_bytes()).await?;
             let (Output(mut reader), mut head) = (Output::new(reader), String::new());
             let mut text = (&mut reader).take(TEXT_MAX);
             while !head.ends_with("\r\n\r\n") && text.read_line(&mut head).await? > 0 {}
-            if head.split(' ').nth(1) == Some("101") {
+            if head.split(' ').nth(1) == Some(status) {
                 return Ok((Output(reader), writer));
             }
             let mut body = String::new();
@@ -82,6 +113,20 @@ impl Output {
                 return;
             }
         }
+    }
+
+    /// Returns the next bytes of output without headers. `None` is the end, or a failure.
+    pub(crate) async fn read_raw(&mut self) -> Option<Vec<u8>> {
+        let bytes = self.0.fill_buf().await.ok()?.to_vec();
+        self.0.consume(bytes.len());
+        Some(bytes).filter(|it| !it.is_empty())
+    }
+
+    /// Returns the exit code in the response of [`Engine::await_exit`].
+    pub(crate) async fn read_exit_code(&mut self) -> Option<i64> {
+        let mut body = String::new();
+        (&mut self.0).take(TEXT_MAX).read_line(&mut body).await.ok()?;
+        serde_json::from_str::<serde_json::Value>(&body).ok()?["StatusCode"].as_i64()
     }
 
     /// Returns bytes, and whether they are from standard error. `None` is the end, or a failure.

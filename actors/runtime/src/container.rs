@@ -1,11 +1,12 @@
 //! Containers: list, inspect, create, start, stop, remove.
 
+use crate::attached_run::Clients;
 use crate::confinement::Confinement;
 use crate::create::{CreateRequest, ImageDefaults, create_request, whole_seconds};
 use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
 use crate::files::Files;
-use crate::inspect::container_facts;
+use crate::inspect::{container_facts, parse_rfc3339_ms};
 use crate::runs::{note_restart, restarts_file};
 use bollard::errors::Error as ClientError;
 use bollard::models::{EndpointSettings, NetworkConnectRequest};
@@ -153,14 +154,30 @@ impl Engine {
     }
 
     /// Starts a container. Does nothing if it is already running.
-    pub(crate) async fn start(&self, container: &str, files: &Files) -> Result<(), EngineFault> {
+    pub(crate) async fn start(
+        &self,
+        container: &str,
+        files: &Files,
+        clients: &Clients,
+    ) -> Result<(), EngineFault> {
         files.remove(&stop_deadline_file(container)).await;
-        let is_restart = self.latest_run(container).await.is_some_and(|(runs, _)| !runs);
+        let found = self.inspect_container(container).await.unwrap_or_default();
+        if let Some(config) = found.config.filter(|it| it.stdin_once == Some(true)) {
+            let name = found.name.as_deref().unwrap_or_default().trim_start_matches('/');
+            return clients.start(self, (container, name), config.tty == Some(true)).await;
+        }
+        let ended = found.state.filter(|it| it.running == Some(false));
+        let is_restart = ended.and_then(|it| parse_rfc3339_ms(&it.started_at?)).is_some();
         let at = Clock::new().wall().0;
-        let started = self.command_client().start_container(container, None).await;
-        if is_restart && started.is_ok() {
+        self.request_start(container).await?;
+        if is_restart {
             note_restart(files, container, at).await;
         }
+        Ok(())
+    }
+
+    pub(crate) async fn request_start(&self, container: &str) -> Result<(), EngineFault> {
+        let started = self.command_client().start_container(container, None).await;
         let op = |error: &ClientError| status(error).map_or(EngineFault::CONNECT, |_| "start");
         started.map_err(|error| fault(op(&error), &error))
     }
@@ -209,11 +226,11 @@ impl Engine {
 
     /// Removes a stopped container and its anonymous volumes.
     pub(crate) async fn remove(&self, container: &str, files: &Files) -> Result<(), EngineFault> {
-        let found = self.inspect_container(container).await;
-        let name = found.ok().and_then(|found| found.name);
-        let name = name.as_deref().map(|name| name.trim_start_matches('/'));
+        let found = self.inspect_container(container).await.unwrap_or_default();
+        let name = found.name.as_deref().map(|name| name.trim_start_matches('/'));
         if let Some(name) = name {
-            files.saved_logs().save(self, name).await;
+            let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
+            files.saved_logs().save(self, name, labels.contains_key(Label::Run.key())).await;
         }
         let options = RemoveContainerOptionsBuilder::new().v(true).build();
         let removed = self.command_client().remove_container(container, Some(options)).await;

@@ -74,8 +74,7 @@ async fn start(engine: Engine, body: ContainerCreateBody) -> Result<DebugContain
     let docker = engine.command_client();
     let id = docker.create_container(None, body).await.map_err(|error| fault(OP, &error))?.id;
     let started = async {
-        let path = format!("/containers/{id}/attach?stream=1&stdin=1&stdout=1");
-        let streams = engine.attach(&path).await?;
+        let streams = engine.attach_container(&id).await?;
         docker.start_container(&id, None).await.map_err(|error| fault(OP, &error))?;
         Ok::<_, EngineFault>(streams)
     };

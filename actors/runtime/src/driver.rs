@@ -1,12 +1,15 @@
 //! Executes the core's effects against the engine and delivers their results as inputs.
 
+use crate::attached_run::Clients;
 use crate::engine::Engine;
 use crate::error::last_512;
 use crate::files::{Content, Files};
 use crate::image::{ImageSources, PullTable, WantedImage};
 use crate::logs::{LogQuery, LogStream};
 use crate::probe::probe;
+use crate::process::Process;
 use crate::processes;
+use crate::saved_logs::SavedLogs;
 use crate::watch::{Deliver, watch};
 use jaco_kit::{Branch, task};
 use jaco_model::spec::{FileMount, Hook, ProbeCheck};
@@ -69,6 +72,7 @@ impl DriverHandle {
             pulls: PullTable::new(config.images),
             cluster_id,
             files,
+            clients: Clients::default(),
             deliver,
         };
         DriverHandle { inner: Arc::new(inner), runtime, _watch: watch }
@@ -98,7 +102,22 @@ impl DriverHandle {
         instance: &InstanceId,
         query: &LogQuery,
     ) -> Option<(LogStream, bool)> {
-        self.inner.files.saved_logs().read(&instance.to_string(), query).await
+        self.saved_logs().read(&instance.to_string(), query).await
+    }
+
+    /// Removes the saved logs of all runs but those of these instances.
+    pub async fn retain_run_logs(&self, kept: BTreeSet<InstanceId>) {
+        self.saved_logs().retain_runs(kept).await;
+    }
+
+    pub(crate) fn saved_logs(&self) -> SavedLogs {
+        self.inner.files.saved_logs()
+    }
+
+    /// Lets an attached run start, and returns its process. Returns `None` if another client waits
+    /// for it. Never completes for a run that fails to start.
+    pub async fn attach(&self, instance: &InstanceId) -> Option<Process> {
+        self.inner.clients.wait(instance, &self.inner.deliver).await
     }
 
     /// Narrows `query` to the last run of a container that has ended.
@@ -124,6 +143,7 @@ struct Inner {
     pulls: PullTable,
     cluster_id: String,
     files: Files,
+    clients: Clients,
     deliver: Deliver,
 }
 
@@ -235,7 +255,7 @@ impl Inner {
             let shift = self.engine("start")?.id_shift(container).await?;
             self.files.unpack(deployment, file, shift).await?;
         }
-        self.engine(EngineFault::CONNECT)?.start(container, &self.files).await
+        self.engine(EngineFault::CONNECT)?.start(container, &self.files, &self.clients).await
     }
 
     async fn pull(&self, instance: &InstanceId, image: WantedImage) -> Result<(), PullFault> {

@@ -8,6 +8,8 @@
 
 mod archives;
 mod attach;
+mod attached_run;
+mod background_exec;
 mod confinement;
 mod connections;
 mod container;
@@ -30,6 +32,7 @@ mod probe;
 pub mod process;
 mod processes;
 mod purge;
+mod run_log;
 mod runs;
 mod saved_logs;
 mod usage;

@@ -1,13 +1,13 @@
-//! A user's command in a container, with its standard streams.
+//! A user's command in a container, or the first process of an attached run, with its standard streams.
 
-use crate::attach::Output;
+use crate::attach::{DETACH_KEYS, Output};
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
 use crate::processes;
 use bollard::models::{ExecConfig, ExecInspectResponse};
-use bollard::query_parameters::ResizeExecOptionsBuilder;
+use bollard::query_parameters::{ResizeContainerTTYOptionsBuilder, ResizeExecOptionsBuilder};
 use jaco_kit::task;
-use jaco_runtime_core::EngineFault;
+use jaco_runtime_core::{EngineFault, exit_code_of_failed_start};
 use rustix::process::Pid;
 pub use rustix::process::Signal;
 use std::convert::Infallible;
@@ -23,8 +23,6 @@ use tokio::time::{sleep, timeout};
 pub const KILLED: u8 = 137;
 
 const OP: &str = "exec";
-/// The engine cannot do without keys that detach. Its default, Ctrl-P, is a key of every shell.
-const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-^";
 /// The time for the engine to start a process, or to tell its exit code after its output.
 const SETTLE_WITHIN: Duration = Duration::from_secs(30);
 const POLL_EVERY: Duration = Duration::from_millis(25);
@@ -32,7 +30,7 @@ const POLL_EVERY: Duration = Duration::from_millis(25);
 const CHECK_END_EVERY: Duration = Duration::from_millis(100);
 
 /// A command and its surroundings.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ProcessSpec {
     pub command: Vec<String>,
     pub user: Option<String>,
@@ -58,18 +56,27 @@ impl From<EngineFault> for NotStarted {
     }
 }
 
-/// A running command. Dropping it before its end kills it with its children, and only then closes
+/// A running command. Dropping it while it is bound kills it with its children, and only then closes
 /// its input: the engine would present a cut input as a whole one.
 #[derive(Debug)]
 pub struct Process {
     engine: Engine,
     container: String,
-    exec: String,
+    kind: Kind,
     /// As the engine sees it.
-    pid: Option<Pid>,
-    has_exited: AtomicBool,
+    pub(crate) pid: Option<Pid>,
+    /// An exec is bound until it ends, and a run while a part of its piped input is outstanding.
+    is_bound: AtomicBool,
     output: Mutex<Output>,
     input: Mutex<OwnedWriteHalf>,
+}
+
+#[derive(Debug)]
+enum Kind {
+    /// With the engine's id.
+    Exec(String),
+    /// The first process of the container.
+    Run { has_terminal: bool, exit: Mutex<Output> },
 }
 
 impl Engine {
@@ -80,8 +87,47 @@ impl Engine {
         spec: ProcessSpec,
     ) -> Result<Process, NotStarted> {
         // Only a command that has started can be killed, so the start outlasts its caller.
-        let start = tokio::spawn(task::connection(start(self.clone(), container.to_owned(), spec)));
+        let (engine, container) = (self.clone(), container.to_owned());
+        let start = tokio::spawn(task::connection(async move {
+            let terminal = spec.terminal;
+            let exec = engine.create_exec(&container, spec).await?;
+            start(engine, container, exec, terminal).await
+        }));
         start.await.map_err(|error| failed(error.to_string()))?
+    }
+
+    /// Prepares a command in a running container, and returns the engine's id of it.
+    pub async fn create_exec(
+        &self,
+        container: &str,
+        spec: ProcessSpec,
+    ) -> Result<String, EngineFault> {
+        let config = ExecConfig {
+            attach_stdin: Some(true),
+            attach_stdout: Some(true),
+            attach_stderr: Some(true),
+            tty: Some(spec.terminal.is_some()),
+            console_size: spec.terminal.map(|(columns, rows)| vec![rows.into(), columns.into()]),
+            detach_keys: Some(DETACH_KEYS.to_owned()),
+            cmd: Some(spec.command),
+            user: spec.user,
+            privileged: Some(spec.is_privileged),
+            working_dir: spec.working_dir,
+            env: Some(spec.environment),
+        };
+        let created = self.query_client().create_exec(container, config).await;
+        Ok(created.map_err(|error| fault(OP, &error))?.id)
+    }
+
+    /// Connects to the first process of a container that has not started yet.
+    pub(crate) async fn attach_run(
+        &self,
+        container: &str,
+        has_terminal: bool,
+    ) -> Result<Process, EngineFault> {
+        let (output, input) = self.attach_container(container).await?;
+        let kind = Kind::Run { has_terminal, exit: Mutex::new(self.await_exit(container).await?) };
+        Ok(Process::new(self.clone(), container.to_owned(), kind, (output, input)))
     }
 
     /// Returns true if a container runs. The engine learns of its end after that of its commands.
@@ -92,37 +138,22 @@ impl Engine {
     }
 }
 
-async fn start(
+/// Starts a command that [`Engine::create_exec`] has prepared.
+pub(crate) async fn start(
     engine: Engine,
     container: String,
-    spec: ProcessSpec,
+    exec: String,
+    terminal: Option<(u16, u16)>,
 ) -> Result<Process, NotStarted> {
-    let config = ExecConfig {
-        attach_stdin: Some(true),
-        attach_stdout: Some(true),
-        attach_stderr: Some(true),
-        tty: Some(spec.terminal.is_some()),
-        console_size: spec.terminal.map(|(columns, rows)| vec![rows.into(), columns.into()]),
-        detach_keys: Some(DETACH_KEYS.to_owned()),
-        cmd: Some(spec.command),
-        user: spec.user,
-        privileged: Some(spec.is_privileged),
-        working_dir: spec.working_dir,
-        env: Some(spec.environment),
-    };
-    let created = engine.query_client().create_exec(&container, config).await;
-    let exec = created.map_err(|error| fault(OP, &error))?.id;
-    let (output, input) = engine.attach(&format!("/exec/{exec}/start")).await?;
-    let (output, input, has_exited) =
-        (Mutex::new(output), Mutex::new(input), AtomicBool::new(false));
-    let mut process = Process { engine, container, exec, pid: None, has_exited, output, input };
+    let streams = engine.attach_exec(&exec).await?;
+    let mut process = Process::new(engine, container, Kind::Exec(exec.clone()), streams);
     // Engines before 23 ignore the size in the request. They resize as soon as the process exists.
-    if let Some((columns, rows)) = spec.terminal {
+    if let Some((columns, rows)) = terminal {
         process.resize(columns, rows).await;
     }
     let _ = timeout(POLL_EVERY, process.output.get_mut().ready()).await;
-    let state = process.state_when(|it| it.pid > Some(0) || it.exit_code.is_some()).await?;
-    process.pid = state.pid.and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+    let state = process.state_when(&exec, |it| it.pid > Some(0) || it.exit_code.is_some()).await?;
+    process.pid = pid_of(state.pid);
     if process.pid.is_none() {
         // The engine writes its own error to the command's output.
         let (_, text) = process.read().await.unwrap_or_default();
@@ -132,9 +163,44 @@ async fn start(
 }
 
 impl Process {
+    fn new(
+        engine: Engine,
+        container: String,
+        kind: Kind,
+        (output, input): (Output, OwnedWriteHalf),
+    ) -> Process {
+        let is_bound = AtomicBool::new(matches!(kind, Kind::Exec(_)));
+        let (output, input) = (Mutex::new(output), Mutex::new(input));
+        Process { engine, container, kind, pid: None, is_bound, output, input }
+    }
+
+    /// Returns true for a run with a terminal.
+    pub fn is_terminal_run(&self) -> bool {
+        matches!(self.kind, Kind::Run { has_terminal: true, .. })
+    }
+
+    /// Returns true if dropping it kills the command.
+    pub fn is_bound(&self) -> bool {
+        self.is_bound.load(Relaxed)
+    }
+
+    /// Lets the command outlive this value.
+    pub(crate) fn unbind(&self) {
+        self.is_bound.store(false, Relaxed);
+    }
+
+    /// Drops the output up to its end.
+    pub async fn discard_output(&self) {
+        while self.output.lock().await.read_raw().await.is_some() {}
+    }
+
     /// Returns output, and whether it is from standard error, or `None` at its end.
     pub async fn read(&self) -> Option<(bool, Vec<u8>)> {
-        self.output.lock().await.read().await
+        let mut output = self.output.lock().await;
+        match self.is_terminal_run() {
+            true => Some((false, output.read_raw().await?)),
+            false => output.read().await,
+        }
     }
 
     /// Stores the rest of the output once the command has ended. A caller must poll this whenever it
@@ -151,18 +217,33 @@ impl Process {
 
     /// Writes input, as fast as the command reads it. Input that it no longer takes is dropped.
     pub async fn write(&self, bytes: &[u8]) {
+        if let Kind::Run { has_terminal: false, .. } = self.kind {
+            self.is_bound.store(true, Relaxed);
+        }
         let _ = self.input.lock().await.write_all(bytes).await;
     }
 
     /// Tells the command that its input is whole.
     pub async fn end_input(&self) {
         let _ = self.input.lock().await.shutdown().await;
+        if let Kind::Run { .. } = self.kind {
+            self.unbind();
+        }
     }
 
     /// Resizes the terminal, unless the command has ended.
     pub async fn resize(&self, columns: u16, rows: u16) {
-        let size = ResizeExecOptionsBuilder::new().w(columns.into()).h(rows.into()).build();
-        let _ = self.engine.query_client().resize_exec(&self.exec, size).await;
+        let (docker, columns, rows) = (self.engine.query_client(), columns.into(), rows.into());
+        let _ = match &self.kind {
+            Kind::Exec(exec) => {
+                let size = ResizeExecOptionsBuilder::new().w(columns).h(rows).build();
+                docker.resize_exec(exec, size).await
+            }
+            Kind::Run { .. } => {
+                let size = ResizeContainerTTYOptionsBuilder::new().w(columns).h(rows).build();
+                docker.resize_container_tty(&self.container, size).await
+            }
+        };
     }
 
     /// Signals the command's process group, as a terminal would.
@@ -172,20 +253,29 @@ impl Process {
 
     /// Returns the exit code after the end of the output. Fails if that end was the engine's.
     pub async fn exit_code(&self) -> Result<u8, EngineFault> {
-        let state = self.state_when(|it| it.exit_code.is_some()).await;
-        let state = state.map_err(|fault| EngineFault { op: "wait", ..fault })?;
-        self.has_exited.store(true, Relaxed);
-        Ok(state.exit_code.and_then(|code| code.try_into().ok()).unwrap_or(u8::MAX))
+        let code = match &self.kind {
+            Kind::Exec(exec) => {
+                self.state_when(exec, |it| it.exit_code.is_some()).await.map(|it| it.exit_code)
+            }
+            Kind::Run { exit, .. } => {
+                let code = exit.lock().await.read_exit_code().await;
+                code.map(Some).ok_or_else(|| failed("the connection to the Docker Engine broke"))
+            }
+        };
+        let code = code.map_err(|fault| EngineFault { op: "wait", ..fault })?;
+        self.unbind();
+        Ok(code.and_then(|code| code.try_into().ok()).unwrap_or(u8::MAX))
     }
 
     async fn state_when(
         &self,
+        exec: &str,
         is_settled: impl Fn(&ExecInspectResponse) -> bool,
     ) -> Result<ExecInspectResponse, EngineFault> {
         let poll = async {
             let mut pause = Duration::from_millis(1);
             loop {
-                match self.engine.query_client().inspect_exec(&self.exec).await {
+                match self.engine.query_client().inspect_exec(exec).await {
                     Ok(state) if is_settled(&state) => return Ok(state),
                     Ok(_) => sleep(pause).await,
                     Err(error) if is_not_found(&error) => {
@@ -206,28 +296,28 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if let Some(pid) = self.pid.filter(|_| !*self.has_exited.get_mut()) {
+        if let Some(pid) = self.pid.filter(|_| self.is_bound()) {
             processes::kill_command(&self.container, pid);
         }
     }
 }
 
-fn failed(reason: impl Into<String>) -> EngineFault {
+pub(crate) fn pid_of(number: Option<i64>) -> Option<Pid> {
+    Pid::from_raw(number?.try_into().ok()?)
+}
+
+pub(crate) fn failed(reason: impl Into<String>) -> EngineFault {
     EngineFault { op: OP, reason: reason.into(), retry: false }
 }
 
 /// Interprets the error of runc or crun.
 fn classify(text: &str) -> NotStarted {
-    let lower = text.to_lowercase();
-    let has = |parts: &[&str]| parts.iter().any(|part| lower.contains(part));
-    let is_about_program = has(&["exec: \"", "executable"]) && !has(&["chdir"]);
-    if is_about_program && has(&["not found", "no such file"]) {
-        NotStarted::Missing
-    } else if is_about_program && has(&["permission denied", "is a directory", "not permitted"]) {
-        NotStarted::NotExecutable
-    } else {
-        let reason = text.split_once("container process: ").map_or(text, |(_, reason)| reason);
-        failed(format!("cannot start the command: {}", reason.trim_end_matches(": unknown"))).into()
+    let reason = text.split_once("container process: ").map_or(text, |(_, reason)| reason);
+    let reason = reason.trim_end_matches(": unknown");
+    match exit_code_of_failed_start(text) {
+        Some(127) => NotStarted::Missing,
+        Some(_) => NotStarted::NotExecutable,
+        None => failed(format!("cannot start the command: {reason}")).into(),
     }
 }
 

@@ -1,8 +1,14 @@
 //! The last log lines of removed containers, kept on their node.
+//!
+//! The logs of runs are longer, and stay in a directory of their own until their history ends.
 
 use crate::engine::Engine;
 use crate::logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
+use crate::run_log::{self, RunLog, Stored, shortened};
 use futures_util::stream::{self, StreamExt as _};
+use jaco_kit::task;
+use jaco_model::InstanceId;
+use std::collections::BTreeSet;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,9 +21,7 @@ const CONTAINERS: usize = 200;
 
 /// A slow log driver must not hold up a rollout.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A line as it is stored: nanoseconds, whether it went to stderr, and the text.
-type Stored = (u64, bool, String);
+const RUN_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The content of an instance's file, as a JSON array or string.
 enum Saved {
@@ -31,52 +35,95 @@ pub(crate) struct SavedLogs(pub(crate) PathBuf);
 
 impl SavedLogs {
     /// Saves the last lines of a container's log, on a best-effort basis.
-    pub(crate) async fn save(&self, engine: &Engine, instance: &str) {
-        let store = |mut line: LogLine| {
-            if line.line.len() > LINE_BYTES {
-                line.line.truncate(line.line.floor_char_boundary(LINE_BYTES));
-                line.line.push('…');
-            }
-            (line.ts_ns, line.stream == LogSource::Stderr, line.line)
+    pub(crate) async fn save(&self, engine: &Engine, instance: &str, is_run: bool) {
+        // One line more than a run keeps shows whether its log is cut.
+        let (tail, limit) = match is_run {
+            true => (run_log::LINES as u64 + 1, RUN_READ_TIMEOUT),
+            false => (LINES, READ_TIMEOUT),
         };
         let read = async {
-            let query = LogQuery { tail: Some(LINES), ..LogQuery::default() };
-            let lines = match engine.logs(instance, query).await {
+            let query = LogQuery { tail: Some(tail), ..LogQuery::default() };
+            let mut lines = match engine.logs(instance, query).await {
                 Ok(lines) => lines,
                 Err(LogError::Unreadable { driver, .. }) => {
                     return Some(Saved::Unreadable { driver });
                 }
                 Err(_) => return None,
             };
-            let stored = lines.filter_map(|line| std::future::ready(line.ok().map(store)));
-            Some(Saved::Lines(stored.collect::<Vec<_>>().await))
+            let mut log = RunLog::default();
+            while let Some(Ok(LogLine { ts_ns, stream, line })) = lines.next().await {
+                let line = if is_run { line } else { shortened(line, LINE_BYTES) };
+                log.push((ts_ns, stream == LogSource::Stderr, line));
+            }
+            Some(Saved::Lines(log.stored()))
         };
-        let Ok(Some(saved)) = tokio::time::timeout(READ_TIMEOUT, read).await else { return };
-        let (directory, instance) = (self.0.clone(), instance.to_owned());
-        if let Ok(Err(error)) =
-            tokio::task::spawn_blocking(move || write(&directory, &instance, &saved)).await
-        {
+        if let Ok(Some(saved)) = tokio::time::timeout(limit, read).await {
+            self.store(instance, saved, is_run).await;
+        }
+    }
+
+    /// Saves the output of a run that has no container of its own.
+    pub(crate) async fn save_run(&self, instance: &InstanceId, log: &RunLog) {
+        self.store(&instance.to_string(), Saved::Lines(log.stored()), true).await;
+    }
+
+    async fn store(&self, instance: &str, saved: Saved, is_run: bool) {
+        let directory = if is_run { self.runs() } else { self.0.clone() };
+        let instance = instance.to_owned();
+        let store = move || {
+            if !is_run {
+                make_room(&directory);
+            }
+            write(&directory, &instance, &saved)
+        };
+        if let Err(error) = task::blocking(store).await {
             tracing::warn!(%error, "cannot keep the last log lines of a container");
         }
+    }
+
+    /// Removes the logs of all runs but those of these instances.
+    pub(crate) async fn retain_runs(&self, kept: BTreeSet<InstanceId>) {
+        let directory = self.runs();
+        task::blocking(move || {
+            for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+                let instance = entry.file_name().to_str().and_then(|name| name.parse().ok());
+                if instance.is_some_and(|it: InstanceId| !kept.contains(&it)) {
+                    // The next call tries again.
+                    let _ = fs::remove_file(entry.path());
+                }
+            }
+        })
+        .await;
+    }
+
+    fn runs(&self) -> PathBuf {
+        self.0.with_extension("runs")
     }
 
     /// Returns the saved lines of an instance that match `query`, and whether `query` would have
     /// selected earlier ones that may be lost.
     pub(crate) async fn read(&self, instance: &str, query: &LogQuery) -> Option<(LogStream, bool)> {
-        let bytes = tokio::fs::read(self.0.join(Path::new(instance).file_name()?)).await.ok()?;
+        let name = Path::new(instance).file_name()?;
+        let (bytes, is_run) = match tokio::fs::read(self.runs().join(name)).await {
+            Ok(bytes) => (bytes, true),
+            Err(_) => (tokio::fs::read(self.0.join(name)).await.ok()?, false),
+        };
         if let Ok(driver) = serde_json::from_slice::<String>(&bytes) {
             let error = LogError::Unreadable { container: instance.to_owned(), driver };
             return Some((failing(error), false));
         }
         let mut lines: Vec<Stored> = serde_json::from_slice(&bytes).ok()?;
         let span = query.since.map_or(0, |at| at.0)..=query.until.map_or(u64::MAX, |at| at.0);
-        let is_cut = lines.len() as u64 >= LINES && *span.start() <= lines[0].0 / 1_000_000;
+        let is_marked = lines.first().is_some_and(|(ts_ns, ..)| *ts_ns == 0);
+        lines.drain(..usize::from(is_marked));
+        let is_cut = (is_marked || !is_run && lines.len() as u64 >= LINES)
+            && lines.first().is_some_and(|(ts_ns, ..)| *span.start() <= ts_ns / 1_000_000);
         lines.retain(|(ts_ns, ..)| span.contains(&(ts_ns / 1_000_000)));
         let is_cut = is_cut && query.tail.is_none_or(|tail| tail > lines.len() as u64);
         if is_cut && lines.is_empty() {
             return Some((failing(LogError::NotKept), false));
         }
-        let skipped = lines.len().saturating_sub(query.tail.unwrap_or(LINES).min(LINES) as usize);
+        let skipped = query.tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
         let lines = stream::iter(lines).skip(skipped).map(|(ts_ns, is_stderr, line)| {
             Ok(LogLine {
                 ts_ns,
@@ -92,20 +139,28 @@ fn failing(error: LogError) -> LogStream {
     Box::pin(stream::iter([Err::<LogLine, _>(error)]))
 }
 
-fn write(directory: &Path, instance: &str, saved: &Saved) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+/// Removes the oldest files, so that one more fits.
+fn make_room(directory: &Path) {
     let dated = |entry: fs::DirEntry| Some((entry.metadata().ok()?.modified().ok()?, entry.path()));
-    let mut files: Vec<_> = fs::read_dir(directory)?.flatten().filter_map(dated).collect();
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut files: Vec<_> = entries.filter_map(dated).collect();
     files.sort();
     for (_, oldest) in files.iter().rev().skip(CONTAINERS - 1) {
         // Another removal may have been faster.
         let _ = fs::remove_file(oldest);
     }
+}
+
+fn write(directory: &Path, instance: &str, saved: &Saved) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let bytes = match saved {
         Saved::Lines(lines) => serde_json::to_vec(lines)?,
         Saved::Unreadable { driver } => serde_json::to_vec(driver)?,
     };
-    fs::write(directory.join(instance), bytes)
+    // The log of a command in a replica is read while it grows.
+    let partial = directory.join(format!("{instance}.new"));
+    fs::write(&partial, bytes)?;
+    fs::rename(partial, directory.join(instance))
 }
 
 #[cfg(test)]
@@ -130,5 +185,23 @@ mod tests {
         assert!(matches!(first(&lines(LINES), 5).await, Some(Ok(_))));
         let mute = Saved::Unreadable { driver: "none".into() };
         assert!(matches!(first(&mute, 5).await, Some(Err(LogError::Unreadable { .. }))));
+    }
+
+    #[tokio::test]
+    async fn the_log_of_a_run_outlasts_other_containers_until_its_history_ends() {
+        let directory = tempfile::tempdir().unwrap();
+        let logs = SavedLogs(directory.path().join("logs"));
+        let (run, mut log) = ("a.run1.g1".parse::<InstanceId>().unwrap(), RunLog::default());
+        log.write(5_000_000, false, &b"x\n".repeat(run_log::LINES + 1));
+        logs.save_run(&run, &log).await;
+        for index in 0..=CONTAINERS {
+            logs.store(&format!("b-{index}.g1"), Saved::Lines(Vec::new()), false).await;
+        }
+        assert_eq!(fs::read_dir(&logs.0).unwrap().count(), CONTAINERS);
+        logs.retain_runs([run].into()).await;
+        let (lines, is_cut) = logs.read("a.run1.g1", &LogQuery::default()).await.unwrap();
+        assert_eq!((lines.count().await, is_cut), (run_log::LINES, true));
+        logs.retain_runs(BTreeSet::new()).await;
+        assert!(logs.read("a.run1.g1", &LogQuery::default()).await.is_none());
     }
 }

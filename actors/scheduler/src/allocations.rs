@@ -23,8 +23,11 @@ pub(crate) struct Allocations {
     volumes: BTreeMap<(String, NodeId), usize>,
     /// Reference-counted claims per service and revision. They are cached because a revision can be
     /// removed before its last instance.
-    claims: BTreeMap<(DeploymentName, Revision, ServiceName), (Claims, usize)>,
+    claims: BTreeMap<ClaimsKey, (Claims, usize)>,
 }
+
+/// A service in one revision, and whether the claims are those of its runs, which have no ports.
+type ClaimsKey = (DeploymentName, Revision, ServiceName, bool);
 
 /// Resources that one replica claims on its node.
 #[derive(Debug)]
@@ -201,8 +204,9 @@ impl Allocations {
     }
 }
 
-fn claims_key(instance: &Instance) -> (DeploymentName, Revision, ServiceName) {
-    (instance.deployment.clone(), instance.revision, instance.service.clone())
+fn claims_key(instance: &Instance) -> ClaimsKey {
+    let is_run = instance.run.is_some();
+    (instance.deployment.clone(), instance.revision, instance.service.clone(), is_run)
 }
 
 /// Returns the fields that determine the allocation of an instance.

@@ -129,7 +129,7 @@ fn linking_volumes<'s>(
 }
 
 fn is_single(service: &ServiceSpec) -> bool {
-    service.mode == ServiceMode::Replicated { replicas: 1 }
+    service.mode == ServiceMode::Replicated { replicas: 1 } || service.is_scheduled()
 }
 
 /// Returns true if one of the services mounts a host directory that the other writes to.

@@ -23,7 +23,11 @@ impl<'a> Pass<'a> {
         let last = slot.outdated.last().copied().or(slot.last_lost()).or(slot.last_ended())?;
         let status = &last.status;
         let has_served = status.was_ready() || status.last_health_at.is_some();
-        if !has_served || status.has_completed() || self.state.spec_of(last).is_none() {
+        if !has_served
+            || service.job.is_some()
+            || status.has_completed()
+            || self.state.spec_of(last).is_none()
+        {
             return None;
         }
         // A lost replica serves nothing, so it takes the new revision as soon as that can start.

@@ -104,6 +104,7 @@ pub(crate) fn is_stateless(service: &Service<'_>) -> bool {
     spec.update.order == UpdateOrder::StartFirst
         && spec.placement.policy != PlacementPolicy::Global
         && spec.rebalance
+        && service.job.is_none()
         && !service.record.with_anonymous_volumes.contains(&spec.name)
         && !spec.singleton
         && spec.container.network_mode != NetworkMode::Host

@@ -31,6 +31,9 @@ impl<'a> Pass<'a> {
         let rolls_back = rollout.is_some_and(|rollout| {
             rollout.to == service.record.number && rollout.state == RolloutState::Aborted
         });
+        let is_paused = rollout.is_some_and(|rollout| rollout.state == RolloutState::Paused);
+        let mut n_startable =
+            if is_paused && service.is_failed_job() { 0 } else { service.n_startable() };
         let (state, deployment, record, spec) =
             (self.state, service.deployment, service.record, service.spec);
         let unmet = LazyCell::new(|| dependencies::first_unmet(state, deployment, spec));
@@ -48,7 +51,7 @@ impl<'a> Pass<'a> {
                 service.slots[index].waiting_reason = Some(held.clone());
                 continue;
             }
-            if !slot.is_empty() || rolls_back {
+            if !slot.is_empty() || rolls_back || slot.is_interrupted() || n_startable == 0 {
                 continue;
             }
             let waits =
@@ -65,6 +68,7 @@ impl<'a> Pass<'a> {
                     let footprint = self.lost_footprint(service, &service.slots[index]);
                     self.cluster().take_memory(node, footprint);
                     self.place(service, index, node);
+                    n_startable -= 1;
                 }
                 Err(fault) => service.slots[index].waiting_reason = Some(fault),
             }
@@ -201,8 +205,11 @@ fn freed_by<'v>(
 }
 
 /// Returns true if the slot's next instance must wait for `depends_on`, which is the case when a
-/// user requested it. Automatic replacements do not wait, so that a crash cannot cascade.
+/// user requested it, or it is a job. Automatic replacements do not wait, so that a crash cannot
+/// cascade.
 pub(crate) fn waits_for_dependencies(service: &Service<'_>, slot: &SlotView<'_>) -> bool {
     let last = slot.last_lost().or_else(|| slot.last_ended());
-    slot.is_restarted() || last.is_none_or(|last| last.spec_hash != service.wanted.hash)
+    service.job.is_some()
+        || slot.is_restarted()
+        || last.is_none_or(|last| last.spec_hash != service.wanted.hash)
 }

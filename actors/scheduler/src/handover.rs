@@ -92,8 +92,10 @@ impl<'a> Pass<'a> {
         }
     }
 
+    /// Retires the outdated instances of a slot, except for running jobs.
     pub(crate) fn retire_outdated(&mut self, slot: &mut SlotView<'a>) {
-        for old in std::mem::take(&mut slot.outdated) {
+        let state = self.state;
+        for old in slot.outdated.extract_if(.., |old| !state.is_running_job(old)) {
             slot.leaving.push(old);
             self.retire(old);
         }

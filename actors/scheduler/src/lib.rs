@@ -17,6 +17,7 @@
 mod effect;
 mod input;
 mod scheduler;
+mod schedules;
 mod settings;
 
 // A pass and its views of the state.
@@ -35,10 +36,12 @@ mod displaced;
 mod even_spread;
 mod fill_slots;
 mod handover;
+mod jobs;
 mod node_loss;
 mod rebalance;
 mod rollout;
 mod rollout_steps;
+mod runs;
 mod scale;
 mod singleton;
 mod stop;

@@ -7,6 +7,7 @@
 //! | that writes to a host directory | if `on_node_loss` sets a grace period |
 //! | with `on_node_loss: wait` | never |
 //! | of a singleton | once its lease has expired; never without a lease |
+//! | of a job | like a singleton with `on_node_loss: retry`; otherwise never (`jobs.rs`) |
 //! | pinned to hosts, at most one on each | if a listed host is free |
 //! | any other | after the grace period |
 //!
@@ -40,12 +41,21 @@ impl<'a> Pass<'a> {
     /// Retires lost instances that have a successor, and marks the slots that must wait for a node.
     pub(crate) fn handle_node_loss(&mut self, service: &mut Service<'a>) {
         for index in 0..service.slots.len() {
+            if self.handle_lost_job(&mut service.slots[index]) {
+                continue;
+            }
             self.retire_lost(&mut service.slots[index]);
             let slot = &service.slots[index];
             if slot.active().next().is_some() {
                 continue;
             }
-            let lease = if service.spec.singleton { self.await_leases(slot) } else { None };
+            let is_exclusive = match service.job {
+                Some(_) => {
+                    slot.last_lost().or(slot.last_ended()).is_some_and(|it| it.status.leased)
+                }
+                None => service.spec.singleton,
+            };
+            let lease = if is_exclusive { self.await_leases(slot) } else { None };
             // An instance that `jaco stop` has retired on a down node may still run there.
             let stays = service.spec.on_node_loss.action == NodeLossAction::Wait;
             let stopped = slot.last_lost().filter(|_| stays && slot.is_restarted());
@@ -56,7 +66,7 @@ impl<'a> Pass<'a> {
             let held = held.or(lease).or_else(|| self.lacks_refuge(service, index));
             let slot = &mut service.slots[index];
             slot.held = held;
-            if service.spec.singleton && slot.held.is_none() {
+            if is_exclusive && slot.held.is_none() {
                 self.abandon(slot);
             }
         }
@@ -163,7 +173,7 @@ impl<'a> Pass<'a> {
         for volume in service.demand().local_volumes() {
             let name = volume.name_for(&slot.slot);
             let is_there = self.state.volumes.contains_key(&(name.clone(), node.id.clone()));
-            if is_there && !self.may_recreate(volume, node) {
+            if is_there && (service.job.is_some() || !self.may_recreate(volume, node)) {
                 return Some(name);
             }
         }

@@ -11,7 +11,7 @@ use crate::timers::LocalState;
 use jaco_kit_core::{Mono, Now, Wall};
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InstanceReport, Step, VolumeReport};
 use jaco_model::entity::{Desired, Instance, InstanceState, Node, NodeStatus};
-use jaco_model::spec::{Condition, RestartCondition};
+use jaco_model::spec::RestartCondition;
 use jaco_model::view::{ChangeView, PlanView, UnplacedView};
 use jaco_model::{
     DeploymentName, ErrorCode, Fault, Identity, NodeName, ReplicaId, RequestId, Revision,
@@ -55,8 +55,6 @@ struct DryRun {
     n_passes: u32,
     /// The steps so far, each with the number of its pass.
     decided: Vec<(u32, Step)>,
-    /// Services expected to run to completion, because another service waits for that.
-    jobs: BTreeSet<ServiceName>,
     /// Services that lost their last ready replica at some point.
     had_outage: BTreeSet<ServiceName>,
 }
@@ -69,7 +67,6 @@ impl DryRun {
             now: 0,
             n_passes: 0,
             decided: Vec::new(),
-            jobs: BTreeSet::new(),
             had_outage: BTreeSet::new(),
         }
     }
@@ -100,7 +97,6 @@ impl DryRun {
     }
 
     fn run(&mut self) {
-        self.jobs = self.job_services();
         let (mut allocations, mut local) = (Allocations::default(), LocalState::default());
         let names = [self.name.clone()];
         for _ in 0..PASSES_MAX {
@@ -130,22 +126,10 @@ impl DryRun {
         }
     }
 
-    fn job_services(&self) -> BTreeSet<ServiceName> {
-        let Some(record) = self.state.current(&self.name) else { return BTreeSet::new() };
-        let dependencies = record.spec.services.values().flat_map(|spec| &spec.depends_on);
-        let awaited = dependencies
-            .filter(|d| d.condition == Condition::ServiceCompletedSuccessfully)
-            .map(|d| &d.service);
-        let ends = |name: &&ServiceName| {
-            let spec = record.spec.services.get(*name);
-            spec.is_some_and(|spec| spec.restart.condition != RestartCondition::Any)
-        };
-        awaited.filter(ends).cloned().collect()
-    }
-
     /// Returns the services with a ready replica that is not about to stop.
     fn serving(&self) -> BTreeSet<ServiceName> {
         let own = self.state.instances.values().filter(|it| it.deployment == self.name);
+        let own = own.filter(|it| self.state.job_of(it).is_none());
         let ready = own.filter(|it| it.desired == Desired::Run && it.status.state.is_ready());
         let stays = |old: &&Arc<Instance>| {
             let is_stop_first =
@@ -184,9 +168,19 @@ impl DryRun {
         match (instance.desired, instance.status.state) {
             (Desired::Stop, _) => InstanceState::Stopped,
             (Desired::Run, end @ (InstanceState::Completed | InstanceState::Failed)) => end,
-            (Desired::Run, _) if self.jobs.contains(&instance.service) => InstanceState::Completed,
+            (Desired::Run, _) if self.will_complete(instance) => InstanceState::Completed,
             (Desired::Run, _) => InstanceState::Running,
         }
+    }
+
+    /// Returns true for a job, unless its restart policy starts it again after every exit.
+    fn will_complete(&self, instance: &Instance) -> bool {
+        let state = &self.state;
+        let mut specs =
+            state.specs_of(instance).into_iter().chain(state.current_specs_of(instance));
+        specs.any(|(spec, it)| {
+            spec.job(it).is_some() && it.restart.condition != RestartCondition::Any
+        })
     }
 
     fn volumes(&self, instance: &Instance) -> Vec<VolumeReport> {
@@ -221,6 +215,7 @@ impl DryRun {
             started: before.stopped_services(&self.name).into_iter().filter(is_kept).collect(),
             overrides: self.state.overrides(&self.name),
             uploads: Vec::new(),
+            schedules: Vec::new(),
             deployment: self.name.to_string(),
             from_revision: from.0,
             to_revision: to.0,
@@ -263,6 +258,7 @@ impl DryRun {
                 | Step::SetRollout { .. }
                 | Step::SettleRevision { .. }
                 | Step::Purge { .. }
+                | Step::Run { .. }
                 | Step::ReleaseBlock { .. } => {}
             }
         }
@@ -318,6 +314,7 @@ impl DryRun {
         change.old_instance.as_ref().is_some_and(|old| {
             let replica = self.state.replicas.get(&old.id.replica);
             replica.is_some_and(|replica| !jaco_state::is_up_to_date(&self.state, replica, old))
+                && !self.state.is_waived(&self.name, &old.service)
         })
     }
 

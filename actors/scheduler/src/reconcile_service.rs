@@ -9,7 +9,7 @@ use crate::select_node::NodeSelector;
 use crate::slot_view::{DesiredSpec, SlotView};
 use jaco_model::command::Step;
 use jaco_model::entity::{Deployment, Instance, RevisionRecord, RolloutState};
-use jaco_model::spec::ServiceSpec;
+use jaco_model::spec::{JobSpec, ServiceSpec};
 use jaco_model::{Fault, InstanceId, Revision, name};
 use jaco_state::ServiceKey;
 use jaco_state::ownership::folder_holders;
@@ -22,6 +22,7 @@ pub(crate) struct Service<'a> {
     pub(crate) deployment: &'a Deployment,
     pub(crate) record: &'a RevisionRecord,
     pub(crate) spec: &'a ServiceSpec,
+    pub(crate) job: Option<JobSpec>,
     pub(crate) wanted: DesiredSpec<'a>,
     /// Slots in order, without those that are being removed.
     pub(crate) slots: Vec<SlotView<'a>>,
@@ -47,6 +48,8 @@ impl<'a> Service<'a> {
         let [replaced, revised] = [false, true].map(|is_finished| {
             dependencies::dependency_replaced_at(pass, deployment, record, spec, is_finished)
         });
+        let job = pass.state.job(&deployment.name, &spec.name);
+        let is_job = job.is_some();
         let mut slots: Vec<SlotView<'a>> = Vec::new();
         for replica in pass.state.replicas_of(&key) {
             let joined =
@@ -55,7 +58,7 @@ impl<'a> Service<'a> {
             let has_run =
                 replaced != revised && pass.state.instances_of(&replica.id).any(is_finished);
             let tied = if has_run { revised } else { replaced };
-            let wanted = DesiredSpec { hash, placed_after: tied.max(joined) };
+            let wanted = DesiredSpec { hash, placed_after: tied.max(joined), is_job };
             slots.push(SlotView::from_state(pass.state, replica, &wanted));
         }
         slots.sort_by(|a, b| a.slot.cmp(&b.slot));
@@ -63,13 +66,14 @@ impl<'a> Service<'a> {
         let n_wanted = pass.state.wanted_replicas(deployment, spec).unwrap_or(n_slots);
         let ready = slots.iter().filter(|slot| slot.is_ready()).count();
         let spare = i64::try_from(ready).unwrap_or(i64::MAX) - i64::from(n_wanted);
-        let wanted = DesiredSpec { hash, placed_after: replaced };
+        let wanted = DesiredSpec { hash, placed_after: replaced, is_job };
         let surplus = Vec::new();
         Service {
             key,
             deployment,
             record,
             spec,
+            job,
             wanted,
             slots,
             surplus,
@@ -142,6 +146,10 @@ impl<'a> Pass<'a> {
             self.stop_service(&service);
             return self.update_waiting_reasons(&service);
         }
+        if self.state.is_waived(&deployment.name, &spec.name) {
+            self.waive_job(&service);
+            return self.update_waiting_reasons(&service);
+        }
         self.handle_node_loss(&mut service);
         self.hold_for_lost_paths(&mut service);
         self.reconcile_rollout(&mut service);
@@ -150,6 +158,7 @@ impl<'a> Pass<'a> {
         // Optional moves come last, so that required placements get the capacity first.
         self.move_crash_loops(&mut service);
         self.even_out(&mut service);
+        service.explain_running_jobs();
         self.update_waiting_reasons(&service);
     }
 
@@ -175,7 +184,7 @@ impl<'a> Pass<'a> {
     fn revision_for(&self, service: &Service<'a>, slot: &SlotView<'a>) -> Revision {
         let rollout = self.rollout(&service.key);
         let is_paused = rollout.is_some_and(|rollout| rollout.state == RolloutState::Paused);
-        let lost = slot.last_lost().filter(|_| is_paused);
+        let lost = slot.last_lost().filter(|_| is_paused && service.job.is_none());
         let displaced =
             self.displaced(service, slot).filter(|it| it.spec_hash != service.wanted.hash);
         let kept = lost.or(displaced).map(|kept| kept.revision);

@@ -1,6 +1,7 @@
 //! Removal of deleted deployments and of services that the current revision no longer has.
 //!
 //! Services stop in reverse dependency order: each one after all services that depend on it.
+//! A running job may end first, unless its deployment is deleted.
 
 use crate::dependencies;
 use crate::pass::Pass;
@@ -12,16 +13,16 @@ use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ServiceName};
 
 impl<'a> Pass<'a> {
-    /// Stops all services of a deployment, then purges it.
+    /// Stops all runs and services of a deployment, then purges it.
     pub(crate) fn delete_deployment(&mut self, deployment: &'a Deployment) {
         let name = &deployment.name;
         let services = self.state.services_with_replicas(name);
         self.unsettled = true;
         let current = self.state.current(name).map(|record| &*record.spec);
-        let mut is_empty = true;
+        let mut is_empty = self.remove_runs(name);
         for service in &services {
             let held = self.has_dependent(name, service, &services, |_| current);
-            is_empty &= !held && self.remove_all(name, service);
+            is_empty &= !held && self.remove_all(deployment, service);
         }
         if is_empty {
             self.push(Step::Purge { deployment: name.clone() });
@@ -37,7 +38,7 @@ impl<'a> Pass<'a> {
             if self.has_dependent(name, service, &gone, |other| self.last_spec(name, other)) {
                 self.unsettled = true;
             } else {
-                self.remove_all(name, service);
+                self.remove_all(deployment, service);
             }
         }
     }
@@ -59,12 +60,13 @@ impl<'a> Pass<'a> {
     }
 
     /// Drains a service's slots and removes the empty ones. Returns true if no instance is left.
-    fn remove_all(&mut self, deployment: &DeploymentName, service: &ServiceName) -> bool {
-        let key = (deployment.clone(), service.clone());
+    fn remove_all(&mut self, deployment: &Deployment, service: &ServiceName) -> bool {
+        let key = (deployment.name.clone(), service.clone());
         for replica in self.state.replicas_of(&key).map(shared) {
             let slot = SlotView::from_state(self.state, replica, &DesiredSpec::default());
-            if self.state.instances_of(&replica.id).next().is_none()
-                && self.marks_awaited_folder(replica)
+            let is_empty = self.state.instances_of(&replica.id).next().is_none();
+            if (slot.running_job.is_some() && deployment.deleting.is_none())
+                || (is_empty && self.marks_awaited_folder(replica))
             {
                 self.unsettled = true;
             } else {

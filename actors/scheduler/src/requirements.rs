@@ -85,10 +85,10 @@ pub(crate) struct ReplicaDemand<'a> {
 
 impl<'a> ReplicaDemand<'a> {
     /// Returns the demand of an instance, or `None` if its revision no longer exists.
-    pub(crate) fn of(state: &'a State, instance: &Instance) -> Option<ReplicaDemand<'a>> {
+    pub(crate) fn of(state: &'a State, instance: &'a Instance) -> Option<ReplicaDemand<'a>> {
         let deployment = state.deployments.get(&instance.deployment)?;
         let record = state.revision(&instance.deployment, instance.revision)?;
-        let spec = record.spec.services.get(&instance.service)?;
+        let spec = instance.spec_in(&record.spec)?;
         Some(ReplicaDemand { deployment, deployment_spec: &record.spec, spec })
     }
 

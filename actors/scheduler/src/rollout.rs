@@ -18,11 +18,11 @@ use crate::handover::is_staged;
 use crate::pass::Pass;
 use crate::reconcile_service::Service;
 use crate::rollout_health::{
-    Limits, ReplicaHealth, evaluate, exits, may_be_migrating, other_services_starting,
+    Limits, ReplicaHealth, evaluate, evaluate_job, exits, may_be_migrating, other_services_starting,
 };
 use crate::slot_view::SlotView;
 use jaco_model::command::Rollback;
-use jaco_model::entity::{Instance, RevisionStatus, Rollout, RolloutState};
+use jaco_model::entity::{Instance, InstanceState, RevisionStatus, Rollout, RolloutState};
 use jaco_model::spec::{FailureAction, UpdatePolicy};
 use jaco_model::{ErrorCode, Fault, Revision};
 
@@ -30,9 +30,9 @@ impl<'a> Pass<'a> {
     /// Starts, advances or finishes the service's rollout.
     pub(crate) fn reconcile_rollout(&mut self, service: &mut Service<'a>) {
         let existing = self.rollout(&service.key).cloned();
-        let mut rollout = match existing {
-            Some(rollout) if !needs_new_rollout(service, &rollout) => rollout,
-            before => self.start_rollout(service, before),
+        let (mut rollout, is_new) = match existing {
+            Some(rollout) if !needs_new_rollout(service, &rollout) => (rollout, false),
+            before => (self.start_rollout(service, before), true),
         };
         let position = self.n_steps();
         if rollout.state == RolloutState::Aborted {
@@ -43,10 +43,21 @@ impl<'a> Pass<'a> {
         self.evaluate_slots(service, &rollout);
         let policy = policy(service, &rollout);
         let failed = self.count_failures(service, &mut rollout);
+        let is_job = service.job.is_some();
+        let is_restored = rollout.is_rollback && rollout.from != Some(rollout.to);
+        if is_job && failed.is_some() && is_restored && self.may_waive(service) {
+            // A completed rollback with failures waives the job, so that it holds back nothing.
+            (rollout.state, rollout.reason) = (RolloutState::Completed, None);
+        }
         if let Some(fault) = failed.filter(|_| rollout.state == RolloutState::InProgress)
             && exceeds_failure_ratio(&rollout, policy)
         {
-            self.fail_rollout(service, &mut rollout, policy, fault);
+            rollout.reason = Some(fault);
+            // A job that had failed before its rollout began says nothing about the revision.
+            match is_job && is_new {
+                true => self.pause_rollout(service, &mut rollout),
+                false => self.fail_rollout(service, &mut rollout, policy),
+            }
         }
         if rollout.state == RolloutState::Aborted {
             // Store the decision first. The next pass proposes the rollback.
@@ -58,7 +69,11 @@ impl<'a> Pass<'a> {
         self.set_rollout(position, rollout);
     }
 
-    fn start_rollout(&mut self, service: &Service<'a>, before: Option<Rollout>) -> Rollout {
+    pub(crate) fn start_rollout(
+        &mut self,
+        service: &Service<'a>,
+        before: Option<Rollout>,
+    ) -> Rollout {
         // `from` is the last revision that was rolled out completely: the rollback target.
         let ran = before.and_then(|before| match before.state {
             RolloutState::Completed => Some(before.to),
@@ -103,7 +118,10 @@ impl<'a> Pass<'a> {
                 self.timers.phase_timer(&self.old_timers, instance, ignore_exits, self.now.mono);
             let takes_over = slot.old_is_ready();
             let limits = Limits { monitor, start_limit, takes_over, allow_recovery };
-            slot.health = evaluate(instance, phase_timer, limits, self.now.mono);
+            slot.health = match service.job {
+                Some(_) => evaluate_job(instance, service.spec, phase_timer, self.now.mono),
+                None => evaluate(instance, phase_timer, limits, self.now.mono),
+            };
             if let ReplicaHealth::Waiting { until: Some(until) } = slot.health {
                 self.requeue_at(until);
             }
@@ -125,8 +143,11 @@ impl<'a> Pass<'a> {
             let Some(fault) = fault else { continue };
             failures += 1;
             first.get_or_insert_with(|| {
-                let fault = fault.with("service", &service.spec.name).with("replica", &slot.id);
+                let mut fault = fault.with("service", &service.spec.name).with("replica", &slot.id);
                 let Some(failed) = slot.current.or(slot.last_ended()) else { return fault };
+                if let Some(code) = failed.status.exit_code.filter(|_| slot.is_job) {
+                    fault = fault.with("exit_code", code);
+                }
                 fault
                     .with("instance", &failed.id)
                     .with("host", jaco_state::host_of(self.state, &failed.node))
@@ -144,12 +165,10 @@ impl<'a> Pass<'a> {
         service: &Service<'a>,
         rollout: &mut Rollout,
         policy: &UpdatePolicy,
-        fault: Fault,
     ) {
         let wants_rollback = policy.failure_action == FailureAction::Rollback
             && !rollout.is_rollback
             && !self.has_migration(service);
-        rollout.reason = Some(fault);
         if wants_rollback && self.rollback_target(service, rollout).is_some() {
             rollout.state = RolloutState::Aborted;
         } else {
@@ -186,7 +205,8 @@ impl<'a> Pass<'a> {
             return None;
         }
         // A service added by this revision has no `from`; use that of the other services.
-        ran(rollout.from).or_else(|| others.max())
+        let target = self.state.revision(name, ran(rollout.from).or_else(|| others.max())?)?;
+        (!self.has_open_job(target)).then_some(target.number)
     }
 
     /// Proposes the rollback of an aborted rollout. Pauses the rollout instead if there is no
@@ -224,9 +244,10 @@ fn needs_new_rollout(service: &Service<'_>, existing: &Rollout) -> bool {
     let slots = || service.slots.iter().filter(|slot| !slot.is_exempt());
     match existing.state {
         RolloutState::InProgress | RolloutState::Aborted => false,
-        // A restart or a drain has made an instance outdated.
+        // A restart or a drain has made an instance outdated, or a job has yet to run.
         RolloutState::Completed => slots().any(|slot| {
-            !slot.outdated.is_empty()
+            (!slot.outdated.is_empty() || service.job.is_some())
+                && !slot.is_interrupted()
                 && slot.current.is_none()
                 && !slot.was_tried(&service.wanted, existing.started_at)
         }),
@@ -250,9 +271,14 @@ fn needs_new_rollout(service: &Service<'_>, existing: &Rollout) -> bool {
 }
 
 /// Returns true if the rollout must evaluate the instance: the rollout created it, it was never
-/// ready, or it is taking over from another instance. Unchanged instances are not evaluated.
+/// ready, or it is taking over from another instance. Unchanged instances are not evaluated,
+/// except for jobs that have not completed.
 pub(crate) fn is_monitored(slot: &SlotView<'_>, current: &Instance, rollout: &Rollout) -> bool {
     let status = &current.status;
+    if slot.is_job {
+        return current.created_at >= rollout.started_at
+            || status.state != InstanceState::Completed;
+    }
     let never_served = !status.state.is_ready()
         && status.last_health_at.is_none()
         && !status.history.iter().any(|step| step.to.is_ready());

@@ -15,7 +15,7 @@ use crate::slot_view::is_alive;
 use crate::timers::PhaseTimer;
 use jaco_kit_core::Mono;
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus};
-use jaco_model::spec::ServiceSpec;
+use jaco_model::spec::{RestartCondition, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_state::State;
 use std::time::Duration;
@@ -121,6 +121,31 @@ pub(crate) fn evaluate(
     };
     let until = phase_timer.since.plus(limit);
     if now >= until { on_limit } else { ReplicaHealth::Waiting { until: Some(until) } }
+}
+
+/// Evaluates the instance of a job. Once it has started, only its exits count: the last one, or the
+/// third if its attempts are unlimited.
+pub(crate) fn evaluate_job(
+    instance: &Instance,
+    spec: &ServiceSpec,
+    phase_timer: PhaseTimer,
+    now: Mono,
+) -> ReplicaHealth {
+    let status = &instance.status;
+    let n_exits = exits(status);
+    let has_begun = status.state.has_process() || status.started_at.is_some() || n_exits > 0;
+    if status.state.has_ended() || !has_begun {
+        let (monitor, start_limit) = (Millis(u64::MAX), spec.start_limit);
+        let limits = Limits { monitor, start_limit, takes_over: true, allow_recovery: false };
+        return evaluate(instance, phase_timer, limits, now);
+    }
+    let is_unlimited =
+        spec.restart.condition != RestartCondition::None && spec.restart.max_attempts.is_none();
+    if is_unlimited && n_exits.saturating_sub(phase_timer.ignored_exits) >= START_EXITS_MAX {
+        let exited = || Fault::new(ErrorCode::ContainerExited, "the job keeps failing");
+        return ReplicaHealth::Failed(status.fault.clone().unwrap_or_else(exited));
+    }
+    ReplicaHealth::Waiting { until: None }
 }
 
 /// Returns true if the status history contains a ready period of at least `monitor`. Only

@@ -90,11 +90,9 @@ impl<'a> Pass<'a> {
                 service.slots[index].waiting_reason.clone_from(&unmet);
             }
         }
-        let limit = if policy.parallelism == 0 { usize::MAX } else { policy.parallelism as usize };
-        let mut in_flight =
-            service.slots.iter().filter(|slot| counts_against_parallelism(slot, policy)).count();
+        let mut n_free = free_steps(service, policy);
         for index in candidates {
-            if in_flight >= limit {
+            if n_free == 0 {
                 return;
             }
             let node = service.slots[index].outdated.last().map(|old| &old.node);
@@ -103,7 +101,7 @@ impl<'a> Pass<'a> {
             if drained.is_none_or(|node| self.n_evictions(node) < EVICTIONS_MAX)
                 && self.start_replacement(service, index, policy)
             {
-                in_flight += 1;
+                n_free -= 1;
                 if let Some(node) = drained {
                     *self.evictions.entry(node).or_default() += 1;
                 }
@@ -157,7 +155,10 @@ impl<'a> Pass<'a> {
         let has_written_files =
             || !self.state.written_files_of(&service.deployment.name, service.spec).is_empty();
         let has_data = has_volumes || !policy.order_explicit && has_written_files();
-        if policy.order == UpdateOrder::StartFirst && !has_data {
+        // Two runs of a job never overlap, not even after a forced drain.
+        let may_overlap = service.job.is_none()
+            || service.slots[slot].outdated.iter().all(|old| old.status.state.has_ended());
+        if policy.order == UpdateOrder::StartFirst && !has_data && may_overlap {
             match self.find_node(service, slot, OldInstance::Running) {
                 Ok(node) if policy.order_explicit || !self.moves_host_port(service, slot, node) => {
                     self.place(service, slot, node);
@@ -219,7 +220,7 @@ impl<'a> Pass<'a> {
             found => found.ok(),
         };
         let unavailable = max_unavailable(service, policy);
-        let is_ready = service.slots[slot].is_ready();
+        let is_ready = service.job.is_none() && service.slots[slot].is_ready();
         if is_ready
             && policy.parallelism != 0
             && let Some(sibling) = self.awaited_sibling(service)
@@ -280,6 +281,7 @@ impl<'a> Pass<'a> {
         let mut siblings = service.record.spec.services.values().filter(|other| {
             other.container.image == service.spec.container.image
                 && service.record.is_stop_first(&other.name)
+                && self.state.job(&service.key.0, &other.name).is_none()
                 && dependencies::are_rolled_out(self, service.deployment, service.record, other)
         });
         let sibling = siblings.find(|other| {
@@ -343,12 +345,23 @@ fn is_candidate(service: &Service<'_>, rollout: &Rollout, slot: &SlotView<'_>) -
     slot.current.is_none()
         && !slot.outdated.is_empty()
         && slot.leaving.is_empty()
+        && slot.running_job.is_none()
+        && !slot.is_interrupted()
         && !slot.was_tried(&service.wanted, rollout.started_at)
 }
 
 /// Returns true if the slot is empty and is expected to be filled by this pass.
 fn will_be_filled(slot: &SlotView<'_>) -> bool {
     slot.is_empty() && slot.replica.is_none_or(|replica| replica.waiting.is_none())
+}
+
+/// Returns the number of replacements that may begin now.
+fn free_steps(service: &Service<'_>, policy: &UpdatePolicy) -> usize {
+    if service.job.is_some() || policy.parallelism == 0 {
+        return service.n_startable();
+    }
+    let in_flight = service.slots.iter().filter(|slot| counts_against_parallelism(slot, policy));
+    (policy.parallelism as usize).saturating_sub(in_flight.count())
 }
 
 /// Returns true if the slot counts against `parallelism`.

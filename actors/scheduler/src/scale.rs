@@ -46,7 +46,7 @@ impl<'a> Pass<'a> {
                 taken.insert(slot.slot.clone());
                 kept.push(slot);
             } else {
-                self.remove_slot(&slot);
+                self.release_slot(&slot);
             }
         }
         for (slot, node) in nodes {
@@ -62,8 +62,7 @@ impl<'a> Pass<'a> {
 
     /// Returns true if the node is draining and only replicas of global services remain.
     fn is_emptied(&self, node: &Node) -> bool {
-        let mut here = self.state.unfinished_on(&node.id);
-        node.drain.is_some() && here.all(|instance| matches!(instance.slot, Slot::Node(_)))
+        node.drain.is_some() && self.state.has_only_global_replicas(&node.id)
     }
 
     fn scale_up(&mut self, service: &mut Service<'a>) {
@@ -96,17 +95,27 @@ impl<'a> Pass<'a> {
             .partition(|slot| matches!(slot.slot, Slot::Index(_)));
         service.slots = numbered;
         for slot in others {
-            self.remove_slot(&slot);
+            self.release_slot(&slot);
         }
         let unavailable = service.spec.update.max_unavailable;
         for slot in take_surplus(&mut service.slots, service.n_wanted as usize) {
-            if !slot.is_ready() || service.try_disrupt(unavailable) {
+            if slot.running_job.is_none() && (!slot.is_ready() || service.try_disrupt(unavailable))
+            {
                 self.remove_slot(&slot);
             } else {
-                // Removing the slot would exceed `max_unavailable`; a later pass tries again.
+                // Removing the slot would stop a job or exceed `max_unavailable`. A later pass
+                // tries again.
                 self.unsettled = true;
                 service.surplus.push(slot);
             }
+        }
+    }
+
+    /// Removes a slot once no job runs in it.
+    fn release_slot(&mut self, slot: &SlotView<'a>) {
+        match slot.running_job {
+            Some(_) => self.unsettled = true,
+            None => self.remove_slot(slot),
         }
     }
 

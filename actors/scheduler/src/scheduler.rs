@@ -2,7 +2,8 @@
 //!
 //! State changes are debounced for 10 ms, up to 100 ms. A pass starts only after all earlier
 //! proposals have completed and the state has advanced, so that no decision is made twice. Timers
-//! run only while work is pending: an idle cluster neither wakes nor writes.
+//! run only while work is pending: an idle cluster neither wakes nor writes. Schedules have a timer
+//! of their own, which starts no pass.
 //!
 //! Tested by `tests/properties.rs` and `tests/golden.rs`.
 
@@ -10,10 +11,11 @@ use crate::allocations::Allocations;
 use crate::pass::{Plan, plan};
 use crate::proposal_timer::ProposalTimer;
 use crate::rebalance::Rebalancer;
+use crate::schedules::Schedules;
 use crate::timers::LocalState;
 use crate::{Dirty, Effect, Input, Settings};
 use jaco_kit_core::{Backoff, Core, Mono, Now, OpId, OpIds, Restart};
-use jaco_model::command::{Command, Step};
+use jaco_model::command::{Command, RunStep, Step};
 use jaco_model::entity::Ipam;
 use jaco_model::{DeploymentName, Fault, Revision, WallMs, level};
 use jaco_state::State;
@@ -58,6 +60,8 @@ pub struct Scheduler {
     /// Unsettled deployments that every pass visits. The others wait for their own changes and
     /// timers.
     contending: BTreeSet<DeploymentName>,
+    /// Empty on a follower.
+    schedules: Schedules,
     block_timer: ProposalTimer,
     /// `None` if the feature level is raised manually.
     level_timer: Option<ProposalTimer>,
@@ -101,6 +105,7 @@ impl Scheduler {
             trigger: None,
             unsettled: BTreeMap::new(),
             contending: BTreeSet::new(),
+            schedules: Schedules::default(),
             block_timer: block_timer(),
             level_timer: settings.raises_level.then(level_timer),
             last_pass_at: Mono(0),
@@ -112,8 +117,11 @@ impl Scheduler {
         }
     }
 
-    /// Recomputes the deadlines for idle blocks and the feature level.
+    /// Recomputes the deadlines for schedules, idle blocks and the feature level.
     fn update_timers(&mut self, now: Now) {
+        if self.leader {
+            self.schedules.update(&self.state, now);
+        }
         self.block_timer.update_deadline(&self.state, now);
         if let Some(level_timer) = &mut self.level_timer {
             level_timer.update_deadline(&self.state, now);
@@ -146,6 +154,7 @@ impl Scheduler {
         self.seen_index = None;
         self.backoff.reset();
         self.trigger = None;
+        self.schedules = Schedules::default();
         self.block_timer = block_timer();
         self.update_timers(now);
         if leader {
@@ -170,8 +179,42 @@ impl Scheduler {
         self.trigger_at(now, now.mono.plus(delay));
     }
 
-    fn is_due(&self, now: Now) -> bool {
-        self.deadline().is_some_and(|deadline| deadline <= now.mono)
+    /// Runs a pass and records the times of schedules, as far as either is due.
+    fn act(&mut self, now: Now) -> Vec<Effect> {
+        if self.deadline().is_none_or(|deadline| deadline > now.mono) {
+            return Vec::new();
+        }
+        let is_pass_due = self.next_pass().is_some_and(|at| at <= now.mono);
+        let mut effects = if is_pass_due { self.pass(now) } else { Vec::new() };
+        // A command of their own, so that a large rollout leaves room for them.
+        let steps = self.schedules.fire(now, STEPS_MAX);
+        if !steps.is_empty() {
+            let command = Command::Schedule { based_on: self.state.applied_index, steps };
+            effects.push(self.propose(Proposal::Schedule, command));
+        }
+        if !effects.is_empty() {
+            // The wait for the state counts from here, also if no pass was due.
+            (self.seen_index, self.last_pass_at) = (Some(self.state.applied_index), now.mono);
+        }
+        effects
+    }
+
+    /// Returns true if the state does not include the last proposal yet.
+    fn awaits_state(&self) -> bool {
+        self.seen_index.is_some_and(|seen| self.state.applied_index <= seen)
+    }
+
+    fn next_pass(&self) -> Option<Mono> {
+        let tick = self.last_pass_at.plus(RESYNC_INTERVAL);
+        if self.awaits_state() {
+            return Some(tick);
+        }
+        let tick = (!self.unsettled.is_empty()).then_some(tick);
+        let timers = self.unsettled.values().flatten().copied();
+        let level = self.level_timer.as_ref().and_then(ProposalTimer::deadline);
+        let timers = timers.chain(tick).chain(self.block_timer.deadline()).chain(level);
+        let timers = timers.chain(self.local.rebalancer.deadline());
+        timers.chain(self.trigger.map(|trigger| trigger.due)).min()
     }
 
     fn pass(&mut self, now: Now) -> Vec<Effect> {
@@ -226,9 +269,6 @@ impl Scheduler {
             let proposal = Proposal::Rollback { deployment, from };
             effects.push(self.propose(proposal, Command::Rollback(rollback)));
         }
-        if !effects.is_empty() {
-            self.seen_index = Some(state.applied_index);
-        }
         effects
     }
 
@@ -264,6 +304,7 @@ fn first_batch_len(steps: &[Step]) -> usize {
     };
     let size = |step: &Step| match step {
         Step::Explain { waiting, .. } => waiting.as_ref().map_or(0, texts),
+        Step::Run { change: RunStep::Explain { waiting, .. } } => texts(waiting),
         Step::SetRollout { rollout } => rollout.reason.as_ref().map_or(0, texts),
         _ => 0,
     };
@@ -336,28 +377,19 @@ impl Core for Scheduler {
             }
             Input::Proposed { op, result } => self.on_proposed(now, op, result),
         }
-        if self.is_due(now) { self.pass(now) } else { Vec::new() }
+        self.act(now)
     }
 
     fn wake(&mut self, now: Now) -> Vec<Effect> {
-        if self.is_due(now) { self.pass(now) } else { Vec::new() }
+        self.act(now)
     }
 
     fn deadline(&self) -> Option<Mono> {
         if !self.leader || !self.in_flight.is_empty() {
             return None;
         }
-        let tick = self.last_pass_at.plus(RESYNC_INTERVAL);
-        if self.seen_index.is_some_and(|seen| self.state.applied_index <= seen) {
-            // The state does not include the last proposal yet.
-            return Some(tick);
-        }
-        let tick = (!self.unsettled.is_empty()).then_some(tick);
-        let timers = self.unsettled.values().flatten().copied();
-        let level = self.level_timer.as_ref().and_then(ProposalTimer::deadline);
-        let timers = timers.chain(tick).chain(self.block_timer.deadline()).chain(level);
-        let timers = timers.chain(self.local.rebalancer.deadline());
-        timers.chain(self.trigger.map(|trigger| trigger.due)).min()
+        let schedules = self.schedules.deadline().filter(|_| !self.awaits_state());
+        self.next_pass().into_iter().chain(schedules).min()
     }
 
     fn check_invariants(&self) {

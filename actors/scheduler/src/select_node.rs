@@ -30,6 +30,8 @@ pub(crate) struct NodeSelector<'a> {
     pub(crate) spec: &'a ServiceSpec,
     /// The service has at most one desired replica.
     pub(crate) is_alone: bool,
+    /// The service is a job, which never starts on a recreated volume that is still empty.
+    pub(crate) is_job: bool,
     pub(crate) has_anonymous_volumes: bool,
     pub(crate) volumes: Vec<&'a VolumeSpec>,
     /// Each writable host directory, with the instances that write or wrote to it.
@@ -87,6 +89,7 @@ impl<'a> NodeSelector<'a> {
             deployment: &demand.deployment.name,
             spec: demand.spec,
             is_alone: n_wanted <= 1,
+            is_job: demand.deployment_spec.job(demand.spec).is_some(),
             has_anonymous_volumes: false,
             claims: Claims::of(&demand),
             volumes: demand.local_volumes(),

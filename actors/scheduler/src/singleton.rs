@@ -53,8 +53,9 @@ impl<'a> Pass<'a> {
             return None;
         }
         self.requeue_at(expiry);
+        let kind = self.state.job_of(instance).map_or("singleton", |_| "job");
         Some(waits(
-            format!("{host} is down; the singleton starts elsewhere once its lease has expired"),
+            format!("{host} is down; the {kind} starts elsewhere once its lease has expired"),
             "lease",
         ))
     }

@@ -2,7 +2,6 @@
 
 use crate::rollout_health::ReplicaHealth;
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, NodeStatus, Replica, Slot};
-use jaco_model::spec::Condition;
 use jaco_model::{ErrorCode, Fault, Generation, NodeId, ReplicaId, WallMs, level};
 use jaco_state::State;
 
@@ -13,6 +12,7 @@ pub(crate) struct DesiredSpec<'a> {
     pub(crate) hash: &'a str,
     /// Instances placed up to this time are outdated, because a dependency was replaced.
     pub(crate) placed_after: Option<WallMs>,
+    pub(crate) is_job: bool,
 }
 
 /// One slot and its instances.
@@ -32,6 +32,10 @@ pub(crate) struct SlotView<'a> {
     pub(crate) lost: Vec<&'a Instance>,
     /// Retired instances on down nodes. Only a singleton waits for them.
     pub(crate) abandoned: Vec<&'a Instance>,
+    /// The slot belongs to a job.
+    pub(crate) is_job: bool,
+    /// An active or lost instance that must not be stopped, because it is a job at work.
+    pub(crate) running_job: Option<&'a Instance>,
     /// Set if the slot waits for its node instead of being rescheduled.
     pub(crate) held: Option<Fault>,
     /// Retired instances that are draining or stopping.
@@ -41,7 +45,8 @@ pub(crate) struct SlotView<'a> {
     /// The outdated instances have all failed on draining or leaving nodes, so keeping them gains
     /// nothing.
     has_failed_in_drain: bool,
-    /// Health of the current instance. `Healthy` unless a rollout monitors it.
+    /// Health of the current instance. `Healthy` unless a rollout monitors it, or it is a job that
+    /// was interrupted.
     pub(crate) health: ReplicaHealth,
     /// This pass placed a new instance.
     pub(crate) placed: bool,
@@ -59,9 +64,16 @@ impl<'a> SlotView<'a> {
     ) -> SlotView<'a> {
         let mut view = SlotView::new(replica.id.clone(), replica.slot.clone(), replica.generation);
         view.replica = Some(replica);
+        view.is_job = wanted.is_job;
+        if let Some((_, cause)) = state.interruption(replica) {
+            view.health = ReplicaHealth::Failed(cause);
+        }
         let mut up_to_date = Vec::new();
         for instance in state.instances_of(&replica.id).map(|instance| &**instance) {
             let alive = is_alive(state, &instance.node);
+            if state.is_running_job(instance) {
+                view.running_job = Some(instance);
+            }
             match instance.desired {
                 Desired::Stop if alive => view.leaving.push(instance),
                 Desired::Stop => view.abandoned.push(instance),
@@ -104,6 +116,8 @@ impl<'a> SlotView<'a> {
             outdated: Vec::new(),
             lost: Vec::new(),
             abandoned: Vec::new(),
+            is_job: false,
+            running_job: None,
             held: None,
             leaving: Vec::new(),
             evicted: None,
@@ -154,10 +168,23 @@ impl<'a> SlotView<'a> {
     }
 
     /// Returns true if rollouts do not wait for the slot, because it waits for its node. A new slot
-    /// that waits for data keeps its rollout from completing, as with a volume.
+    /// that waits for data keeps its rollout from completing, as with a volume. So does a job, except
+    /// for a global one on a node where it has not begun.
     pub(crate) fn is_exempt(&self) -> bool {
+        if self.is_job && (!self.is_global() || self.running_job.is_some()) {
+            return false;
+        }
         let is_new = self.generation == Generation::default();
         self.held.as_ref().is_some_and(|it| !is_new || it.code != ErrorCode::VolumeWaiting)
+    }
+
+    pub(crate) fn is_global(&self) -> bool {
+        matches!(self.slot, Slot::Node(_))
+    }
+
+    /// Returns true if the slot's job has failed for good and has left no instance behind.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.is_job && self.current.is_none() && matches!(self.health, ReplicaHealth::Failed(_))
     }
 
     pub(crate) fn is_ready(&self) -> bool {
@@ -226,22 +253,20 @@ fn is_up_to_date(instance: &Instance, replica: &Replica, wanted: &DesiredSpec<'_
 /// last, in `scale.rs`. A running job may finish unless the drain is forced, because its successor
 /// would repeat its work.
 fn must_move(state: &State, instance: &Instance) -> bool {
-    let Some(drain) = state.nodes.get(&instance.node).and_then(|node| node.drain) else {
-        return false;
+    let Some(node) = state.nodes.get(&instance.node) else { return false };
+    // The removal of a node requests a replacement for all instances but jobs.
+    let is_evicted =
+        node.drain.is_some() || (node.leaving.is_some() && state.job_of(instance).is_some());
+    // Awaited services also finish below the feature level of jobs.
+    let is_awaited =
+        || state.current_specs_of(instance).is_some_and(|(spec, it)| spec.job(it).is_some());
+    let may_finish = || {
+        state.is_running_job(instance)
+            || (node.drain == Some(Drain::Move)
+                && instance.status.state.has_process()
+                && is_awaited())
     };
-    let may_finish =
-        drain == Drain::Move && instance.status.state.has_process() && is_job(state, instance);
-    matches!(instance.slot, Slot::Index(_)) && !may_finish
-}
-
-/// Returns true if another service waits for the instance to complete.
-fn is_job(state: &State, instance: &Instance) -> bool {
-    let services =
-        state.current(&instance.deployment).into_iter().flat_map(|it| it.spec.services.values());
-    services.flat_map(|service| &service.depends_on).any(|dependency| {
-        dependency.service == instance.service
-            && dependency.condition == Condition::ServiceCompletedSuccessfully
-    })
+    is_evicted && matches!(instance.slot, Slot::Index(_)) && !may_finish()
 }
 
 /// Returns true if the node exists and is not down, so that its reports are current.

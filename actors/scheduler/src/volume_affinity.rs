@@ -10,7 +10,7 @@
 //! | none, but it writes to a host directory | on its last node, or that of the service that wrote there |
 //! | none, but its data links it to other services | on their node |
 //! | none, but it has anonymous volumes | on its last node, unless down, drained or excluded |
-//! | one on a node down for longer than `recreate` | anywhere, with a new volume |
+//! | one on a node down for longer than `recreate` | anywhere, with a new volume; a job waits |
 //! | its own was on a removed node | nowhere, until it is adopted or given up |
 //!
 //! A replica with several volumes and directories needs a node that has all of them.
@@ -102,7 +102,9 @@ fn of_volume<'a>(
     let is_expired =
         |node: &NodeIndex| may_recreate(volume, cluster.nodes()[*node].node, request.at);
     let mut copies = VolumeCopies { on: copies.on.clone(), lost: copies.lost.clone() };
-    copies.on.retain(|node, _| !is_expired(node));
+    if !selector.is_job || !copies.on.keys().all(is_expired) {
+        copies.on.retain(|node, _| !is_expired(node));
+    }
     let mut ambiguous = BTreeSet::new();
     let location = locate_data(selector, cluster, request, &copies, volume.shared)?;
     let is_strict = selector.is_alone

@@ -9,10 +9,12 @@ mod world;
 
 use jaco_fixtures::golden;
 use jaco_kit_core::Core;
-use jaco_model::command::{Command, NodeAction, RestartTarget};
-use jaco_model::entity::{Drain, InstanceState, Ipam, Leaving};
+use jaco_model::command::{
+    Command, NodeAction, ResourceChange, RestartTarget, Rollback, RunChange,
+};
+use jaco_model::entity::{Drain, InstanceState, Ipam, Leaving, ObjectKey};
 use jaco_model::load::{Footprint, NodeLoad};
-use jaco_model::spec::DeploymentSpec;
+use jaco_model::spec::{DeploymentSpec, ObjectKind};
 use jaco_model::view::WaitFor;
 use jaco_model::{InstanceId, NodeName, ReplicaId, Revision, ServiceName};
 use jaco_scheduler::{Dirty, Input, Preview};
@@ -139,6 +141,70 @@ impl Script {
             "show" => self.show(),
             "status" => self.status(rest),
             "events" => self.events(rest.parse().unwrap()),
+            _ => self.run_jobs(word, rest),
+        }
+    }
+
+    /// Runs the commands of the scripts on jobs.
+    fn run_jobs(&mut self, word: &str, rest: &str) -> String {
+        let (state, deployment) = (&self.world.state, self.spec.name.clone());
+        match word {
+            // Starts with two nodes at this feature level.
+            "level" => {
+                self.world = World::at_level(2, Some(Ipam::default()), rest.parse().unwrap());
+                String::new()
+            }
+            "raise" => self.send(|_| Command::raise_level(rest.parse().unwrap())),
+            // Runs commands, separated by `;`, for their effect only.
+            "given" => {
+                for line in rest.split("; ") {
+                    assert!(!self.run(line).starts_with("refused"), "{line}");
+                }
+                String::new()
+            }
+            "rollback" => self.send(|_| {
+                let (to, cause, expected_revision) = (rest.parse().ok().map(Revision), None, None);
+                Command::Rollback(Rollback {
+                    deployment,
+                    to,
+                    cause,
+                    discard_writes: false,
+                    expected_revision,
+                })
+            }),
+            "cancel" => {
+                let instance = &state.instances[&rest.parse::<InstanceId>().unwrap()];
+                let run = state.run_of(instance).unwrap().id.clone();
+                self.send(|_| Command::ChangeRuns { change: Box::new(RunChange::Cancel { run }) })
+            }
+            // Creates the secret `key` with the content 1, or rotates it to another.
+            "secret" => self.send(|_| {
+                let key =
+                    ObjectKey { kind: ObjectKind::Secret, name: "key".into(), deployment: None };
+                let content = rest.into();
+                let change = match rest {
+                    "1" => ResourceChange::CreateObject { key, content, labels: [].into() },
+                    _ => ResourceChange::RotateObject { key, content, roll: true, revoke: false },
+                };
+                Command::ChangeResource { change }
+            }),
+            "race" => {
+                let commands = self.world.race();
+                world::describe(&self.world, &commands)
+            }
+            "drained" => format!("{}\n", state.has_only_global_replicas(&self.world.node_id(rest))),
+            "runs" => world::runs::run(&mut self.world, &mut self.spec, rest),
+            "warnings" => {
+                let all =
+                    [state.rollback_warnings(&deployment), state.unawaited_notices(&deployment)];
+                all.concat().iter().map(|it| it.message.clone() + "\n").collect()
+            }
+            "failure" => {
+                let goal =
+                    Goal { deployment: &deployment, service: None, condition: WaitFor::Active };
+                goal.failure(state)
+                    .map_or("none\n".to_owned(), |it| format!("{it} {:?}\n", it.details))
+            }
             other => panic!("no such command: {other}"),
         }
     }

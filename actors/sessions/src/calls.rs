@@ -1,9 +1,10 @@
 //! The streams between the node that admits a session and the node of its container.
 
+use crate::attach::{self, Progress};
 use crate::session::Sessions;
 use crate::{copy, exec, forward};
 use futures_util::{StreamExt, TryStreamExt};
-use jaco_endpoints::{CopyRequest, ExecRequest};
+use jaco_endpoints::{AttachRequest, CopyRequest, ExecRequest};
 use jaco_images::Images;
 use jaco_model::access::Rights;
 use jaco_model::entity::Instance;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 pub enum Work {
     /// With the rights of the caller.
     Exec(ExecRequest, Rights),
+    /// Starts a run that waits for its client. It need not have a container yet.
+    Attach(AttachRequest),
     Copy(CopyRequest),
     ForwardPorts,
 }
@@ -51,6 +54,7 @@ macro_rules! streams {
 
 streams! {
     exec::Command => Exec,
+    AttachRequest => Attach,
     CopyRequest => Copy,
     forward::Ports => ForwardPort,
 }
@@ -68,6 +72,7 @@ pub fn open(rpc: &Rpc, instance: &Instance, work: Work, input: Items<Vec<u8>>) -
             let request = exec::Command::new(request, &rights);
             rpc.duplex(node, Call { container, request }, input)
         }
+        Work::Attach(request) => rpc.duplex(node, Call { container, request }, input),
         Work::Copy(request) => rpc.duplex(node, Call { container, request }, input),
         Work::ForwardPorts => {
             rpc.duplex(node, Call { container, request: forward::Ports {} }, input)
@@ -78,7 +83,22 @@ pub fn open(rpc: &Rpc, instance: &Instance, work: Work, input: Items<Vec<u8>>) -
 
 impl Sessions {
     /// Adds the handlers of all sessions.
-    pub fn register(&self, handlers: &mut Handlers, driver: &DriverHandle, images: &Arc<Images>) {
+    pub fn register(
+        &self,
+        handlers: &mut Handlers,
+        driver: &DriverHandle,
+        images: &Arc<Images>,
+        progress: Progress,
+    ) {
+        handlers.stream(
+            (self.clone(), driver.clone(), progress),
+            |(all, driver, progress), _, call: Call<AttachRequest>, input| {
+                let progress = progress(call.container.instance.clone());
+                all.start(driver, call.container, input, |it, input| {
+                    attach::run(it, input, call.request, progress)
+                })
+            },
+        );
         let context = (self.clone(), driver.clone(), images.clone());
         handlers.stream(
             context.clone(),

@@ -126,7 +126,7 @@ async fn start(session: &Session, id: &str, request: &ExecRequest) -> Result<Pro
 }
 
 /// Returns the exit code after all output.
-async fn pass_output(
+pub(crate) async fn pass_output(
     process: &Process,
     container: &Container,
     output: &Output,
@@ -142,7 +142,7 @@ async fn pass_output(
     process.exit_code().await.map_err(|fault| engine_fault(container, &fault))
 }
 
-async fn pass_input(
+pub(crate) async fn pass_input(
     process: &Process,
     input: &mut Input,
     has_terminal: bool,

@@ -1,15 +1,17 @@
-//! A node's side of sessions with its containers: commands, copies and forwarded ports.
+//! A node's side of sessions with its containers: commands, runs, copies and forwarded ports.
 //!
 //! The API of any node admits a session and relays its frames. Each session is one task here, which
 //! is dropped when the client is lost.
 
 #![forbid(unsafe_code)]
 
+mod attach;
 mod calls;
 mod copy;
 mod exec;
 mod forward;
 mod session;
 
+pub use attach::Progress;
 pub use calls::{Work, open};
 pub use session::Sessions;

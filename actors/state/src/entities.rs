@@ -13,11 +13,12 @@ use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, Block, Certificate, ChallengeToken, ClusterEvent,
     ClusterNetwork, Credential, CredentialKey, Deployment, EventId, Instance, JoinToken, Keyring,
-    Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Scope,
-    ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone, Volume,
+    Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run,
+    ScheduleKey, ScheduleRecord, Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token,
+    Tombstone, Volume,
 };
 use jaco_model::{
-    DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, TokenId,
+    DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId, TokenId,
 };
 use std::sync::Arc;
 
@@ -92,6 +93,8 @@ entities! {
     Token: 41, "tokens", 8, tokens[TokenId] = |it| it.id();
     Recovery: 42, "recoveries", 8, recoveries[u64] = |it| it.lineage.epoch;
     ClusterEvent: 43, "events", 8, events[EventId] = |it| it.id;
+    Run: 44, "runs", 8, runs[RunId] = |it| it.id.clone();
+    ScheduleRecord: 45, "schedules", 8, schedules[ScheduleKey] = |it| it.key.clone();
 }
 
 impl Entity for ScopeRecord {}
@@ -155,6 +158,32 @@ impl Entity for Instance {
 fn forget_texts_of_instance(Instance { status, .. }: &mut Instance) {
     let earlier = status.history.iter_mut().filter_map(|step| step.fault.as_mut());
     status.fault.iter_mut().chain(earlier).for_each(forget_text);
+}
+
+// The times of a schedule are external, so they do not follow a clock that is set back.
+impl Entity for ScheduleRecord {}
+
+impl Entity for Run {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.created_at);
+        let times = [&mut self.start_by, &mut self.started_at, &mut self.finished_at];
+        times.into_iter().flatten().for_each(visit);
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |it| it.fault.iter_mut().for_each(forget_text))
+    }
+    fn index(&self, state: &mut State) {
+        let (name, entry) = (self.deployment.clone(), (self.number, self.id.clone()));
+        if !self.state.has_ended() {
+            index_insert(&mut state.active_by_deployment, name.clone(), entry.clone());
+        }
+        index_insert(&mut state.runs_by_service, (name, self.service.clone()), entry);
+    }
+    fn unindex(&self, state: &mut State) {
+        let (name, entry) = (self.deployment.clone(), (self.number, self.id.clone()));
+        index_remove(&mut state.active_by_deployment, &name, &entry);
+        index_remove(&mut state.runs_by_service, &(name, self.service.clone()), &entry);
+    }
 }
 
 impl Entity for Rollout {

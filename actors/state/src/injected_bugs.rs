@@ -16,6 +16,8 @@ pub enum InjectedBug {
     AlwaysInProgress,
     /// A container starts on data that another service is still leaving.
     DataAlwaysShared,
+    /// A clock that is set back forgets the times that schedules have started.
+    ForgottenStarts,
     /// A container starts before the state records its data.
     DataAlwaysRecorded,
     /// A wait for health ends whatever the replicas do.

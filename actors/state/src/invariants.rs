@@ -1,6 +1,7 @@
 //! Invariant checks of the state, which tests and the simulator run after each step.
 
 mod address;
+mod runs;
 
 use crate::{ServiceKey, State};
 use imbl::{OrdMap, OrdSet};
@@ -40,6 +41,7 @@ impl State {
         self.replicas.values().try_for_each(|replica| self.check_replica(replica))?;
         self.instances.values().try_for_each(|instance| self.check_instance(instance))?;
         self.check_deployments()?;
+        self.check_runs()?;
         self.check_addresses()?;
         self.check_bounds()?;
         ensure(self.sum == self.recomputed_sum(), STATE_HASH, || {
@@ -98,6 +100,23 @@ impl State {
 
     fn check_instance(&self, instance: &Instance) -> Result<(), Violation> {
         let id = &instance.id;
+        if instance.run.is_none() {
+            self.check_slot_of(instance)?;
+        }
+        ensure(self.spec_of(instance).is_some(), INTERNAL, || {
+            format!("{id} runs revision {}, which is not kept", instance.revision)
+        })?;
+        let is_placed =
+            self.nodes.contains_key(&instance.node) || !instance.status.state.has_process();
+        ensure(is_placed, INTERNAL, || format!("{id} has no node"))?;
+        let n_steps = instance.status.history.len();
+        ensure(n_steps <= InstanceStatus::HISTORY_KEPT, INTERNAL, || {
+            format!("{id} keeps {n_steps} transitions")
+        })
+    }
+
+    fn check_slot_of(&self, instance: &Instance) -> Result<(), Violation> {
+        let id = &instance.id;
         let replica = self.replicas.get(&id.replica);
         let newest = replica.map(|replica| replica.generation);
         ensure(newest.is_some(), INTERNAL, || format!("{id} has no slot"))?;
@@ -109,17 +128,7 @@ impl State {
                 && replica.service == instance.service
                 && replica.slot == instance.slot
         });
-        ensure(same, INTERNAL, || format!("{id} and its slot belong to different services"))?;
-        ensure(self.spec_of(instance).is_some(), INTERNAL, || {
-            format!("{id} runs revision {}, which is not kept", instance.revision)
-        })?;
-        let is_placed =
-            self.nodes.contains_key(&instance.node) || !instance.status.state.has_process();
-        ensure(is_placed, INTERNAL, || format!("{id} has no node"))?;
-        let n_steps = instance.status.history.len();
-        ensure(n_steps <= InstanceStatus::HISTORY_KEPT, INTERNAL, || {
-            format!("{id} keeps {n_steps} transitions")
-        })
+        ensure(same, INTERNAL, || format!("{id} and its slot belong to different services"))
     }
 
     fn check_deployments(&self) -> Result<(), Violation> {

@@ -8,6 +8,7 @@
 mod claim;
 mod location;
 mod mounts;
+mod second_server;
 
 pub use claim::{Access, Claim, Overlap};
 pub use location::{FolderHolder, data_locations, folder_holders};

@@ -51,7 +51,7 @@ impl State {
         let mut privileges = judge.privileges(new.spec, &kept);
         let granted = current.map(|it| judge.unprivileged_access(it, &kept)).unwrap_or_default();
         let mut refused = Vec::new();
-        for (name, service) in &new.spec.services {
+        for service @ ServiceSpec { name, .. } in new.spec.all_services() {
             let Some(change) = difference::of(current, new, service) else { continue };
             let fields = privileges.remove(name).unwrap_or_else(|| {
                 let wanted = Access::of(new.spec, service, current);
@@ -86,7 +86,10 @@ impl State {
                 continue;
             }
             for (name, fields) in judge.privileges(spec, &judge.project_paths(spec)) {
-                if spec.services[name].container.files.iter().any(is_mount) {
+                if spec
+                    .runnable(name.as_str())
+                    .is_some_and(|it| it.container.files.iter().any(is_mount))
+                {
                     refused.insert(format!("{}/{name}", spec.name), fields);
                 }
             }
@@ -141,6 +144,7 @@ fn is_live(state: &State, record: &RevisionRecord) -> bool {
     let mut rollouts = rollouts.map(|(_, it)| it).take_while(|it| it.deployment == *name);
     state.deployments.get(name).is_some_and(|it| it.revision == number)
         || state.instances_by_revision.contains_key(&(name.clone(), number))
+        || state.active_runs_of(name).any(|it| it.revision == number)
         || rollouts.any(|it| it.from == Some(number) && it.state != RolloutState::Completed)
 }
 
@@ -208,7 +212,7 @@ impl<'a> Judge<'a> {
             MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
         };
         let mut privileges = Privileges::new();
-        for (name, service) in &spec.services {
+        for service @ ServiceSpec { name, .. } in spec.all_services() {
             let fields = service.container.privileged_fields(&spec.volumes, &is_allowed);
             privileges.extend((!fields.is_empty()).then_some((name, fields)));
         }
@@ -233,7 +237,7 @@ impl<'a> Judge<'a> {
         project_paths: &BTreeSet<&str>,
     ) -> Vec<Access<'a>> {
         let privileges = self.privileges(&current.spec, project_paths);
-        let services = current.spec.services.values();
+        let services = current.spec.all_services();
         let unprivileged = services.filter(|it| !privileges.contains_key(&it.name));
         unprivileged.flat_map(|it| Access::of(&current.spec, it, Some(current))).collect()
     }
@@ -253,7 +257,7 @@ impl<'a> Judge<'a> {
     }
 
     fn has_privileged_user(&self, spec: &'a DeploymentSpec, data: &Data<'_>) -> bool {
-        let users = spec.services.values().filter(|it| data.is_mounted_by(spec, it));
+        let users = spec.all_services().filter(|it| data.is_mounted_by(spec, it));
         let users: Vec<&ServiceSpec> = users.collect();
         !users.is_empty() && {
             let privileges = self.privileges(spec, &self.project_paths(spec));
@@ -266,7 +270,7 @@ impl<'a> Judge<'a> {
 /// its files through `/proc`, its shared memory or its local ports.
 fn add_shared_namespaces<'s>(spec: &'s DeploymentSpec, privileges: &mut Privileges<'s>) {
     let mut neighbours = BTreeMap::<&ServiceName, Vec<_>>::new();
-    for (guest, ServiceSpec { container, .. }) in &spec.services {
+    for ServiceSpec { name: guest, container, .. } in spec.all_services() {
         let mut hosts = Vec::new();
         if let NetworkMode::Service(host) = &container.network_mode {
             hosts.push(("network_mode", host));

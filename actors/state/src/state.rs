@@ -10,13 +10,13 @@ use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, Block, Certificate, ChallengeToken,
     ClusterEvent, ClusterMeta, ClusterNetwork, Credential, CredentialKey, Deployment, EventId,
     Instance, JoinToken, Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica,
-    RevisionRecord, Rollout, Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone,
-    Volume,
+    RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope, ScopeRecord, Slot,
+    SlotAddress, StoredImage, Token, Tombstone, Volume,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{
-    DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, ServiceName,
-    TokenId, WallMs, level,
+    DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId,
+    ServiceName, TokenId, WallMs, level,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -91,6 +91,14 @@ pub struct State {
     pub audit: OrdMap<u64, Arc<AuditLine>>,
     /// The latest [`State::EVENTS_KEPT`] events, oldest first. Empty below feature level 6.
     pub events: OrdMap<EventId, Arc<ClusterEvent>>,
+    /// The runs that have not ended, and the history of the others.
+    pub runs: OrdMap<RunId, Arc<Run>>,
+    /// The schedules of the current revisions.
+    pub schedules: OrdMap<ScheduleKey, Arc<ScheduleRecord>>,
+    /// Index: runs by service, oldest first.
+    pub(crate) runs_by_service: OrdMap<ServiceKey, OrdSet<(u64, RunId)>>,
+    /// Index: the runs that have not ended, oldest first.
+    pub(crate) active_by_deployment: OrdMap<DeploymentName, OrdSet<(u64, RunId)>>,
     /// Index: slots by service.
     pub(crate) replicas_by_service: OrdMap<ServiceKey, OrdSet<ReplicaId>>,
     /// Index: instances by node.
@@ -144,19 +152,28 @@ impl State {
     }
 
     /// Returns the spec that an instance runs, or `None` if its revision no longer exists.
-    pub fn spec_of(&self, instance: &Instance) -> Option<&ServiceSpec> {
+    pub fn spec_of<'a>(&'a self, instance: &'a Instance) -> Option<&'a ServiceSpec> {
         self.specs_of(instance).map(|(_, service)| service)
     }
 
     /// Returns the deployment spec and service spec of the instance's revision.
-    pub fn specs_of(&self, instance: &Instance) -> Option<(&DeploymentSpec, &ServiceSpec)> {
+    pub fn specs_of<'a>(
+        &'a self,
+        instance: &'a Instance,
+    ) -> Option<(&'a DeploymentSpec, &'a ServiceSpec)> {
         let record = self.revision(&instance.deployment, instance.revision)?;
-        Some((&record.spec, record.spec.services.get(&instance.service)?))
+        Some((&record.spec, instance.spec_in(&record.spec)?))
     }
 
     /// Like [`State::specs_of`], but from the current revision. Use it for policies, which change
-    /// without replacing instances.
-    pub fn current_specs_of(&self, instance: &Instance) -> Option<(&DeploymentSpec, &ServiceSpec)> {
+    /// without replacing instances. A run keeps its own spec.
+    pub fn current_specs_of<'a>(
+        &'a self,
+        instance: &'a Instance,
+    ) -> Option<(&'a DeploymentSpec, &'a ServiceSpec)> {
+        if instance.run.is_some() {
+            return self.specs_of(instance);
+        }
         let record = self.current(&instance.deployment)?;
         Some((&record.spec, record.spec.services.get(&instance.service)?))
     }
@@ -166,6 +183,7 @@ impl State {
         let is_host = |other: &&Instance| {
             other.deployment == instance.deployment
                 && other.service == *service
+                && other.run.is_none()
                 && other.status.state.has_process()
         };
         self.instances_on(&instance.node).map(AsRef::as_ref).find(is_host)
@@ -186,6 +204,16 @@ impl State {
         key: &ServiceKey,
     ) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
         self.replicas_of(key).flat_map(|replica| self.instances_of(&replica.id))
+    }
+
+    /// Returns the instances of a deployment, including those of runs.
+    pub fn instances_in<'a>(
+        &'a self,
+        name: &DeploymentName,
+    ) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
+        let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
+        let ids = self.instances_by_revision.range(all).flat_map(|(_, ids)| ids);
+        ids.filter_map(|id| self.instances.get(id))
     }
 
     /// Returns the services that have slots, including those removed from the current revision.

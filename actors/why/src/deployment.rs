@@ -1,8 +1,11 @@
-//! `jaco why <deployment>`: one link for each service, about its worst replica.
+//! `jaco why <deployment>`: one link for each service, about its worst replica, and one for each
+//! schedule.
 
 use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
+use crate::job;
 use crate::replica::{broken_by, in_progress, stopped};
+use jaco_model::spec::ServiceSpec;
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode};
 use jaco_state::{
@@ -27,8 +30,12 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
         chain.add("services", "state", Err(stopped(&stopped_fault(name, None))));
         return chain.end("");
     }
+    let has_replicas = |it: &&ServiceCount| {
+        it.running > 0 || !record.spec.services.get(&it.name).is_some_and(ServiceSpec::is_scheduled)
+    };
+    let services = summary.services.iter().filter(has_replicas);
     let mut links: Vec<_> =
-        summary.services.iter().map(|service| (service, service_link(cx, name, service))).collect();
+        services.map(|service| (service, service_link(cx, name, service))).collect();
     // The first broken link becomes the summary, so causes must precede the services that wait.
     links.sort_by_key(|(_, link)| {
         let broken = link.as_ref().err();
@@ -37,6 +44,9 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     for (service, link) in links {
         chain.add(service.name.as_str(), "state", link);
     }
+    for service in record.spec.services.values() {
+        job::schedule_links(cx, &mut chain, name, service);
+    }
     let (status, running, wanted) = (summary.status.as_str(), summary.running, summary.wanted);
     chain.end(format!("{status}, {running} of {wanted} replicas are running or have completed"))
 }
@@ -44,6 +54,10 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
 fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) -> Link {
     let slots = cx.state.replicas_of(&(name.clone(), service.name.clone()));
     let replicas: Vec<Assessment<'_>> = slots.map(|replica| assess(cx.state, replica)).collect();
+    if let Some(failure) = replicas.iter().find_map(|it| job::failure(cx, it.replica, &it.verdict))
+    {
+        return Err(failure);
+    }
     let count = format!("{} of {} available", service.running, service.wanted);
     if let Some((id, fault)) = replicas.iter().find_map(|it| Some((&it.replica.id, it.obstacle()?)))
     {
@@ -54,7 +68,9 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
     }
     if service.running < service.wanted {
         let awaited = replicas.iter().find_map(|it| it.verdict.reason());
-        let doing = awaited.map_or("the others are starting", |fault| &fault.message);
+        let is_job = cx.state.job(name, &service.name).is_some();
+        let doing = if is_job { "the job has not ended" } else { "the others are starting" };
+        let doing = awaited.map_or(doing, |fault| &fault.message);
         return Err(in_progress("pending", format!("{count}; {doing}"), name));
     }
     if service.updated < service.running {

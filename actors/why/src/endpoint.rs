@@ -65,11 +65,12 @@ impl<'s> Endpoint<'s> {
     }
 }
 
-/// Finds the running container that has `address`.
+/// Finds the running replica that has `address`.
 pub(crate) fn endpoint_at<'s>(state: &'s State, address: Ipv4Addr) -> Option<Endpoint<'s>> {
     let text = address.to_string();
     let has = |instance: &&'s Instance| {
-        instance.status.state.has_process()
+        instance.run.is_none()
+            && instance.status.state.has_process()
             && instance.status.addresses.values().any(|own| *own == text)
     };
     state.instances.values().map(AsRef::as_ref).find(has).map(|found| Endpoint::of(state, found))

@@ -21,6 +21,7 @@ mod address;
 mod cert;
 mod deployment;
 mod ingress;
+mod job;
 mod name;
 mod name_target;
 mod node;
@@ -65,14 +66,17 @@ impl Diagnosis {
         let state = &self.state;
         let mut requests = match &self.subject {
             Subject::Replica(slot) => replica::requests(state, slot),
-            Subject::Deployment(_) => BTreeMap::new(),
+            Subject::Deployment(_) | Subject::Service(..) | Subject::Run(_) => BTreeMap::new(),
             Subject::Node(node) => node::requests(node),
             Subject::Name { name, from } => name::requests(state, name, from),
             Subject::Path { from, to, .. } => path::requests(state, from, to),
             Subject::Route { host, .. } | Subject::Cert { host } => ingress::requests(state, host),
         };
         // Work in progress needs the leader's scheduler and the runtimes, so ask whether they run.
-        let is_work = matches!(self.subject, Subject::Replica(_) | Subject::Deployment(_));
+        let is_work = matches!(
+            self.subject,
+            Subject::Replica(_) | Subject::Deployment(_) | Subject::Service(..) | Subject::Run(_)
+        );
         if is_work && Chain::of_waiting(&self.explain(&Observations::default())).is_some() {
             state.nodes.keys().for_each(|node| _ = requests.entry(node.clone()).or_default());
         }
@@ -113,6 +117,8 @@ impl Diagnosis {
                 let failure = jaco_state::last_failure(&self.state, name);
                 WhyView { failure, ..deployment::explain(cx, name) }
             }
+            Subject::Service(deployment, service) => job::explain_service(cx, deployment, service),
+            Subject::Run(run) => job::explain_run(cx, run),
             Subject::Node(node) => node::explain(cx, node),
             Subject::Name { name, from } => name::explain(cx, name, from),
             Subject::Path { from, to, port } => path::explain(cx, from, to, port.as_ref()),

@@ -208,6 +208,10 @@ fn replicas(cx: Context<'_>, endpoint: &Endpoint<'_>, named: &ServiceMatch<'_>) 
     if cx.state.is_stopped(&named.spec.name, &named.service.name) {
         return Err(stopped(&stopped_fault(&named.spec.name, Some(&named.service.name))));
     }
+    if named.service.is_scheduled() {
+        let detail = format!("{} runs on a schedule, and a run is in no name", named.service.name);
+        return broken("no_replica", detail, "connect to a service that lasts");
+    }
     let Some((slot, shown)) = first_bad else {
         let fix = format!("`jaco scale {}/{}=1`", named.spec.name, named.service.name);
         let detail = format!("{} has no replicas", named.service.name);

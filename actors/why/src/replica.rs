@@ -1,13 +1,14 @@
 //! `jaco why <replica>`: explains the state of a replica, from its manifest to its DNS record.
 //!
 //! manifest → scheduling → node → engine → dependencies → isolation → pull → start → health →
-//! addresses → firewall → bridge → DNS → update. The replica's [`Verdict`] decides whether its
-//! current stage is in progress or broken.
+//! addresses → firewall → bridge → DNS → update → schedules. The replica's [`Verdict`] decides
+//! whether its current stage is in progress or broken.
 
 use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::checks::Context;
 use crate::endpoint::Endpoint;
 use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
+use crate::job;
 use crate::path::engine_link;
 use crate::subject::Slot;
 use jaco_model::entity::{Desired, Instance, InstanceState, Replica};
@@ -40,6 +41,11 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     let instance = slot.instance(cx.state);
     manifest(cx, &mut chain, replica, instance);
     let assessed = assess(cx.state, replica);
+    let is_current = instance.is_none_or(|it| assessed.instance.is_some_and(|own| own.id == it.id));
+    if let Some(failure) = job::failure(cx, replica, &assessed.verdict).filter(|_| is_current) {
+        chain.add("job", "state", Err(failure));
+        return chain.end("");
+    }
     let Some(instance) = instance else {
         chain.add("scheduling", "state", Err(waiting(replica, &assessed.verdict)));
         return chain.end("");
@@ -77,6 +83,10 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     if let Some(fault) = assessed.replacement.as_ref().and_then(Verdict::obstacle) {
         let detail = format!("{id} is not replaced: {}", fault.message);
         chain.add("update", "state", Err(broken_by(fault, detail, &replica.id)));
+    }
+    let current = cx.state.current(&replica.deployment);
+    if let Some(service) = current.and_then(|it| it.spec.services.get(&replica.service)) {
+        job::schedule_links(cx, &mut chain, &replica.deployment, service);
     }
     chain.end(format!("{id} is {} on {host}", shown.as_str()))
 }
@@ -199,7 +209,7 @@ fn stages(
     verdict: &Verdict,
     pull: Option<&str>,
 ) {
-    let current = current_stage(instance, verdict, pull);
+    let current = current_stage(cx, instance, verdict, pull);
     for stage in Stage::ALL.into_iter().filter(|it| current.as_ref().is_none_or(|(at, _)| it < at))
     {
         if let Some((since, detail)) = passed(cx, stage, instance) {
@@ -213,6 +223,7 @@ fn stages(
 
 /// Returns the stage that the instance has not passed, if there is one.
 fn current_stage(
+    cx: Context<'_>,
     instance: &Instance,
     verdict: &Verdict,
     pull: Option<&str>,
@@ -238,6 +249,9 @@ fn current_stage(
         Verdict::Progressing(None) => match status.state {
             _ if instance.desired == Desired::Stop => {
                 (Stage::Start, waits(state, "it is being stopped".to_owned()))
+            }
+            _ if status.state.has_process() && cx.state.job_of(instance).is_some() => {
+                (Stage::Start, waits(state, "the job has not ended".to_owned()))
             }
             InstanceState::Pulling => {
                 let progress = pull.map(|progress| format!(", {progress}")).unwrap_or_default();

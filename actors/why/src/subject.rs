@@ -4,7 +4,9 @@ use crate::endpoint::hostname;
 use jaco_model::entity::{Instance, Node, Replica};
 use jaco_model::name::ANY_HOST;
 use jaco_model::view::WhyQuestion;
-use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId};
+use jaco_model::{
+    DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId, RunId, ServiceName,
+};
 use jaco_state::{State, assess, routed_specs, routes_of_host};
 use std::net::Ipv4Addr;
 
@@ -13,11 +15,26 @@ use std::net::Ipv4Addr;
 pub(crate) enum Subject {
     Replica(Slot),
     Deployment(DeploymentName),
+    /// A service that has runs instead of replicas.
+    Service(DeploymentName, ServiceName),
+    Run(RunId),
     Node(NodeId),
-    Name { name: String, from: Slot },
-    Path { from: Slot, to: Destination, port: Option<Port> },
-    Route { host: String, path: String },
-    Cert { host: String },
+    Name {
+        name: String,
+        from: Slot,
+    },
+    Path {
+        from: Slot,
+        to: Destination,
+        port: Option<Port>,
+    },
+    Route {
+        host: String,
+        path: String,
+    },
+    Cert {
+        host: String,
+    },
 }
 
 /// A replica and the instance to explain.
@@ -131,12 +148,15 @@ fn split_port(text: &str) -> Result<(&str, Option<Port>), Fault> {
     }
 }
 
-/// Interprets `text` as a replica, a node, a domain or a deployment, in that order. A service stands
-/// for a replica that is held up, if it has one.
+/// Interprets `text` as a replica, a run, a node, a domain or a deployment, in that order. A
+/// service stands for a replica that is held up, if it has one.
 fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
     let held_up = replicas_of(state, text).find(|it| assess(state, it).obstacle().is_some());
     if let Some(slot) = held_up.map(|it| slot_of(state, it)).or_else(|| find_slot(state, text)) {
         return Ok(Subject::Replica(slot));
+    }
+    if let Some(subject) = find_work(state, text) {
+        return Ok(subject);
     }
     if let Some(node) = find_node(state, text) {
         return Ok(Subject::Node(node.id.clone()));
@@ -153,6 +173,19 @@ fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
     let names = slot_names(state).chain(node_names(state)).chain(domains(state)).chain(deployments);
     let message = format!("there is no deployment, replica, node or domain named \"{text}\"");
     Err(unknown("replica", message, text, names))
+}
+
+/// Finds a run by its id or that of its instance, or a scheduled or disabled service.
+fn find_work(state: &State, text: &str) -> Option<Subject> {
+    let instance = text.parse::<InstanceId>().ok();
+    if let Some(run) = state.runs.get(instance.as_ref().map_or(text, |id| id.replica.as_str())) {
+        return Some(Subject::Run(run.id.clone()));
+    }
+    let (deployment, service) = text.split_once('/')?;
+    let spec = &state.current(&deployment.into())?.spec;
+    let scheduled = spec.services.get(service).filter(|it| it.is_scheduled());
+    let service = scheduled.or(spec.disabled.get(service))?;
+    Some(Subject::Service(spec.name.clone(), service.name.clone()))
 }
 
 /// Returns true if `host` has a route. A catch-all route would match any typo, so it counts only if
@@ -188,7 +221,8 @@ fn find_slot(state: &State, text: &str) -> Option<Slot> {
     }
     if let Ok(id) = text.parse::<InstanceId>() {
         let replica = id.replica.clone();
-        return state.instances.contains_key(&id).then_some(Slot { replica, instance: Some(id) });
+        let is_replica = state.instances.get(&id).is_some_and(|it| it.run.is_none());
+        return is_replica.then_some(Slot { replica, instance: Some(id) });
     }
     let rank = |replica: &&Replica| {
         let shown = assess(state, replica).state;

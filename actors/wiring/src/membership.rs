@@ -7,7 +7,7 @@ use jaco_kit_core::Now;
 use jaco_membership_core::{Effect, Input, View};
 use jaco_model::NodeId;
 use jaco_model::command::Command;
-use jaco_model::entity::{Leaving, Node, NodeStatus, Slot};
+use jaco_model::entity::{Leaving, Node, NodeStatus};
 use jaco_raft_core::{MemberStatus, Roster, RosterMember};
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,10 +81,7 @@ impl EffectRouter {
             None => false,
             Some(Leaving::Force) => true,
             Some(Leaving::Drain) if node.status == NodeStatus::Down => true,
-            // Per-node replicas do not move; they end with their node.
-            Some(Leaving::Drain) => {
-                self.state.unfinished_on(&node.id).all(|i| matches!(i.slot, Slot::Node(_)))
-            }
+            Some(Leaving::Drain) => self.state.has_only_global_replicas(&node.id),
         }
     }
 

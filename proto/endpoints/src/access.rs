@@ -36,7 +36,7 @@ pub enum Subject<'a> {
     Upload,
     /// The deployment of this name, which need not exist.
     Deployment(&'a str),
-    /// A deployment, `deployment/service`, replica or instance, which the state resolves.
+    /// A deployment, `deployment/service`, replica, instance or run, which the state resolves.
     Target(&'a str),
     /// A secret or config of this deployment. One of the whole cluster needs `admin`.
     Object(&'a Option<DeploymentName>),

@@ -30,7 +30,7 @@ pub use logs::{LogCursor, LogEvent, LogPosition, LogPositions, LogsRequest};
 pub use query::*;
 pub use request::{Body, Chunk, Chunks, Request, bad_request};
 pub use route::{Method, Route};
-pub use session::{ExecRequest, ForwardRequest, Opened, SessionQuery};
+pub use session::{AttachQuery, AttachRequest, ExecRequest, ForwardRequest, Opened, SessionQuery};
 pub use stats::{ReplicaStats, StatsQuery, StatsView, Usage};
 pub use table::*;
 

@@ -156,3 +156,11 @@ pub struct ObjectQuery {
     #[serde(default, skip_serializing_if = "Not::not")]
     pub force: bool,
 }
+
+/// Selects runs or schedules.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RunsQuery {
+    pub deployment: Option<String>,
+    pub service: Option<String>,
+}

@@ -9,8 +9,8 @@ use std::ops::Not;
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SessionQuery {
-    /// `deployment/service`, a deployment with one service, a replica or an instance. A service
-    /// means its ready replica with the lowest index, else a running one.
+    /// `deployment/service`, a deployment with one service, a replica, an instance or a run. A
+    /// service means its ready replica with the lowest index, else a running one.
     pub target: String,
     /// The index of the service's replica, from 0.
     pub index: Option<u32>,
@@ -24,6 +24,7 @@ pub struct SessionQuery {
 pub struct Opened {
     pub replica: String,
     pub instance: String,
+    /// Empty for a run that is not placed yet.
     pub host: String,
     /// The other replicas of the service have other data.
     pub has_own_data: bool,
@@ -55,3 +56,18 @@ pub struct ExecRequest {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ForwardRequest {}
+
+/// Selects the run to attach to.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AttachQuery {
+    pub run: String,
+}
+
+/// The options of attaching to a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct AttachRequest {
+    /// The size of the terminal, if the run has one.
+    pub terminal: Option<Size>,
+}

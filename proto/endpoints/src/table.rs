@@ -131,11 +131,38 @@ endpoints! {
     ListAudit { query: AuditQuery } -> JsonOrLines<Vec<AuditEvent>, AuditEvent>
         = get("/v1/audit", Read), on Visible;
 
+    // Runs and schedules
+
+    /// Lists the retained runs, oldest first.
+    ListRuns { query: RunsQuery } -> Json<Vec<RunView>> = get("/v1/runs", Read), on Visible;
+    /// Shows a run.
+    GetRun { path: id } -> Json<RunView> = get("/v1/runs/{id}", Read), on Visible;
+    /// Starts a one-off run of a service.
+    StartRun { path: name, body: RunRequest } -> Json<RunView>
+        = post("/v1/deployments/{name}/runs", Operate).slow(), on Deployment(name);
+    /// Stops a run, or gives up one whose node is lost.
+    CancelRun { path: id } -> Json<RunView> = post("/v1/runs/{id}/cancel", Operate), on Target(id);
+    /// Lists the schedules.
+    ListSchedules { query: RunsQuery } -> Json<Vec<ScheduleView>>
+        = get("/v1/schedules", Read), on Visible;
+    /// Starts a run of one schedule now.
+    RunSchedule { path: name, body: ScheduleRequest } -> Json<RunView>
+        = post("/v1/deployments/{name}/schedules/run", Operate), on Deployment(name);
+    /// Pauses schedules. Their runs go on.
+    PauseSchedules { path: name, body: ScheduleRequest } -> Json<Vec<ScheduleView>>
+        = post("/v1/deployments/{name}/schedules/pause", Operate), on Deployment(name);
+    /// Resumes schedules from their next time.
+    ResumeSchedules { path: name, body: ScheduleRequest } -> Json<Vec<ScheduleView>>
+        = post("/v1/deployments/{name}/schedules/resume", Operate), on Deployment(name);
+
     // Sessions with containers
 
     /// Runs a command in a container, or beside it.
     Exec { query: SessionQuery, body: ExecRequest } -> Session
         = session("/v1/exec"), on Target(query.target);
+    /// Connects to the streams of a run that waits for its client, and so starts it.
+    AttachRun { query: AttachQuery, body: AttachRequest } -> Session
+        = session("/v1/attach"), on Target(query.run);
     /// Copies files into or out of a container, as a tar archive.
     CopyFiles { query: SessionQuery, body: CopyRequest } -> Session
         = session("/v1/copy"), on Target(query.target);

@@ -21,11 +21,12 @@ mod yaml;
 pub use canonical::{canonical, to_json};
 pub use compile::{
     ALLOW_LABEL, Build, ClusterContext, DEFAULT_BIND_PATHS, Field, Input, ObjectSource, Outcome,
-    PathKind, Treatment, Upload, UploadSource, compile, gated_fields, parse_duration, volume_key,
+    PathKind, Split, Treatment, Upload, UploadSource, compile, gated_fields, parse_duration,
+    split_command, volume_key,
 };
 pub use emit::emit;
 pub use load::{
-    FileKind, Files, Identity, LoadOptions, Loaded, MemFiles, NameChoice, Variables,
+    DISABLED_KEY, FileKind, Files, Identity, LoadOptions, Loaded, MemFiles, NameChoice, Variables,
     check_resolved, identify, load,
 };
 pub use problem::{Problem, Problems, Reason};

@@ -28,7 +28,7 @@ pub use interpolate::Variables;
 pub use name::NameChoice;
 pub use resolved::check_resolved;
 
-use crate::node::{Node, Value};
+use crate::node::{Entry, Node, Value};
 use crate::problem::{Problem, Problems, Reason};
 use crate::yaml::{MAX_NODES, syntax};
 use compose::{LoadBase, load_compose};
@@ -80,12 +80,36 @@ pub struct Loaded {
     pub overlay_file: Option<PathBuf>,
     /// Services left out because none of their profiles is enabled, sorted.
     pub disabled_services: Vec<String>,
+    /// The disabled services whose files could be read. See [`Loaded::keep_disabled`].
+    pub disabled: Vec<Entry>,
     /// The interpolation variables. Also the source for `environment:` of secrets and configs.
     pub variables: Variables,
     /// Warnings, and the names of all files that positions point into.
     pub problems: Problems,
     /// Informational messages for the user.
     pub notices: Vec<String>,
+}
+
+/// The top-level key of the resolved compose document that holds the disabled services.
+pub const DISABLED_KEY: &str = "x-jaco-disabled";
+
+/// Disabled services are not kept in a document of more bytes, which leaves room below the server's
+/// limit.
+const KEPT_BYTES_MAX: usize = 2 << 20;
+
+impl Loaded {
+    /// Moves the disabled services into the compose tree, so that the revision stores them for
+    /// `jaco run`. They stay out if the cluster's feature level or the size limits forbid it.
+    pub fn keep_disabled(&mut self, feature_level: u32) {
+        if feature_level < jaco_model::level::JOBS || self.disabled.is_empty() {
+            return;
+        }
+        let mut compose = self.compose.clone();
+        compose.set(&[DISABLED_KEY], Value::Map(std::mem::take(&mut self.disabled)));
+        if session::count(&compose) <= MAX_NODES && crate::emit(&compose).len() <= KEPT_BYTES_MAX {
+            self.compose = compose;
+        }
+    }
 }
 
 /// The parsed jaco.yaml.
@@ -132,8 +156,10 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
     let enabled = profiles(options, &variables, overlay_root, &compose);
     session.used.insert(PROFILES.to_owned());
     // Drop disabled services first, so that their env files need not exist.
-    let disabled_services = drop_disabled(session, &mut compose, &enabled);
+    let mut disabled = drop_disabled(session, &mut compose, &enabled);
+    let disabled_services = disabled.iter().map(|service| service.key.clone()).collect();
     env_files::inline_files(session, &mut compose, &compose_dir, &variables);
+    disabled.retain_mut(|it| env_files::try_inline(session, it, &compose_dir, &variables));
     if options.routes_from_labels {
         let labels = Value::Scalar { text: "labels".to_owned(), plain: true };
         compose.set(&["x-jaco", "routes_from"], labels);
@@ -168,6 +194,7 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
         compose_files: located.compose.into_iter().map(|(path, _)| path).collect(),
         overlay_file,
         disabled_services,
+        disabled,
         variables,
         problems: Problems::default(),
         notices: Vec::new(),
@@ -201,12 +228,12 @@ fn texts(node: Option<&Node>) -> impl Iterator<Item = String> {
     node.into_iter().flat_map(Node::items).filter_map(Node::text).map(str::to_owned)
 }
 
-/// Removes the services that have profiles but no enabled one. Returns their names, sorted.
+/// Removes the services that have profiles but no enabled one. Returns them, sorted by name.
 fn drop_disabled(
     session: &mut Session<'_>,
     compose: &mut Node,
     enabled: &BTreeSet<String>,
-) -> Vec<String> {
+) -> Vec<Entry> {
     let Some(Node { value: Value::Map(services), at }) = compose.get_mut("services") else {
         return Vec::new();
     };
@@ -219,18 +246,18 @@ fn drop_disabled(
         let is_enabled = wanted.is_empty() || enabled.contains("*") || wanted.iter().any(is_on);
         if !is_enabled {
             let hint = format!("{} (--profile {})", service.key, wanted.join(" or "));
-            disabled.insert(service.key.clone(), hint);
+            disabled.insert(service.key.clone(), (service.clone(), hint));
         }
         is_enabled
     });
-    let (names, hints): (Vec<_>, Vec<_>) = disabled.into_iter().unzip();
-    if services.is_empty() && !names.is_empty() {
+    let (dropped, hints): (Vec<_>, Vec<_>) = disabled.into_values().unzip();
+    if services.is_empty() && !dropped.is_empty() {
         let message = format!("every service needs a profile: {}", hints.join(", "));
         session.error(Problem::invalid(*at, "services", Reason::Required, message));
-    } else if !names.is_empty() {
+    } else if !dropped.is_empty() {
         session.notices.push(format!("disabled by profiles: {}", hints.join(", ")));
     }
-    names
+    dropped
 }
 
 /// Adds a notice for ports without a host port. Docker would pick a random one; JACO does not

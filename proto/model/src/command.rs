@@ -11,12 +11,14 @@ mod description;
 mod recovery;
 mod report;
 mod resource;
+mod run;
 
 pub use acme::{AcmeChange, AcmeStep};
 pub use description::{Description, Proposer};
 pub use recovery::{Rescue, Restore};
 pub use report::{InstanceReport, VolumeReport};
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
+pub use run::{ExecReport, NewRun, RunChange, RunStep};
 
 use crate::access::Rights;
 use crate::entity::{
@@ -27,7 +29,7 @@ use crate::level::{self, Feature};
 use crate::spec::DeploymentSpec;
 use crate::{
     ClusterId, DeploymentName, Fault, Generation, Identity, InstanceId, Millis, NodeId, NodeName,
-    ReplicaId, RequestId, Revision, ServiceName, TokenId, WallMs,
+    ReplicaId, RequestId, Revision, RunId, ServiceName, TokenId, WallMs,
 };
 use description::{leader, node, user};
 use serde::{Deserialize, Serialize};
@@ -129,6 +131,8 @@ pub enum Command {
         /// Restart the container instead of replacing it.
         in_place: bool,
     },
+    /// Starts or cancels a run, or pauses a schedule.
+    ChangeRuns { change: Box<RunChange> },
     /// Records in the audit log that the caller opens a session with an instance.
     RecordSession { kind: SessionKind, deployment: DeploymentName, instance: InstanceId },
     /// Creates a single-use join token.
@@ -243,6 +247,8 @@ pub enum Command {
         /// Payload of the audit event.
         facts: BTreeMap<String, String>,
     },
+    /// Reports the progress of a run in a replica.
+    ReportExec { node: NodeId, run: RunId, report: ExecReport },
     /// Reports a node's own status and facts.
     ReportNode { node: NodeId, status: NodeStatus, facts: Box<NodeFacts> },
     /// Reports changes to a node's instances and volumes.
@@ -276,6 +282,7 @@ impl Command {
     }
 
     /// Returns the rules that apply to the command before its handler runs.
+    #[expect(clippy::too_many_lines, reason = "a table with one arm for each command")]
     pub fn describe(&self) -> Description<'_> {
         match self {
             Command::Apply(apply) => user("apply").needing(level::needed_by(apply)),
@@ -285,6 +292,7 @@ impl Command {
             Command::Stop { .. } => user("stop").since(level::STOPPING, "stopping a service"),
             Command::Start { .. } => user("start").since(level::STOPPING, "starting a service"),
             Command::Restart { .. } => user("restart"),
+            Command::ChangeRuns { .. } => user("change_runs").since(level::JOBS, "a run"),
             Command::RecordSession { .. } => {
                 user("record_session").since(level::SESSIONS, "recording a session")
             }
@@ -338,6 +346,9 @@ impl Command {
 
             Command::ReportNode { node: id, .. } => node("report_node", id),
             Command::Report { node: id, .. } => node("report", id),
+            Command::ReportExec { node: id, .. } => {
+                node("report_exec", id).since(level::JOBS, "a run")
+            }
             Command::Witness { node: id, sight, .. } => {
                 node("witness", id).needing(sight.feature())
             }
@@ -523,6 +534,8 @@ pub enum Step {
     Purge { deployment: DeploymentName },
     /// Releases the block of a scope on a node that has run no replica of the scope for a while.
     ReleaseBlock { scope: Scope, node: NodeId },
+    /// Records, places or ends a run.
+    Run { change: RunStep },
 }
 
 /// The result of a successful command. It is stored for a while, so that a retry gets the same
@@ -552,6 +565,8 @@ pub enum Reply {
         /// The services that were not in the requested state before.
         services: BTreeSet<ServiceName>,
     },
+    /// Reply to the start or cancellation of a run.
+    Run { run: RunId },
     /// Reply to `JoinNode` and `RejoinNode`.
     Joined {
         /// A retry returns the id assigned by the first attempt.

@@ -16,6 +16,7 @@ mod recovery;
 mod resource;
 mod revision;
 mod rollout;
+mod run;
 mod token;
 
 pub use acme::{
@@ -33,7 +34,7 @@ pub use certificate::{
 pub use event::{ClusterEvent, EventId, EventType};
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use instance::{
-    Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, Slot, Transition,
+    Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, RunSpec, Slot, Transition,
 };
 pub use keyring::{Keyring, KeyringMember};
 pub use node::{
@@ -46,4 +47,5 @@ pub use revision::{
     Deployment, Documents, Origin, RevisionRecord, RevisionStatus, ScaleOverride, Volume,
 };
 pub use rollout::{Rollout, RolloutState};
+pub use run::{Run, RunState, ScheduleKey, ScheduleRecord, Trigger};
 pub use token::Token;

@@ -76,6 +76,10 @@ text_id!(
     ReplicaId
 );
 text_id!(
+    /// `<deployment>-<service>.run<number>`.
+    RunId
+);
+text_id!(
     /// The author of a change: a token's name, `local`, `bootstrap` or `system`.
     Identity
 );

@@ -129,6 +129,9 @@ pub const STOPPING: u32 = 6;
 /// Enables [`crate::entity::ClusterEvent`].
 pub const EVENTS: u32 = 6;
 
+/// Enables jobs, schedules and [`crate::entity::Run`].
+pub const JOBS: u32 = 6;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6)];
 
@@ -180,6 +183,9 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
             MOUNT_TEMPLATES,
             "a template in a mount",
         ),
+        (services().any(|it| !it.schedules.is_empty()), JOBS, "a schedule"),
+        (services().any(|it| it.job.is_some()), JOBS, "a job"),
+        (!spec.disabled.is_empty(), JOBS, "storing the services of disabled profiles"),
         (names_data, DATA_CONSTRAINTS, "a constraint for data"),
         (has_variants, IMAGE_VARIANTS, "an image for several architectures"),
         (shares_port, COMPOSE, "a service on port 80, 443 or 53"),

@@ -24,11 +24,12 @@ pub mod spec;
 pub mod suggest;
 pub mod template;
 pub mod time;
+pub mod timetable;
 pub mod view;
 
 pub use error::{ErrorCode, Fault};
 pub use id::{
     ClusterId, ContentId, DeploymentName, Generation, Identity, InstanceId, NodeId, NodeName,
-    ReplicaId, RequestId, Revision, ServiceName, TokenId,
+    ReplicaId, RequestId, Revision, RunId, ServiceName, TokenId,
 };
 pub use time::{Millis, WallMs};

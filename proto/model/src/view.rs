@@ -15,6 +15,7 @@ mod image;
 mod node;
 mod recovery;
 mod resource;
+mod run;
 mod status;
 mod token;
 mod why;
@@ -44,6 +45,7 @@ pub use resource::{
     PathKind, ProjectFiles, RemovedView, ResetKeysRequest, ResetKeysView, VolumeChoice,
     WrittenFileRow,
 };
+pub use run::{RunRequest, RunView, ScheduleRequest, ScheduleView};
 pub use status::{
     AdoptVolumeRequest, DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogItem,
     LogLine, NetworkView, PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView,

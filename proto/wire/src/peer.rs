@@ -126,6 +126,8 @@ numbers! {
         ForwardPort = 21,
         /// Measure the resource use of containers.
         Stats = 22,
+        /// Connect to the streams of a run (a stream).
+        Attach = 23,
     }
 }
 

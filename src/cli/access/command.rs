@@ -59,7 +59,7 @@ impl Command {
 
     /// Returns true if the command passes arguments to a program, and exits with its code.
     pub(crate) fn runs_a_program(&self) -> bool {
-        matches!(self.0.as_str(), "exec" | "debug")
+        matches!(self.0.as_str(), "exec" | "debug" | "run")
     }
 
     /// Returns false for completion, which runs while the user types.

@@ -275,7 +275,7 @@ impl Rewriter<'_> {
             return Ok(true);
         }
         let is_for = |commands: &str| match commands {
-            "*" => !has("exec|debug", &command),
+            "*" => !has("exec|debug|run", &command),
             _ => has(commands, &command),
         };
         let found = FLAGS.iter().find(|(commands, flags, _)| is_for(commands) && has(flags, flag));

@@ -54,6 +54,10 @@ fn flags_end_at_the_first_word_of_a_program() {
         ("exec db git log -- a --", "exec -- db git log -- a --"),
         ("exec db tool -qv -o json --tail=5", "exec -- db tool -qv -o json --tail=5"),
         ("debug --image tools web ps --image", "debug --image tools -- web ps --image"),
+        ("run --rm -it web --version -o json", "run --rm -i -t -- web --version -o json"),
+        ("run web -- ls -- -l", "run -- web ls -- -l"),
+        ("-v run -d web", "run -d -- web"),
+        ("cron run backup --wait", "cron run --wait -- backup"),
         ("docker compose exec -T db rm -v a", "exec -T -- db rm -v a"),
     ] {
         assert_eq!(rewritten(typed), given, "{typed}");

@@ -1,7 +1,7 @@
 //! `jaco apply`: sends a deployment's files and follows the rollout.
 
 use crate::client::Client;
-use crate::docker::{Docker, missing_image};
+use crate::docker::missing_image;
 use crate::input_flags::with_input_flags;
 use crate::manifest::{Checked, load_silently, report, warn_from_server};
 use crate::notices::Notices;
@@ -179,20 +179,11 @@ pub(crate) fn send(
             request.share_data = true;
             continue;
         }
-        let Some(name) = missing_image(&failure) else {
+        if missing_image(&failure).is_some() {
+            upload::missing_image(globals, client, request.documents.project.as_mut(), failure)?;
+        } else {
             upload::missing_path(client, checked, &mut request.documents, failure)?;
-            continue;
-        };
-        let Some(project) = &mut request.documents.project else { return Err(failure) };
-        // Each image is uploaded at most once, which bounds the loop.
-        let Some(image) =
-            project.images.get(name).filter(|it| !project.content.contains_key(&it.id))
-        else {
-            return Err(failure);
-        };
-        notice(globals, &format!("Sending {name} ({} MB)", image.size / 1_000_000));
-        let archive = Docker { client, host: None }.save(&image.id)?.upload(client)?;
-        project.content.insert(image.id.clone(), archive);
+        }
     };
     warn_from_server(globals, &checked.outcome.problems, &applied.warnings);
     if !applied.uploads.is_empty() {
@@ -289,6 +280,13 @@ pub(crate) fn finish(
         applied.state.clone_from(&ended.status);
         applied.status = ended.status;
         applied.services = ended.services;
+        for warning in ended.warnings {
+            // The response to a rollback has some of them, and they are printed already.
+            if !applied.warnings.contains(&warning) {
+                print_warning(globals, &warning);
+                applied.warnings.push(warning);
+            }
+        }
         if let Some(error) = ended.error {
             if globals.output == Format::Table {
                 return Err(error.into());
@@ -306,6 +304,12 @@ pub(crate) fn finish(
         Format::Json | Format::Yaml => show(globals, &applied, String::new),
     }
     if code == 0 { Ok(()) } else { Err(Failure::Silent(code)) }
+}
+
+/// Prints a warning with its hint.
+pub(super) fn print_warning(globals: &Globals, warning: &Fault) {
+    let hint = warning.detail("hint").map(|hint| format!(" ({hint})")).unwrap_or_default();
+    notice(globals, &format!("warning: {}{hint}", warning.message));
 }
 
 /// Asks for confirmation if a name derived from the directory would replace another project's

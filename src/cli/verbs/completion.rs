@@ -10,7 +10,7 @@ use crate::contexts::Contexts;
 use crate::output::print;
 use crate::{Failure, Globals, OPTIONS, Outcome, SWITCHES, project};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, FromArgs};
-use jaco_endpoints::GetStatus;
+use jaco_endpoints::{GetStatus, ListRuns};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -113,6 +113,9 @@ fn next(
                 found = names(Names::Targets);
                 found.extend(super::why::KINDS.map(str::to_owned));
             }
+            Some("SERVICE") => found = names(Names::Services),
+            Some("SCHEDULE") => found = names(Names::Schedules),
+            Some("RUN") => found = names(Names::Runs),
             Some("DEPLOYMENT") => found = names(Names::Deployments),
             Some("CONTEXT") => found = names(Names::Contexts),
             Some("SHELL") => found.extend(["bash", "zsh", "fish"].map(str::to_owned)),
@@ -143,6 +146,9 @@ enum Names {
     Deployments,
     /// Deployments, services and replicas.
     Targets,
+    Services,
+    Schedules,
+    Runs,
 }
 
 /// Applies the access flags among `words`, so that names come from the command's own cluster.
@@ -169,18 +175,32 @@ fn names(globals: &Globals, kind: Names) -> BTreeSet<String> {
         return contexts.into_iter().map(|context| context.name).collect();
     }
     let Ok(client) = Client::new(globals) else { return BTreeSet::new() };
+    if kind == Names::Runs {
+        let runs = client.call_within(LIMIT, ListRuns { query: Default::default() });
+        return runs.into_iter().flatten().map(|run| run.run).collect();
+    }
     let call = GetStatus { query: Default::default() };
     let Some(view) = client.call_within(LIMIT, call) else { return BTreeSet::new() };
-    let mut names: BTreeSet<String> =
-        view.deployments.into_iter().map(|deployment| deployment.name).collect();
-    if kind == Names::Targets {
-        let project = project::deployment(globals, None).ok();
-        for replica in view.replicas {
-            if project.as_ref() == Some(&replica.deployment) {
-                names.insert(replica.service.clone());
-            }
-            names.insert(format!("{}/{}", replica.deployment, replica.service));
-            names.insert(replica.id);
+    let mut names = BTreeSet::new();
+    if matches!(kind, Names::Deployments | Names::Targets) {
+        names.extend(view.deployments.into_iter().map(|deployment| deployment.name));
+    }
+    if kind == Names::Deployments {
+        return names;
+    }
+    let project = project::deployment(globals, None).map(|name| name + "/").ok();
+    let mut add = |name: String| {
+        names.extend(project.as_ref().and_then(|it| name.strip_prefix(it)).map(str::to_owned));
+        names.insert(name);
+    };
+    for it in view.schedules {
+        let is_wanted = kind == Names::Schedules;
+        add(if is_wanted { it.schedule } else { format!("{}/{}", it.deployment, it.service) });
+    }
+    for replica in view.replicas.into_iter().filter(|_| kind != Names::Schedules) {
+        add(format!("{}/{}", replica.deployment, replica.service));
+        if kind == Names::Targets {
+            add(replica.id);
         }
     }
     names
@@ -197,6 +217,9 @@ mod tests {
                 Names::Contexts => &["prod"][..],
                 Names::Deployments => &["shop"],
                 Names::Targets => &["shop", "shop/web", "shop-web-0"],
+                Names::Services => &["shop/web"],
+                Names::Schedules => &["shop/web/clean"],
+                Names::Runs => &["shop-web.run7"],
             };
             all.iter().map(|name| (*name).to_owned()).collect()
         };
@@ -220,6 +243,9 @@ mod tests {
             ("why na", &["name"]),
             ("ps --context ", &["prod"]),
             ("context use p", &["prod"]),
+            ("run --rm -u app ", &["shop/web"]),
+            ("cron run sh", &["shop/web/clean"]),
+            ("job cancel ", &["shop-web.run7"]),
             ("completion z", &["zsh"]),
         ] {
             assert_eq!(offered(typed), words, "{typed}");

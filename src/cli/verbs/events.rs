@@ -25,7 +25,7 @@ pub(crate) struct Events {
     /// start after the event with this id, as -o json prints it
     #[argh(option)]
     after: Option<String>,
-    /// only these types, separated by commas: replica, rollout, deployment, node, certificate
+    /// only these types, separated by commas: replica, rollout, deployment, node, certificate, run
     #[argh(option, long = "type")]
     kinds: Option<String>,
 }

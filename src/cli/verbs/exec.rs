@@ -1,7 +1,7 @@
 //! `jaco exec` and `jaco debug`: run a command in a container, or beside it.
 
 mod all;
-mod attached;
+pub(super) mod attached;
 
 use crate::client::Client;
 use crate::stdio::terminal_size;
@@ -111,7 +111,10 @@ pub(crate) fn debug(globals: &Globals, verb: DebugVerb) -> Outcome {
 }
 
 /// Exits with the code of the command.
-fn conclude(globals: &Globals, run: impl FnOnce(&Client) -> Result<u8, Failure>) -> Outcome {
+pub(super) fn conclude(
+    globals: &Globals,
+    run: impl FnOnce(&Client) -> Result<u8, Failure>,
+) -> Outcome {
     match Client::new(globals).and_then(|client| run(&client)) {
         Ok(0) => Ok(()),
         Ok(code) => Err(Failure::Silent(code)),
@@ -143,7 +146,7 @@ pub(crate) fn replicas_of(client: &Client, target: &str) -> Result<BTreeSet<Stri
 }
 
 /// Completes variables without a value from this process's environment, as Docker does.
-fn environment(given: Vec<String>) -> Result<Vec<String>, Failure> {
+pub(super) fn environment(given: Vec<String>) -> Result<Vec<String>, Failure> {
     if given.iter().any(|it| it.is_empty() || it.starts_with('=')) {
         return Err(Failure::usage("--env needs NAME=VALUE or NAME"));
     }

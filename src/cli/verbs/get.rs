@@ -12,7 +12,7 @@ use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListDeployments, ListNetworks, ListReplicas, ListVolumes, ReplicasQuery};
 
-/// show stored deployments, replicas, routes, certificates, volumes and networks
+/// show stored deployments, replicas, runs, routes, certificates, volumes and networks
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "get")]
 pub(crate) struct Get {
@@ -27,6 +27,7 @@ enum Kind {
     Deployment(deployment::Deployment),
     Replicas(Replicas),
     Replica(replica::Replica),
+    Jobs(Jobs),
     Volumes(Volumes),
     Networks(Networks),
     Routes(route::Routes),
@@ -61,6 +62,15 @@ struct Replicas {
     all: bool,
 }
 
+/// list the retained runs of jobs, schedules and `jaco run`, oldest first
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "jobs")]
+struct Jobs {
+    /// a deployment or service (default: everything)
+    #[argh(positional, arg_name = "TARGET")]
+    target: Option<String>,
+}
+
 /// list volumes
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "volumes")]
@@ -77,6 +87,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Get) -> Outcome {
         Kind::Deployment(verb) => deployment::run(globals, client, &verb),
         Kind::Replicas(verb) => replicas(globals, client, verb),
         Kind::Replica(verb) => replica::show_one(globals, client, &verb.id),
+        Kind::Jobs(Jobs { target }) => super::job::list(globals, client, target.as_deref()),
         Kind::Volumes(Volumes {}) => volumes(globals, client),
         Kind::Networks(Networks {}) => networks(globals, client),
         Kind::Routes(verb) => route::list(globals, client, verb),

@@ -98,6 +98,7 @@ fn json_fields_stay() {
     let mut list = List::default();
     list_commands(&mut list);
     list_resources_and_hosts(&mut list);
+    list_runs(&mut list);
     list_calls(&mut list);
     check("json.txt", list.lines);
 }
@@ -213,6 +214,24 @@ fn list_resources_and_hosts(list: &mut List) {
     list.read("version", Fill::make::<VersionView>);
 }
 
+fn list_runs(list: &mut List) {
+    for verb in ["run", "job cancel", "cron run"] {
+        list.read(verb, Fill::make::<RunView>);
+    }
+    for verb in ["get jobs", "job ls"] {
+        list.read(verb, Fill::make::<Vec<RunView>>);
+    }
+    list.read("job logs", Fill::make::<LogLine>);
+    for verb in ["ls", "pause", "resume"] {
+        list.read(&format!("cron {verb}"), Fill::make::<Vec<ScheduleView>>);
+    }
+    list.read("POST /v1/deployments/{name}/runs body", Fill::make::<RunRequest>);
+    for verb in ["run", "pause", "resume"] {
+        let call = format!("POST /v1/deployments/{{name}}/schedules/{verb} body");
+        list.read(&call, Fill::make::<ScheduleRequest>);
+    }
+}
+
 /// Lists request bodies, and responses that no command prints unchanged.
 fn list_calls(list: &mut List) {
     list.read("POST /v1/images/prune body", Fill::make::<PruneRequest>);
@@ -247,12 +266,12 @@ fn list_calls(list: &mut List) {
         Progress::Step { state, status, services }
     });
     list.read(&format!("{wait} progress=reached"), |fill| {
-        let (state, status, revision, services) = fill.make();
-        Progress::Reached { state, status, revision, services }
+        let (state, status, revision, services, warnings) = fill.make();
+        Progress::Reached { state, status, revision, services, warnings }
     });
     list.read(&format!("{wait} progress=ended"), |fill| {
-        let (error, state, status, revision, restored_revision, services) = fill.make();
-        Progress::Ended { error, state, status, revision, restored_revision, services }
+        let (error, state, status, revision, restored_revision, services, warnings) = fill.make();
+        Progress::Ended { error, state, status, revision, restored_revision, services, warnings }
     });
 }
 

@@ -9,6 +9,7 @@ mod completion;
 mod config;
 mod context;
 mod cp;
+mod cron;
 mod delete;
 mod dial_stdio;
 mod diff;
@@ -22,6 +23,7 @@ mod inspect;
 #[cfg(test)]
 #[cfg(all(feature = "host", target_os = "linux"))]
 mod interface;
+mod job;
 mod logs;
 mod network;
 mod node;
@@ -31,6 +33,7 @@ mod ps;
 mod registry;
 mod restart;
 mod rollback;
+mod run;
 mod scale;
 mod secret;
 mod secrets_configs;
@@ -87,6 +90,9 @@ enum Verb {
     Audit(audit::Audit),
     Exec(exec::Exec),
     Debug(exec::DebugVerb),
+    Run(run::Run),
+    Job(job::Job),
+    Cron(cron::Cron),
     Cp(cp::Cp),
     PortForward(port_forward::PortForward),
     Events(events::Events),
@@ -144,6 +150,9 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Events(verb) => events::run(globals, &client()?, verb),
         Verb::Exec(verb) => exec::exec(globals, verb),
         Verb::Debug(verb) => exec::debug(globals, verb),
+        Verb::Run(verb) => run::run(globals, verb),
+        Verb::Job(verb) => job::run(globals, &client()?, verb),
+        Verb::Cron(verb) => cron::run(globals, &client()?, verb),
         Verb::Cp(verb) => cp::run(globals, &verb),
         Verb::PortForward(verb) => port_forward::run(globals, &client()?, &verb),
         Verb::Cluster(verb) => cluster::run(globals, &client()?, verb),

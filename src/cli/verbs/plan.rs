@@ -3,13 +3,13 @@
 use crate::client::Client;
 use crate::input_flags::{InputFlags, with_input_flags};
 use crate::manifest::{load_valid, warn_from_server};
-use crate::output::show;
+use crate::output::{list, show};
 use crate::upload;
 use crate::verbs::apply::resolve_image;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_model::view::VolumeChoice;
-use jaco_model::view::{ChangeView, PlanRequest, PlanView};
+use jaco_model::view::{ChangeView, PlanRequest, PlanView, ScheduleView};
 
 with_input_flags! {
     /// show what an apply would do
@@ -100,8 +100,18 @@ fn request_plan(
     Ok(plan)
 }
 
-/// Formats one line per replica, then the replicas that cannot be placed, then a summary.
 fn text(plan: &PlanView) -> String {
+    list("Schedules", plan.schedules.iter().map(next_times)) + &replica_changes(plan)
+}
+
+fn next_times(row: &ScheduleView) -> String {
+    let ScheduleView { schedule, expression, timezone, next, .. } = row;
+    let times = if row.paused { "paused".to_owned() } else { next.join(", ") };
+    format!("{schedule} ({expression}, {timezone}): {times}")
+}
+
+/// Formats one line per replica, then the replicas that cannot be placed, then a summary.
+fn replica_changes(plan: &PlanView) -> String {
     let count = |action: &str| plan.changes.iter().filter(|c| c.action == action).count();
     let moving = plan.changes.iter().any(|change| change.action != "keep");
     if !moving && plan.unplaced.is_empty() {
@@ -171,5 +181,24 @@ fn downtime(seconds: Option<f64>) -> String {
     match seconds {
         Some(seconds) => format!(", downtime {seconds:.0}s"),
         None => ", downtime unknown".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schedule_shows_its_next_times_unless_it_is_paused() {
+        let mut row = ScheduleView {
+            schedule: "shop/backup".into(),
+            expression: "@daily".into(),
+            timezone: "UTC".into(),
+            next: vec!["one".into(), "two".into()],
+            ..ScheduleView::default()
+        };
+        assert_eq!(next_times(&row), "shop/backup (@daily, UTC): one, two");
+        row.paused = true;
+        assert_eq!(next_times(&row), "shop/backup (@daily, UTC): paused");
     }
 }

@@ -1,9 +1,9 @@
 //! `jaco rollback`: applies an earlier revision as a new one.
 
 use crate::client::Client;
-use crate::output::{notice, show};
+use crate::output::show;
 use crate::progress::{notify_stopped, parse_timeout};
-use crate::verbs::apply::finish;
+use crate::verbs::apply::{finish, print_warning};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetHistory;
@@ -51,10 +51,7 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
     let restored = applied.restored_revision.unwrap_or_default();
     let headline =
         format!("Rolled back to revision: {restored} (now revision {})", applied.revision);
-    for warning in &applied.warnings {
-        let hint = warning.detail("hint").map(|hint| format!(" ({hint})")).unwrap_or_default();
-        notice(globals, &format!("warning: {}{hint}", warning.message));
-    }
+    applied.warnings.iter().for_each(|warning| print_warning(globals, warning));
     let is_stopped = matches!(applied.state.as_str(), "stopped" | "stopping");
     if is_stopped {
         notify_stopped(globals, &applied.deployment);

@@ -102,6 +102,10 @@ fn text(globals: &Globals, view: &StatusView) -> String {
         true => String::new(),
         false => format!("\nCerts:\n{}", certs(globals, &view.certs)),
     };
+    let schedules = match view.schedules.is_empty() {
+        true => String::new(),
+        false => format!("\nSchedules:\n{}", super::cron::table(globals, &view.schedules)),
+    };
     let (files, backups) = (written_files(&view.written_files), backups(&view.backups, width));
     let mut failures: String =
         view.deployments.iter().map(|row| failed_revision::text(&row.failure)).collect();
@@ -111,7 +115,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     let overrides = crate::overrides::section(&view.deployments);
     let (stale, problems) = (stale_text(&view.warnings), problems(&view.deployments));
     format!(
-        "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{files}{backups}{overrides}{problems}{failures}",
+        "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{schedules}{files}{backups}{overrides}{problems}{failures}",
         deployments.fit(width),
         replicas.fit(width),
         routes.fit(width)
@@ -121,7 +125,8 @@ fn text(globals: &Globals, view: &StatusView) -> String {
 /// Formats the warnings of a node without a leader.
 pub(super) fn stale_text(warnings: &[Warning]) -> String {
     let line = |warning| format!("warning: {warning}; what it shows may be out of date\n");
-    warnings.iter().map(line).collect()
+    // The problem of a schedule is in its table.
+    warnings.iter().filter(|it| it.detail("schedule").is_none()).map(line).collect()
 }
 
 /// Lists the reason for the state of each deployment.
@@ -310,6 +315,15 @@ a.shop.test  prod         -          -                ACTIVE   served by *.shop.
             alarms,
             ["certificate of shop.test: it expires in 3 days (jaco why cert shop.test)"]
         );
+    }
+
+    #[test]
+    fn schedules_have_a_table_when_there_are_any() {
+        let problem =
+            Warning::new(jaco_model::ErrorCode::RunMissed, "late").with("schedule", "a/b");
+        let (schedules, warnings) = (vec![Default::default()], vec![problem]);
+        let text = text(&Globals::plain(), &StatusView { schedules, warnings, ..view() });
+        assert!(text.starts_with("Deployments:") && text.contains("\nSchedules:\nSCHEDULE  "));
     }
 
     #[test]

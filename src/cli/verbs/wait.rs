@@ -1,24 +1,26 @@
-//! `jaco wait`: blocks until a deployment reaches a condition.
+//! `jaco wait`: blocks until a deployment, service or run reaches a condition.
 
 use crate::client::Client;
 use crate::output::{print, show};
 use crate::progress::{follow, parse_timeout, wait_for};
-use crate::{Failure, Format, Globals, Outcome, project};
+use crate::reconnect::or_too_old;
+use crate::{Failure, Format, Globals, Outcome, project, runs};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::ErrorCode;
+use jaco_endpoints::GetRun;
 use jaco_model::view::WaitFor;
+use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
 
-/// wait until a deployment or service reaches a condition
+/// wait until a deployment, service or run reaches a condition
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "wait")]
 pub(crate) struct Wait {
-    /// deployment or service (default: this directory's project)
+    /// deployment, service or job/RUN (default: this directory's project)
     #[argh(positional, arg_name = "TARGET")]
     target: Option<String>,
     /// active, running, healthy, completed, deleted or revision=N (default: active)
-    #[argh(option, long = "for", default = "String::from(\"active\")")]
-    condition: String,
+    #[argh(option, long = "for")]
+    condition: Option<String>,
     /// time to wait; 0 waits forever (default: 10m)
     #[argh(option, default = "String::from(\"10m\")")]
     timeout: String,
@@ -40,7 +42,11 @@ pub(super) struct WaitReport {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
-    let (goal, revision) = condition(&verb.condition)?;
+    if let Some(id) = verb.target.as_deref().and_then(run_id) {
+        return wait_for_run(globals, client, verb, id);
+    }
+    let awaited = verb.condition.as_deref().unwrap_or("active");
+    let (goal, revision) = condition(awaited)?;
     let target = match goal {
         // The name of a deployment that is already gone must not turn into that of a service.
         WaitFor::Deleted => project::deployment(globals, verb.target.as_deref())?,
@@ -64,22 +70,47 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
         wanted.query.goal = WaitFor::Healthy;
         ended = follow(globals, client, &wanted)?;
     }
+    report(globals, &target, awaited, ended.status, ended.error)
+}
+
+/// Returns the run that a target names. Other targets after `job/` are services of a deployment.
+fn run_id(target: &str) -> Option<&str> {
+    Some(target.strip_prefix("job/").unwrap_or(target)).filter(|it| runs::is_id(it))
+}
+
+fn wait_for_run(globals: &Globals, client: &Client, verb: &Wait, id: &str) -> Outcome {
+    if let Some(other) = verb.condition.as_ref().filter(|it| *it != "completed") {
+        return Err(Failure::usage(format!("--for: a run can only be completed, not {other}")));
+    }
+    let limit = parse_timeout(&verb.timeout)?;
+    let run = client.call(GetRun { id: id.to_owned() });
+    let mut run = run.map_err(|failure| or_too_old(client, "know runs", failure))?;
+    let error = runs::await_success(globals, client, &mut run, limit)?;
+    report(globals, &format!("job/{id}"), "completed", run.state, error)
+}
+
+fn report(
+    globals: &Globals,
+    target: &str,
+    condition: &str,
+    state: String,
+    error: Option<Fault>,
+) -> Outcome {
     let response = WaitReport {
-        target: target.clone(),
-        condition: verb.condition.clone(),
-        reached: ended.error.is_none(),
-        state: ended.status.clone(),
-        status: ended.status.clone(),
-        code: ended.error.as_ref().map(|fault| fault.code),
-        message: ended.error.as_ref().map(|fault| fault.message.clone()),
+        target: target.to_owned(),
+        condition: condition.to_owned(),
+        reached: error.is_none(),
+        status: state.clone(),
+        state,
+        code: error.as_ref().map(|fault| fault.code),
+        message: error.as_ref().map(|fault| fault.message.clone()),
     };
-    let code = ended.code();
-    match (globals.output, ended.error) {
+    match (globals.output, error) {
         (Format::Table, Some(error)) => return Err(error.into()),
-        (Format::Table, None) => print(&format!("{target}: {}\n", ended.status)),
+        (Format::Table, None) => print(&format!("{target}: {}\n", response.state)),
         (Format::Json | Format::Yaml, _) => show(globals, &response, String::new),
     }
-    if code == 0 { Ok(()) } else { Err(Failure::Silent(code)) }
+    response.code.map_or(Ok(()), |code| Err(Failure::Silent(code.exit_code())))
 }
 
 /// Parses `--for`.
@@ -96,5 +127,17 @@ fn condition(text: &str) -> Result<(WaitFor, Option<u64>), Failure> {
         _ => Err(Failure::usage(format!(
             "--for: {text} is not active, running, healthy, completed, deleted or revision=N"
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deployment_may_be_named_job() {
+        assert_eq!(run_id("job/shop-web.run7"), Some("shop-web.run7"));
+        assert_eq!(run_id("shop-web.run7"), Some("shop-web.run7"));
+        assert_eq!((run_id("job/web"), run_id("job")), (None, None));
     }
 }

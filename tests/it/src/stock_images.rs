@@ -1,8 +1,8 @@
-//! Images called `nginx:stable` and `postgres:15`, made from Debian's packages.
+//! Images called `nginx:stable` and `postgres:15`, and one with Python, made from Debian's packages.
 
-use crate::Cluster;
+use crate::{Cluster, Run};
 use anyhow::{Context, Result};
-use jaco_lab::Program;
+use jaco_lab::{Program, alembic_packages};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,6 +21,9 @@ fi
 exec $as postgres -h '*'
 "#;
 
+/// Directories that no test needs.
+const NEEDLESS: [&str; 3] = ["man", "__pycache__", "test"];
+
 #[derive(Default)]
 struct Image(BTreeMap<String, Vec<u8>>);
 
@@ -34,7 +37,7 @@ impl Image {
     fn add(&mut self, inside: &Path, source: &Path) -> Result<()> {
         if source.is_file() {
             self.0.insert(inside.display().to_string(), fs::read(source)?);
-        } else if source.is_dir() && !source.ends_with("man") {
+        } else if source.is_dir() && !NEEDLESS.iter().any(|it| source.ends_with(it)) {
             for entry in fs::read_dir(source)?.flatten() {
                 self.add(&inside.join(entry.file_name()), &entry.path())?;
             }
@@ -54,7 +57,7 @@ impl Image {
     }
 }
 
-/// Imports both images on every host.
+/// Imports nginx and PostgreSQL on every host.
 pub fn import_stock_images(c: &Cluster) -> Result<()> {
     let mut nginx = Image::default();
     nginx.add_program("nginx", "nginx")?;
@@ -99,4 +102,23 @@ pub fn import_stock_images(c: &Cluster) -> Result<()> {
         ("usr/share/zoneinfo/.keep", ""),
     ]);
     c.lab().import_image_everywhere(&files, &config, "postgres:15")
+}
+
+/// Imports Python with Alembic on every host, in place of the image of `docs/examples/notes`.
+pub fn import_python(c: &Cluster, tag: &str) -> Result<()> {
+    let mut image = Image::default();
+    // Python's modules for hashes and TLS load its libraries.
+    image.add_program("openssl", "openssl")?;
+    let python = image.add_program("python3", "python3")?;
+    let query = "import sysconfig; print(sysconfig.get_path('stdlib'))";
+    let library = Run::of(python.command().args(["-c", query]))?.exits(0)?.stdout;
+    let library = Path::new(library.trim());
+    image.add(library.strip_prefix("/")?, library)?;
+    image.add(Path::new("site"), &alembic_packages()?)?;
+    // The files for compilers are large, and the packages' extensions are optional.
+    image.0.retain(|path, _| {
+        !(path.contains("/config-") || path.starts_with("site/") && path.ends_with(".so"))
+    });
+    let config = json!({ "Env": ["PATH=/usr/bin", "PYTHONPATH=/site"] });
+    c.lab().import_image_everywhere(&image.with_texts(&[]), &config, tag)
 }

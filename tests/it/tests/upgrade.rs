@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{
-    Cluster, Load, Run, Stack, checked, jaco_binary, node_identity, resident, shop, with_cluster_of,
+    Cluster, Load, Run, Stack, checked, jaco_binary, node_identity, probe, resident, shop,
+    with_cluster_of,
 };
 use jaco_lab::{Release, until};
 use serde_json::{Value, json};
@@ -83,6 +84,7 @@ fn upgrade(release: Release) -> Result<()> {
         ensure!(fields.is_subset(&now), "gone: {:#?}", fields.difference(&now));
         no_way_back(c, &old, &new)?;
         trial.nothing_changes(c)?;
+        trial.a_new_revision_repeats_no_init_container(c)?;
         trial.stored_content_starts_a_replica(c)
     })
 }
@@ -102,6 +104,8 @@ fn a_first_token_works(c: &Cluster, client: &Path) -> Result<()> {
 /// A deployment that a release has applied.
 struct Trial {
     stack: Stack,
+    compose: Value,
+    /// The deployment has stored content and an init container.
     has_content: bool,
     /// The release's command line, and today's.
     clients: [PathBuf; 2],
@@ -119,11 +123,14 @@ impl Trial {
         let has_content = release != Release::FIRST;
         if has_content {
             shop::add_content(c, &stack, &mut compose)?;
+            compose["services"]["init"] = probe(json!({ "command": ["job", "1", "0"] }));
+            compose["services"]["store"]["depends_on"] =
+                json!({ "init": { "condition": "service_completed_successfully" } });
         }
-        stack.write(compose)?;
+        stack.write(compose.clone())?;
         c.node(0).ok(&["apply", &stack.path()])?;
         Load::until_served(c.node(0).host(), TIMEOUT)?;
-        Ok(Trial { stack, has_content, clients, containers: c.start_times("shop")? })
+        Ok(Trial { stack, compose, has_content, clients, containers: c.start_times("shop")? })
     }
 
     /// Checks that an apply by either command line through any node changes nothing, that no
@@ -168,6 +175,25 @@ impl Trial {
         for node in c.nodes().iter().filter(|_| self.has_content) {
             shop::check_content(node)?;
         }
+        Ok(())
+    }
+
+    /// Replaces the service that waits for the init container. All other containers stay.
+    fn a_new_revision_repeats_no_init_container(&self, c: &Cluster) -> Result<()> {
+        if !self.has_content {
+            return Ok(());
+        }
+        let mut compose = self.compose.clone();
+        compose["services"]["store"]["environment"] = json!({ "VERSION": "2" });
+        self.stack.write(compose)?;
+        let applied = c.node(0).ok(&["apply", &self.stack.path()])?;
+        ensure!(applied["changed"] == true, "{applied:#}");
+        let [before, now] = [self.containers.clone(), c.start_times("shop")?].map(|mut all| {
+            all.retain(|(_, it, _)| it.service != "store");
+            all
+        });
+        let has_init = now.iter().any(|(_, it, _)| it.service == "init" && it.state == "exited");
+        ensure!(has_init && now == before, "{before:#?} became {now:#?}");
         Ok(())
     }
 

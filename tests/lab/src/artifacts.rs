@@ -134,6 +134,8 @@ pub fn static_flags() -> String {
 fn size_flags(glibc: Option<(u32, u32)>) -> String {
     // The linker merges generic functions that several crates have compiled to the same code.
     let mut flags = " -C link-arg=-Wl,--icf=all".to_owned();
+    // Only functions that a panic can pass through need a table for unwinding.
+    flags += " -C force-unwind-tables=no";
     // With full RELRO, rustc calls other crates through a table, which a static binary does not
     // need. The linker still makes all relocated data read-only.
     flags += " -C relro-level=partial -C link-arg=-Wl,-z,now";

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::apt;
 use crate::debian::Program;
+use crate::python;
 use crate::report::report;
 
 /// Programs and the Debian packages that have them.
@@ -34,7 +35,7 @@ const PROGRAMS: [(&str, &str); 16] = [
 
 /// Programs that only tests need. They are separate because the registry package starts a systemd
 /// service, which the demo must not do.
-const TEST_PROGRAMS: [(&str, &str); 11] = [
+const TEST_PROGRAMS: [(&str, &str); 12] = [
     ("age", "age"),
     (apt::KEYS, "debian-archive-keyring"),
     ("dig", "bind9-dnsutils"),
@@ -45,6 +46,7 @@ const TEST_PROGRAMS: [(&str, &str); 11] = [
     ("pgrep", "procps"),
     // The first release needs it to build.
     ("protoc", "protobuf-compiler"),
+    (python::PIP, "python3-pip"),
     ("python3", "python3"),
     ("tmux", "tmux"),
 ];
@@ -80,8 +82,8 @@ pub fn ensure_test_tools() -> Result<()> {
     ensure_ssh_tools()?;
     // Fill the cache in advance; otherwise the first test would download these.
     Program::pebble()?;
-
     Program::compose()?;
+    python::alembic_packages()?;
     UNPACKED.iter().try_for_each(|(package, name)| Program::fetch(package, name).map(|_| ()))
 }
 

@@ -7,6 +7,7 @@ use crate::event::HostId;
 use crate::host::{Host, Membership};
 use crate::plan::Plan;
 use crate::random::Random;
+use crate::schedules::Schedules;
 use crate::world::World;
 use jaco_model::command::{Command, Envelope, InitCluster, JoinNode};
 use jaco_model::entity::{Ipam, Node};
@@ -61,30 +62,21 @@ impl World {
             })
             .collect();
         let mut state = State::default();
-        let mut index = 0;
-        let at = WallMs(if self.plan.runs_ahead { START + YEAR } else { START });
         for command in self.bootstrap_commands(&nodes) {
-            index += 1;
-            let envelope = Envelope {
-                request_id: RequestId(self.random.id()),
-                at,
-                identity: Identity::from("bootstrap"),
-                os_user: None,
-                token: None,
-                receipt: None,
-                command,
-            };
-            let applied = jaco_state::apply(&mut state, index, &envelope);
-            applied.result.map_err(|fault| fault.to_string())?;
+            self.apply_directly(&mut state, command)?;
+        }
+        let mut state = at_level(&state, self.plan.level)?;
+        // Jobs need the level from the start.
+        for command in self.schedules.as_ref().map(Schedules::deployments).into_iter().flatten() {
+            self.apply_directly(&mut state, command)?;
         }
         let ids = nodes.iter().map(|node| node.raft_id);
         let mut voters: Vec<u64> = ids.clone().take(crate::check::voter_count(founders)).collect();
         let mut learners: Vec<u64> = ids.skip(voters.len()).collect();
         voters.sort_unstable();
         learners.sort_unstable();
-        index += 1;
+        let index = state.applied_index + 1;
         jaco_state::apply_members(&mut state, index, &voters);
-        let state = at_level(&state, self.plan.level)?;
         let members = Members { voters, learners };
         let at = Position { index, term: 1 };
         let file = self.first_file(&state, at, &members)?;
@@ -96,6 +88,20 @@ impl World {
         }
         self.ledger.bootstrap(&state, members);
         Ok(())
+    }
+
+    fn apply_directly(&mut self, state: &mut State, command: Command) -> Result<(), String> {
+        let envelope = Envelope {
+            request_id: RequestId(self.random.id()),
+            at: WallMs(if self.plan.runs_ahead { START + YEAR } else { self.true_time() }),
+            identity: Identity::from("bootstrap"),
+            os_user: None,
+            token: None,
+            receipt: None,
+            command,
+        };
+        let applied = jaco_state::apply(state, state.applied_index + 1, &envelope);
+        applied.result.map(drop).map_err(|fault| fault.to_string())
     }
 
     fn bootstrap_commands(&mut self, nodes: &[Node]) -> Vec<Command> {
@@ -121,8 +127,8 @@ impl World {
             let join = JoinNode { secret_hash, key_digest, node: node.clone() };
             commands.push(Command::JoinNode(Box::new(join)));
         }
-        // The checks of these deployments do not hold while there are two lineages.
-        if self.rescue.is_some() {
+        // The checks of these deployments do not hold with two lineages, or when all clocks jump.
+        if self.rescue.is_some() || self.schedules.is_some() {
             return commands;
         }
         // The oldest format has no routes.

@@ -41,9 +41,11 @@ pub enum Bug {
     AlwaysHealthy,
     /// A container starts before the state records its data.
     UnrecordedData,
+    /// A time of a schedule is started again after the clock was set back.
+    ForgottenStarts,
 }
 
-const ALL: [(Bug, &str); 16] = [
+const ALL: [(Bug, &str); 17] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -60,6 +62,7 @@ const ALL: [(Bug, &str); 16] = [
     (Bug::AlwaysInProgress, "always-in-progress"),
     (Bug::AlwaysHealthy, "always-healthy"),
     (Bug::UnrecordedData, "unrecorded-data"),
+    (Bug::ForgottenStarts, "forgotten-starts"),
 ];
 
 impl Bug {
@@ -113,7 +116,7 @@ impl Bug {
                 plan.has_hopeless = true
             }
             Bug::UnrecordedData => plan.loses_data_host = true,
-            Bug::RaftIdReused | Bug::LostTables | Bug::TwoWriters => {}
+            Bug::RaftIdReused | Bug::LostTables | Bug::TwoWriters | Bug::ForgottenStarts => {}
         }
         plan
     }
@@ -132,6 +135,7 @@ impl Bug {
             | Bug::CompletedServers
             | Bug::AlwaysInProgress
             | Bug::AlwaysHealthy
+            | Bug::ForgottenStarts
             | Bug::UnrecordedData => &[Fault::ContainerEnds],
             Bug::NoWatchdog => &[Fault::DaemonOutage],
         }

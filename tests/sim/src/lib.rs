@@ -35,6 +35,7 @@ mod phase;
 mod plan;
 mod requests;
 mod rescue;
+mod schedules;
 
 mod check;
 
@@ -45,5 +46,6 @@ mod sweep;
 pub use bug::Bug;
 pub use rescue::RESCUE_SEEDS;
 pub use run::{Failure, Outcome, run, run_twice};
+pub use schedules::SCHEDULE_SEEDS;
 pub use sweep::{Sweep, replay, sweep};
 pub use trace::Detail;

@@ -8,7 +8,7 @@
 )]
 
 use argh::FromArgs;
-use jaco_sim::{Bug, Detail, Outcome, RESCUE_SEEDS, Sweep, replay, run, sweep};
+use jaco_sim::{Bug, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, Sweep, replay, run, sweep};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -31,6 +31,9 @@ struct Args {
     /// run the scenario of a lost majority, which has the seeds from 1000000000 on
     #[argh(switch)]
     rescue: bool,
+    /// run the scenario of schedules and a job, which has the seeds from 2000000000 on
+    #[argh(switch)]
+    schedules: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -116,8 +119,13 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
             println!("{} seeds, {:.1} a second", sums.seeds, rate(&sums, watch.elapsed()));
         }
     };
+    let scenario = match args {
+        Args { schedules: true, .. } => SCHEDULE_SEEDS,
+        Args { rescue: true, .. } => RESCUE_SEEDS,
+        _ => 0,
+    };
     let of = Sweep {
-        first: args.first + if args.rescue { RESCUE_SEEDS } else { 0 },
+        first: args.first + scenario,
         seeds: args.seeds,
         bug,
         twice: args.twice,

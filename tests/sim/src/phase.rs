@@ -22,6 +22,8 @@ const VOTERS_MAX: Micros = 60 * SECOND;
 const STRANDED_AFTER: Micros = 25 * SECOND;
 /// Timeout for a healed cluster to converge.
 const HEAL_MAX: Micros = 120 * SECOND;
+/// Further time for each schedule to succeed again.
+const NEXT_TIME_MAX: Micros = 70 * SECOND;
 
 /// The current phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,10 +85,13 @@ impl World {
         self.after(TICK_INTERVAL, Event::Tick);
         self.run_watchdogs();
         self.advance_rescue();
-        self.move_data();
+        self.advance_schedules();
         self.advance_one_shot();
-        self.end_hopeless_processes();
-        self.check_truth();
+        if self.schedules.is_none() {
+            self.move_data();
+            self.end_hopeless_processes();
+            self.check_truth();
+        }
         match self.phase {
             Phase::Setup => {
                 let all_in = self.hosts.iter().all(|host| host.membership == Membership::Member);
@@ -165,8 +170,9 @@ impl World {
                 self.require(writes);
                 self.phase = Phase::Over;
             }
-            Err(what) if time > HEAL_MAX => {
-                self.violate(format!("invariant 26: 120 s after the last fault, {what}"));
+            Err(what) if time > HEAL_MAX + self.schedules.as_ref().map_or(0, |_| NEXT_TIME_MAX) => {
+                let seconds = time / SECOND;
+                self.violate(format!("invariant 26: {seconds} s after the last fault, {what}"));
             }
             Err(_) => {}
         }

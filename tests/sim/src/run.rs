@@ -12,6 +12,7 @@ use crate::queue::Queue;
 use crate::random::Random;
 use crate::requests::Requests;
 use crate::rescue::{RESCUE_SEEDS, Rescue};
+use crate::schedules::{SCHEDULE_SEEDS, Schedules};
 use crate::trace::{Detail, Trace};
 use crate::world::World;
 use jaco_model::ClusterId;
@@ -33,7 +34,7 @@ pub struct Outcome {
     pub length_ms: u64,
     /// Entries in the log at the end.
     pub entries: u64,
-    /// Operations of clients whose outcome is known.
+    /// Operations of clients whose outcome is known, or scheduled times with a record.
     pub operations: u64,
     /// Nodes that the operator had to rejoin or reset, because too many of their peers were gone.
     pub stranded: u64,
@@ -70,17 +71,18 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         let what = message.unwrap_or_else(|| panic_message(panic.as_ref()));
         world.violate(format!("panic: {what}"));
     }
-    let World { trace, violation, now, ledger, clients, stranded, rescue, .. } = world;
+    let World { trace, violation, now, ledger, clients, stranded, rescue, schedules, .. } = world;
+    let (begins, n_recorded) = schedules.map_or((0, 0), |it| (it.begins, it.n_recorded()));
+    let n_acknowledged = rescue.as_ref().map_or(0, |it| it.acknowledged.len());
     let (hash, events) = (trace.hash(), trace.count());
     let lines = trace.into_lines();
     Outcome {
         seed,
         hash,
         events,
-        length_ms: now / 1_000,
+        length_ms: (now - begins) / 1_000,
         entries: ledger.newest.applied_index,
-        operations: (clients.history.len() + rescue.as_ref().map_or(0, |it| it.acknowledged.len()))
-            as u64,
+        operations: (clients.history.len() + n_acknowledged + n_recorded) as u64,
         listed: rescue.map_or(0, |it| it.listed.len() as u64),
         stranded,
         failure: violation.map(|what| Failure { what, lines }),
@@ -115,10 +117,13 @@ fn failed(seed: u64, what: String) -> Outcome {
 fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let mut random = Random::new(seed);
     let plan = Plan::draw(&mut random.fork(), bug);
-    let rescue = (seed >= RESCUE_SEEDS).then(|| Rescue::new(&mut random));
+    let rescue = (RESCUE_SEEDS..SCHEDULE_SEEDS).contains(&seed).then(|| Rescue::new(&mut random));
     let plan = if rescue.is_some() { plan.with_rescue(&mut random) } else { plan };
+    let has_schedules = seed >= SCHEDULE_SEEDS || bug == Some(Bug::ForgottenStarts);
+    let schedules = has_schedules.then(|| Schedules::new(&mut random));
+    let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
     let mut world = World {
-        now: 0,
+        now: schedules.as_ref().map_or(0, |it| it.begins),
         queue: Queue::new(),
         hosts: bootstrap::hosts(&plan, &mut random),
         trace: Trace::new(detail),
@@ -128,6 +133,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         ledger: Ledger::default(),
         other_ledgers: [].into(),
         rescue,
+        schedules,
         doubts: Doubts::default(),
         requests: Requests::default(),
         clients: Clients::new(random.fork()),
@@ -161,6 +167,7 @@ fn inject_state_bug(bug: Option<Bug>) {
         Some(Bug::AlwaysInProgress) => Some(jaco_state::InjectedBug::AlwaysInProgress),
         Some(Bug::AlwaysHealthy) => Some(jaco_state::InjectedBug::AlwaysHealthy),
         Some(Bug::UnrecordedData) => Some(jaco_state::InjectedBug::DataAlwaysRecorded),
+        Some(Bug::ForgottenStarts) => Some(jaco_state::InjectedBug::ForgottenStarts),
         _ => None,
     });
 }

@@ -26,9 +26,11 @@ fn finds_every_injected_bug() {
 /// Another check could find the bug first, and so hide that this one never fails.
 #[test]
 fn a_bug_is_found_by_the_check_of_its_invariant() {
-    for (bug, name) in
-        [(Bug::AlwaysHealthy, "invariant 141"), (Bug::UnrecordedData, "invariant 29")]
-    {
+    for (bug, name) in [
+        (Bug::AlwaysHealthy, "invariant 141"),
+        (Bug::UnrecordedData, "invariant 29"),
+        (Bug::ForgottenStarts, "invariant 211"),
+    ] {
         let failure = first_failure(bug);
         assert!(failure.as_ref().is_some_and(|(_, what)| what.contains(name)), "{failure:?}");
     }

@@ -1,6 +1,6 @@
 //! Seeds that must pass: a fixed range, and those that once found a bug.
 
-use jaco_sim::{RESCUE_SEEDS, replay, run_twice};
+use jaco_sim::{RESCUE_SEEDS, SCHEDULE_SEEDS, replay, run_twice};
 
 /// Seeds of one test; eight tests share the processors.
 const SHARD: u64 = 8;
@@ -63,6 +63,11 @@ fn rescues_drop_no_command_without_listing_it() {
     }
     let with_conflict = outcomes.iter().filter(|it| it.listed > 0).count();
     assert!((1..outcomes.len()).contains(&with_conflict), "{with_conflict}");
+}
+
+#[test]
+fn each_time_of_a_schedule_has_one_record_and_at_most_one_start() {
+    (1..=8).for_each(|seed| assert_passes(SCHEDULE_SEEDS + seed));
 }
 
 /// Each line of the file has a seed and, as a comment, the bug that it found.

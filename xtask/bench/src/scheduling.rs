@@ -1,6 +1,7 @@
-//! `cargo xtask bench scheduling`: placement time by cluster size, rollouts and downtime.
+//! `cargo xtask bench scheduling`: placement time by cluster size, rollouts, downtime and jobs.
 
 mod downtime;
+mod jobs;
 mod rollouts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,12 +27,13 @@ use jaco_model::{
 };
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
 use jaco_state::State;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::measure::{ms, rss_mb, stopwatch};
 use super::{Figure, Goal, PartSpec, Reporter};
 
-/// Measure placement, rollouts (against Docker Swarm) and single-replica downtime (against Docker).
+/// Measure placement, rollouts (against Docker Swarm), single-replica downtime (against Docker) and
+/// jobs (against Docker Compose).
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "scheduling")]
 pub(crate) struct Scheduling {
@@ -41,7 +43,7 @@ pub(crate) struct Scheduling {
     /// largest cluster size for placement (default 5000)
     #[argh(option, default = "5_000")]
     nodes: usize,
-    /// measure only this part: placement, rollouts or downtime; may be given several times
+    /// measure only this part: placement, rollouts, downtime or jobs; may be given several times
     #[argh(option, from_str_fn(part))]
     part: Vec<Part>,
     /// a jaco binary to measure instead of a fresh release
@@ -54,12 +56,14 @@ enum Part {
     Placement,
     Rollouts,
     Downtime,
+    Jobs,
 }
 
-const PARTS: [PartSpec<Part>; 3] = [
+const PARTS: [PartSpec<Part>; 4] = [
     ("placement", Part::Placement, PLACEMENT_METHOD),
     ("rollouts", Part::Rollouts, rollouts::METHOD),
     ("downtime", Part::Downtime, downtime::METHOD),
+    ("jobs", Part::Jobs, jobs::METHOD),
 ];
 
 fn part(text: &str) -> Result<Part, String> {
@@ -85,8 +89,8 @@ const CHANGES: usize = 9;
 
 impl Scheduling {
     pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
-        if cfg!(debug_assertions) && (self.part.is_empty() || self.part.contains(&Part::Placement))
-        {
+        let is_linked = |part: &Part| matches!(part, Part::Placement | Part::Jobs);
+        if cfg!(debug_assertions) && (self.part.is_empty() || self.part.iter().any(is_linked)) {
             return super::exec_release_build();
         }
         let reporter = Reporter::new("scheduling", self.json.clone(), write)?;
@@ -101,6 +105,10 @@ impl Scheduling {
             Part::Downtime => {
                 self.on_lab(1, |jaco, hosts| downtime::measure(jaco, hosts, reporter))
             }
+            Part::Jobs => {
+                jobs::measure_schedules(reporter)?;
+                self.on_lab(1, |jaco, hosts| jobs::measure_run(jaco, hosts, reporter))
+            }
         })?;
         Ok(ExitCode::SUCCESS)
     }
@@ -114,8 +122,12 @@ fn measure(n_nodes: usize, all: Goal, one: Goal, reporter: &mut Reporter) -> Res
     let n_replicas = n_nodes * PER_NODE;
     let memory = rss_mb(std::process::id())?;
     let mut cluster = Cluster::new(n_nodes)?;
+    let service = json!({"image": "web:1", "deploy": {
+        "replicas": REPLICAS,
+        "resources": {"reservations": {"cpus": "0.1", "memory": "64M"}},
+    }});
     for number in 0..n_replicas / SERVICES / REPLICAS {
-        cluster.apply(&format!("d{number}"))?;
+        cluster.apply(&format!("d{number}"), &service)?;
     }
     cluster.settle()?;
     let placed = cluster.state.instances.len();
@@ -217,8 +229,8 @@ impl Cluster {
         Ok(())
     }
 
-    fn apply(&mut self, name: &str) -> Result<()> {
-        let spec = spec(name)?;
+    fn apply(&mut self, name: &str, service: &Value) -> Result<()> {
+        let spec = spec(name, service)?;
         let pin = |reference: &str| ImagePin::registry(reference, format!("sha256:{reference}"));
         let images = spec.services.iter();
         let images = images.map(|(name, spec)| (name.clone(), pin(&spec.container.image)));
@@ -304,11 +316,8 @@ fn running(instance: &Instance, at: WallMs) -> InstanceReport {
     }
 }
 
-fn spec(name: &str) -> Result<DeploymentSpec> {
-    let service = json!({"image": "web:1", "deploy": {
-        "replicas": REPLICAS,
-        "resources": {"reservations": {"cpus": "0.1", "memory": "64M"}},
-    }});
+/// Compiles a deployment with [`SERVICES`] copies of a service.
+fn spec(name: &str, service: &Value) -> Result<DeploymentSpec> {
     let services = (0..SERVICES).map(|number| (format!("s{number}"), service.clone()));
     let services: serde_json::Map<_, _> = services.collect();
     // JSON is YAML.

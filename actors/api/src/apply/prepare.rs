@@ -5,7 +5,7 @@ use super::data_owner::{self, Writers};
 use super::pins::{self, Pins};
 use super::privilege::{self, Admission};
 use super::project::{self, Home};
-use super::{adoption, compute, existing_data, kept_files, platform};
+use super::{adoption, compute, disabled, existing_data, kept_files, platform};
 use crate::backend::Membership;
 use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
@@ -55,8 +55,9 @@ pub(super) async fn prepare(
     let Compiled { mut spec, documents, privileged, mut warnings, built } = compiled.await??;
     kept_files::keep(cluster, &state, &mut spec, &project).await;
     let (home, rights) = (home.as_ref(), &caller.rights);
+    disabled::drop_refused(&mut spec, &mut warnings, &|it| state.check_reach(rights, it));
     let unsearched = adopt_data(cluster, &state, rights, &mut spec, &project, home).await?;
-    let admission = Admission::begin(cluster, &state, rights, &spec).await?;
+    let admission = Admission::begin(cluster, &state, rights, &mut spec, &mut warnings).await?;
 
     let mut request = data_owner::request(&state, &spec);
     request.paths.extend(project::paths_to_check(&state, &spec, &project, home));
@@ -86,7 +87,7 @@ pub(super) async fn prepare(
     Ok(Prepared { state, command, pins, bound_files, warnings, writers })
 }
 
-async fn pin_images(
+pub(super) async fn pin_images(
     cluster: &Cluster,
     state: &State,
     rights: &Rights,
@@ -182,7 +183,7 @@ async fn adopt_data(
 }
 
 /// Returns the inventory of each node that answers, and a warning for each other node.
-pub(super) async fn search<'a>(
+pub(crate) async fn search<'a>(
     cluster: &Cluster,
     state: &'a State,
     request: &InventoryRequest,

@@ -6,13 +6,14 @@
 #[cfg(test)]
 mod tests;
 
+use super::disabled;
 use super::prepare::search;
 use crate::cluster_handle::Cluster;
 use jaco_inspect::InventoryRequest;
 use jaco_model::access::Rights;
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::{DeploymentSpec, VolumeSpec};
-use jaco_model::view::DocumentsRequest;
+use jaco_model::view::{DocumentsRequest, Warning};
 use jaco_model::{Fault, ServiceName};
 use jaco_state::{Candidate, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,12 +26,13 @@ pub(super) enum Admission {
 }
 
 impl Admission {
-    /// Checks everything but the images.
+    /// Checks everything but the images, and removes the disabled services that need the right.
     pub(super) async fn begin(
         cluster: &Cluster,
         state: &State,
         rights: &Rights,
-        spec: &DeploymentSpec,
+        spec: &mut DeploymentSpec,
+        warnings: &mut Vec<Warning>,
     ) -> Result<Admission, Fault> {
         if rights.privileged {
             return Ok(Admission::Privileged);
@@ -39,7 +41,11 @@ impl Admission {
         let request = InventoryRequest { lists_privileged_volumes, ..InventoryRequest::default() };
         let (found, unsearched) = search(cluster, state, &request).await;
         let volumes = found.into_iter().flat_map(|(_, it)| it.privileged_volumes).collect();
-        state.check_unprivileged(Candidate { spec, images: None, privileged_volumes: &volumes })?;
+        let check = |spec: &DeploymentSpec| {
+            state.check_unprivileged(Candidate { spec, images: None, privileged_volumes: &volumes })
+        };
+        disabled::drop_refused(spec, warnings, &check);
+        check(spec)?;
         if let Some(fault) = unsearched.into_iter().next()
             && let Some(name) = added_existing_volume(state, spec)
         {

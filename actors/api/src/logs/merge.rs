@@ -1,6 +1,7 @@
 //! Runs a reader for each instance of a [`Roster`], and keeps the readers informed of the state.
 
 use super::roster::{Roster, find, has_earlier_run, is_present};
+use super::run_logs;
 use crate::backend::PeerReachability;
 use crate::context::Api;
 use crate::stream::{LineStream, POLL_EVERY};
@@ -86,6 +87,7 @@ impl Merge {
             let state = states.take_current();
             let was_last = is_last;
             is_last |= !self.request.follow || has_passed(&self.api, self.request.until);
+            is_last |= self.is_current && self.roster.has_only_ended_runs(&state);
             if !was_last {
                 self.add_readers(&state, is_last).await;
             }
@@ -139,8 +141,11 @@ impl Merge {
             }
         }
         let unread = self.roster.unread(state).filter(|(it, _)| !self.readers.contains_key(&it.id));
-        for (instance, position) in Vec::from_iter(unread.map(|(it, at)| (it, at.clone()))) {
-            self.start_reader(state, instance, (position, is_resumed), is_last);
+        let mut unread = Vec::from_iter(unread.map(|(it, at)| (it, at.clone())));
+        // The id of the tenth run sorts before that of the ninth.
+        unread.sort_by_key(|(it, _)| run_logs::beside_replicas(state, &it.id).map(|it| it.number));
+        for (instance, position) in unread {
+            self.start_reader(state, &instance, (position, is_resumed), is_last);
         }
     }
 
@@ -167,7 +172,10 @@ impl Merge {
         let reader = LogReader::new(open, wanted, facts, start, self.events.clone());
         // An older instance goes first, unless the two run side by side.
         let runs = |id| state.instances.get(id).is_some_and(|it| it.status.state.has_process());
-        let older = self.readers.range(..&id).rev().take_while(|(it, _)| it.replica == id.replica);
+        let older = self.readers.iter().filter(|(it, _)| match it.replica == id.replica {
+            true => **it < id,
+            false => run_logs::precedes(state, it, &id),
+        });
         let older = older.filter(|(it, _)| is_last || !runs(*it));
         let older: Vec<_> = older.map(|(_, it)| it.is_waiting.clone()).collect();
         let (waiting, is_waiting) = watch::channel(false);
@@ -185,7 +193,7 @@ impl Merge {
         let peers = self.api.backend.peer_reachability();
         for (id, reader) in &self.readers {
             reader.subject.send_if_modified(|old| {
-                let instance = find(state, id).unwrap_or(&old.instance).clone();
+                let instance = find(state, id).as_deref().unwrap_or(&old.instance).clone();
                 let (reach, is_gone) = (reach(state, &peers, &instance), !is_present(state, id));
                 let host = jaco_state::host_of(state, &instance.node);
                 let new = LogSubject { instance, host, reach, is_gone, is_last };

@@ -1,10 +1,13 @@
 //! [`Roster`]: decides from the state which logs a stream reads, and which it has missed.
 
+use super::run_logs;
+use crate::runs::log_id;
 use crate::target::Target;
 use jaco_endpoints::{LogPosition, LogPositions};
 use jaco_model::entity::{Instance, InstanceState, Replica};
 use jaco_model::{Fault, InstanceId};
 use jaco_state::State;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// The instances of a stream, and the position at which the reader of each starts.
@@ -18,10 +21,14 @@ pub(super) struct Roster {
 
 impl Roster {
     /// Selects the present instances. An ended one is read only if a target names it, or it is the
-    /// last one of a stopped replica.
+    /// last one of a stopped replica, or a run of a scheduled service that a target names.
     pub(super) fn new(targets: Vec<Target>, state: &State) -> Roster {
         let position = |instance: &Instance| {
-            let is_named = targets.contains(&Target::Instance(instance.id.clone()));
+            let run = run_logs::beside_replicas(state, &instance.id);
+            let is_named = targets.iter().any(|target| match (target, run) {
+                (Target::Instance(id) | Target::Run(_, id), _) => *id == instance.id,
+                (_, run) => run.is_some_and(|it| run_logs::is_history_of(state, target, it)),
+            });
             let is_read = is_named || is_last_before_stop(state, instance);
             match (is_read || is_present(state, &instance.id), has_container(instance)) {
                 (false, _) => LogPosition::End,
@@ -29,14 +36,15 @@ impl Roster {
                 (true, true) => LogPosition::Tail,
             }
         };
-        let positions = selected(&targets, state).map(|it| (it.id.clone(), position(it))).collect();
+        let positions =
+            selected(&targets, state).map(|it| (it.id.clone(), position(&it))).collect();
         Roster { targets, positions, is_resumed: false }
     }
 
     /// Selects for each replica the newest instance with a run that has ended.
     pub(super) fn of_previous_runs(targets: Vec<Target>, state: &State) -> Roster {
         let mut newest: BTreeMap<_, &InstanceId> = BTreeMap::new();
-        for instance in selected(&targets, state).filter(|it| has_container(it)) {
+        for instance in of_replicas(&targets, state).filter(|it| has_container(it)) {
             if !is_present(state, &instance.id) || has_earlier_run(instance) {
                 let id = newest.entry(&instance.id.replica).or_insert(&instance.id);
                 *id = (*id).max(&instance.id);
@@ -64,8 +72,20 @@ impl Roster {
     /// Returns true if no other instance can follow those that have ended.
     pub(super) fn is_exhausted(&self) -> bool {
         self.targets.iter().all(|target| match target {
-            Target::Instance(id) => self.positions.get(id).is_none_or(|it| *it == LogPosition::End),
+            Target::Instance(id) | Target::Run(_, id) => {
+                self.positions.get(id).is_none_or(|it| *it == LogPosition::End)
+            }
             Target::Deployment(_) | Target::Service(..) | Target::Replica(_) => false,
+        })
+    }
+
+    /// Returns true if all targets are runs whose logs are whole and stay where they are.
+    pub(super) fn has_only_ended_runs(&self, state: &State) -> bool {
+        self.targets.iter().all(|target| {
+            let Target::Run(run, id) = target else { return false };
+            let own = state.instances.get(id).filter(|it| it.run.is_some());
+            let is_being_removed = own.is_some_and(|it| it.status.state != InstanceState::Lost);
+            state.runs.get(run).is_none_or(|it| it.state.has_ended()) && !is_being_removed
         })
     }
 
@@ -96,11 +116,15 @@ impl Roster {
     pub(super) fn unread<'s>(
         &self,
         state: &'s State,
-    ) -> impl Iterator<Item = (&'s Instance, &LogPosition)> {
+    ) -> impl Iterator<Item = (Cow<'s, Instance>, &LogPosition)> {
         let open = self.positions.iter().filter(|(_, position)| **position != LogPosition::End);
         let found = open.filter_map(|(id, position)| Some((find(state, id)?, position)));
         found.filter(|(it, _)| {
-            has_container(it) && self.targets.iter().any(|target| target.selects(it))
+            let is_selected = |target: &Target| match run_logs::beside_replicas(state, &it.id) {
+                Some(run) => run_logs::includes(state, target, run),
+                None => target.selects(it),
+            };
+            has_container(it) && self.targets.iter().any(is_selected)
         })
     }
 
@@ -126,7 +150,7 @@ impl Roster {
                 // A deployment that is deleted and applied again uses the same ids.
                 (Some(LogPosition::End), true) => LogPosition::Start,
                 (Some(LogPosition::End), false) => continue,
-                (None | Some(LogPosition::Start), false) if !has_container(instance) => {
+                (None | Some(LogPosition::Start), false) if !has_container(&instance) => {
                     LogPosition::End
                 }
                 (None, _) => LogPosition::Start,
@@ -153,7 +177,9 @@ impl Roster {
     /// Reports the instances that came and went unseen, and that the replica no longer lists.
     fn skipped_generations(&self, replica: &Replica) -> Option<Fault> {
         let oldest = replica.past.iter().min_by_key(|it| it.id.generation)?;
-        let is_wanted = |it: &Target| !matches!(it, Target::Instance(_)) && it.selects(oldest);
+        let is_wanted = |it: &Target| {
+            !matches!(it, Target::Instance(_) | Target::Run(..)) && it.selects(oldest)
+        };
         if replica.past.len() < Replica::PAST_KEPT
             || self.positions.contains_key(&oldest.id)
             || !self.targets.iter().any(is_wanted)
@@ -178,20 +204,31 @@ fn removed(id: &InstanceId, position: &LogPosition) -> Fault {
     gap.with("replica", &id.replica).with("instance", id)
 }
 
-/// Returns the present and the ended instances of the targets.
-fn selected<'s>(targets: &[Target], state: &'s State) -> impl Iterator<Item = &'s Instance> {
+/// Returns the present and the ended instances of the targets, and those of their runs.
+fn selected<'s>(targets: &[Target], state: &'s State) -> impl Iterator<Item = Cow<'s, Instance>> {
+    let runs = state.runs.values();
+    let runs = runs.filter(|run| targets.iter().any(|it| run_logs::includes(state, it, run)));
+    let runs = runs.filter_map(|run| find(state, &log_id(run)));
+    of_replicas(targets, state).map(Cow::Borrowed).chain(runs)
+}
+
+fn of_replicas<'s>(targets: &[Target], state: &'s State) -> impl Iterator<Item = &'s Instance> {
     let past = state.replicas.values().flat_map(|replica| &replica.past);
     let all = past.chain(state.instances.values().map(|instance| &**instance));
     all.filter(|instance| targets.iter().any(|target| target.selects(instance)))
 }
 
-pub(super) fn find<'s>(state: &'s State, id: &InstanceId) -> Option<&'s Instance> {
+pub(super) fn find<'s>(state: &'s State, id: &InstanceId) -> Option<Cow<'s, Instance>> {
     let past = || state.replicas.get(&id.replica)?.past.iter().find(|it| it.id == *id);
-    state.instances.get(id).map(|instance| &**instance).or_else(past)
+    let stored = state.instances.get(id).map(|instance| &**instance).or_else(past);
+    let stand_in = || run_logs::owner(state, id).map(run_logs::stand_in).map(Cow::Owned);
+    stored.map(Cow::Borrowed).or_else(stand_in)
 }
 
+/// Returns true if the log may still grow.
 pub(super) fn is_present(state: &State, id: &InstanceId) -> bool {
     state.instances.contains_key(id)
+        || run_logs::beside_replicas(state, id).is_some_and(|run| !run.state.has_ended())
 }
 
 fn is_last_before_stop(state: &State, instance: &Instance) -> bool {
@@ -231,6 +268,7 @@ mod tests {
             image: Default::default(),
             restart_nonce: 0,
             in_place: 0,
+            run: None,
             desired: Desired::Run,
             created_at: WallMs(generation * 1_000),
             status: InstanceStatus { container_id: Some("c".into()), ..placed },

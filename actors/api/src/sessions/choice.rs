@@ -24,12 +24,8 @@ pub(super) fn choose(
         let message = format!("{} is one replica; an index needs a service", query.target);
         return Err(invalid_field("index", "conflict", message));
     }
-    let is_meant = |it: &&Arc<Instance>| match &target {
-        Target::Instance(id) => it.id == *id,
-        _ => {
-            target.contains(&it.deployment, &it.service, &it.id.replica)
-                && query.index.is_none_or(|index| it.slot == Slot::Index(index))
-        }
+    let is_meant = |it: &&Arc<Instance>| {
+        target.selects(it) && query.index.is_none_or(|index| it.slot == Slot::Index(index))
     };
     let rank = |it: &&Arc<Instance>| {
         let (current, is_suspect) = (it.status.state, suspects.contains(&it.node));
@@ -79,14 +75,18 @@ fn no_instance(state: &State, target: &Target, query: &SessionQuery) -> Fault {
     let service = match target {
         Target::Service(deployment, service) => Some((deployment, service)),
         Target::Replica(id) => state.replicas.get(id).map(|it| (&it.deployment, &it.service)),
-        Target::Deployment(_) | Target::Instance(_) => None,
+        Target::Deployment(_) | Target::Instance(_) | Target::Run(..) => None,
     };
     if let Some((deployment, service)) = service
         && state.is_stopped(deployment, service)
     {
         return jaco_state::stopped_fault(deployment, Some(service));
     }
-    if let Target::Instance(_) = target {
+    let has_ended = match target {
+        Target::Run(id, _) => state.runs.get(id).is_none_or(|run| run.state.has_ended()),
+        other => matches!(other, Target::Instance(_)),
+    };
+    if has_ended {
         // It does not come back, so a client must not wait for it.
         return Fault::new(ErrorCode::NotFound, format!("{name} has ended")).with("name", name);
     }

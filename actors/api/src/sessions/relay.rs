@@ -1,7 +1,8 @@
 //! Passes the bytes of a session between the client and the node of the container.
 
-use super::Admitted;
+use super::attach::until_placed;
 use super::choice::is_leaving;
+use super::{Admitted, Subject};
 use crate::authenticate::token_ended;
 use crate::backend::ByteStream;
 use crate::hangup::hangup;
@@ -88,13 +89,21 @@ impl Respond for Session {
 
 /// Runs until the node has sent its last frame.
 async fn relay(
-    Admitted { api, instance, work, opened }: Admitted,
+    Admitted { api, subject, work, .. }: Admitted,
     input: &mut LocalBoxStream<'static, Bytes>,
     output: &Sender<Vec<u8>>,
 ) -> Result<(), Fault> {
     // A client that has seen no response sends its request again, so nothing may run before that.
     let first = unless_silent(CLIENT_SILENCE_MAX, input.next()).await.flatten();
     let first = first.ok_or_else(|| bad_request("body", &"no frame follows the first line"))?;
+    let is_attached = matches!(subject, Subject::Run(_));
+    let instance = match subject {
+        Subject::Instance(instance) => instance,
+        Subject::Run(id) => until_placed(api.states.clone(), &id, output)
+            .await
+            .map_err(|fault| fault.with("outcome", "not_started"))?,
+    };
+    let host = jaco_state::host_of(&api.states.unfiltered(), &instance.node);
     let (to_node, pieces) = channel(QUEUED);
     let frames = api.backend.session(&instance, work, received(pieces).map(Ok).boxed());
     let upstream = async move {
@@ -106,12 +115,15 @@ async fn relay(
         pending().await
     };
     let announce = async {
-        until_leaving(api.states.clone(), &instance).await;
-        let _ = output.send(Frame::from(Control::Leaving).to_bytes()).await;
+        // An attached run has no container yet, and no successor.
+        if !is_attached {
+            until_leaving(api.states.clone(), &instance).await;
+            let _ = output.send(Frame::from(Control::Leaving).to_bytes()).await;
+        }
         pending().await
     };
     tokio::select! {
-        ended = downstream(frames, output, &opened.host) => ended,
+        ended = downstream(frames, output, &host) => ended,
         never = upstream => never,
         never = announce => never,
     }

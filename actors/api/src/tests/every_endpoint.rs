@@ -55,7 +55,11 @@ async fn an_unknown_field_is_named_as_version_skew() {
             "/v1/copy" => r#"{"direction": "download", "nope": 1}"#,
             _ => r#"{"nope": 1}"#,
         };
-        let query = if request.route.is_session { "target=shop" } else { "" };
+        let query = match request.route.path {
+            "/v1/attach" => "run=shop",
+            _ if request.route.is_session => "target=shop",
+            _ => "",
+        };
         let bad_body = Request { body: body.into(), query: query.to_owned(), ..request };
         for request in
             has_query.then_some(bad_query).into_iter().chain(has_json.then_some(bad_body))

@@ -6,11 +6,12 @@ mod world;
 
 use super::Server;
 use crate::caller::Caller;
+use crate::runs::command;
 use actix_web::test::read_body;
 use cases::{CANNOT_SUCCEED, CASES, Case, Row};
 use jaco_endpoints::*;
-use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget};
-use jaco_model::entity::ObjectKey;
+use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget, RunChange};
+use jaco_model::entity::{ObjectKey, ScheduleKey};
 use jaco_model::spec::ObjectKind;
 use jaco_model::{ContentId, ErrorCode, Fault};
 use jaco_state::State;
@@ -75,7 +76,8 @@ impl Client {
             let text = text.replace('%', content.as_str()).replace('#', chunk.as_str());
             text.replace('^', &world::compose(object, 3))
         };
-        let (parameter, query, body) = (fill(case.2), fill(case.3), fill(case.4).into_bytes());
+        let [parameter, query] = [case.2, case.3].map(|it| fill(&it.replace('@', world::RUN)));
+        let body = fill(case.4).into_bytes();
         self.server.daemon.change(|state| *state = start.clone());
         let response = self.server.send(Request { route, parameter, query, body }).await?;
         Ok(String::from_utf8_lossy(&read_body(response).await).into_owned())
@@ -121,7 +123,8 @@ async fn what_succeeds_equals_the_table_of_scopes() {
 
 /// Runs one case for all callers and objects, and describes each wrong outcome.
 async fn check(clients: &[Client], start: &State, route: Route, case: &Case) -> Vec<String> {
-    let has_object = [case.2, case.3, case.4].concat().contains('$');
+    let has_object =
+        [case.2, case.3, case.4].concat().contains('$') || [case.2, case.3].concat().contains('@');
     let objects: &[&str] = if has_object { &[OWN, OTHER, MISSING] } else { &[OWN] };
     let (mut wrong, mut refusals) = (Vec::new(), BTreeMap::new());
     for &object in objects {
@@ -244,6 +247,8 @@ fn commands(state: &State, name: &str) -> Vec<(Row, Command)> {
         ResourceChange::RemoveObject { key, force: false }.into()
     };
     let target = RestartTarget::Replica { replica: format!("{name}-web-0").as_str().into() };
+    let schedule =
+        ScheduleKey { deployment: name.into(), service: "web".into(), name: "sweep".into() };
     let image = (**state.images.values().next().unwrap()).clone();
     vec![
         (Row::Deploy, jaco_fixtures::apply(jaco_fixtures::deployment(name, &[]))),
@@ -252,6 +257,15 @@ fn commands(state: &State, name: &str) -> Vec<(Row, Command)> {
         (Row::Deploy, Command::Stop { deployment: name.into(), services: BTreeSet::new() }),
         (Row::Deploy, Command::Start { deployment: name.into(), services: BTreeSet::new() }),
         (Row::Deploy, Command::Restart { target, in_place: false }),
+        (
+            Row::Deploy,
+            command(RunChange::Cancel { run: world::RUN.replace('$', name).as_str().into() }),
+        ),
+        (
+            Row::Deploy,
+            command(RunChange::Pause { schedules: vec![schedule.clone()], paused: true }),
+        ),
+        (Row::Deploy, command(RunChange::RunSchedule { schedule })),
         (Row::Deploy, remove(Some(name.into()))),
         (Row::Share, ResourceChange::StoreImage(image).into()),
         (Row::Share, ResourceChange::RemoveNetwork("canary-net".into()).into()),

@@ -61,8 +61,10 @@ pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u3
         if scopes_of(spec, service).iter().any(|scope| local.contains(scope)) {
             let rank = state.preference(&instance.node, me, &facts.suspects);
             let mut entry = container_entry(state, me, facts, instance, spec, service);
-            entry.is_running &= rank.is_some();
-            entry.is_ready &= rank.is_some();
+            // A run asks for names, but has none.
+            let is_named = rank.is_some() && instance.run.is_none();
+            entry.is_running &= is_named;
+            entry.is_ready &= is_named;
             ranked.push((entry, rank));
         }
     }

@@ -23,7 +23,7 @@ impl Task {
     pub(crate) fn observed(&mut self, facts: Option<&ContainerFacts>, cx: &mut Context<'_>) {
         match (self.phase.clone(), facts) {
             (Phase::Unseen { last, after_outage }, facts) => {
-                self.adopt(facts, last.state, after_outage, cx)
+                self.adopt(facts, self.state_before_loss(last.state), after_outage, cx)
             }
             (Phase::Ended { .. } | Phase::Backoff { .. }, Some(facts)) if facts.running => {
                 self.adopt_running(facts, None, cx);
@@ -36,7 +36,7 @@ impl Task {
                 self.checks.set_paused(facts.paused, cx.now.mono);
                 if !facts.running {
                     self.exited(facts.exit_code.unwrap_or_default(), cx);
-                } else if self.confirm_disconnected() {
+                } else if !self.is_job && self.confirm_disconnected() {
                     self.phase = Phase::stop(AfterStop::Recreate, cx.now);
                 }
             }
@@ -76,6 +76,10 @@ impl Task {
         let Some(facts) = facts else {
             self.forget_container();
             self.phase = Phase::without_container(before);
+            let may_have_run = self.is_job && self.instance.status.container_id.is_some();
+            if may_have_run && self.is_wanted() && !before.has_ended() {
+                self.exited_unseen(cx);
+            }
             return;
         };
         if before == InstanceState::Draining || !self.is_wanted() {
@@ -119,7 +123,7 @@ impl Task {
             self.joined = runs.into_iter().map(|(id, at)| (id, at.min(mine.or(at)))).collect();
         }
         let verdict = self.checks.verdict();
-        let unhealthy = verdict == HealthStatus::Unhealthy;
+        let unhealthy = verdict == HealthStatus::Unhealthy && !self.is_job;
         self.phase = match before {
             Some(InstanceState::Running) if unhealthy => {
                 self.fault = Some(self.checks.fault());
@@ -146,7 +150,8 @@ impl Task {
     /// Adopts a container that exited while the daemon or the engine was down.
     ///
     /// If the engine or the host has restarted since, the exit code says nothing: most programs exit
-    /// with 0 when they are told to stop. Such an exit is no completion and uses up no attempt.
+    /// with 0 when they are told to stop. Such an exit is no completion, and uses up an attempt only
+    /// of a job.
     fn adopt_exited(
         &mut self,
         facts: &ContainerFacts,
@@ -165,11 +170,13 @@ impl Task {
         let is_revived = (after_outage || was_stopped) && self.was_exhausted_from_outside();
         let is_looping =
             self.fault.as_ref().is_some_and(is_own_exit) && !after_outage && !was_stopped;
+        let is_counted = after_outage && self.is_restart_due(before) && !self.has_one_attempt();
         match before {
             InstanceState::Completed => self.phase = Phase::Ended { completed: true },
             InstanceState::Failed if !is_revived => self.phase = Phase::Ended { completed: false },
             // A restart of the daemon must not cut the back-off of a crash loop short.
             _ if is_looping || !restarts => self.exited(code, cx),
+            _ if self.is_job && !is_counted => self.exited(code, cx),
             _ => {
                 let fault = exit_fault(code, facts.oom_killed, self.restarts);
                 self.exit_code = Some(code);
@@ -181,9 +188,10 @@ impl Task {
 
     /// Returns true if the instance has or declares a port. A server is not expected to complete.
     pub(crate) fn is_server(&self) -> bool {
-        !self.listening.is_empty()
+        let has_port = !self.listening.is_empty()
             || !self.service.ports.is_empty()
-            || self.routed_ports().next().is_some()
+            || self.routed_ports().next().is_some();
+        has_port && !self.is_job
     }
 
     /// Returns true if the last exit was handled, and the instance waited for its next start.
@@ -201,6 +209,7 @@ impl Task {
     pub(crate) fn was_exhausted_from_outside(&self) -> bool {
         self.fault.as_ref().is_some_and(|fault| {
             fault.code == ErrorCode::RestartExhausted
+                && !self.is_job
                 && (fault.detail(INTERRUPTED).is_some() || fault.detail("op").is_some())
         })
     }

@@ -60,6 +60,8 @@ pub struct RuntimeCore {
     /// Networks or volumes may have become unused.
     needs_gc: bool,
     may_be_stale: bool,
+    /// The runs for whose start a client waits.
+    clients: BTreeSet<InstanceId>,
     addresses: AddressAllocator,
     /// Status of the firewall, or `None` before its first report.
     isolation: Option<Result<(), Fault>>,
@@ -92,6 +94,7 @@ impl RuntimeCore {
             timers_handled_at: None,
             needs_gc: false,
             may_be_stale: false,
+            clients: BTreeSet::new(),
             addresses: AddressAllocator::default(),
             isolation: None,
             mtu: DEFAULT_MTU,
@@ -116,6 +119,8 @@ impl RuntimeCore {
             Input::Mesh(mesh) => self.node.set_mesh(mesh),
             Input::Condition(condition, is_set) => self.node.set_condition(condition, is_set),
             Input::DiskSampled { used, available } => self.node.disk_sampled(used, available),
+            Input::Client { instance, is_waiting: true } => _ = self.clients.insert(instance),
+            Input::Client { instance, is_waiting: false } => _ = self.clients.remove(&instance),
             Input::Mtu(mtu) => self.mtu = mtu,
             Input::EngineUp(facts) => {
                 // Events may have been missed before this connection.
@@ -226,6 +231,8 @@ impl RuntimeCore {
             host: &self.host,
             settings: &self.settings,
             state,
+            may_be_stale: self.may_be_stale,
+            clients: &self.clients,
             engine: self.node.engine(),
             namespaces: NamespaceHosts::of(&self.tasks),
             bridge_config: self.bridge_config(),

@@ -259,6 +259,8 @@ pub struct ContainerPlan {
     /// Anonymous volumes, those of the image too, are named after the replica and outlive the
     /// container.
     pub keeps_anonymous_volumes: bool,
+    /// The container starts only with a client, and its input ends with that client's.
+    pub is_attached: bool,
     /// Networks in attach order.
     pub endpoints: Vec<Endpoint>,
     /// Container whose network namespace is shared, for `network_mode: service:`.

@@ -2,13 +2,14 @@
 
 use crate::graceful_stop::AfterStop;
 use crate::health::Checks;
+use crate::job::exit_code_of_failed_start;
 use crate::lifecycle::{Context, engine_fault};
 use crate::operations::Subject;
 use crate::restart_policy::{RestartDecision, exit_fault, interrupted};
 use crate::task::{Container, Phase, Task};
 use crate::{ContainerFacts, Effect, EngineEvent, EngineFault, ExecOutcome, Health, PullFault};
 use jaco_kit_core::{Now, OpId};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use std::time::Duration;
 
 /// Exit code assumed when the real one is unknown: 128 + SIGKILL.
@@ -125,6 +126,10 @@ impl Task {
             self.give_up_addresses(cx);
             return Phase::stop(AfterStop::Recreate, cx.now);
         }
+        if fault.op == EngineFault::CONNECT && self.is_job {
+            // The process may have started, and may even have ended.
+            return Phase::Inspecting { op: None, at: self.retries.retry_at(cx.now.mono, None) };
+        }
         if fault.op == EngineFault::CONNECT {
             // The engine is at fault, so this is neither an attempt nor a restart.
             self.restarts = self.restarts.saturating_sub(1);
@@ -132,6 +137,9 @@ impl Task {
             return Phase::Backoff { until: self.retries.retry_at(cx.now.mono, None) };
         }
         self.retries.start_failures += 1;
+        if self.is_job {
+            self.exit_code = exit_code_of_failed_start(&fault.reason).map(i64::from);
+        }
         match self.decide_restart(UNKNOWN_EXIT_CODE, Duration::ZERO, engine_fault(fault), cx) {
             RestartDecision::RestartAfter(wait) => Phase::Backoff { until: cx.now.mono.plus(wait) },
             RestartDecision::Completed
@@ -177,6 +185,9 @@ impl Task {
     ) {
         match self.phase.clone() {
             Phase::Inspecting { op: Some(of), at } if of == op => match result {
+                Ok(Some(facts)) if facts.never_started && self.is_job => {
+                    self.phase = Phase::Created;
+                }
                 Ok(Some(facts)) => {
                     self.update_container(&facts);
                     self.phase = Phase::Verifying { since: cx.now.mono };
@@ -225,6 +236,8 @@ impl Task {
                     self.mark_healthy(cx.now);
                 }
             }
+            // The event can arrive after a short job has ended.
+            EngineEvent::Started if self.is_job => {}
             EngineEvent::Started => {
                 // The container was started externally, for example by `docker start`.
                 if matches!(self.phase, Phase::Backoff { .. } | Phase::Ended { .. }) {
@@ -238,6 +251,10 @@ impl Task {
     }
 
     fn died(&mut self, code: i64, cx: &mut Context<'_>) {
+        if self.is_job {
+            // A short job ends before its first inspection.
+            self.started_at.get_or_insert(WallMs(cx.now.wall.0));
+        }
         match self.phase {
             Phase::PostStart { .. }
             | Phase::Inspecting { .. }
@@ -267,7 +284,8 @@ impl Task {
     /// Handles an exit that this core did not request.
     pub(crate) fn exited(&mut self, code: i64, cx: &Context<'_>) {
         let ready = match self.phase {
-            Phase::Ready { since } => cx.now.mono.since(since),
+            // A long attempt of a job counts like a short one.
+            Phase::Ready { since } if !self.is_job => cx.now.mono.since(since),
             _ => Duration::ZERO,
         };
         let oom_killed = self.container.as_ref().is_some_and(|c| c.oom_killed);
@@ -282,6 +300,12 @@ impl Task {
                 Phase::Ended { completed: false }
             }
         };
+    }
+
+    /// Handles the end of a process whose container is gone.
+    pub(crate) fn exited_unseen(&mut self, cx: &Context<'_>) {
+        self.is_signalled |= self.is_job;
+        self.exited(self.exit_code.unwrap_or(UNKNOWN_EXIT_CODE), cx);
     }
 
     /// Handles the removal of the container.
@@ -299,7 +323,7 @@ impl Task {
             | Phase::Ready { .. }
             | Phase::Degraded { .. } => {
                 // Back off, to avoid a tight loop with a tool that keeps removing the container.
-                self.exited(self.exit_code.unwrap_or(UNKNOWN_EXIT_CODE), cx);
+                self.exited_unseen(cx);
             }
             Phase::Unseen { .. }
             | Phase::Idle

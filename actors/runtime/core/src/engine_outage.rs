@@ -142,7 +142,7 @@ impl Task {
                     InstanceState::Running => InstanceState::Degraded,
                     other => other,
                 };
-                let fails = self.is_failing(&last, cx);
+                let fails = !self.is_job && self.is_failing(&last, cx);
                 self.outage.status = fails.then(|| without_engine(state, last));
             }
             None => {
@@ -185,6 +185,7 @@ impl Task {
             || last.state == InstanceState::Lost
             || self.is_server()
             || match self.service.restart.condition {
+                _ if self.has_one_attempt() => false,
                 RestartCondition::Any => true,
                 RestartCondition::OnFailure | RestartCondition::UnlessCompleted => {
                     was_cut_off || is_between_runs

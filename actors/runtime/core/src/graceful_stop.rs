@@ -152,7 +152,7 @@ impl Task {
         let step = match stop.step {
             Step::Begin if cx.namespaces.has_leaving_guests(&container.id) => return None,
             Step::Begin if !container.running => Step::Stopped,
-            Step::Begin if stop.is_final() => match self.drain_times(cx) {
+            Step::Begin if stop.is_final() && !self.is_job => match self.drain_times(cx) {
                 Some((least, most)) => Step::Drain {
                     until: cx.now.mono.plus(least.min(most)),
                     limit: cx.now.mono.plus(most),

@@ -35,6 +35,11 @@ pub enum Input {
     Mesh(MeshFacts),
     /// This node's WireGuard endpoints and its other host addresses, for the node report.
     HostAddresses(Vec<SocketAddr>, Vec<Ipv4Addr>),
+    /// A client has begun or ceased to wait for the start of an attached run.
+    Client {
+        instance: InstanceId,
+        is_waiting: bool,
+    },
     /// A proposal was applied or rejected, or its result is unknown.
     Proposed {
         op: OpId,
@@ -135,6 +140,7 @@ impl Queued for Input {
             Input::HostAddresses(..) => Policy::Newest("addresses"),
             Input::EngineUp(_) | Input::EngineDown { .. } => Policy::Change("engine"),
             Input::Event { .. }
+            | Input::Client { .. }
             | Input::Proposed { .. }
             | Input::LeaseRenewed { .. }
             | Input::Observed { .. }

@@ -21,6 +21,8 @@ pub enum Label {
     SpecHash,
     /// Comma-separated names of the replica's anonymous volumes that a container mounts.
     AnonymousVolumes,
+    /// The id of the run that a job's container was created for.
+    Run,
     /// The compose key of a network.
     Network,
     Subnet,
@@ -43,6 +45,7 @@ impl Label {
             Label::RaftIndex => "jaco.raft_index",
             Label::SpecHash => "jaco.spec_hash",
             Label::AnonymousVolumes => "jaco.anonymous_volumes",
+            Label::Run => "jaco.run",
             Label::Network => "jaco.network",
             Label::Subnet => "jaco.subnet",
             Label::BridgeRevision => "jaco.bridge_rev",

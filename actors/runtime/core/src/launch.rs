@@ -153,6 +153,7 @@ impl Task {
             || self.awaits_firewall(cx)
             || self.awaits_lease(cx)
             || self.awaits_record(cx)
+            || self.awaits_job_start(cx)
             || !owns_data && cx.ops.launches() >= cx.settings.max_concurrent_starts
         {
             return None;

@@ -82,7 +82,7 @@ impl Task {
         // The leader relies on `leased`, so the watchdog is armed before it is reported and
         // disarmed only after it is withdrawn.
         self.leased = is_needed && (is_reported || lease.renewed.is_some());
-        let specs = state.current_specs_of(&self.instance);
+        let specs = state.current_specs_of(&self.instance).filter(|_| !self.is_job);
         let partition =
             specs.and_then(|(_, service)| service.partition_grace).map(|grace| grace.std());
         let singleton = (is_needed || is_reported).then_some(lease::STOP_AFTER);

@@ -22,6 +22,7 @@ mod garbage_collect;
 mod graceful_stop;
 mod health;
 mod input;
+mod job;
 mod labels;
 mod launch;
 mod lease;
@@ -50,6 +51,7 @@ pub use input::{
     Observation, ObservedNetwork, ObservedVolume, Processes, PullFault, PullReason,
 };
 pub use jaco_state::ownership::{DataMount, SHARE_LABEL, Writer};
+pub use job::exit_code_of_failed_start;
 pub use labels::Label;
 pub use node_status::Condition;
 pub use resolv_conf::inherit_search;

@@ -28,6 +28,10 @@ pub(crate) struct Context<'a> {
     pub(crate) host: &'a Host,
     pub(crate) settings: &'a Settings,
     pub(crate) state: &'a State,
+    /// The state may lack acknowledged writes.
+    pub(crate) may_be_stale: bool,
+    /// The runs for whose start a client waits.
+    pub(crate) clients: &'a BTreeSet<InstanceId>,
     /// `None` while the engine is down.
     pub(crate) engine: Option<&'a EngineFacts>,
     pub(crate) namespaces: NamespaceHosts,
@@ -69,8 +73,12 @@ impl Task {
             Phase::Pulling { op, since } => self.while_pulling(op, since, cx),
             Phase::Waiting { until } => (cx.now.mono >= until).then_some(Phase::Idle),
             Phase::Preparing => self.while_preparing(cx),
-            Phase::Created => self.while_created(cx),
+            Phase::Created => self.give_up_on_client(cx).or_else(|| self.while_created(cx)),
             Phase::Inspecting { op: None, at } if cx.now.mono >= at => Some(self.inspect(cx)),
+            Phase::Verifying { .. } | Phase::Degraded { .. } if self.is_job => {
+                Some(self.mark_ready(cx.now))
+            }
+            Phase::Ready { .. } if self.is_job => self.stop_if_required(cx),
             Phase::Verifying { since } => self.while_verifying(since, cx),
             Phase::Ready { .. } => self.while_ready(cx),
             Phase::Degraded { since, .. } => self.while_degraded(since, cx),
@@ -254,6 +262,7 @@ impl Task {
                 AfterStop::Restart(Duration::ZERO)
             }
             HostStatus::Unchanged => return None,
+            _ if self.has_one_attempt() => return Some(self.end_without_host(cx)),
             HostStatus::Restarted => AfterStop::Restart(Duration::ZERO),
             HostStatus::Replaced => AfterStop::Recreate,
         };
@@ -324,6 +333,7 @@ impl Task {
         let policy = &self.service.restart;
         let was_stopped = self.is_signalled
             || (policy.condition == RestartCondition::UnlessCompleted
+                && !self.is_job
                 && !self.listening.is_empty());
         let succeeded = code == 0 && !was_stopped;
         let decision = self.retries.after_exit(policy, succeeded, ready, cx.settings);

@@ -50,7 +50,9 @@ pub(crate) fn container(
         image: instance.image.exact_name(),
         spec: crate::template::fill(state, instance, &record.spec, service),
         keeps_anonymous_volumes: state.feature_level() >= level::COMPOSE
+            && instance.run.is_none()
             && !service.has_explicit_start_first(),
+        is_attached: instance.run.as_ref().is_some_and(|run| run.attached),
         service: instance.service.clone(),
         labels: container_labels(cluster, state, instance, spec),
         mounts: planned_mounts(
@@ -179,6 +181,7 @@ fn container_labels(
         Label::RaftIndex.entry(state.applied_index),
         Label::SpecHash.entry(&instance.spec_hash),
     ]);
+    labels.extend(state.run_of(instance).map(|run| Label::Run.entry(&run.id)));
     labels
 }
 
@@ -220,7 +223,8 @@ fn endpoints(
     }
     let plan = |(position, attachment): (usize, &NetworkAttachment)| {
         // A container that is attached by hand has only the engine's resolver to find a service.
-        let mut aliases = vec![instance.service.to_string(), instance.id.replica.to_string()];
+        let mut aliases = vec![instance.id.replica.to_string()];
+        aliases.extend(instance.run.is_none().then(|| instance.service.to_string()));
         aliases.extend(attachment.aliases.iter().cloned());
         aliases.sort();
         aliases.dedup();

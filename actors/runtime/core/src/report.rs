@@ -37,6 +37,8 @@ enum Key {
 struct Entry {
     /// The instance's local state and the time it was entered.
     current: Option<(InstanceState, WallMs)>,
+    /// The instance is a job with a container, whose start and dependants wait for its reports.
+    is_awaited: bool,
     /// Start of the unreported difference.
     differs_since: Option<Mono>,
     sent: Option<Payload>,
@@ -86,6 +88,7 @@ impl Reporter {
                 let since = if stored { status.since } else { WallMs(now.wall.0) };
                 entry.current = Some((view.state, since));
             }
+            entry.is_awaited = task.is_job && task.is_wanted() && task.container.is_some();
             let stored = Status::of(&task.instance);
             entry.compare(now.mono, &Payload::Instance(view.clone()), stored == view);
             if !reachable(&stored, &view) {
@@ -162,6 +165,7 @@ impl Entry {
     fn new(seed: u64) -> Entry {
         Entry {
             current: None,
+            is_awaited: false,
             differs_since: None,
             sent: None,
             arrival_time: Mono(0),
@@ -192,7 +196,7 @@ impl Entry {
     fn due(&self, settings: &Settings) -> Option<Mono> {
         let since = self.differs_since.filter(|_| !self.is_in_flight)?;
         // Traffic and the next rollout step wait for a report of readiness.
-        let is_urgent = self.current.is_some_and(|(state, _)| state.is_ready());
+        let is_urgent = self.is_awaited || self.current.is_some_and(|(state, _)| state.is_ready());
         let window = if is_urgent { settings.report_window / 10 } else { settings.report_window };
         Some(since.plus(window).max(self.next_allowed_at(settings)))
     }

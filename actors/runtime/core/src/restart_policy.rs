@@ -46,11 +46,12 @@ pub(crate) enum RestartDecision {
 
 impl RestartState {
     /// Starts without failures, or with the restart count from the replicated state if the replica
-    /// was in back-off.
+    /// was in back-off or is a job.
     pub(crate) fn new(
         id: &InstanceId,
         policy: &RestartPolicy,
         status: &InstanceStatus,
+        is_job: bool,
         settings: &Settings,
         seed: u64,
     ) -> RestartState {
@@ -64,7 +65,7 @@ impl RestartState {
             refundable: 0,
             start_failures: 0,
         };
-        if status.fault.as_ref().is_some_and(is_own_exit) {
+        if is_job || status.fault.as_ref().is_some_and(is_own_exit) {
             retries.attempts = status.restarts;
             // Nine doublings reach the limit from the usual first delay.
             for _ in 0..status.restarts.min(9) {

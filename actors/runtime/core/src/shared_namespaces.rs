@@ -61,7 +61,8 @@ impl NamespaceHosts {
             service: task.instance.service.clone(),
             slot: task.instance.slot.clone(),
             wanted: task.is_wanted(),
-            run: task.run(),
+            // A one-off run is no host.
+            run: task.run().filter(|_| task.instance.run.is_none()),
             joined: task.joined.clone(),
             has_container: task.container.is_some() && !matches!(task.phase, Phase::Gone),
             probe_target: task.probe_target(),

@@ -39,7 +39,8 @@ use std::time::Duration;
 /// | `Gone` | stopped | never |
 ///
 /// A retired instance moves to `Stopping`, or to `Gone` if it has no container. In `Unseen`,
-/// `Creating` and `Starting` it first waits for the engine's response.
+/// `Creating` and `Starting` it first waits for the engine's response. A job passes through
+/// `Verifying` at once; see `job.rs`.
 #[derive(Clone, Debug)]
 pub(crate) enum Phase {
     /// The engine has not been observed since it came up.
@@ -180,6 +181,10 @@ pub(crate) struct Task {
     pub(crate) service: Arc<ServiceSpec>,
     /// The instance is still in the replicated state.
     pub(crate) listed: bool,
+    /// The instance is a job or a run, which its exit code judges.
+    pub(crate) is_job: bool,
+    /// The time at which an attached run fails for lack of a client.
+    pub(crate) client_due: Option<Mono>,
     pub(crate) phase: Phase,
     pub(crate) container: Option<Container>,
     /// Id of the last removed container, which a stale observation may still list.
@@ -228,13 +233,16 @@ impl Task {
         instance: Arc<Instance>,
         record: Arc<RevisionRecord>,
         retries: RestartState,
+        is_job: bool,
     ) -> Option<Task> {
-        let service = Arc::new(record.spec.services.get(&instance.service)?.clone());
+        let service = Arc::new(instance.spec_in(&record.spec)?.clone());
         let status = &instance.status;
         Some(Task {
             phase: Phase::Unseen { last: Box::new(Status::of(&instance)), after_outage: false },
             service,
             listed: true,
+            is_job,
+            client_due: None,
             container: None,
             removed_container: None,
             reserved_addresses: BTreeSet::new(),
@@ -350,7 +358,7 @@ impl Task {
             started_at_ms: facts.started_at_ms,
             addresses,
         });
-        if facts.running {
+        if facts.running || self.is_job {
             self.started_at = facts.started_at_ms.map(WallMs).or(self.started_at);
         }
         self.checks.healthcheck.clone_from(&facts.slow_healthcheck);
@@ -412,6 +420,7 @@ impl Task {
         match &self.phase {
             Phase::Pulling { since, .. } => Some(since.plus(settings.pull_timeout)),
             Phase::Waiting { until } | Phase::Backoff { until } => Some(*until),
+            Phase::Ready { .. } if self.is_job => None,
             Phase::Verifying { .. } if self.checks.is_overdue => self.checks.deadline(),
             Phase::Verifying { since } => {
                 let limit = since.plus(self.checks.start_limit(&self.service).std());
@@ -425,7 +434,7 @@ impl Task {
             }
             Phase::Inspecting { op: None, at } => Some(*at),
             Phase::Stopping(stop) => stop.deadline(),
-            Phase::Created => self.data_check.deadline(),
+            Phase::Created => self.client_due.or(self.data_check.deadline()),
             Phase::Unseen { .. }
             | Phase::Idle
             | Phase::Preparing

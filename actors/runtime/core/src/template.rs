@@ -6,7 +6,7 @@ use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_state::State;
 use std::sync::Arc;
 
-/// Returns the spec with the templates of this instance's container expanded.
+/// Returns the spec with this instance's own service, and the templates of its container expanded.
 pub(crate) fn fill(
     state: &State,
     instance: &Instance,
@@ -14,6 +14,9 @@ pub(crate) fn fill(
     service: &ServiceSpec,
 ) -> Arc<DeploymentSpec> {
     let mut spec = spec.clone();
+    if instance.run.is_some() {
+        Arc::make_mut(&mut spec).services.insert(instance.service.clone(), service.clone());
+    }
     let mut texts = service.container.environment.values().chain(&service.container.hostname);
     if state.feature_level() >= level::COMPOSE
         && (service.container.expands_mounts || texts.any(|text| text.contains("{{")))

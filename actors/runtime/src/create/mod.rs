@@ -151,6 +151,7 @@ pub fn create_request(
         exposed_ports: network.exposed,
         tty: Some(spec.tty),
         open_stdin: Some(spec.stdin_open),
+        stdin_once: plan.is_attached.then_some(true),
         env: Some(environment(&spec.environment)),
         cmd: spec.command.clone().filter(|command| !command.is_empty()),
         entrypoint: spec.entrypoint.clone(),

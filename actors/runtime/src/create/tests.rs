@@ -153,6 +153,7 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
     ContainerPlan {
         required_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
+        is_attached: false,
         instance: "shop-web-0.g3".parse().unwrap(),
         image: "sha256:abc".to_owned(),
         spec: Arc::new(spec),

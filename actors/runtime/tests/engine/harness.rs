@@ -166,6 +166,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         Input::StateChanged(_)
         | Input::StateMayBeStale(_)
         | Input::Isolation(_)
+        | Input::Client { .. }
         | Input::Mtu(_)
         | Input::DiskSampled { .. }
         | Input::Condition(..)
@@ -190,6 +191,7 @@ pub(crate) fn plan(instance: &str, container: ContainerSpec) -> ContainerPlan {
         label("spec_hash", "hash".to_owned()),
     ]);
     ContainerPlan {
+        is_attached: false,
         required_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
         instance,

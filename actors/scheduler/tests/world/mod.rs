@@ -2,6 +2,7 @@
 
 #![expect(dead_code, reason = "each test binary uses a part of it")]
 
+pub(crate) mod runs;
 pub(crate) mod specs;
 
 use jaco_fixtures as fixtures;
@@ -39,6 +40,11 @@ impl World {
 
     /// Like [`World::new`], with a custom IPAM configuration or none.
     pub(crate) fn with_ipam(n_nodes: usize, ipam: Option<Ipam>) -> World {
+        World::at_level(n_nodes, ipam, level::NEWEST)
+    }
+
+    /// Like [`World::with_ipam`], at the given feature level.
+    pub(crate) fn at_level(n_nodes: usize, ipam: Option<Ipam>, level: u32) -> World {
         let mut world = World {
             state: State::default(),
             scheduler: Scheduler::new(Settings::default(), 1),
@@ -53,7 +59,7 @@ impl World {
         for index in 1..n_nodes {
             world.put_node(node(index));
         }
-        world.send(Command::raise_level(level::NEWEST)).unwrap();
+        world.send(Command::raise_level(level)).unwrap();
         let effects = world.scheduler.step(world.clock(), Input::Leadership(true));
         assert!(effects.is_empty());
         world
@@ -145,6 +151,16 @@ impl World {
         self.run(effects)
     }
 
+    /// Like [`World::pass`], but the nodes report before its commands are applied.
+    pub(crate) fn race(&mut self) -> Vec<Command> {
+        let input = Input::StateChanged { state: Arc::new(self.state.clone()), dirty: Dirty::All };
+        let mut effects = self.scheduler.step(self.clock(), input);
+        self.now += 50;
+        effects.extend(self.scheduler.wake(self.clock()));
+        self.simulate_nodes();
+        self.run(effects)
+    }
+
     /// Applies the proposals and feeds the results back to the scheduler.
     pub(crate) fn run(&mut self, effects: Vec<Effect>) -> Vec<Command> {
         let mut commands = Vec::new();
@@ -229,7 +245,7 @@ impl World {
         let Some(record) = self.state.revision(&instance.deployment, instance.revision) else {
             return Vec::new();
         };
-        let mounts = &record.spec.services[&instance.service].container.mounts;
+        let mounts = &instance.spec_in(&record.spec).unwrap().container.mounts;
         let keys = mounts.iter().filter_map(|mount| match &mount.kind {
             MountKind::Volume { volume, .. } => Some(volume),
             _ => None,
@@ -341,6 +357,7 @@ fn describe_step(world: &World, step: &Step) -> String {
         }
         Step::Purge { deployment } => format!("purge {deployment}"),
         Step::ReleaseBlock { scope, node } => format!("release {scope} on {node}"),
+        Step::Run { change } => runs::describe_step(world, change),
     }
 }
 

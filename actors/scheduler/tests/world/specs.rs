@@ -2,9 +2,10 @@
 
 use jaco_fixtures as fixtures;
 use jaco_model::spec::{
-    Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, FailureAction, Mount,
-    MountKind, NetworkMode, NodeLossAction, PlacementPolicy, PortMode, PortSpec, Preference,
-    RestartCondition, ServiceMode, ServiceSpec, UpdateOrder, VolumeSpec,
+    Concurrency, Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, FailureAction,
+    FileMount, FileSource, Mount, MountKind, NetworkMode, NodeLossAction, ObjectKind, ObjectRef,
+    PlacementPolicy, PortMode, PortSpec, Preference, RestartCondition, Schedule, ServiceMode,
+    ServiceSpec, UpdateOrder, VolumeSpec,
 };
 use jaco_model::{Millis, NodeName, ServiceName, name};
 
@@ -53,6 +54,7 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "volume" => mount(deployment, service, value),
         "bind" => bind(service, value),
         "file" => service.container.files.push(fixtures::project_file("users.txt", value)),
+        "secret" => service.container.files.push(secret(value)),
         "recreate" => {
             let grace = Some(Millis::secs(number()));
             deployment.volumes.values_mut().for_each(|volume| volume.recreate_after = grace);
@@ -65,7 +67,37 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
 
         "ends" => service.restart.condition = RestartCondition::None,
         "stays" => service.on_node_loss.action = NodeLossAction::Wait,
+        "job" => set_job(service, value),
         _ => set_placement(service, key, value),
+    }
+}
+
+/// `job`, or with settings `job=always,concurrent:2`.
+fn set_job(service: &mut ServiceSpec, settings: &str) {
+    let job = service.job.get_or_insert_default();
+    (service.restart.condition, service.restart.max_attempts) =
+        (RestartCondition::OnFailure, Some(2));
+    for setting in settings.split_terminator(',') {
+        match setting.split_once(':').unwrap_or((setting, "")) {
+            ("always", _) => job.always = true,
+            ("retry", _) => job.retries_on_node_loss = true,
+            ("rollback", action) => job.runs_on_rollback = Some(action == "run"),
+            ("concurrent", limit) => job.max_concurrent = limit.parse().ok(),
+            ("nightly", _) => {
+                service.mode = ServiceMode::Replicated { replicas: 0 };
+                service.schedules.push(Schedule {
+                    name: String::new(),
+                    expression: "0 3 * * *".to_owned(),
+                    timezone: "UTC".to_owned(),
+                    concurrency: Concurrency::Forbid,
+                    starting_deadline: None,
+                    command: None,
+                    user: None,
+                    in_replica: false,
+                });
+            }
+            _ => panic!("no such job setting: {setting}"),
+        }
     }
 }
 
@@ -130,6 +162,12 @@ fn mount(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str) 
     service.update.order = UpdateOrder::StopFirst;
     service.update.max_unavailable = 1;
     service.rollback.order = UpdateOrder::StopFirst;
+}
+
+fn secret(name: &str) -> FileMount {
+    let (kind, name) = (ObjectKind::Secret, name.to_owned());
+    let object = ObjectRef { kind, name, external: true, uid: 0, gid: 0, mode: 0o400 };
+    FileMount { source: FileSource::Object(object), ..fixtures::project_file("secret", "1") }
 }
 
 fn bind(service: &mut ServiceSpec, source: &str) {

@@ -6,7 +6,7 @@
 use super::Tx;
 use jaco_model::access::Rights;
 use jaco_model::access::TokenScope::{self, Admin, Deploy, DeployOne, Read};
-use jaco_model::command::{Command, ResourceChange, RestartTarget};
+use jaco_model::command::{Command, ResourceChange, RestartTarget, RunChange};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Identity};
 
 /// Fails with `forbidden` unless `rights` allow everything that `scope` does.
@@ -49,6 +49,17 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
             Deploy
         }
         Command::ChangeResource { change } => scope_of_change(change),
+        Command::ChangeRuns { change } => match &**change {
+            RunChange::Start(new) => DeployOne(new.deployment.clone()),
+            RunChange::Cancel { run } => {
+                owner_or(tx.state.runs.get(run).map(|it| &it.deployment), Deploy)
+            }
+            RunChange::RunSchedule { schedule } => DeployOne(schedule.deployment.clone()),
+            RunChange::Pause { schedules, .. } => {
+                let mut scopes = schedules.iter().map(|it| DeployOne(it.deployment.clone()));
+                return scopes.try_for_each(|it| require_scope(tx.rights(), tx.identity, &it));
+            }
+        },
 
         Command::RemoveVolume { .. }
         | Command::AdoptVolume { .. }
@@ -79,6 +90,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::ChangeKeyring { .. }
         | Command::Witness { .. }
         | Command::ReportNode { .. }
+        | Command::ReportExec { .. }
         | Command::Report { .. } => Admin,
     };
     require_scope(tx.rights(), tx.identity, &required)

@@ -3,7 +3,7 @@
 //! Timestamps stored while the clock was wrong would lie in the future, so they are rewritten. Past
 //! events move to just before the new time and keep their order, which the scheduler relies on.
 //! Deadlines keep their remaining duration. External timestamps, such as the expiry of a
-//! certificate, do not change.
+//! certificate or the times of a schedule, do not change.
 
 use super::Tx;
 use crate::State;
@@ -21,6 +21,7 @@ pub(super) fn set_back(tx: &mut Tx<'_>, to: WallMs) -> Result<Reply, Fault> {
     if to >= from {
         return Ok(Reply::Done);
     }
+    super::runs::set_back(tx, to);
     let mut past = BTreeSet::from([cluster.created_at]);
     visit_all(tx.state, &mut |time| {
         if *time <= from {

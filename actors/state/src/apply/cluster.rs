@@ -40,6 +40,7 @@ pub(super) fn init_cluster(tx: &mut Tx<'_>, init: &InitCluster) -> Result<Reply,
         settings: BTreeMap::new(),
         paused: false,
         backed_up_at: None,
+        last_run: None,
     });
     let mesh_address = address::free_mesh_address(tx)?;
     tx.state.put(Node { mesh_address, ..init.node.clone() });
@@ -80,6 +81,7 @@ pub(super) fn set_level(tx: &mut Tx<'_>, cluster: ClusterMeta, level: u32) {
     backfill_down_times(tx);
     volume::assign_all_owners(tx);
     slot_address::allocate_all(tx);
+    super::runs::follow_all(tx);
     tx.events.push(Event::ClusterChanged);
     tx.audit(AuditType::FeatureLevelRaised, &[("level", level.to_string())]);
 }

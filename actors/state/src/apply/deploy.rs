@@ -3,7 +3,7 @@
 use super::node::invalid;
 use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
-use super::{Tx, being_deleted, conflicts, restart, shared_networks, stop, volume};
+use super::{Tx, being_deleted, conflicts, jobs, restart, shared_networks, stop, volume};
 use crate::Candidate;
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{AuditType, Deployment, ImagePin, RevisionRecord, RevisionStatus};
@@ -25,6 +25,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply,
         && current.images == request.images
         && *current.documents == request.documents
     {
+        jobs::request_for_apply(tx, name, current);
         let previous = deployment.and_then(|deployment| deployment.previous);
         let revision = current.number;
         return Ok(Reply::Revised { revision, previous, changed: false, restored: None });
@@ -41,6 +42,9 @@ pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply,
             replaced: RevisionStatus::Superseded,
         },
     );
+    if let Some(before) = &current {
+        jobs::request_for_apply(tx, name, before);
+    }
     volume::mark_adopted(tx, name);
     let facts = [("deployment", name.to_string()), ("revision", revision.to_string())];
     tx.audit(AuditType::Apply, &facts);
@@ -180,6 +184,7 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
             replaced,
         },
     );
+    jobs::request_for_rollback(tx, name);
     let mut facts = vec![
         ("deployment", name.to_string()),
         ("revision", revision.to_string()),

@@ -11,7 +11,7 @@ pub(super) use replica::{instance, instance_ended, waiting};
 
 use super::Tx;
 use crate::State;
-use jaco_model::entity::{ClusterEvent, EventId, EventType, Node, Rollout, RolloutState};
+use jaco_model::entity::{ClusterEvent, EventId, EventType, Node, Rollout, RolloutState, Run};
 use jaco_model::{DeploymentName, Fault, level};
 
 /// Maximum size of a message, in bytes.
@@ -59,6 +59,24 @@ pub(super) fn node(tx: &mut Tx<'_>, new: &Node) {
         let (host, from) = (Some(new.name.clone()), from.map(str::to_owned));
         record(tx, ClusterEvent { host, from, ..event(tx, EventType::Node, to, message) });
     }
+}
+
+/// Records a new run, or a new state of one.
+pub(super) fn run(tx: &mut Tx<'_>, new: &Run) {
+    let from = tx.state.runs.get(&new.id).map(|old| old.state);
+    if from == Some(new.state) {
+        return;
+    }
+    let to = new.state.as_str();
+    let event = ClusterEvent {
+        deployment: Some(new.deployment.clone()),
+        service: Some(new.service.clone()),
+        instance: new.instance.clone(),
+        host: new.host.clone(),
+        from: from.map(|it| it.as_str().to_owned()),
+        ..event(tx, EventType::Run, to, format!("{} {to}", new.id))
+    };
+    record(tx, caused_by(event, new.fault.as_ref()));
 }
 
 /// Records the end of a deletion.

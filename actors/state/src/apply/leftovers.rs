@@ -13,7 +13,11 @@ const CLEANUP_TIME: Millis = Millis::secs(600);
 /// cannot report.
 pub(super) fn ends_when_retired(tx: &Tx<'_>, instance: &Instance) -> bool {
     match tx.state.nodes.get(&instance.node) {
-        Some(node) => node.status == NodeStatus::Down && tx.state.outlives_node(instance),
+        Some(node) => {
+            let is_over = instance.run.is_some()
+                && tx.state.run_of(instance).is_none_or(|run| run.state.has_ended());
+            node.status == NodeStatus::Down && (is_over || tx.state.outlives_node(instance))
+        }
         None => true,
     }
 }

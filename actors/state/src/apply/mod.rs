@@ -24,6 +24,7 @@ mod events;
 mod folders;
 mod idempotency;
 mod image;
+mod jobs;
 mod keyring;
 mod leftovers;
 mod lost_data;
@@ -35,6 +36,7 @@ mod report;
 mod resource;
 mod restart;
 mod revisions;
+mod runs;
 mod scale;
 mod schedule;
 mod session;
@@ -127,6 +129,8 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::Stop { deployment, services } => stop::stop(tx, deployment, services),
         Command::Start { deployment, services } => stop::start(tx, deployment, services),
         Command::Restart { target, in_place } => restart::restart(tx, target, *in_place),
+        Command::ChangeRuns { change } => runs::change(tx, change),
+        Command::ReportExec { node, run, report } => runs::report_exec(tx, node, run, report),
         Command::RecordSession { kind, deployment, instance } => {
             Ok(session::record(tx, *kind, deployment, instance))
         }
@@ -237,7 +241,8 @@ impl<'a> Tx<'a> {
     }
 
     /// Stores an instance and emits an event if it changed. `from` is its previous state, if any.
-    fn put_instance(&mut self, instance: Instance, from: Option<InstanceState>) -> bool {
+    fn put_instance(&mut self, mut instance: Instance, from: Option<InstanceState>) -> bool {
+        runs::follow(self, &mut instance);
         let (id, to) = (instance.id.clone(), instance.status.state);
         events::instance(self, &instance);
         let changed = self.state.put(instance);

@@ -68,6 +68,7 @@ fn begin_lineage(tx: &mut Tx<'_>, recovery: Recovery) -> Result<(), Fault> {
     let cluster = tx.cluster()?;
     tx.state.put_cluster(ClusterMeta { epoch: recovery.lineage.epoch, ..cluster });
     tx.state.put(recovery);
+    super::runs::forget_due(tx);
     Ok(())
 }
 
@@ -105,6 +106,7 @@ pub(super) fn resume(tx: &mut Tx<'_>) -> Result<Reply, Fault> {
     let cluster = tx.cluster()?;
     if cluster.paused {
         tx.state.put_cluster(ClusterMeta { paused: false, ..cluster });
+        super::runs::skip_to_now(tx);
         tx.events.push(Event::ClusterChanged);
         tx.audit(AuditType::ClusterResume, &[]);
     }

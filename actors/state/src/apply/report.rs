@@ -52,7 +52,7 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
         let message = format!("{id} cannot go from {from} to {to}");
         return Err(Fault::new(ErrorCode::Internal, message).with("reason", "transition"));
     }
-    if report.has_anonymous_volumes {
+    if report.has_anonymous_volumes && instance.run.is_none() {
         super::volume::record_anonymous(tx, &instance);
     }
     // A first start waits for the report of its container, which may still be `pending`.
@@ -100,11 +100,14 @@ fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus 
 
 /// Moves an instance whose container is gone into the history of its slot. If the instance was not
 /// retired, the scheduler fills the empty slot with the next generation.
-pub(super) fn end_instance(tx: &mut Tx<'_>, instance: Instance, from: InstanceState) {
+pub(super) fn end_instance(tx: &mut Tx<'_>, mut instance: Instance, from: InstanceState) {
     let (id, deployment) = (instance.id.clone(), instance.deployment.clone());
     let (scopes, node) = (tx.state.scopes_of(&instance), instance.node.clone());
     super::events::instance_ended(tx, &instance, from);
+    instance.status.fault =
+        tx.state.stop_cause(&instance).or(instance.status.fault.as_ref()).cloned();
     tx.state.take::<Instance>(&id);
+    super::runs::instance_ended(tx, &instance);
     address::mark_idle(tx, &scopes, &node);
     if let Some(replica) = tx.state.replicas.get(&id.replica) {
         let mut replica = replica.as_ref().clone();

@@ -1,10 +1,10 @@
 //! The `restart` command: replaces instances, or restarts their containers in place.
 
 use super::scale::unknown_service;
-use super::{Tx, stop};
+use super::{Tx, jobs, stop};
 use crate::{ServiceKey, stopped_fault};
 use jaco_model::command::{Reply, RestartTarget};
-use jaco_model::entity::{AuditType, Desired, Replica, Rollout, RolloutState, Slot};
+use jaco_model::entity::{AuditType, Desired, InstanceState, Replica, Rollout, RolloutState, Slot};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, ServiceName, WallMs, level};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,10 +18,12 @@ pub(super) fn restart(
     start_stopped(tx, target)?;
     let mut instances = Vec::new();
     for replica in &replicas {
+        jobs::end_waiver(tx, &replica.deployment, &replica.service);
         let running = tx.state.instances_of(&replica.id).filter(|i| i.desired == Desired::Run);
         let running: Vec<_> = running.cloned().collect();
         instances.extend(running.iter().map(|instance| instance.id.clone()));
-        if in_place {
+        // A job runs again in a new container, after a run that is still going on.
+        if in_place && tx.state.job(&replica.deployment, &replica.service).is_none() {
             for instance in running {
                 let state = instance.status.state;
                 let mut instance = instance.as_ref().clone();
@@ -73,7 +75,12 @@ pub(super) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
             let has_failed = tx.state.instances_of(&replica.id).any(|instance| {
                 let status = &instance.status;
                 let has_crashed = instance.created_at >= began && status.restarts > 0;
-                instance.desired == Desired::Run && (status.fault.is_some() || has_crashed)
+                let has_recovered = tx.state.is_running_job(instance)
+                    || (status.state == InstanceState::Completed
+                        && tx.state.job_of(instance).is_some());
+                instance.desired == Desired::Run
+                    && (status.fault.is_some() || has_crashed)
+                    && !has_recovered
             });
             if has_failed {
                 request_replacement(tx, &replica);
@@ -103,9 +110,10 @@ pub(super) fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
 }
 
 /// Requests the replacement of the instances on `node`. The scheduler places them elsewhere.
+/// Jobs are left to the scheduler, because a request would repeat one that starts meanwhile.
 pub(super) fn replace_on(tx: &mut Tx<'_>, node: &NodeId) {
     let running = tx.state.instances_on(node).filter(|i| i.desired == Desired::Run);
-    let running = running.filter(|instance| !tx.state.outlives_node(instance));
+    let running = running.filter(|it| !tx.state.outlives_node(it) && tx.state.job_of(it).is_none());
     let replicas: BTreeSet<(ReplicaId, u64)> =
         running.map(|i| (i.id.replica.clone(), i.restart_nonce)).collect();
     for (id, nonce) in replicas {
@@ -136,13 +144,15 @@ fn facts(target: &RestartTarget) -> Vec<(&'static str, String)> {
     }
 }
 
-/// Returns the slots of a target, excluding services that are being removed.
+/// Returns the slots of a target, excluding services that are being removed. A job that a rollback
+/// has waived must be named.
 fn matching_slots(tx: &Tx<'_>, target: &RestartTarget) -> Result<Vec<Arc<Replica>>, Fault> {
     match target {
         RestartTarget::Deployment { deployment } => {
             tx.live_deployment(deployment)?;
             let spec = tx.state.current(deployment).map(|record| record.spec.clone());
             let services = spec.iter().flat_map(|spec| spec.services.keys());
+            let services = services.filter(|it| !tx.state.is_waived(deployment, it));
             Ok(services.flat_map(|service| slots(tx, deployment, service)).collect())
         }
         RestartTarget::Service { deployment, service } => {

@@ -1,7 +1,7 @@
 //! Creates the revisions of a deployment and prunes its history.
 
 use super::spec_hash::spec_hash;
-use super::{Tx, address};
+use super::{Tx, address, jobs, runs};
 use crate::{Counter, ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
@@ -17,7 +17,7 @@ pub(super) struct RevisionContent {
     pub(super) spec: Arc<DeploymentSpec>,
     pub(super) documents: Arc<Documents>,
     pub(super) images: BTreeMap<ServiceName, ImagePin>,
-    /// `None` keeps the deployment's origin.
+    /// Set by an apply only. `None` keeps the deployment's origin.
     pub(super) origin: Option<Origin>,
     pub(super) restored_from: Option<Revision>,
     /// Final status of the revision being replaced.
@@ -32,7 +32,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     let number = Revision(deployment.as_ref().map_or(1, |d| d.revision.0.saturating_add(1)));
     let hashes = hashes(tx.state, &content.spec, &content.images);
     let keeps_user = tx.state.feature_level() >= level::REVISION_USERS;
-    let record = RevisionRecord {
+    let mut record = RevisionRecord {
         number,
         summary: summary(current.as_deref(), &content, &hashes),
         with_anonymous_volumes: current
@@ -49,7 +49,9 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         status: RevisionStatus::Active,
         restored_from: content.restored_from,
         failure: None,
+        skipped_jobs: BTreeSet::new(),
     };
+    record.skipped_jobs = jobs::skipped(tx.state, &record, content.origin.is_some());
     let scale = deployment.as_ref().map(|d| kept_scale(&d.scale, &record.spec)).unwrap_or_default();
     let stopped = kept_stopped(tx.state, &record.spec);
     let origin = content.origin.or_else(|| deployment.as_ref().map(|d| d.origin.clone()));
@@ -71,6 +73,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     drop_rollouts(tx, &record.spec);
     tx.state.put(record);
     address::refresh(tx, &name);
+    runs::sync_schedules(tx, &name);
     prune_history(tx.state, &name);
     tx.mark_changed(&name);
     number
@@ -102,13 +105,14 @@ fn kept_anonymous(current: &RevisionRecord, spec: &DeploymentSpec) -> BTreeSet<S
     current.with_anonymous_volumes.iter().filter(is_kept).cloned().collect()
 }
 
-/// Returns the scale overrides of services whose replica count in the manifest is unchanged.
+/// Returns the scale overrides of services whose replica count in the manifest is unchanged. A
+/// scheduled service has no replicas.
 fn kept_scale(
     scale: &BTreeMap<ServiceName, ScaleOverride>,
     spec: &DeploymentSpec,
 ) -> BTreeMap<ServiceName, ScaleOverride> {
     let is_kept = |name: &ServiceName, over: &ScaleOverride| {
-        let mode = spec.services.get(name).map(|service| service.mode);
+        let mode = spec.services.get(name).filter(|it| !it.is_scheduled()).map(|it| it.mode);
         mode == Some(ServiceMode::Replicated { replicas: over.file })
     };
     scale.iter().filter(|(name, over)| is_kept(name, over)).map(|(n, o)| (n.clone(), *o)).collect()
@@ -158,7 +162,7 @@ fn drop_rollouts(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
 }
 
 /// Removes revisions beyond the history limit, except the current one, the previous one, and any
-/// that an instance still runs.
+/// that an instance or a run still needs.
 pub(super) fn prune_history(state: &mut State, name: &DeploymentName) {
     let (Some(deployment), Some(cluster)) = (state.deployments.get(name), &state.cluster) else {
         return;
@@ -173,6 +177,7 @@ pub(super) fn prune_history(state: &mut State, name: &DeploymentName) {
     let mut needed: BTreeSet<Revision> = running_revisions(state, name);
     needed.insert(deployment.revision);
     needed.extend(deployment.previous);
+    needed.extend(state.active_runs_of(name).map(|run| run.revision));
     for number in numbers.into_iter().take(n_surplus).filter(|number| !needed.contains(number)) {
         state.take::<RevisionRecord>(&(name.clone(), number));
     }

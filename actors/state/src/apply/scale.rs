@@ -52,6 +52,13 @@ pub(super) fn scale(
 /// Checks that the service can be scaled to `replicas`, and returns the count from the manifest.
 fn check_scalable(service: &ServiceSpec, replicas: u32) -> Result<u32, Fault> {
     let name = &service.name;
+    if service.is_scheduled() {
+        let message = format!("service \"{name}\" runs on a schedule, and has no replicas");
+        let fault = invalid(message, "replicas", "conflict").with("service", name.as_str());
+        return Err(
+            fault.with("hint", "`jaco cron run` starts it now, and `jaco cron pause` pauses it")
+        );
+    }
     let ServiceMode::Replicated { replicas: file } = service.mode else {
         let message = format!("service \"{name}\" is global: it has one replica on each node");
         return Err(invalid(message, "replicas", "conflict").with("service", name.as_str()));

@@ -5,9 +5,9 @@
 
 use super::report::end_instance;
 use super::revisions::kept_revisions;
-use super::{Tx, address, events, leftovers, next_generation, slot_address, volume};
+use super::{Tx, address, events, leftovers, next_generation, runs, slot_address, volume};
 use crate::store::Entity;
-use crate::{Counter, ServiceKey, State};
+use crate::{Counter, ServiceKey, State, shown_state};
 use jaco_model::command::{Reply, Step};
 use jaco_model::entity::{
     AuditType, Deployment, Desired, Instance, InstanceState, InstanceStatus, NodeStatus, Replica,
@@ -57,15 +57,16 @@ fn apply_step(tx: &mut Tx<'_>, step: &Step, free: &mut FreeIndexes) -> Result<()
         }
         Step::Purge { deployment } => purge(tx, deployment),
         Step::ReleaseBlock { scope, node } => address::release(tx, scope, node),
+        Step::Run { change } => runs::step(tx, change),
     }
 }
 
 /// Builds the error for a step whose preconditions no longer hold.
-fn stale(message: String) -> Fault {
+pub(super) fn stale(message: String) -> Fault {
     Fault::new(ErrorCode::Conflict, message).with("operation", "schedule")
 }
 
-fn not_found(kind: &str, name: impl std::fmt::Display) -> Fault {
+pub(super) fn not_found(kind: &str, name: impl std::fmt::Display) -> Fault {
     Fault::new(ErrorCode::NotFound, format!("there is no {kind} {name}"))
         .with("kind", kind)
         .with("name", name)
@@ -187,6 +188,7 @@ fn place(
         image,
         restart_nonce: replica.restart_nonce,
         in_place: 0,
+        run: None,
         desired: Desired::Run,
         created_at: tx.now,
         status: InstanceStatus::placed(tx.now),
@@ -207,6 +209,9 @@ fn place(
 
 fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
     let instance = tx.state.instances.get(id).ok_or_else(|| not_found("instance", id))?;
+    if must_finish(tx.state, instance) {
+        return Err(stale(format!("{id} is a job that may have started")));
+    }
     let state = instance.status.state;
     let ends = leftovers::ends_when_retired(tx, instance);
     let mut instance = Instance { desired: Desired::Stop, ..instance.as_ref().clone() };
@@ -222,6 +227,19 @@ fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
     }
     tx.put_instance(instance, Some(state));
     Ok(())
+}
+
+/// Returns true for a running job that the scheduler retires only if it has not seen its container
+/// yet. A stop, a deletion or an expired lease ends any job, and a successor may be withdrawn.
+fn must_finish(state: &State, job: &Instance) -> bool {
+    let precedes =
+        |old: &Instance| old.desired == Desired::Run && old.id < job.id && !state.is_finished(old);
+    state.is_running_job(job)
+        && job.run.is_none()
+        && !state.is_stopped(&job.deployment, &job.service)
+        && state.deployments.get(&job.deployment).is_some_and(|it| it.deleting.is_none())
+        && !(job.status.leased && shown_state(state, job) == InstanceState::Lost)
+        && !state.instances_of(&job.id.replica).any(|it| precedes(it))
 }
 
 /// Records that an instance was lost with its node, so that it does not count as a rollout failure.
@@ -337,6 +355,7 @@ fn purge(tx: &mut Tx<'_>, name: &DeploymentName) -> Result<(), Fault> {
     if !tx.state.services_with_replicas(name).is_empty() {
         return Err(stale(format!("deployment {name} still has replicas")));
     }
+    runs::purge(tx, name)?;
     let numbers: Vec<Revision> = kept_revisions(tx.state, name).collect();
     for number in numbers {
         tx.state.take::<RevisionRecord>(&(name.clone(), number));

@@ -8,7 +8,7 @@ use jaco_model::{DeploymentName, level};
 /// Allocates the missing addresses of an instance's slot. An exhausted pool is not an error: the
 /// service name then resolves to the container's own address.
 pub(super) fn allocate(tx: &mut Tx<'_>, instance: &Instance) {
-    if tx.state.feature_level() < level::SLOT_ADDRESSES {
+    if tx.state.feature_level() < level::SLOT_ADDRESSES || instance.run.is_some() {
         return;
     }
     for scope in tx.state.scopes_of(instance) {

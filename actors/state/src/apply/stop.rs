@@ -2,8 +2,8 @@
 //!
 //! A stopped replica has no instance, so its data needs checks of its own.
 
-use super::Tx;
 use super::restart::{check_service, request_replacement, resume, slots};
+use super::{Tx, runs};
 use crate::State;
 use jaco_model::command::Reply;
 use jaco_model::entity::{AuditType, Deployment, Desired, Instance, Node, Slot, Volume};
@@ -109,6 +109,7 @@ fn store(tx: &mut Tx<'_>, old: &Deployment, stopped: BTreeSet<ServiceName>, kind
         return;
     }
     tx.state.put(Deployment { stopped, updated_at: tx.now, ..old.clone() });
+    runs::sync_schedules(tx, &old.name);
     tx.mark_changed(&old.name);
     tx.audit(kind, &[("deployment", old.name.to_string()), ("services", changed)]);
 }

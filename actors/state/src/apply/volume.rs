@@ -116,7 +116,7 @@ fn take_over(tx: &mut Tx<'_>, existing: Volume, report: &VolumeReport) -> Result
 /// Adopted volumes stay.
 pub(super) fn release_volumes(tx: &mut Tx<'_>, name: &DeploymentName) {
     let wanted = tx.state.deployments.get(name).is_some_and(|d| d.deleting == Some(true));
-    if !wanted || has_instances(tx, name) {
+    if !wanted || tx.state.instances_in(name).next().is_some() {
         return;
     }
     let of_deployment = tx.state.volumes.values().filter(|volume| volume.deployment == *name);
@@ -124,14 +124,6 @@ pub(super) fn release_volumes(tx: &mut Tx<'_>, name: &DeploymentName) {
     for volume in volumes {
         discard(tx, &volume);
     }
-}
-
-fn has_instances(tx: &Tx<'_>, name: &DeploymentName) -> bool {
-    let services = tx.state.services_with_replicas(name);
-    services.into_iter().any(|service| {
-        let key = (name.clone(), service);
-        tx.state.instances_of_service(&key).next().is_some()
-    })
 }
 
 /// Marks a volume for removal by its node, or drops only the record if the volume was adopted or is

@@ -2,7 +2,8 @@
 //!
 //! | the other container | access |
 //! |---|---|
-//! | is a replica of the same service | shared |
+//! | is a run of the same service with that service's command | wait until it ends |
+//! | is any other replica or run of the same service | shared |
 //! | and the replica both write there in the current revisions of their deployments | shared |
 //! | and the replica both write there in each other's revision | shared |
 //! | is any other container of this cluster | wait until it is removed |
@@ -65,7 +66,8 @@ impl<'a> Claim<'a> {
             // container blocks too.
             waits.min_by_key(|it| it.writer.instance.is_some()).map(|it| claim.in_use(&it))
         };
-        first(*self, local).or_else(|| {
+        let found = first(*self, local).or_else(|| self.state.run_before_replica(self.user));
+        found.or_else(|| {
             let mut mounts = self.user.mounts();
             mounts.retain(|mount| self.user.is_on_network(&mount.target));
             let container = Writer { mounts, ..Writer::default() };

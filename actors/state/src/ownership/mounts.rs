@@ -171,9 +171,15 @@ impl<'a> DataUser<'a> {
         self.source_of(self.mount_at(target)?)
     }
 
+    /// Returns true if the spec is that of a run, and so not the one that its revision declares.
+    pub(super) fn is_run(&self) -> bool {
+        self.spec.services.get(&self.service.name) != Some(self.service)
+    }
+
     /// Returns true if this replica also writes to `source` in another revision of its deployment.
     pub(super) fn writes_in(&self, spec: &DeploymentSpec, source: &str) -> bool {
-        spec.services.get(&self.service.name).is_some_and(|service| {
+        let disabled = || spec.disabled.get(&self.service.name).filter(|_| self.is_run());
+        spec.services.get(&self.service.name).or_else(disabled).is_some_and(|service| {
             let user = DataUser { spec, service, slot: self.slot };
             let mut sources = service.container.mounts.iter().filter_map(|it| user.source_of(it));
             // A change of the mode replaces all slots.

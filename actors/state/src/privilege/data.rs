@@ -132,7 +132,7 @@ pub(super) fn may_name(pattern: &VolumeSpec, name: &str) -> bool {
 /// Returns the source of each project path that is bound in place, and whether it is writable. A
 /// path that leads to a part of the system, or above the project, is left out.
 pub(super) fn project_binds(spec: &DeploymentSpec) -> impl Iterator<Item = (&str, bool)> {
-    spec.services.values().flat_map(|service| {
+    spec.all_services().flat_map(|service| {
         service.container.mounts.iter().filter_map(|mount| {
             let source = mount.bind_source().filter(|it| is_specific_data(it))?;
             let is_bound = service.placement.bound_paths.iter().any(|(path, at)| {
@@ -146,7 +146,7 @@ pub(super) fn project_binds(spec: &DeploymentSpec) -> impl Iterator<Item = (&str
 
 /// Returns each host path that a bind or a volume mounts, and whether it is writable.
 pub(super) fn host_paths(spec: &DeploymentSpec) -> impl Iterator<Item = (&str, bool)> {
-    let mounts = spec.services.values().flat_map(|it| &it.container.mounts);
+    let mounts = spec.all_services().flat_map(|it| &it.container.mounts);
     mounts.filter_map(|mount| {
         let MountKind::Volume { volume, .. } = &mount.kind else {
             return Some((mount.bind_source()?, !mount.read_only));

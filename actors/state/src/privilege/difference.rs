@@ -2,7 +2,9 @@
 
 use super::Candidate;
 use jaco_model::entity::RevisionRecord;
-use jaco_model::spec::{Constraint, ConstraintKey, DeploymentSpec, Placement, ServiceSpec};
+use jaco_model::spec::{
+    Constraint, ConstraintKey, DeploymentSpec, Placement, Schedule, ServiceSpec,
+};
 
 /// The result of [`of`] if only the image's digest differs.
 pub(super) const IMAGE: &str = "update the image of";
@@ -15,25 +17,32 @@ pub(super) fn of(
 ) -> Option<&'static str> {
     #[rustfmt::skip]
     let DeploymentSpec {
-        networks, volumes, services: _,
+        networks, volumes, services, disabled: _,
         // Routes and certificates reach containers and remote servers, never a node's own files.
         name: _, history: _, routes: _, acme_email: _, acme_dns: _, secrets: _,
     } = new.spec;
     #[rustfmt::skip]
     let ServiceSpec {
         // Templates put `labels` into the container.
-        name, container, probe, ports, labels, placement,
+        name, container, probe, ports, labels, placement, schedules,
         // These decide only when and how often it runs, as `scale` and `restart` do.
         mode: _, start_limit: _, drain_timeout: _, update: _, rollback: _, restart: _,
-        depends_on: _, on_node_loss: _, singleton: _, partition_grace: _, rebalance: _,
+        depends_on: _, on_node_loss: _, singleton: _, partition_grace: _, rebalance: _, job: _,
     } = service;
-    let Some((current, old)) = current.and_then(|it| Some((it, it.spec.services.get(name)?)))
-    else {
-        return Some("add");
+    let Some(current) = current else { return Some("add") };
+    // Enabling a service adds it.
+    let disabled = current.spec.disabled.get(name).filter(|_| !services.contains_key(name));
+    let Some(old) = current.spec.services.get(name).or(disabled) else { return Some("add") };
+    let runs_as_before = |new: &Schedule| {
+        let is_same = |it: &Schedule| {
+            (&it.command, &it.user, it.in_replica) == (&new.command, &new.user, new.in_replica)
+        };
+        old.schedules.iter().any(is_same)
     };
     let mut attached = container.networks.iter().map(|it| &it.network);
     let is_same = (container, probe, ports, labels)
         == (&old.container, &old.probe, &old.ports, &old.labels)
+        && schedules.iter().all(runs_as_before)
         && attached.all(|key| networks.get(key) == current.spec.networks.get(key))
         && service.mounted_volumes().all(|key| volumes.get(key) == current.spec.volumes.get(key))
         // Otherwise an absolute path could be renamed to a project path, and then be kept.
@@ -44,7 +53,9 @@ pub(super) fn of(
     if !stays_within(placement, &old.placement) {
         return Some("move");
     }
-    new.images.filter(|images| images.get(name) != current.images.get(name)).map(|_| IMAGE)
+    // The image of a disabled service is pinned and checked for each run.
+    let images = new.images.filter(|_| services.contains_key(name));
+    images.filter(|images| images.get(name) != current.images.get(name)).map(|_| IMAGE)
 }
 
 /// Returns true if `new` admits no node that `old` excludes.

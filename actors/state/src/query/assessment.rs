@@ -4,7 +4,7 @@
 //! | the instance | verdict |
 //! |---|---|
 //! | is on a node that is down or has no engine, and had not ended | stuck |
-//! | is running | serving; stuck if it is paused |
+//! | is running | serving, or progressing if it is a job; stuck if it is paused |
 //! | exited with code 0 | finished; failed if it is a server |
 //! | failed | failed; stuck while a replacement is due |
 //! | waits for another service | that of the other service |
@@ -13,7 +13,7 @@
 //! | is starting or stopping without an error | progressing |
 //!
 //! A slot without an instance is judged by its waiting reason in the same way, unless its service is
-//! stopped.
+//! stopped. A job that was interrupted has failed, and one that a rollback has waived has finished.
 
 use super::instances::{down_node_of, is_up_to_date};
 use super::{dependency_met, stopped_fault, wanted_count};
@@ -22,7 +22,7 @@ use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{
     Desired, Instance, InstanceState, Node, NodeStatus, Replica, RolloutState,
 };
-use jaco_model::spec::{Condition, HealthcheckTest};
+use jaco_model::spec::Condition;
 use jaco_model::{ErrorCode, Fault, InstanceId, ServiceName};
 
 /// Maximum number of dependencies that are followed to find the cause of a wait.
@@ -128,6 +128,10 @@ impl<'a> Assessor<'a> {
             (is_wanted, *verdict == Verdict::Serving, is_known, instance.id.generation)
         });
         let is_stopped = self.state.is_stopped(&replica.deployment, &replica.service);
+        let shown = best.as_ref().map(|(instance, (state, _))| (*instance, *state));
+        if let Some(settled) = self.settled_job(replica, shown, is_stopped) {
+            return settled;
+        }
         let (instance, (state, verdict)) = match best {
             Some((instance, judged)) => (Some(instance), judged),
             None if is_stopped => {
@@ -141,6 +145,34 @@ impl<'a> Assessor<'a> {
             .filter(|_| state != InstanceState::Lost && !is_stopped)
             .and_then(|old| self.replacement(replica, old, is_up_to_date));
         Assessment { replica, instance, state, verdict, is_up_to_date, replacement }
+    }
+
+    /// Judges the slot of a job that is waived or was interrupted, whichever instance it shows.
+    fn settled_job(
+        self,
+        replica: &'a Replica,
+        shown: Option<(&'a Instance, InstanceState)>,
+        is_stopped: bool,
+    ) -> Option<Assessment<'a>> {
+        if is_stopped && !shown.is_some_and(|(_, state)| state.has_ended()) {
+            return None;
+        }
+        let (instance, state, verdict) =
+            if self.state.is_waived(&replica.deployment, &replica.service) {
+                let (instance, state) = shown.unzip();
+                (instance, state.unwrap_or(InstanceState::Completed), Verdict::Finished)
+            } else {
+                let (last, cause) = self.state.interruption(replica)?;
+                (Some(last), InstanceState::Failed, Verdict::Failed(cause))
+            };
+        Some(Assessment {
+            replica,
+            instance,
+            state,
+            verdict,
+            is_up_to_date: true,
+            replacement: None,
+        })
     }
 
     fn instance(self, instance: &Instance) -> (InstanceState, Verdict) {
@@ -157,10 +189,11 @@ impl<'a> Assessor<'a> {
             // A paused container stays in the routes for a while, but answers nothing.
             Running => match &status.fault {
                 Some(pause) => return (Degraded, Verdict::Stuck(pause.clone())),
+                None if self.state.job_of(instance).is_some() => Verdict::Progressing(None),
                 None => Verdict::Serving,
             },
             Degraded => Verdict::Stuck(reported_or(ErrorCode::Unhealthy, "its healthcheck fails")),
-            Completed if !self.is_server(instance) => Verdict::Finished,
+            Completed if !self.state.is_server(instance) => Verdict::Finished,
             Completed => {
                 let message = "the server exited with code 0, and its restart policy leaves it off";
                 self.ended(instance, Fault::new(ErrorCode::ContainerExited, message))
@@ -212,26 +245,6 @@ impl<'a> Assessor<'a> {
         )
     }
 
-    /// Returns true if the instance accepted connections, and no service waits for it to complete.
-    /// A passed check or a declared port also counts, because open ports are only reported for
-    /// containers without a check.
-    fn is_server(self, instance: &Instance) -> bool {
-        let Some((spec, service)) = self.state.specs_of(instance) else { return false };
-        let mut dependencies = spec.services.values().flat_map(|other| &other.depends_on);
-        let is_awaited = dependencies.any(|it| {
-            it.service == service.name && it.condition == Condition::ServiceCompletedSuccessfully
-        });
-        let healthcheck = service.container.healthcheck.as_ref();
-        let mut targets = spec.routes.iter().filter_map(|route| route.target.as_ref());
-        let is_declared = service.probe.is_some()
-            || healthcheck.is_some_and(|check| check.test != HealthcheckTest::Disabled)
-            || service.ports.iter().any(|port| port.published.is_some())
-            || targets.any(|target| target.service == service.name);
-        let status = &instance.status;
-        let has_served = !status.listening.is_empty() || (is_declared && status.was_ready());
-        has_served && !is_awaited && !is_injected(InjectedBug::CompletedServers)
-    }
-
     /// Judges an instance that is off, and that its node does not start again.
     fn ended(self, instance: &Instance, fault: Fault) -> Verdict {
         let replica = self.state.replicas.get(&instance.id.replica);
@@ -242,7 +255,7 @@ impl<'a> Assessor<'a> {
                     it.status != NodeStatus::Down && it.drain.is_none() && !it.lacks_engine()
                 }))
             && instance.status.in_place_done >= instance.in_place;
-        if stays { Verdict::Failed(fault) } else { Verdict::Stuck(fault) }
+        if stays || instance.run.is_some() { Verdict::Failed(fault) } else { Verdict::Stuck(fault) }
     }
 
     /// Judges the successor of `old`, or the wait for one.
@@ -292,13 +305,14 @@ impl<'a> Assessor<'a> {
         }
     }
 
-    /// Returns true if the container of this name belongs to the cluster and is about to be removed.
+    /// Returns true if the container of this name belongs to the cluster and is about to end.
     fn is_leaving(self, container: &str) -> bool {
         let Ok(id) = container.parse::<InstanceId>() else { return false };
         // A container without an instance is an orphan, which its node removes.
         self.state.instances.get(&id).is_none_or(|it| {
             let replica = self.state.replicas.get(&id.replica);
             let stays = it.desired == Desired::Run
+                && !self.state.is_running_job(it)
                 && replica.is_some_and(|replica| is_up_to_date(self.state, replica, it));
             !stays && self.loss(it).is_none()
         })

@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 /// Returns true if the revision is current, all desired replicas run it, and no rollout is in
 /// progress. Old instances may still be draining. Replicas that wait for a down node are ignored,
-/// because that wait is unbounded. So are stopped services.
+/// because that wait is unbounded. So are stopped services and waived jobs. A job that is lost
+/// with its node is not.
 pub fn is_converged(state: &State, deployment: &DeploymentName, revision: Revision) -> bool {
     let Some(record) = state.current(deployment) else { return false };
     let leaving = state.deployments.get(deployment).is_none_or(|d| d.deleting.is_some());
@@ -30,7 +31,7 @@ pub(super) fn is_service_converged(
     service: ServiceName,
     revision: Revision,
 ) -> bool {
-    if state.is_stopped(name, &service) {
+    if state.is_stopped(name, &service) || state.is_waived(name, &service) {
         return true;
     }
     let spec = state.current(name).and_then(|record| record.spec.services.get(&service));
@@ -66,6 +67,7 @@ pub(super) fn is_service_converged(
             && is_up_to_date(state, slot, instance)
     };
     running.len() + held == wanted
+        && !lost.iter().any(|(_, instance)| state.is_running_job(instance))
         && running.iter().all(good)
         && !rollout.is_some_and(|rollout| blocks_convergence(rollout, revision))
 }

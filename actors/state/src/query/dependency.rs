@@ -1,8 +1,8 @@
 //! Evaluates `depends_on` conditions across the cluster.
 
-use super::{shown_state, target_hash, wanted_count};
+use super::{is_up_to_date, shown_state, target_hash, wanted_count};
 use crate::State;
-use jaco_model::entity::{Desired, Instance, InstanceState};
+use jaco_model::entity::{Desired, Instance, InstanceState, Replica};
 use jaco_model::spec::{Condition, Dependency};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use std::sync::Arc;
 /// Checks a dependency. The `depends_on_unmet` error names the service, the condition and the
 /// current state.
 ///
-/// A service with no replicas meets no condition. A completed replica counts as started.
+/// A service with no replicas meets no condition. A completed replica counts as started. A job that
+/// a rollback has waived meets all.
 pub fn dependency_met(
     state: &State,
     deployment: &DeploymentName,
@@ -21,7 +22,11 @@ pub fn dependency_met(
         return if dependency.required { Err(unmet(dependency, "absent")) } else { Ok(()) };
     };
     let wanted = wanted_count(state, deployment, spec);
-    let instances = state.instances_of_service(&(deployment.name.clone(), spec.name.clone()));
+    if state.is_waived(&deployment.name, &spec.name) {
+        return Ok(());
+    }
+    let key = (deployment.name.clone(), spec.name.clone());
+    let instances = state.instances_of_service(&key);
     let instances: Vec<_> = instances.filter(|i| i.desired == Desired::Run).collect();
     let states: Vec<_> = instances.iter().map(|i| shown_state(state, i)).collect();
     let is_stopped = deployment.stopped.contains(&spec.name);
@@ -32,12 +37,13 @@ pub fn dependency_met(
         Condition::ServiceStarted => states.iter().copied().any(has_started),
         Condition::ServiceHealthy => states.iter().copied().any(InstanceState::is_ready),
         Condition::ServiceCompletedSuccessfully => {
-            let target = target_hash(state, &deployment.name, &spec.name);
-            n_completed(&instances, target) >= wanted.max(1) as usize
+            instances.iter().filter(|it| has_succeeded(state, it)).count() >= wanted.max(1) as usize
         }
     };
     let failed = |instance: &&Arc<Instance>| instance.status.state == InstanceState::Failed;
-    let all_failed = !instances.is_empty() && instances.iter().all(failed);
+    let is_interrupted =
+        !holds && state.replicas_of(&key).any(|it| state.interruption(it).is_some());
+    let all_failed = (!instances.is_empty() || is_interrupted) && instances.iter().all(failed);
     // An optional dependency is awaited too, until all of its instances have failed or it is stopped.
     if holds || ((all_failed || is_stopped) && !dependency.required) {
         return Ok(());
@@ -46,16 +52,20 @@ pub fn dependency_met(
         return Err(unmet(dependency, InstanceState::Stopped.as_str()));
     }
     let best = states.into_iter().min_by_key(|state| rank(*state));
+    let best = if is_interrupted { Some(InstanceState::Failed) } else { best };
     Err(unmet(dependency, best.unwrap_or(InstanceState::Pending).as_str()))
 }
 
-/// Counts the instances that completed successfully with the current spec.
-fn n_completed(instances: &[&Arc<Instance>], target: Option<&str>) -> usize {
-    let ended = instances.iter().filter(|instance| {
-        instance.status.state == InstanceState::Completed
-            && Some(instance.spec_hash.as_str()) == target
-    });
-    ended.count()
+/// Returns true if the instance has completed with the current spec, and is no job that is due to
+/// run again.
+fn has_succeeded(state: &State, instance: &Instance) -> bool {
+    let target = target_hash(state, &instance.deployment, &instance.service);
+    let is_due = |replica: &Arc<Replica>| {
+        !is_up_to_date(state, replica, instance) && state.job_of(instance).is_some()
+    };
+    instance.status.state == InstanceState::Completed
+        && target == Some(&instance.spec_hash)
+        && !state.replicas.get(&instance.id.replica).is_some_and(is_due)
 }
 
 fn has_started(state: InstanceState) -> bool {

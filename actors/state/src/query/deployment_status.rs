@@ -2,8 +2,8 @@
 
 use super::{Assessment, Verdict, assess, wanted_count};
 use crate::State;
-use jaco_model::entity::{Deployment, InstanceState, Rollout, RolloutState};
-use jaco_model::spec::ServiceSpec;
+use jaco_model::entity::{Deployment, InstanceState, NodeStatus, Rollout, RolloutState};
+use jaco_model::spec::{ServiceMode, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,7 +105,15 @@ fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceC
     let mut count = ServiceCount { name, wanted, running: 0, updated: 0, failed: 0 };
     // A finished one-shot would make a stopped deployment look as if a part of it ran.
     let is_stopped = deployment.stopped.contains(&spec.name);
-    let counts = |it: &Assessment<'_>| !is_stopped || it.verdict != Verdict::Finished;
+    // A global job is not wanted on a node that is down, so its earlier run there is no update due.
+    let is_left_out = |it: &Assessment<'_>| {
+        let node = it.instance.and_then(|instance| state.nodes.get(&instance.node));
+        spec.mode == ServiceMode::Global
+            && node.is_some_and(|node| node.status == NodeStatus::Down)
+            && !it.is_up_to_date
+    };
+    let counts =
+        |it: &Assessment<'_>| it.verdict != Verdict::Finished || !(is_stopped || is_left_out(it));
     for replica in assessed(state, deployment, &spec.name).filter(counts) {
         count.running += u32::from(replica.verdict.is_available());
         count.updated += u32::from(replica.is_done());
@@ -180,7 +188,11 @@ fn has_dropped_out(state: &State, assessed: &Assessment<'_>) -> bool {
     let mut instances = state.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past);
     let has_served =
         instances.any(|it| it.status.was_ready() || it.status.last_health_at.is_some());
-    !assessed.verdict.is_available() && (has_served || assessed.state == InstanceState::Lost)
+    let is_off = match state.job(&replica.deployment, &replica.service) {
+        Some(_) => assessed.verdict.obstacle().is_some(),
+        None => !assessed.verdict.is_available(),
+    };
+    is_off && (has_served || assessed.state == InstanceState::Lost)
 }
 
 /// Returns the most telling reason: an obstacle before a wait, and a cause before its dependents.

@@ -31,6 +31,7 @@ pub fn misplaced_replicas<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a Rep
     let instances = state.instances_on(&node.id);
     let misplaced = instances.filter(|instance| {
         instance.desired == Desired::Run
+            && instance.run.is_none()
             && matches!(instance.slot, Slot::Index(_))
             && state
                 .current_specs_of(instance)

@@ -54,7 +54,10 @@ impl Goal<'_> {
                 let replicas = self.services(state).flat_map(|it| self.replicas(state, it));
                 let mut replicas = replicas.peekable();
                 replicas.peek().is_some()
-                    && replicas.all(|it| it.state == InstanceState::Completed && it.is_up_to_date)
+                    && replicas.all(|it| {
+                        (it.state == InstanceState::Completed || it.verdict == Verdict::Finished)
+                            && it.is_up_to_date
+                    })
             }
             WaitFor::Deleted => false,
         }
@@ -62,14 +65,16 @@ impl Goal<'_> {
 
     /// Returns the error of a replica that keeps the goal out of reach until a user acts.
     ///
-    /// A running rollout comes first, because it may end in a rollback.
+    /// A running rollout comes first, because it may end in a rollback. An instance of the current
+    /// revision that has failed for good waits only for the decision of its own rollout.
     pub fn failure(&self, state: &State) -> Option<Fault> {
         match self.condition {
             WaitFor::Deleted => return None,
             WaitFor::Stopped => return self.failure_of_stop(state),
             WaitFor::Active | WaitFor::Running | WaitFor::Healthy | WaitFor::Completed => {}
         }
-        let mut failure = self.stopped(state);
+        let revision = state.deployments.get(self.deployment).map(|it| it.revision);
+        let (mut failure, mut is_rolling) = (self.stopped(state), false);
         for service in self.started(state) {
             let replicas = self.replicas(state, service);
             let failed = replicas.iter().find(|it| {
@@ -78,12 +83,24 @@ impl Goal<'_> {
                 matches!(it.verdict, Verdict::Failed(_)) && !is_goal
             });
             if self.awaits_rollout(state, service, &replicas) {
-                return None;
+                is_rolling = true;
+                continue;
+            }
+            let is_new = |it: &&Assessment<'_>| it.instance.map(|it| it.revision) == revision;
+            if let Some(failed) = failed.filter(is_new).filter(|_| !self.rolls_back(state)) {
+                return described(state, failed, "has failed");
             }
             failure = failure.or_else(|| described(state, failed?, "has failed"));
             failure = failure.or_else(|| replicas.iter().find_map(|it| held_by_stop(state, it)));
         }
-        failure
+        failure.filter(|_| !is_rolling)
+    }
+
+    /// Returns true if a rollout has failed, and its rollback is about to be proposed.
+    fn rolls_back(&self, state: &State) -> bool {
+        let rollout =
+            |it: &ServiceSpec| state.rollouts.get(&(self.deployment.clone(), it.name.clone()));
+        self.started(state).filter_map(rollout).any(|it| it.state == RolloutState::Aborted)
     }
 
     /// Returns the error for a service that was started again, or that waits only for lost replicas.
@@ -183,6 +200,9 @@ fn described(state: &State, assessed: &Assessment<'_>, predicate: &str) -> Optio
         .with("replica", &replica.id);
     if let Some(instance) = assessed.instance.filter(|_| !assessed.verdict.is_available()) {
         fault = fault.with("instance", &instance.id).with("host", host_of(state, &instance.node));
+        fault.details.extend(
+            instance.status.exit_code.map(|code| ("exit_code".to_owned(), code.to_string())),
+        );
     }
     let hint = match (&assessed.verdict, assessed.instance) {
         (Verdict::Failed(_), Some(_)) => format!("`jaco restart {}` starts it again", replica.id),

@@ -133,13 +133,14 @@ impl State {
             .find(|it: &&StoredImage| it.references.contains(&reference))
     }
 
-    /// Returns the deployments with a retained revision that uses the image.
+    /// Returns the deployments with a retained revision or an active run that uses the image.
     pub fn image_users(&self, digest: &str) -> BTreeSet<&DeploymentName> {
         let users = self
             .revisions
             .values()
             .filter(|it| it.images.values().flat_map(|pin| pin.digests()).any(|it| it == digest));
-        users.map(|it| &it.spec.name).collect()
+        let runs = self.active_runs().filter(|it| it.image.digests().any(|it| it == digest));
+        users.map(|it| &it.spec.name).chain(runs.map(|it| &it.deployment)).collect()
     }
 
     /// Returns the images stored before `before` that no retained revision uses. A pushed image

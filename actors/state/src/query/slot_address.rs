@@ -36,7 +36,7 @@ impl State {
         let service = (instance.deployment.clone(), instance.service.clone());
         let slot = self.slot_addresses.get(&(service, scope.clone(), instance.slot.clone()))?;
         let (spec, service) = self.specs_of(instance)?;
-        (!spec.manages_routes(service)).then_some(slot.address)
+        (instance.run.is_none() && !spec.manages_routes(service)).then_some(slot.address)
     }
 
     /// Returns the target of each slot address in the networks present on `node`.

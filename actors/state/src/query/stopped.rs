@@ -26,6 +26,7 @@ impl State {
             let instances = self.instances_of_service(&(name.clone(), service.name.clone()));
             let n_finished = instances.filter(|it| self.outlasts_stop(it)).count();
             n_finished >= wanted_count(self, deployment, service) as usize
+                || self.is_waived(name, &service.name)
         };
         let mut services = self.current(name).into_iter().flat_map(|it| it.spec.services.values());
         !deployment.stopped.is_empty()
@@ -38,7 +39,12 @@ impl State {
         deployment: &DeploymentName,
         service: &ServiceName,
     ) -> impl Iterator<Item = &'a Instance> + use<'a> {
-        let instances = self.instances_of_service(&(deployment.clone(), service.clone()));
+        let key = (deployment.clone(), service.clone());
+        let canceled = self.runs_of(&key).filter(|it| {
+            it.schedule_name().is_some() && !it.in_replica && it.stop_cause().is_some()
+        });
+        let runs = canceled.filter_map(|it| self.instances.get(it.instance.as_ref()?));
+        let instances = self.instances_of_service(&key).chain(runs);
         instances.map(AsRef::as_ref).filter(|it| !self.outlasts_stop(it))
     }
 
@@ -48,10 +54,12 @@ impl State {
         self.is_stopped(deployment, service) && self.left_to_stop(deployment, service).any(is_known)
     }
 
-    /// Returns true for a one-shot that has done its work. It stays, so that a start does not
-    /// repeat it.
+    /// Returns true for a one-shot that has done its work, or is waived. It stays, so that a start
+    /// does not repeat it.
     fn outlasts_stop(&self, instance: &Instance) -> bool {
-        self.is_finished(instance) && assess_instance(self, instance).1 == Verdict::Finished
+        self.is_finished(instance)
+            && (assess_instance(self, instance).1 == Verdict::Finished
+                || self.is_waived(&instance.deployment, &instance.service))
     }
 
     /// Returns the last instance of each stopped replica that ran on a member. The replicas of a

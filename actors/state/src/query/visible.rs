@@ -8,8 +8,8 @@ use jaco_model::DeploymentName;
 use jaco_model::access::Rights;
 use jaco_model::entity::{
     AcmeOrder, AuditEvent, Block, Certificate, ClusterNetwork, Deployment, Instance, Node, Object,
-    Replica, RevisionRecord, Rollout, Scope, ScopeRecord, SlotAddress, StoredImage, Tombstone,
-    Volume,
+    Replica, RevisionRecord, Rollout, Run, ScheduleRecord, Scope, ScopeRecord, SlotAddress,
+    StoredImage, Tombstone, Volume,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,6 +46,8 @@ impl State {
         view.copy(self, |it: &Rollout| is_own(&it.deployment));
         view.copy(self, |it: &Volume| is_own(&it.deployment));
         view.copy(self, |it: &SlotAddress| is_own(&it.deployment));
+        view.copy(self, |it: &Run| is_own(&it.deployment));
+        view.copy(self, |it: &ScheduleRecord| is_own(&it.key.deployment));
         view.copy_used(self, is_own);
         view.free_blocks = self.free_blocks.clone();
         view

@@ -50,6 +50,16 @@ fn run(harness: &mut Harness, line: &Line<'_>) -> String {
             harness.clock += seconds * 1_000;
             String::new()
         }
+        "level" => {
+            crate::feature_level::raise_level(harness, line.word(1).parse().expect("a level"));
+            String::new()
+        }
+        "at" => {
+            // The next command adds a second.
+            harness.clock = (line.word(1).parse::<u64>().expect("seconds") - 1) * 1_000;
+            String::new()
+        }
+        "runs" => crate::runs::summary(&harness.state),
         "status" => status(&harness.state, line.word(1)),
         "converged" => {
             let revision = Revision(line.word(2).parse().expect("a number"));

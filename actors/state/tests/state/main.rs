@@ -17,6 +17,7 @@ mod pool_growth;
 mod properties;
 mod reach;
 mod resources;
+mod runs;
 mod script;
 mod shared_networks;
 mod slot_addresses;

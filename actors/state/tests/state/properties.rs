@@ -1,6 +1,8 @@
 //! Property tests: valid and invalid random commands keep the invariants, and replay is
 //! deterministic.
 
+mod runs;
+
 use crate::fixture::{self, START};
 use jaco_model::command::{Command, Envelope, RestartTarget, Rollback, Step, VolumeReport};
 use jaco_model::entity::{
@@ -244,11 +246,18 @@ fn entities(state: &State) -> Vec<jaco_state::Section> {
 
 /// Runs the choices on a new cluster and returns the log and the final state.
 fn play(choices: &[Choice]) -> Result<(Vec<Envelope>, State), TestCaseError> {
+    play_with(choices, Choice::command)
+}
+
+fn play_with(
+    choices: &[Choice],
+    command_of: fn(Choice, &State) -> Command,
+) -> Result<(Vec<Envelope>, State), TestCaseError> {
     let mut state = State::default();
     let mut log = Vec::new();
     for (i, choice) in choices.iter().enumerate() {
         let index = i as u64 + 1;
-        let command = if index == 1 { fixture::init(3) } else { choice.command(&state) };
+        let command = if index == 1 { fixture::init(3) } else { command_of(*choice, &state) };
         let mut envelope = fixture::envelope(index, u64::from(choice.b) * 1_000, command);
         // Occasionally reuse a request id.
         if choice.kind == 7 && choice.b.is_multiple_of(4) {

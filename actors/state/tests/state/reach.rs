@@ -4,9 +4,12 @@
 
 use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness};
+use crate::runs;
 use jaco_fixtures as fixtures;
 use jaco_model::access::Rights;
-use jaco_model::command::{ApplyDeployment, Command, NewToken, ResourceChange, Rollback, Step};
+use jaco_model::command::{
+    ApplyDeployment, Command, NewRun, NewToken, ResourceChange, Rollback, RunChange, Step,
+};
 use jaco_model::entity::{Credential, CredentialKey, ImagePin, ObjectKey, StoredImage};
 use jaco_model::spec::{
     Challenge, ContainerSpec, DeploymentSpec, DnsMethod, DnsProvider, FileMount, FileSource, Mount,
@@ -14,6 +17,7 @@ use jaco_model::spec::{
     Sharing, TlsMode, VolumeSpec,
 };
 use jaco_model::{ErrorCode, Fault, Revision, WallMs, level};
+use jaco_state::Candidate;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
@@ -392,4 +396,64 @@ fn a_deleted_deployment_starts_without_reach() {
     world.token(Command::Delete { deployment: "shop".into(), volumes: false }).unwrap();
     world.local(fixture::schedule(vec![Step::Purge { deployment: "shop".into() }]));
     assert_eq!(world.additions(routed()), "domain example.com");
+}
+
+#[test]
+fn disabled_services_and_runs_add_nothing_to_the_reach() {
+    let mut world = World::new();
+    let with_tool = |it: &mut DeploymentSpec| {
+        let mut tool = fixture::service("tool", 1);
+        tool.container.files.push(secret("shared", "shared-1"));
+        it.disabled.insert(tool.name.clone(), tool);
+    };
+    assert_eq!(world.additions(apply("shop", with_tool)), "secret shared");
+
+    world.local(apply("shop", |_| {}));
+    let new = runs::new_run(&world.0.state, "web", None);
+    let image = Some(build("theirs", "sha256:theirs"));
+    let start = |new| runs::change(RunChange::Start(new));
+    assert_eq!(world.additions(start(NewRun { image, ..new.clone() })), "image theirs");
+    let theirs = NewRun { deployment: "blog".into(), ..new.clone() };
+    assert_eq!(world.token(start(theirs.clone())).unwrap_err().code, ErrorCode::Forbidden);
+
+    world.local(start(theirs));
+    world.token(start(new)).unwrap();
+    let cancel = runs::change(RunChange::Cancel { run: "blog-web.run1".into() });
+    assert_eq!(world.token(cancel).unwrap_err().code, ErrorCode::Forbidden);
+    let rights = &world.0.state.tokens.values().next().unwrap().rights;
+    let view = std::sync::Arc::new(world.0.state.clone()).visible_to(rights);
+    assert_eq!(Vec::from_iter(view.active_runs().map(|it| it.id.as_str())), ["shop-web.run2"]);
+}
+
+#[test]
+fn a_new_command_for_a_privileged_service_needs_the_right() {
+    let mut world = World::new();
+    let privileged = |it: &mut DeploymentSpec| {
+        container(it).security.privileged = true;
+        runs::set(web(it), "cron", "tidy");
+    };
+    world.local(apply("shop", privileged));
+    let changes: [(Change, bool); 4] = [
+        (|it| web(it).schedules[0].expression = "@daily".into(), true),
+        (|it| web(it).schedules[0].command = Some(vec!["sh".into()]), false),
+        (|it| web(it).schedules[0].user = Some("root".into()), false),
+        (
+            |it| {
+                let tool = ServiceSpec { name: "tool".into(), ..web(it).clone() };
+                it.disabled.insert(tool.name.clone(), tool);
+            },
+            false,
+        ),
+    ];
+    for (index, (change, is_allowed)) in changes.into_iter().enumerate() {
+        let mut spec = request("shop", privileged).spec;
+        change(&mut spec);
+        let new = Candidate { spec: &spec, images: None, privileged_volumes: &BTreeSet::new() };
+        assert_eq!(world.0.state.check_unprivileged(new).is_ok(), is_allowed, "change {index}");
+    }
+
+    let token = world.0.state.tokens.keys().next().cloned().unwrap();
+    std::sync::Arc::make_mut(&mut world.0.state.tokens[&token]).rights.privileged = false;
+    let start = runs::change(RunChange::Start(runs::new_run(&world.0.state, "web", None)));
+    assert_eq!(world.token(start).unwrap_err().code, ErrorCode::PrivilegedRequired);
 }

@@ -81,6 +81,7 @@ pub(crate) fn command(harness: &Harness, line: &Line<'_>) -> Command {
             Command::Restart { target: target(line.word(1)), in_place: line.has("in-place") }
         }
         "acme" => crate::acme::command(&harness.state, line),
+        "job" => crate::runs::command(&harness.state, line),
         "step" => Command::Schedule { based_on: 0, steps: vec![step(line)] },
         "report" => report(harness, line),
         "volume" => volume(line),
@@ -173,7 +174,7 @@ fn service(text: &str) -> ServiceSpec {
                 read_only: false,
             }),
             "drain" => service.drain_timeout = jaco_model::Millis::secs(value.parse().expect("s")),
-            other => panic!("unknown setting {other}"),
+            _ => crate::runs::set(&mut service, key, value),
         }
     }
     service

@@ -7,6 +7,7 @@
 
 mod fake_facts;
 mod ingress;
+mod jobs;
 mod world;
 
 use jaco_fixtures::golden;

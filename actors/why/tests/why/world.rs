@@ -111,6 +111,7 @@ impl World {
                 let words = words.iter().map(|word| (*word).to_owned()).collect();
                 self.overrides.push((id(node), words));
             }
+            ["jobs", words @ ..] => self.run_job_command(words),
             _ => assert!(self.run_ingress_command(&words), "unknown command: {line}"),
         }
     }
@@ -121,7 +122,7 @@ impl World {
         self.state.nodes.insert(node.id.clone(), Arc::new(node));
     }
 
-    fn send(&mut self, command: Command) {
+    pub(crate) fn send(&mut self, command: Command) {
         let index = self.state.applied_index + 1;
         let envelope = fixtures::envelope(index.into(), START + 1_000 * index, "ada", command);
         jaco_state::apply(&mut self.state, index, &envelope).result.unwrap();
@@ -153,7 +154,7 @@ impl World {
         ReplicaId::from(name)
     }
 
-    fn place(&mut self, name: &str, node: &str) {
+    pub(crate) fn place(&mut self, name: &str, node: &str) {
         self.add(name);
         self.send(fixtures::schedule(vec![fixtures::place(name, 1, node, 1)]));
     }

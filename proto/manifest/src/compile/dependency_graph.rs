@@ -4,7 +4,7 @@
 use super::context::{Context, Location, Spanned};
 use super::depends_on::{condition_name, started};
 use super::resolve_service::restart;
-use super::service::Draft;
+use super::service::{Draft, Join};
 use super::service_index::Services;
 use crate::{Problem, Problems, Reason};
 use jaco_model::spec::{Condition, Dependency, RestartCondition};
@@ -59,14 +59,10 @@ fn check(
         cx.push(missing_dependency(cx, draft, spanned, services));
         return false;
     };
-    if dependency.condition == Condition::ServiceCompletedSuccessfully && never_exits(other) {
-        let message = format!(
-            "{target} is always restarted: service_completed_successfully needs restart: no or \
-             on-failure, or a job"
-        );
+    if let Some(reason) = never_met(dependency.condition, other) {
         cx.push(
             location
-                .problem(ErrorCode::UnsupportedDependsOnCondition, message)
+                .problem(ErrorCode::UnsupportedDependsOnCondition, format!("{target} {reason}"))
                 .with("service", &draft.name)
                 .with("depends_on", target)
                 .with("condition", condition_name(dependency.condition)),
@@ -81,18 +77,29 @@ pub(super) fn default_awaited_restart(drafts: &mut [Draft]) {
         drafts.iter().flat_map(|draft| &draft.depends_on).map(|spanned| &spanned.value);
     let awaited = dependencies.filter(|it| it.condition == Condition::ServiceCompletedSuccessfully);
     let awaited: BTreeSet<_> = awaited.map(|it| it.service.clone()).collect();
-    for draft in
-        drafts.iter_mut().filter(|draft| awaited.contains(&draft.name) && never_exits(draft))
-    {
+    for draft in drafts.iter_mut().filter(|draft| awaited.contains(&draft.name)) {
         draft
             .restart
             .get_or_insert_with(|| super::deploy::default_restart(RestartCondition::OnFailure));
     }
 }
 
-fn never_exits(draft: &Draft) -> bool {
-    let job = draft.deploy.is_job() || draft.options.is_job();
-    !job && restart(draft).condition == RestartCondition::Any
+/// Returns the reason why a wait for `target` would never end.
+fn never_met(condition: Condition, target: &Draft) -> Option<&'static str> {
+    let never_exits = restart(target).condition == RestartCondition::Any;
+    match condition {
+        _ if target.is_scheduled() => {
+            Some("runs only on its schedule, so no service can wait for it; remove the dependency")
+        }
+        Condition::ServiceCompletedSuccessfully if never_exits => Some(
+            "is always restarted: service_completed_successfully needs restart: no or on-failure, \
+             or a job",
+        ),
+        Condition::ServiceHealthy if target.job_at().is_some() => {
+            Some("is a job, whose health is not checked; use service_completed_successfully")
+        }
+        _ => None,
+    }
 }
 
 fn missing_dependency(
@@ -123,6 +130,12 @@ pub(super) fn check_joins(cx: &mut Context, draft: &Draft, services: &Services<'
             cx.fail(location, Reason::Conflict, format!("{service} cannot refer to itself"));
         } else if services.enabled(service).is_none() {
             unknown_service(cx, service.as_str(), location, services);
+        }
+    }
+    for Spanned { value: Join { field, service }, location } in &draft.joins {
+        if services.enabled(service).is_some_and(Draft::is_scheduled) {
+            let message = format!("{service} runs only on its schedule, so {field} cannot join it");
+            cx.fail(location, Reason::Conflict, message);
         }
     }
 }

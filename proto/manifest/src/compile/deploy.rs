@@ -154,9 +154,6 @@ fn mode(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<Mode>> {
             ("global-job", Mode::GlobalJob),
         ],
     )?;
-    if matches!(mode, Mode::ReplicatedJob | Mode::GlobalJob) {
-        cx.not_implemented(&item.location, "a job");
-    }
     Some(item.spanned(mode))
 }
 

@@ -55,6 +55,7 @@ services:
       - {type: tmpfs, target: /c, tmpfs: {size: 1m}}
       - {type: image, source: any, target: /d, image: {subpath: d}}
     x-jaco: &options
+      cron: [{name: any}]
       job: {history: 1}
       on_node_loss: {action: wait}
       partition: {action: run}

@@ -10,8 +10,8 @@ use super::service_index::Services;
 use super::service_options::Options;
 use super::top_level::{self, TopLevel};
 use super::{
-    Input, Outcome, dependency_graph, networks, port_checks, project_paths, resolve_mounts,
-    route_checks, secrets_configs, templates, volumes,
+    Input, Outcome, dependency_graph, disabled, job, networks, port_checks, project_paths,
+    resolve_mounts, route_checks, schedule, secrets_configs, templates, volumes,
 };
 use crate::{Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
@@ -25,12 +25,20 @@ pub fn compile(input: &Input<'_>) -> Outcome {
     if top_level::check_v1(&mut cx, &root) {
         return finish(cx, input, Outcome::default());
     }
-    let outcome = compile_documents(&mut cx, input, &root);
+    let mut outcome = compile_documents(&mut cx, input, None);
+    if let Some(spec) = outcome.spec.as_mut().filter(|_| cx.errors.is_empty()) {
+        disabled::add(input, spec);
+    }
     finish(cx, input, outcome)
 }
 
-fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Outcome {
-    let fields = root.map(cx, &top_level::COMPOSE);
+/// Compiles the enabled services, and `extra` as if it were one of them.
+pub(super) fn compile_documents(
+    cx: &mut Context,
+    input: &Input<'_>,
+    extra: Option<Draft>,
+) -> Outcome {
+    let fields = Item::root(input.compose).map(cx, &top_level::COMPOSE);
     reject_unresolved(cx, input);
     let overlay = input.overlay.map(|node| top_level::decode_overlay(cx, &Item::root(node)));
     let mut overlay = overlay.unwrap_or_default();
@@ -43,6 +51,7 @@ fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Ou
     let mut volumes = volumes::decode_declared(cx, &fields, &name);
     let objects = secrets_configs::decode_declared(cx, &fields);
     let mut drafts = decode_services(cx, input, &fields);
+    drafts.extend(extra);
     merge_options(cx, &mut drafts, &mut overlay, &mut extension, input);
     networks::resolve_builtin(cx, &mut declared, &mut drafts);
     // This must precede `complete_draft`, which sets another default restart policy.
@@ -87,23 +96,18 @@ fn compile_documents(cx: &mut Context, input: &Input<'_>, root: &Item<'_>) -> Ou
         acme_email: overlay.acme_email.take().or(extension.acme_email.take()),
         acme_dns,
         secrets: secrets.used,
+        disabled: BTreeMap::new(),
         name,
     };
     let RouteSecrets { needed_secrets, needed_configs, .. } = secrets;
     let builds = services.iter().filter_map(|it| Some((it.name.clone(), it.build.clone()?)));
     let privileged = check_admission(cx, input, &spec, &services);
-    Outcome {
-        spec: Some(spec),
-        needed_secrets,
-        needed_configs,
-        privileged,
-        builds: builds.collect(),
-        ..Outcome::default()
-    }
+    let (spec, builds) = (Some(spec), builds.collect());
+    Outcome { spec, needed_secrets, needed_configs, privileged, builds, ..Outcome::default() }
 }
 
 /// Fills in the parts of a service that come from outside its own map: the name of a built image,
-/// secrets and configs, and the cluster's defaults.
+/// secrets and configs, and the cluster's defaults. Checks the merged options of jobs.
 fn complete_draft(
     cx: &mut Context,
     input: &Input<'_>,
@@ -111,6 +115,8 @@ fn complete_draft(
     objects: &secrets_configs::Declared,
     draft: &mut Draft,
 ) {
+    job::check(cx, input, draft);
+    schedule::check(cx, input, draft);
     if draft.container.image.is_empty() {
         draft.container.image = format!("{name}-{}", draft.name).to_ascii_lowercase();
     }
@@ -260,7 +266,7 @@ fn check_shared_namespaces(
                 continue;
             };
             let field = join.value.field;
-            let mismatch = if own.mode != other.mode {
+            let mismatch = if own.mode != other.mode && !draft.is_scheduled() {
                 Some("the same number of replicas")
             } else if own.placement != Default::default() && own.placement != other.placement {
                 Some("the same placement")

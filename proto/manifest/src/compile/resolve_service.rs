@@ -3,8 +3,8 @@
 
 use super::context::{Context, Spanned};
 use super::deploy::{Policy, default_restart};
-use super::networks;
 use super::service::Draft;
+use super::{job, networks};
 use crate::Reason;
 use jaco_model::spec::{
     FailureAction, Mount, MountKind, NetworkAttachment, NetworkMode, NetworkSpec, NodeLossAction,
@@ -69,6 +69,8 @@ pub(super) fn resolve(
         singleton: traits.singleton,
         partition_grace: options.partition_grace.flatten(),
         rebalance: options.rebalance.unwrap_or(!traits.local_volume),
+        job: job::spec(draft),
+        schedules: options.schedules.resolve(),
         name: draft.name.clone(),
         mode,
         placement,
@@ -83,9 +85,13 @@ fn value<T: Clone>(spanned: &Option<Spanned<T>>) -> Option<T> {
     spanned.as_ref().map(|spanned| spanned.value.clone())
 }
 
-/// Returns `deploy.restart_policy` if set, otherwise `restart`, otherwise "always restart".
+/// Returns `deploy.restart_policy` if set, otherwise `restart`, otherwise "always restart". A
+/// job has its attempts instead.
 pub(super) fn restart(draft: &Draft) -> RestartPolicy {
     let written = draft.deploy.restart.clone().or_else(|| draft.restart.clone());
+    if draft.job_at().is_some() {
+        return job::restart(draft, written);
+    }
     written.unwrap_or_else(|| default_restart(RestartCondition::Any))
 }
 
@@ -156,6 +162,16 @@ fn has_host_port(draft: &Draft) -> bool {
 }
 
 fn mode(cx: &mut Context, draft: &Draft, placement: PlacementPolicy) -> ServiceMode {
+    let mode = written_mode(cx, draft, placement);
+    let Some(schedule) = &draft.options.schedules.own else { return mode };
+    if !matches!(mode, ServiceMode::Replicated { replicas: 0 | 1 }) {
+        let message = "a schedule starts one run at each time; remove replicas or the global mode";
+        cx.fail(&schedule.location, Reason::Conflict, message);
+    }
+    ServiceMode::Replicated { replicas: 0 }
+}
+
+fn written_mode(cx: &mut Context, draft: &Draft, placement: PlacementPolicy) -> ServiceMode {
     if placement == PlacementPolicy::Global {
         if let Some(replicas) = &draft.options.replicas {
             let message = "replicas cannot be combined with placement: global";

@@ -165,7 +165,7 @@ fn check_service(cx: &mut Context, route: &Route, services: &Services<'_>) {
         let message = format!("{name} sets network_mode, so a route cannot reach it");
         return cx.fail(location, Reason::Conflict, message);
     }
-    if draft.deploy.is_job() || draft.options.is_job() {
+    if draft.job_at().is_some() {
         let message = format!("{name} is a job, so a route cannot reach it");
         cx.fail(location, Reason::Conflict, message);
     }

@@ -1,130 +1,172 @@
-//! Validates `job` and cron `schedule`. Running them is not implemented.
+//! Decodes `schedule`, `cron` and the keys that modify both.
 
-use super::context::{Context, Fields, Item};
+use super::Input;
+use super::context::{Context, Fields, Item, Spanned};
+use super::job::DEADLINES;
 use super::schema::{Schema, closed, honoured};
+use super::service::Draft;
 use crate::Reason;
+use jaco_model::spec::{Concurrency, Schedule};
+use jaco_model::timetable::Timetable;
+use jaco_model::{Millis, level};
 
-const JOB: Schema = closed(&[
-    honoured("active_deadline"),
-    honoured("history"),
-    honoured("max_attempts"),
-    honoured("max_concurrent"),
+const ENTRY: Schema = closed(&[
+    honoured("command"),
+    honoured("in"),
+    honoured("name"),
+    honoured("schedule"),
+    honoured("user"),
 ]);
-const MACROS: [&str; 4] = ["@hourly", "@daily", "@weekly", "@monthly"];
-const MONTHS: &[&str] =
-    &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
-const DAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+const CONCURRENCIES: [(&str, Concurrency); 3] = [
+    ("forbid", Concurrency::Forbid),
+    ("allow", Concurrency::Allow),
+    ("replace", Concurrency::Replace),
+];
+const UTC: &str = "UTC";
 
-/// Checks `schedule` and the keys that require it. Returns true if it is set.
-pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> bool {
-    let schedule = fields.get("schedule");
-    for key in ["schedule_timezone", "concurrency", "starting_deadline"] {
-        if let Some(item) = fields.get(key).filter(|_| schedule.is_none()) {
-            cx.fail(&item.location, Reason::Required, format!("{key} needs schedule"));
+/// The keys about schedules from one source. `None` means not set.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Schedules {
+    pub(super) own: Option<Spanned<Schedule>>,
+    cron: Option<Spanned<Vec<Schedule>>>,
+    timezone: Option<Spanned<String>>,
+    concurrency: Option<Spanned<Concurrency>>,
+    starting_deadline: Option<Spanned<Millis>>,
+}
+
+impl Schedules {
+    /// Fills each unset field from `lower`.
+    pub(super) fn or(self, lower: Schedules) -> Schedules {
+        Schedules {
+            own: self.own.or(lower.own),
+            cron: self.cron.or(lower.cron),
+            timezone: self.timezone.or(lower.timezone),
+            concurrency: self.concurrency.or(lower.concurrency),
+            starting_deadline: self.starting_deadline.or(lower.starting_deadline),
         }
     }
-    fields.choice(cx, "concurrency", &[("forbid", ()), ("allow", ()), ("replace", ())]);
-    fields.duration(cx, "starting_deadline");
-    if let Some(item) = fields.get("schedule_timezone") {
-        check_timezone(cx, &item);
-    }
-    let Some(item) = schedule else { return false };
-    if let Some(text) = item.text(cx)
-        && let Err(message) = check_cron(text)
-    {
-        cx.fail(&item.location, Reason::Format, message);
-    }
-    cx.not_implemented(&item.location, "a schedule");
-    true
-}
 
-/// Checks `job`. Returns true if it is set.
-pub(super) fn decode_job(cx: &mut Context, service: &Fields<'_>) -> bool {
-    let Some(item) = service.get("job") else { return false };
-    let fields = item.map(cx, &JOB);
-    fields.count(cx, "max_concurrent", 1);
-    fields.count(cx, "max_attempts", 1);
-    fields.count(cx, "history", 0);
-    fields.duration(cx, "active_deadline");
-    cx.not_implemented(&item.location, "a job");
-    true
-}
-
-fn check_timezone(cx: &mut Context, item: &Item<'_>) {
-    let Some(text) = item.non_blank(cx) else { return };
-    let legal = |c: char| c.is_ascii_alphanumeric() || "/_+-".contains(c);
-    let is_valid = text == "UTC" || (text.contains('/') && text.chars().all(legal));
-    if !is_valid {
-        let message = format!("expected UTC or a zone such as Europe/Berlin, got \"{text}\"");
-        cx.fail(&item.location, Reason::Format, message);
-    }
-}
-
-/// Validates a five-field cron expression or one of [`MACROS`].
-fn check_cron(text: &str) -> Result<(), String> {
-    if text.starts_with('@') {
-        let known = MACROS.contains(&text);
-        return if known {
-            Ok(())
-        } else {
-            Err(format!("\"{text}\" is not one of {}", MACROS.join(", ")))
+    /// Returns the schedules with the settings that they share.
+    pub(super) fn resolve(&self) -> Vec<Schedule> {
+        let complete = |schedule: &Schedule| {
+            let (prefix, _) = Timetable::split_zone(&schedule.expression);
+            let written = self.timezone.as_ref().map(|it| it.value.as_str());
+            Schedule {
+                timezone: prefix.or(written).unwrap_or(UTC).to_owned(),
+                concurrency: self.concurrency.as_ref().map(|it| it.value).unwrap_or_default(),
+                starting_deadline: self.starting_deadline.as_ref().map(|it| it.value),
+                ..schedule.clone()
+            }
         };
+        self.all().map(complete).collect()
     }
-    let fields: Vec<&str> = text.split_whitespace().collect();
-    if fields.len() != 5 {
-        let count = fields.len();
-        return Err(format!(
-            "a schedule must have five fields (minute hour day month weekday), got {count}"
-        ));
+
+    fn all(&self) -> impl Iterator<Item = &Schedule> {
+        self.own.iter().map(|it| &it.value).chain(self.cron.iter().flat_map(|it| &it.value))
     }
-    let none: &[&str] = &[];
-    let rules = [
-        ("minute", 0, 59, none),
-        ("hour", 0, 23, none),
-        ("day", 1, 31, none),
-        ("month", 1, 12, MONTHS),
-        ("weekday", 0, 7, DAYS),
-    ];
-    for (field, (what, min, max, names)) in fields.iter().zip(rules) {
-        let legal = field.split(',').all(|part| is_cron_part(part, min, max, names));
-        if !legal {
-            return Err(format!("\"{field}\" is not a valid {what} ({min} to {max})"));
-        }
-    }
-    Ok(())
 }
 
-fn is_cron_part(part: &str, min: u32, max: u32, names: &[&str]) -> bool {
-    let value = |text: &str| {
-        let lower = text.to_ascii_lowercase();
-        let named = names.iter().position(|name| *name == lower);
-        // Months count from 1, weekdays from 0.
-        let named = named
-            .and_then(|index| u32::try_from(index).ok())
-            .map(|index| if max == 12 { index + 1 } else { index });
-        named.or_else(|| text.parse().ok()).filter(|value| (min..=max).contains(value))
+/// Decodes the keys. [`check`] relates them to each other once all sources are merged.
+pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Schedules {
+    let (concurrency, deadline) = (fields.get("concurrency"), fields.get("starting_deadline"));
+    Schedules {
+        own: fields.get("schedule").map(|item| item.spanned(schedule(cx, &item))),
+        cron: fields.get("cron").map(|item| item.spanned(entries(cx, &item))),
+        timezone: fields.get("schedule_timezone").and_then(|item| timezone(cx, &item)),
+        concurrency: concurrency.and_then(|it| Some(it.spanned(it.choice(cx, &CONCURRENCIES)?))),
+        starting_deadline: deadline.and_then(|it| Some(it.spanned(it.duration_in(cx, DEADLINES)?))),
+    }
+}
+
+fn schedule(cx: &mut Context, item: &Item<'_>) -> Schedule {
+    let expression = item.text(cx);
+    if let Some(Err(message)) = expression.map(|text| Timetable::parse(text, UTC)) {
+        cx.fail(&item.location, Reason::Format, message);
+    }
+    Schedule {
+        name: String::new(),
+        expression: expression.unwrap_or_default().trim().to_owned(),
+        timezone: String::new(),
+        concurrency: Concurrency::default(),
+        starting_deadline: None,
+        command: None,
+        user: None,
+        in_replica: false,
+    }
+}
+
+fn timezone(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<String>> {
+    let name = item.non_blank(cx)?;
+    if let Err(message) = Timetable::check_zone(&name) {
+        cx.fail(&item.location, Reason::Format, message);
+    }
+    Some(item.spanned(name))
+}
+
+fn entries(cx: &mut Context, list: &Item<'_>) -> Vec<Schedule> {
+    let mut entries: Vec<Schedule> = Vec::new();
+    for item in list.list(cx) {
+        let fields = item.map(cx, &ENTRY);
+        let name = fields.require(cx, "name").and_then(|item| entry_name(cx, &item, &entries));
+        let times = fields.require(cx, "schedule").map(|item| schedule(cx, &item));
+        // Without a command of its own, a run would be a second server.
+        let command = fields.require(cx, "command").and_then(|item| item.command(cx));
+        if command.as_ref().is_some_and(Vec::is_empty) {
+            cx.fail(&item.location, Reason::Required, "the command is empty");
+        }
+        let user = fields.string_unless_empty(cx, "user");
+        let in_replica = fields.choice(cx, "in", &[("new", false), ("replica", true)]);
+        let Some((name, times)) = name.zip(times) else { continue };
+        let in_replica = in_replica == Some(true);
+        entries.push(Schedule { name, command, user, in_replica, ..times });
+    }
+    entries
+}
+
+fn entry_name(cx: &mut Context, item: &Item<'_>, earlier: &[Schedule]) -> Option<String> {
+    let name = item.non_blank(cx)?;
+    let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
+    if name.len() > 63 || !name.chars().all(legal) {
+        let message = "a name has at most 63 letters, digits, dashes and underscores";
+        cx.fail(&item.location, Reason::Format, message);
+    } else if earlier.iter().any(|it| it.name == name) {
+        cx.fail(&item.location, Reason::Conflict, format!("{name} is listed twice"));
+    }
+    Some(name)
+}
+
+/// Checks the merged keys against each other and against the service.
+pub(super) fn check(cx: &mut Context, input: &Input<'_>, draft: &Draft) {
+    let schedules = &draft.options.schedules;
+    if schedules.own.is_none() && schedules.cron.is_none() {
+        let modifiers = [
+            schedules.timezone.as_ref().map(|it| &it.location),
+            schedules.concurrency.as_ref().map(|it| &it.location),
+            schedules.starting_deadline.as_ref().map(|it| &it.location),
+        ];
+        for location in modifiers.into_iter().flatten() {
+            cx.fail(location, Reason::Required, "needs schedule or cron");
+        }
+        return super::schedule_labels::warn(cx, draft);
+    }
+    if let Some(cron) = schedules.cron.as_ref().filter(|cron| !cron.value.is_empty()) {
+        input.cluster.require(cx, &cron.location, "a schedule", level::JOBS);
+        if draft.job_at().is_some() {
+            let message = format!("{} is a job, and cron needs a service that lasts", draft.name);
+            cx.fail(&cron.location, Reason::Conflict, message);
+        }
+    }
+    let is_in_utc = |it: &Schedule| {
+        let (prefix, times) = Timetable::split_zone(&it.expression);
+        schedules.timezone.is_none() && prefix.is_none() && !times.starts_with("@every")
     };
-    let (range, step) = part.split_once('/').map_or((part, None), |(r, s)| (r, Some(s)));
-    let stepped = step.is_none_or(|step| step.parse::<u32>().is_ok_and(|step| step > 0));
-    let ranged = range == "*"
-        || match range.split_once('-') {
-            Some((from, to)) => value(from).zip(value(to)).is_some_and(|(from, to)| from <= to),
-            None => value(range).is_some(),
-        };
-    stepped && ranged
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn schedules() {
-        for good in ["@daily", "0 3 * * *", "*/5 0-6,22 1 jan-mar mon", "0 0 * * 7"] {
-            assert_eq!(check_cron(good), Ok(()), "{good}");
-        }
-        for bad in ["@never", "0 3 * *", "60 * * * *", "*/0 * * * *", "5-1 * * * *", "x * * * *"] {
-            assert!(check_cron(bad).is_err(), "{bad}");
-        }
+    let zone = draft.container.environment.get("TZ").map(String::as_str);
+    if let Some(zone) = zone.filter(|it| !matches!(*it, "" | UTC | "Etc/UTC"))
+        && schedules.all().any(is_in_utc)
+    {
+        let zone = if Timetable::check_zone(zone).is_ok() { zone } else { "<zone>" };
+        let message =
+            format!("TZ does not apply to schedules, which use UTC; add schedule_timezone: {zone}");
+        cx.warn(&draft.location, message);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::context::{Context, Fields, Item, Spanned};
 use super::schema::{Schema, closed, honoured, refused};
-use super::{constraints, probe, schedule};
+use super::{constraints, job, probe, schedule};
 use crate::Reason;
 use jaco_model::spec::{
     Constraint, NodeLossAction, NodeLossPolicy, PlacementPolicy, Preference, ProbeSpec,
@@ -17,6 +17,7 @@ macro_rules! service_keys {
             refused("compose_service", "this key does not exist; set name to the compose service"),
             honoured("concurrency"),
             honoured("constraints"),
+            honoured("cron"),
             honoured("drain_timeout"),
             honoured("hosts"),
             honoured("job"),
@@ -66,8 +67,8 @@ pub(super) struct Options {
     pub(super) singleton: Option<bool>,
     pub(super) partition_grace: Option<Option<Millis>>,
     pub(super) rebalance: Option<bool>,
-    pub(super) has_schedule: bool,
-    pub(super) has_job: bool,
+    pub(super) schedules: schedule::Schedules,
+    pub(super) job: Option<Spanned<job::Job>>,
 }
 
 impl Options {
@@ -89,13 +90,9 @@ impl Options {
             singleton: self.singleton.or(lower.singleton),
             partition_grace: self.partition_grace.or(lower.partition_grace),
             rebalance: self.rebalance.or(lower.rebalance),
-            has_schedule: self.has_schedule || lower.has_schedule,
-            has_job: self.has_job || lower.has_job,
+            schedules: self.schedules.or(lower.schedules),
+            job: self.job.or(lower.job),
         }
-    }
-
-    pub(super) fn is_job(&self) -> bool {
-        self.has_schedule || self.has_job
     }
 }
 
@@ -126,8 +123,8 @@ pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Options {
         on_node_loss: fields.get("on_node_loss").and_then(|item| node_loss(cx, &item)),
         singleton: fields.boolean(cx, "singleton"),
         rebalance: fields.boolean(cx, "rebalance"),
-        has_schedule: schedule::decode(cx, fields),
-        has_job: schedule::decode_job(cx, fields),
+        schedules: schedule::decode(cx, fields),
+        job: job::decode(cx, fields),
     }
 }
 

@@ -117,10 +117,10 @@ pub(crate) fn split_device(text: &str) -> Option<[&str; 3]> {
 
 /// A command line split into arguments.
 #[derive(Debug)]
-pub(crate) struct Split {
-    pub(crate) words: Vec<String>,
+pub struct Split {
+    pub words: Vec<String>,
     /// Set if the result may differ from what the user intended.
-    pub(crate) warning: Option<&'static str>,
+    pub warning: Option<&'static str>,
 }
 
 const ENDS_AT_OPERATOR: &str = "this command is not run by a shell, so it ends before the first \
@@ -132,7 +132,7 @@ const KEEPS_BACKSLASH: &str = "a backslash in double quotes is kept, whereas doc
 
 /// Splits a command line like a POSIX shell, honouring quotes and backslashes but expanding
 /// nothing. A standalone operator ends the command, as in docker compose.
-pub(crate) fn split_command(line: &str) -> Result<Split, &'static str> {
+pub fn split_command(line: &str) -> Result<Split, &'static str> {
     const OPERATORS: [&str; 10] = ["&&", "||", "&", "|", ";", "<", ">", ">>", "2>", "2>&1"];
     let (mut words, mut warning) = (Vec::new(), None);
     let mut word: Option<String> = None;

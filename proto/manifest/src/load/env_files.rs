@@ -27,6 +27,20 @@ pub(crate) fn inline_files(
     });
 }
 
+/// Inlines the files of one service without reporting anything. Returns false if that fails.
+pub(crate) fn try_inline(
+    session: &mut Session<'_>,
+    service: &mut Entry,
+    directory: &Path,
+    variables: &Variables,
+) -> bool {
+    let errors = std::mem::take(&mut session.problems.errors);
+    let warnings = std::mem::take(&mut session.problems.warnings);
+    Inliner { session, directory, variables }.service(service);
+    session.problems.warnings = warnings;
+    std::mem::replace(&mut session.problems.errors, errors).is_empty()
+}
+
 struct Inliner<'f, 'a> {
     session: &'f mut Session<'a>,
     directory: &'f Path,

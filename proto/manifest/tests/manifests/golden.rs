@@ -53,9 +53,10 @@ fn good_manifests_compile_to_their_specs() {
 /// emitted documents.
 fn good(case: &Case) -> Outcome {
     let files = case.files();
-    let loaded = load_project(&files).unwrap_or_else(|problems| {
+    let mut loaded = load_project(&files).unwrap_or_else(|problems| {
         panic!("{}:\n{}", case.name(), describe(&problems, &[]));
     });
+    loaded.keep_disabled(jaco_model::level::NEWEST);
     let outcome = compile_loaded(&loaded, &files);
     let read = |node| parse_document(&emit(node), "sent").unwrap();
     let (compose, overlay) = (read(&loaded.compose), loaded.overlay.as_ref().map(read));

@@ -5,6 +5,7 @@
 mod compose;
 mod edge_cases;
 mod golden;
+mod jobs;
 mod mutations;
 mod project_paths;
 mod shared_paths;

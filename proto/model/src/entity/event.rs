@@ -96,15 +96,17 @@ pub enum EventType {
     Deployment,
     Node,
     Certificate,
+    Run,
 }
 
 impl EventType {
-    pub const ALL: [EventType; 5] = [
+    pub const ALL: [EventType; 6] = [
         EventType::Replica,
         EventType::Rollout,
         EventType::Deployment,
         EventType::Node,
         EventType::Certificate,
+        EventType::Run,
     ];
 
     /// Returns the serialised name.
@@ -115,6 +117,7 @@ impl EventType {
             EventType::Deployment => "deployment",
             EventType::Node => "node",
             EventType::Certificate => "certificate",
+            EventType::Run => "run",
         }
     }
 }

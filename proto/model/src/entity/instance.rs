@@ -1,11 +1,13 @@
 //! Replicas (stable slots) and instances (one container generation in a slot).
 
+use crate::spec::{DeploymentSpec, ServiceSpec};
 use crate::{
-    DeploymentName, Fault, Generation, InstanceId, NodeId, NodeName, ReplicaId, Revision,
+    DeploymentName, Fault, Generation, InstanceId, NodeId, NodeName, ReplicaId, Revision, RunId,
     ServiceName, WallMs,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A slot of a service. Its index and name stay the same when its instance is replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +75,29 @@ pub struct Instance {
     /// Time of placement.
     pub created_at: WallMs,
     pub status: InstanceStatus,
+    /// Set if the instance is a run beside the replicas. No [`Replica`] has its id, and `slot` only
+    /// selects its volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<Arc<RunSpec>>,
+}
+
+impl Instance {
+    /// Returns the spec that the instance runs, given that of its revision.
+    pub fn spec_in<'a>(&'a self, deployment: &'a DeploymentSpec) -> Option<&'a ServiceSpec> {
+        let own = self.run.as_deref().map(|run| &run.service);
+        own.or_else(|| deployment.services.get(&self.service))
+    }
+}
+
+/// The spec of an instance that `jaco run` or a schedule has started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunSpec {
+    /// Also the replica part of the instance's id.
+    pub id: RunId,
+    /// The result of [`ServiceSpec::for_run`].
+    pub service: ServiceSpec,
+    /// As in [`crate::spec::RunOptions::attached`].
+    pub attached: bool,
 }
 
 /// The desired state of an instance, set by the scheduler.

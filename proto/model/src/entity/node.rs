@@ -42,6 +42,9 @@ pub struct ClusterMeta {
     /// The time of the last complete backup. `None` below feature level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backed_up_at: Option<WallMs>,
+    /// The number of the latest run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_run: Option<u64>,
 }
 
 impl ClusterMeta {

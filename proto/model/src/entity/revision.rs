@@ -91,6 +91,9 @@ pub struct RevisionRecord {
     /// declare such volumes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub with_anonymous_volumes: BTreeSet<ServiceName>,
+    /// Jobs that count as done without a run, because a rollback has restored their spec.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub skipped_jobs: BTreeSet<ServiceName>,
 }
 
 impl RevisionRecord {

@@ -1,8 +1,8 @@
 //! Specs of a deployment and its services: replica counts, placement, updates and restarts.
 
 use super::{
-    BoundPath, ContainerSpec, DnsProvider, FileMount, Isolation, MountKind, NetworkMode,
-    NetworkSpec, PortSpec, ProbeSpec, RouteSpec, SecretText, VolumeSpec,
+    BoundPath, ContainerSpec, DnsProvider, FileMount, Isolation, JobSpec, MountKind, NetworkMode,
+    NetworkSpec, PortSpec, ProbeSpec, RouteSpec, Schedule, SecretText, VolumeSpec,
 };
 use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,9 @@ pub struct DeploymentSpec {
     /// Content of the secrets that routes and providers refer to, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, SecretText>,
+    /// Services of disabled profiles, which only `jaco run` starts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub disabled: BTreeMap<ServiceName, ServiceSpec>,
 }
 
 impl DeploymentSpec {
@@ -65,9 +68,11 @@ impl DeploymentSpec {
         self.services.values().flat_map(|service| &service.placement.bound_paths).collect()
     }
 
-    /// Returns the file mounts of all services, for pinning their content.
+    /// Returns the file mounts of all services, for pinning their content. Disabled services mount
+    /// only what enabled ones do.
     pub fn files_mut(&mut self) -> impl Iterator<Item = &mut FileMount> {
-        self.services.values_mut().flat_map(|service| &mut service.container.files)
+        let services = self.services.values_mut().chain(self.disabled.values_mut());
+        services.flat_map(|service| &mut service.container.files)
     }
 }
 
@@ -104,6 +109,12 @@ pub struct ServiceSpec {
     pub partition_grace: Option<Millis>,
     /// True if replicas may be moved off an overloaded node.
     pub rebalance: bool,
+    /// Set by a job mode, `job` or `schedule`. [`DeploymentSpec::job`] also knows the other jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<JobSpec>,
+    /// The service's own `schedule`, or the entries of its `cron`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schedules: Vec<Schedule>,
 }
 
 impl ServiceSpec {

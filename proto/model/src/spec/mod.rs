@@ -8,6 +8,7 @@ mod deploy;
 mod dns_provider;
 mod file;
 mod health;
+mod job;
 mod network;
 mod privilege;
 mod route;
@@ -29,6 +30,7 @@ pub use health::{
     Healthcheck, HealthcheckTest, HttpProbe, Probe, ProbeCheck, ProbeSpec, check_limit,
     default_start_limit,
 };
+pub use job::{Concurrency, JobSpec, RunOptions, Schedule};
 pub use network::{
     NetworkAttachment, NetworkMode, NetworkSpec, PortMode, PortOptions, PortPolicy, PortSpec,
     Protocol, ProxyVersion, Sharing,

@@ -223,6 +223,9 @@ pub enum Progress {
         /// The current revision.
         revision: u64,
         services: Vec<ServiceProgress>,
+        /// Facts that the result does not show, such as a service whose end was not awaited.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<Warning>,
     },
     /// The condition can no longer be reached, or the wait timed out.
     Ended {
@@ -239,6 +242,9 @@ pub enum Progress {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         restored_revision: Option<u64>,
         services: Vec<ServiceProgress>,
+        /// Facts that the result does not show, such as the jobs that a rollback has not undone.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<Warning>,
     },
 }
 
@@ -360,6 +366,9 @@ pub struct PlanView {
     pub uploads: Vec<String>,
     pub unplaced: Vec<UnplacedView>,
     pub warnings: Vec<Warning>,
+    /// The schedules of the files, with their next times.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schedules: Vec<super::ScheduleView>,
     /// The stopped services that an apply would start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub started: Vec<String>,

@@ -17,7 +17,8 @@ pub struct StatusView {
     /// Certificates by domain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certs: Vec<CertificateView>,
-    /// `quorum_lost` or `no_leader` if this node's state may be out of date.
+    /// `quorum_lost` or `no_leader` if this node's state may be out of date, then the problem of
+    /// each schedule, which has the detail `schedule`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
     /// Uploaded files that containers have written to.
@@ -26,6 +27,9 @@ pub struct StatusView {
     /// The nodes that take backups on a schedule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<super::BackupRow>,
+    /// The schedules of the deployments.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schedules: Vec<super::ScheduleView>,
 }
 
 /// One deployment in `status`.
@@ -211,7 +215,7 @@ pub struct ServiceSummary {
     pub image: String,
     /// The digest that `image` was resolved to.
     pub digest: String,
-    /// `replicated` or `global`.
+    /// `replicated`, `global`, `replicated-job`, `global-job` or `scheduled`.
     pub mode: String,
 }
 

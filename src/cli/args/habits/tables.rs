@@ -37,13 +37,13 @@ const BUILD: &str = "`jaco apply --build` builds and deploys; `jaco image push I
 const PULL: &str = "`jaco apply` resolves each tag anew, and the nodes pull what they need";
 const VOTERS: &str =
     "every node is a manager, and voters are chosen automatically; `jaco node ls` shows them";
-const ONE_OFF: &str = "`jaco exec SERVICE COMMAND` runs a command in a replica; `jaco apply` starts the services of a compose file";
+const ONE_OFF: &str = "`jaco run SERVICE COMMAND` runs a command with the settings of a deployed service, and --image replaces its image; `jaco apply` starts the services of a compose file";
 
 /// The verbs of JACO that may follow `container`.
 pub(super) const OF_CONTAINERS: &str = "cp|exec|inspect|logs|ps|restart|rm|start|stats|stop";
 
 /// The commands without input flags that take `-p`.
-pub(super) const TAKE_A_PROJECT: &str = "delete|down|events|get deployment|history|inspect|ps|restart|rm|rollback|scale|start|stats|status|stop|wait|why";
+pub(super) const TAKE_A_PROJECT: &str = "cron ls|cron pause|cron resume|cron run|delete|down|events|get deployment|get jobs|history|inspect|job logs|job ls|ps|restart|rm|rollback|scale|start|stats|status|stop|wait|why";
 
 /// The group, the verbs and their answer. The group of a single word is empty.
 #[rustfmt::skip]
@@ -68,7 +68,7 @@ pub(super) const COMMANDS: &[(&str, &str, Answer)] = &[
     ("", "logout", Advice("use `jaco registry logout REGISTRY`")),
     ("", "build|buildx|builder|bake", Advice(BUILD)),
     ("", "pull", Advice(PULL)),
-    ("", "run", Advice(ONE_OFF)),
+    ("", "jobs", Runs("job ls")),
     ("", "attach", Advice("`jaco logs -f SERVICE` follows the output; `jaco exec SERVICE` opens a shell")),
     ("", "top", Advice("`jaco stats` shows what replicas use; `jaco exec SERVICE ps` lists the processes of one")),
     ("", "kill", Advice("`jaco stop SERVICE` stops it, `jaco restart SERVICE` replaces it, and `jaco exec SERVICE kill -HUP 1` sends a signal")),
@@ -82,6 +82,7 @@ pub(super) const COMMANDS: &[(&str, &str, Answer)] = &[
     ("", "plugin|checkpoint", Advice("do that with docker on each node; `jaco node ls` lists them")),
     ("", "init", Advice("`jaco cluster init` creates a cluster; `jaco apply` deploys a compose file as it is")),
 
+    ("docker|container", "run", Advice(ONE_OFF)),
     ("compose|docker|container", "wait", Advice("`jaco wait SERVICE --for completed` waits until a job has succeeded, but does not exit with its code")),
 
     ("", "container", Advice("`jaco ps` lists the containers; `jaco --help` lists what acts on them")),
@@ -146,6 +147,9 @@ pub(super) const COMMANDS: &[(&str, &str, Answer)] = &[
     ("network", "connect|disconnect", Advice(IN_THE_FILE)),
     ("network", "prune", Advice("the networks of a deployment go with it; `jaco network rm NAME` removes a shared one")),
 
+    ("job", "list", Runs("job ls")),
+    ("cron", "list", Runs("cron ls")),
+
     ("secret", "list", Runs("secret ls")),
     ("secret", "remove", Runs("secret rm")),
 
@@ -181,6 +185,14 @@ pub(super) const FLAGS: &[(&str, &str, FlagAnswer)] = {
         ("up", "--pull", Advice("use `jaco apply --pull always`")),
         ("up", "-f|--file", Advice("use `jaco apply -f FILE`, or `jaco up FILE` in the foreground")),
         ("apply|up|down|rm|restart|stop", "-t|--time", Advice("set stop_grace_period in the compose file, then run `jaco apply`")),
+        ("run", "-v|--volume", Advice("a run has the volumes of its service; `jaco cp FILE SERVICE:PATH` copies files into one")),
+        ("run", "-p|--publish|-P|--service-ports", Advice("a run publishes no port; `jaco port-forward SERVICE 8080` reaches one of a replica")),
+        ("run", "--use-aliases|--name", Advice("a run is in no DNS name, and JACO chooses its id; `jaco job ls` lists the runs")),
+        ("run", "--build|--pull", Advice("a run has the deployed image; run `jaco apply --build` first, or name another with --image")),
+        ("run", "--cap-add|--cap-drop|-l|--label", Advice(IN_THE_FILE)),
+        ("run", "--env-from-file", Advice("pass each variable with -e, or set env_file in the compose file")),
+        ("run", "--no-TTY", Switch("no-tty")),
+        ("run", "--remove-orphans|--quiet-pull|--quiet-build", Needless),
         ("down", "--rmi", Advice("run `jaco down`, then `jaco image prune`")),
         ("rm", "-f|--force|-s|--stop", Needless),
         ("get deployments|image ls", "-a|--all", Needless),

@@ -1,15 +1,18 @@
 //! One command that has the standard streams, the terminal and the signals of this process.
 
-use crate::client::Client;
+use crate::client::{Client, Duplex};
 use crate::ssh::printable;
 use crate::stdio::{QUEUED, RawMode, read_input, terminal_size, write_output};
 use crate::{Failure, Globals};
 use jaco_endpoints::Exec;
 use jaco_endpoints::frame::{Control, Frame, STDERR, Signal};
 use jaco_model::{ErrorCode, Fault};
+use std::cell::OnceCell;
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::future::pending;
 use std::io::{self, ErrorKind};
+use std::pin::{Pin, pin};
 use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::mpsc::{Sender, channel};
@@ -22,53 +25,101 @@ const SIGNAL_DELAY: Duration = Duration::from_millis(30);
 /// The exit code of a filter whose reader has left.
 const BROKEN_PIPE: u8 = 141;
 
+/// The end of a session.
+#[derive(Debug)]
+pub(crate) enum End {
+    Exited(u8),
+    /// The session has failed before the command's end.
+    Cut(Failure),
+    /// A signal was passed on. `code` is that of a program which it ends, and `exit` the command's.
+    Signalled {
+        code: u8,
+        exit: Option<u8>,
+    },
+}
+
+/// The use of this process's terminal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Terminal {
+    Unused,
+    Raw,
+    /// Ctrl-C stays a signal until the first frame of output, which a node sends at the start.
+    RawOnceStarted,
+}
+
 /// Runs the command and returns its exit code.
 pub(super) fn run(globals: &Globals, client: &Client, call: Exec) -> Result<u8, Failure> {
-    let has_terminal = call.body.terminal.is_some();
+    let terminal = if call.body.terminal.is_some() { Terminal::Raw } else { Terminal::Unused };
     client.block_on(async {
         let session = client.duplex(call).await?;
-        let local =
-            |error: io::Error| Failure::internal(format!("cannot use the terminal: {error}"));
-        let mut signals = Signals::catch().map_err(local)?;
-        let _raw = has_terminal.then(RawMode::enter).transpose().map_err(local)?;
-        let ((input, frames), (output, written)) = (channel(QUEUED), write_output());
-        let receive = async move |frame| {
-            let block = match frame {
-                Frame::Data(channel, bytes) => (channel, bytes),
-                Frame::Control(Control::Notice { message }) if !globals.quiet => {
-                    let end = if has_terminal { "\r\n" } else { "\n" };
-                    (STDERR, (printable(&message) + end).into_bytes())
-                }
-                Frame::Control(_) => return Ok(()),
-            };
-            // The writer reports its error.
-            let _ = output.send(block).await;
-            Ok(())
-        };
-        let command = async {
-            let ended = async { Ok(session.run(frames, receive).await) };
-            // What has arrived is written also after a failure.
-            let (ended, ()) = tokio::try_join!(ended, async { check_output(written.await) })?;
-            ended.map_err(explain_cut)
-        };
-        let mut command = std::pin::pin!(command);
-        let first = tokio::select! {
-            biased;
-            signal = signals.next() => signal,
-            Err(failure) = send_input(&input) => return Err(failure),
-            never = send_sizes(&input), if has_terminal => match never {},
-            ended = &mut command => return ended,
-        };
-        // The input stays open from here on: it is not whole.
-        let passed_on = async {
-            let _ = input.send(Control::Signal { signal: first.0 }.into()).await;
-            signals.next().await
-        };
-        tokio::select! {
-            ended = command => Ok(ended.unwrap_or(first.1)),
-            _ = timeout(GRACE, passed_on) => Ok(first.1),
+        match relay(globals, session, terminal, &mut Signals::catch()?, pin!(async {})).await? {
+            End::Exited(code) => Ok(code),
+            End::Cut(failure) => Err(explain_cut(failure)),
+            End::Signalled { code, exit } => Ok(exit.unwrap_or(code)),
         }
     })
+}
+
+/// Connects a session to the standard streams, and fails if one of them does. `after_signal` is
+/// polled once a signal has been passed on.
+pub(crate) async fn relay(
+    globals: &Globals,
+    session: Duplex<'_>,
+    terminal: Terminal,
+    signals: &mut Signals,
+    after_signal: Pin<&mut dyn Future<Output = ()>>,
+) -> Result<End, Failure> {
+    let (has_terminal, raw) = (terminal != Terminal::Unused, OnceCell::new());
+    let enter_raw_mode = || {
+        if has_terminal && raw.get().is_none() {
+            let _ = raw.set(RawMode::enter().map_err(local_failure)?);
+        }
+        Ok::<_, Failure>(())
+    };
+    if terminal == Terminal::Raw {
+        enter_raw_mode()?;
+    }
+    let ((input, frames), (output, written)) = (channel(QUEUED), write_output());
+    let receive = async move |frame| {
+        let block = match frame {
+            Frame::Data(channel, bytes) => enter_raw_mode().map(|()| (channel, bytes))?,
+            Frame::Control(Control::Notice { message }) if !globals.quiet => {
+                let end = if has_terminal { "\r\n" } else { "\n" };
+                (STDERR, (printable(&message) + end).into_bytes())
+            }
+            Frame::Control(_) => return Ok(()),
+        };
+        // The writer reports its error.
+        let _ = output.send(block).await;
+        Ok(())
+    };
+    let mut command = pin!(async {
+        let ended = async { Ok(session.run(frames, receive).await) };
+        // What has arrived is written also after a failure.
+        tokio::try_join!(ended, async { check_output(written.await) }).map(|(ended, ())| ended)
+    });
+    let (signal, code) = tokio::select! {
+        biased;
+        signal = signals.next() => signal,
+        Err(failure) = send_input(&input) => return Err(failure),
+        never = send_sizes(&input), if has_terminal => match never {},
+        ended = &mut command => return Ok(ended?.map_or_else(End::Cut, End::Exited)),
+    };
+    // The input stays open from here on: it is not whole.
+    let passed_on = async {
+        let _ = input.send(Control::Signal { signal }.into()).await;
+        after_signal.await;
+        signals.next().await
+    };
+    let exit = tokio::select! {
+        ended = command => ended.ok().and_then(Result::ok),
+        _ = timeout(GRACE, passed_on) => None,
+    };
+    Ok(End::Signalled { code, exit })
+}
+
+fn local_failure(error: impl Display) -> Failure {
+    Failure::internal(format!("cannot use the terminal: {error}"))
 }
 
 /// Converts the result of writing the standard streams.
@@ -128,17 +179,19 @@ async fn send_sizes(session: &Sender<Frame>) -> Infallible {
 }
 
 /// The signals that are passed on.
-struct Signals([unix::Signal; 3]);
+#[derive(Debug)]
+pub(crate) struct Signals([unix::Signal; 3]);
 
 impl Signals {
-    fn catch() -> io::Result<Signals> {
+    pub(crate) fn catch() -> Result<Signals, Failure> {
         let [interrupt, terminate, quit] =
-            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()].map(signal);
+            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()]
+                .map(|kind| signal(kind).map_err(local_failure));
         Ok(Signals([interrupt?, terminate?, quit?]))
     }
 
     /// Returns the next signal, and the exit code of a program that it ends.
-    async fn next(&mut self) -> (Signal, u8) {
+    pub(crate) async fn next(&mut self) -> (Signal, u8) {
         let [interrupt, terminate, quit] = &mut self.0;
         tokio::select! {
             _ = interrupt.recv() => (Signal::Interrupt, 130),

@@ -3,7 +3,9 @@
 
 use super::cluster_network;
 use crate::event::HostId;
+use crate::hopeless::HOPELESS;
 use crate::host::{Host, Membership, Process};
+use crate::schedules::RELEASE;
 use crate::world::World;
 use jaco_model::entity::{AuditEvent, AuditType, Node, NodeStatus, Replica};
 use jaco_model::{DeploymentName, ErrorCode};
@@ -25,6 +27,7 @@ pub(crate) fn voter_count(members: usize) -> usize {
 impl World {
     /// Checks that the cluster has converged. The error describes the first unmet condition.
     pub(crate) fn settled(&self) -> Result<(), String> {
+        self.check_schedules_recovered()?;
         let members: Vec<&Host> =
             self.hosts.iter().filter(|host| host.membership == Membership::Member).collect();
         let running: Vec<(&Host, &Process)> =
@@ -134,9 +137,10 @@ fn is_at_rest(state: &State, node: &Node) -> bool {
         deployment.is_some_and(|d| deployment_status(state, d).status == DeploymentStatus::Paused)
     };
     let is_held = || {
-        state
-            .instances_on(&node.id)
-            .any(|of| is_paused(&of.deployment) || waits_for_data(&state.replicas[&of.id.replica]))
+        state.instances_on(&node.id).any(|of| {
+            let replica = state.replicas.get(&of.id.replica);
+            is_paused(&of.deployment) || replica.is_some_and(|it| waits_for_data(it))
+        })
     };
     node.status == NodeStatus::Ready && (node.leaving.is_none() || is_held())
 }
@@ -151,7 +155,7 @@ fn check_deployments(state: &State) -> Result<(), String> {
         let DeploymentStatusSummary { status, details, .. } = deployment_status(state, deployment);
         let is_explained = match status {
             DeploymentStatus::Active | DeploymentStatus::Stopped => true,
-            _ if deployment.name.as_str() == crate::hopeless::HOPELESS => !details.is_empty(),
+            _ if [HOPELESS, RELEASE].contains(&deployment.name.as_str()) => !details.is_empty(),
             DeploymentStatus::Paused => !details.is_empty(),
             DeploymentStatus::Pending
             | DeploymentStatus::Degraded

@@ -147,8 +147,8 @@ impl Ledger {
     }
 
     /// Checks that states at the same index are equal (invariant 6) and that cluster time is
-    /// monotonic and accurate (invariant 25).
-    pub(crate) fn record_state(&mut self, state: &State, now: u64) -> Result<(), String> {
+    /// monotonic and close to `now`, if that is given (invariant 25).
+    pub(crate) fn record_state(&mut self, state: &State, now: Option<u64>) -> Result<(), String> {
         let Some(cluster) = &state.cluster else { return Ok(()) };
         let (index, time) = (state.applied_index, cluster.cluster_time.0);
         let here = (state.hash(), time);
@@ -161,7 +161,7 @@ impl Ledger {
             return Err(format!("invariant 25: cluster time goes back at index {index}"));
         }
         if index > self.newest.applied_index {
-            let off = time.abs_diff(now);
+            let off = now.map_or(0, |now| time.abs_diff(now));
             if self.is_time_right && off > TIME_OFF_MAX {
                 return Err(format!("invariant 25: cluster time is {off} ms off at index {index}"));
             }

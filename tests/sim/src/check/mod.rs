@@ -122,10 +122,12 @@ impl World {
     /// Checks and traces a daemon's new state.
     pub(crate) fn state_changed(&mut self, host: HostId) {
         self.with_ledger_of(host, |world| world.check_state(host));
+        self.check_records();
     }
 
     fn check_state(&mut self, host: HostId) {
-        let now = self.true_time();
+        // In the scenario of schedules all clocks jump at once, and cluster time follows them.
+        let now = self.schedules.is_none().then(|| self.true_time());
         let World { hosts, ledger, trace, .. } = self;
         let Some(process) = hosts[host.0].process.as_deref() else { return };
         let state = process.member.state();

@@ -19,7 +19,7 @@ const ENTRIES_IN_FLIGHT: u64 = 20;
 #[derive(Debug, Default)]
 pub(crate) struct OneShot {
     /// The instances whose process ran to its end.
-    ended: BTreeSet<InstanceId>,
+    pub(crate) ended: BTreeSet<InstanceId>,
     /// The log index since which the slot has nothing but a completed instance.
     completed_at: Option<u64>,
     /// The completion is older than anything that was in flight.

@@ -35,6 +35,7 @@ pub(crate) fn apply(
             history: Some(3),
             routes: Vec::new(),
             acme_email: None,
+            disabled: Default::default(),
             acme_dns: BTreeMap::new(),
             secrets: BTreeMap::new(),
         },
@@ -141,6 +142,8 @@ pub(crate) fn service(image: u64, replicas: u32) -> ServiceSpec {
         singleton: false,
         partition_grace: None,
         rebalance: true,
+        job: None,
+        schedules: Vec::new(),
     }
 }
 

@@ -117,6 +117,7 @@ impl World {
         self.check_stateful();
         self.check_one_writer(host, &container);
         self.check_one_shot_start(host, &container);
+        self.run_started(host, &container);
         let this = self.host_mut(host);
         if let Some(left) = this.crashes.checked_sub(1) {
             this.crashes = left;

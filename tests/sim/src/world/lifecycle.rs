@@ -135,6 +135,7 @@ impl World {
                 | Bug::CompletedServers
                 | Bug::AlwaysInProgress
                 | Bug::AlwaysHealthy
+                | Bug::ForgottenStarts
                 | Bug::UnrecordedData
                 | Bug::LostTables
                 | Bug::NoWatchdog,

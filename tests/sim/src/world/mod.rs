@@ -34,6 +34,7 @@ use crate::queue::{Key, Micros, Queue};
 use crate::random::Random;
 use crate::requests::Requests;
 use crate::rescue::Rescue;
+use crate::schedules::Schedules;
 use crate::trace::Trace;
 use jaco_kit_core::Now;
 use jaco_model::entity::Lineage;
@@ -58,6 +59,8 @@ pub(crate) struct World {
     pub(crate) other_ledgers: BTreeMap<Lineage, Ledger>,
     /// Set in the scenario of a lost majority.
     pub(crate) rescue: Option<Rescue>,
+    /// Set in the scenario of schedules.
+    pub(crate) schedules: Option<Schedules>,
     pub(crate) doubts: Doubts,
     pub(crate) requests: Requests,
     pub(crate) clients: Clients,

@@ -82,11 +82,13 @@ fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
         history: None,
         routes,
         acme_email: None,
+        disabled: Default::default(),
         acme_dns: BTreeMap::new(),
         secrets: BTreeMap::new(),
     };
     let record = RevisionRecord {
         with_anonymous_volumes: Default::default(),
+        skipped_jobs: Default::default(),
         number: Revision(1),
         spec: Arc::new(spec),
         documents: Arc::new(Documents::default()),

@@ -23,7 +23,7 @@ use Row::*;
 /// The endpoint, its row, the path's parameter, the query and the body.
 ///
 /// `$` stands for a deployment, `%` for the caller's upload, `#` for its chunk and `~` for the
-/// caller's name. `^` is a compose file.
+/// caller's name. `^` is a compose file, and `@` as a parameter or in a query is a run of `$`.
 pub(super) type Case = (&'static str, Row, &'static str, &'static str, &'static str);
 
 const DOCUMENTS: &str = r#"{"documents": {"name": "$", "compose": "^"}}"#;
@@ -45,6 +45,8 @@ pub(super) const CASES: &[Case] = &[
     ("ListReplicas", List, "", "all=true", ""),
     ("ListAudit", List, "", "", ""),
     ("ListEvents", List, "", "", ""),
+    ("ListRuns", List, "", "", ""),
+    ("ListSchedules", List, "", "", ""),
     ("ListNodes", List, "", "", ""),
     ("ListVolumes", List, "", "", ""),
     ("ListNetworks", List, "", "", ""),
@@ -63,6 +65,17 @@ pub(super) const CASES: &[Case] = &[
     ("ListReplicas", Observe, "", "deployment=$", ""),
     ("ListReplicas", Observe, "", "target=$-web-0", ""),
     ("GetReplica", Observe, "$-web-0", "", ""),
+    ("ListRuns", Observe, "", "deployment=$", ""),
+    ("ListSchedules", Observe, "", "deployment=$&service=web", ""),
+    ("GetRun", Observe, "@", "", ""),
+    ("GetLogs", Observe, "", "target=@", ""),
+    ("StartRun", Deploy, "$", "", r#"{"service": "web", "command": ["private"]}"#),
+    ("CancelRun", Deploy, "@", "", ""),
+    ("AttachRun", Deploy, "", "run=@", ""),
+    ("RunSchedule", Deploy, "$", "", ""),
+    ("PauseSchedules", Deploy, "$", "", ""),
+    ("ResumeSchedules", Deploy, "$", "", r#"{"service": "web", "name": "sweep"}"#),
+    ("Exec", Deploy, "", "target=@", ""),
     ("Exec", Deploy, "", "target=$/web", ""),
     ("Exec", Deploy, "", "target=$-web-0.g1", ""),
     ("CopyFiles", Deploy, "", "target=$/web", r#"{"direction":"download","path":"/"}"#),

@@ -1,14 +1,15 @@
 //! The cluster of the matrix: two deployments with one object of every kind.
 
 use crate::testing::TestDaemon;
-use crate::tests::Server;
+use crate::tests::{Server, runs};
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, InstanceReport, ResourceChange, VolumeReport};
 use jaco_model::entity::{ClusterNetwork, InstanceState, StoredImage};
-use jaco_model::view::{ApplyRequest, ContentRequest, DocumentsRequest, ObjectRequest};
+use jaco_model::view::{ApplyRequest, ContentRequest, DocumentsRequest, ObjectRequest, RunRequest};
 use jaco_model::{ContentId, WallMs};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The deployment of the confined tokens.
 pub(super) const OWN: &str = "shop";
@@ -16,6 +17,9 @@ pub(super) const OWN: &str = "shop";
 pub(super) const OTHER: &str = "shop-canary";
 /// No deployment, but so close to [`OTHER`] that an error would suggest that.
 pub(super) const MISSING: &str = "shop-canarx";
+
+/// The running run of the deployment `$`.
+pub(super) const RUN: &str = "$-web.run1";
 
 /// Part of every name that [`OWN`] does not use.
 pub(super) const FOREIGN: &str = "canary";
@@ -28,6 +32,7 @@ pub(super) async fn cluster() -> Server {
     let server = Server::of(TestDaemon::member_of(&["a"]));
     for name in [OWN, OTHER] {
         add_deployment(&server, name).await;
+        add_run(&server, name).await;
         add_objects(&server, "key", Some(name)).await;
     }
     add_objects(&server, "canary-key", None).await;
@@ -40,7 +45,8 @@ pub(super) fn compose(name: &str, version: u32) -> String {
     format!(
         "services: {{web: {{image: '{name}:1', command: [{PRIVATE}], labels: {{a: {PRIVATE}}}, \
          environment: {{DSN: {PRIVATE}{version}}}, healthcheck: {{test: [CMD, {PRIVATE}]}}, \
-         x-jaco: {{routes: [{{domain: {name}.example.com, port: 80}}]}}}}}}"
+         x-jaco: {{routes: [{{domain: {name}.example.com, port: 80}}], \
+         cron: [{{name: sweep, schedule: '@daily', command: [{PRIVATE}]}}]}}}}}}"
     )
 }
 
@@ -91,6 +97,16 @@ async fn add_deployment(server: &Server, name: &str) {
     for command in [fixtures::schedule(steps), report, ResourceChange::StoreImage(image).into()] {
         server.daemon.commit(command).unwrap();
     }
+}
+
+async fn add_run(server: &Server, name: &str) {
+    // Both runs get the same number, so that their ids differ only in the deployment.
+    server.daemon.change(|state| Arc::make_mut(state.cluster.as_mut().unwrap()).last_run = None);
+    let (command, environment) = (vec![PRIVATE.to_owned()], labels());
+    let body = RunRequest { command, environment, attach: true, ..runs::of("web") };
+    let run = server.call(StartRun { name: name.into(), body }).await.unwrap().run;
+    runs::place(server, &run);
+    runs::report(server, &format!("{run}.g1"), InstanceState::Running, None);
 }
 
 async fn add_objects(server: &Server, name: &str, deployment: Option<&str>) {

@@ -4,10 +4,12 @@ use crate::world::resolve;
 use jaco_dns_core::{DnsCore, Effect, Input, Settings, Zones};
 use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
-use jaco_model::command::Command;
-use jaco_model::entity::{InstanceState, Ipam, Node, Scope};
-use jaco_model::spec::{NetworkMode, NetworkSpec, PortSpec, ServiceSpec, Sharing};
-use jaco_model::{DeploymentName, InstanceId, NodeId, NodeName, ServiceName, WallMs};
+use jaco_model::command::{Command, NewRun, RunChange, RunStep, Step};
+use jaco_model::entity::{InstanceState, Ipam, Node, Scope, Slot};
+use jaco_model::spec::{NetworkMode, NetworkSpec, PortSpec, RunOptions, ServiceSpec, Sharing};
+use jaco_model::{
+    DeploymentName, InstanceId, NodeId, NodeName, Revision, ServiceName, WallMs, level,
+};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -396,5 +398,37 @@ fn a_core_without_a_state_leaves_the_zones_of_its_predecessor_alone() {
     let mut core = DnsCore::new(NodeId::from("n1"), Settings::default());
     for input in [Input::Suspects([].into()), Input::LocalAddresses(BTreeMap::new())] {
         assert!(core.step(Now::default(), input).is_empty());
+    }
+}
+
+#[test]
+fn a_run_resolves_names_but_is_in_none() {
+    let mut cluster = webshop();
+    for id in ["n1", "n2"] {
+        let node = Arc::make_mut(cluster.state.nodes.get_mut(id).unwrap());
+        node.facts.version = level::first_version(level::JOBS);
+    }
+    cluster.command(Command::raise_level(level::JOBS));
+    cluster.deliver_state();
+    let questions = ["web A", "www A", "tasks.web A"];
+    let before = questions.map(|it| cluster.resolve(WEB, it));
+    let change = Box::new(RunChange::Start(NewRun {
+        deployment: "webshop".into(),
+        service: "web".into(),
+        revision: Revision(1),
+        image: None,
+        options: RunOptions::default(),
+        node: None,
+        active_deadline: None,
+    }));
+    cluster.command(Command::ChangeRuns { change });
+    let run = "webshop-web.run1";
+    let change = RunStep::Place { run: run.into(), node: "n1".into(), slot: Slot::Index(0) };
+    cluster.command(fixtures::schedule(vec![Step::Run { change }]));
+    let addresses = [("_default", "10.81.0.3"), ("front", "10.81.0.67")];
+    cluster.report(run, InstanceState::Running, &addresses);
+    cluster.deliver_state();
+    for source in [WEB, "10.81.0.3"] {
+        assert_eq!(questions.map(|it| cluster.resolve(source, it)), before, "from {source}");
     }
 }

@@ -22,23 +22,25 @@ impl RuntimeCore {
             task.listed = false;
         }
         for instance in state.instances_on(&self.host.node) {
+            let is_job = state.job_of(instance).is_some();
             if let Some(task) = self.tasks.get_mut(&instance.id) {
-                task.listed = true;
+                (task.listed, task.is_job) = (true, is_job);
                 task.instance = instance.clone();
                 continue;
             }
             let record = state.revision(&instance.deployment, instance.revision);
             let Some(record) = record.cloned() else { continue };
-            let Some(service) = record.spec.services.get(&instance.service) else { continue };
+            let Some(service) = instance.spec_in(&record.spec) else { continue };
             let retries = RestartState::new(
                 &instance.id,
                 &service.restart,
                 &instance.status,
+                is_job,
                 &self.settings,
                 self.seed,
             );
             let known = self.node.is_engine_observed();
-            if let Some(mut task) = Task::new(instance.clone(), record.clone(), retries) {
+            if let Some(mut task) = Task::new(instance.clone(), record.clone(), retries, is_job) {
                 // The last observation found no container of it that could be adopted. One with
                 // its name is an orphan.
                 if known {

@@ -38,6 +38,9 @@ pub(crate) struct FakeEngine {
     pub(crate) volumes: BTreeMap<String, BTreeMap<String, String>>,
     /// Running containers of other programs that write to data.
     pub(crate) foreign_writers: Vec<Writer>,
+    /// The number of processes that were started.
+    pub(crate) starts: u32,
+    pub(crate) last_plan: Option<ContainerPlan>,
     next: u32,
 }
 
@@ -79,6 +82,7 @@ impl FakeEngine {
     }
 
     pub(crate) fn create(&mut self, plan: &ContainerPlan) -> Outcome<(String, Vec<String>)> {
+        self.last_plan = Some(plan.clone());
         let labels = &plan.labels;
         assert_eq!(labels.get("jaco.cluster_id").map(String::as_str), Some(CLUSTER));
         let hash = labels.get("jaco.spec_hash").cloned().unwrap_or_default();
@@ -181,6 +185,7 @@ impl FakeEngine {
         if facts.fixed_addresses.values().any(|address| others.contains(address)) {
             return Err(retryable_error("start", "Address already in use"));
         }
+        self.starts += 1;
         facts.running = true;
         facts.never_started = false;
         facts.oom_killed = false;

@@ -4,7 +4,7 @@ use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, Step};
 use jaco_model::entity::{Capacity, Ipam, Node, Platform};
 use jaco_model::spec::{
-    Healthcheck, HealthcheckTest, Hook, Mount, MountKind, NetworkMode, NetworkSpec, Probe,
+    Healthcheck, HealthcheckTest, Hook, JobSpec, Mount, MountKind, NetworkMode, NetworkSpec, Probe,
     ProbeCheck, ProbeSpec, RestartCondition, ServiceSpec, VolumeSpec,
 };
 use jaco_model::{
@@ -55,6 +55,7 @@ fn adjust(spec: &mut ServiceSpec, key: &str, value: &str) {
     let seconds = || Millis::secs(value.parse().expect("seconds"));
     match key {
         "env" => _ = spec.container.environment.insert("A".to_owned(), value.to_owned()),
+        "job" => spec.job = Some(JobSpec::default()),
         "singleton" => spec.singleton = true,
         "partition" => spec.partition_grace = Some(seconds()),
         "health" => spec.container.healthcheck = Some(healthcheck()),

@@ -5,9 +5,9 @@ use crate::fixture;
 use crate::world::World;
 use jaco_fixtures::golden;
 use jaco_kit_core::Core;
-use jaco_model::command::{Command, RestartTarget, Step};
-use jaco_model::entity::{Node, NodeStatus};
-use jaco_model::spec::ServiceSpec;
+use jaco_model::command::{Command, NewRun, RestartTarget, RunChange, RunStep, Step};
+use jaco_model::entity::{Node, NodeStatus, Slot};
+use jaco_model::spec::{RunOptions, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId, Revision, name};
 use jaco_runtime_core::{Condition, DataMount, EngineEvent, Health, Input, PullReason, Writer};
 use std::collections::BTreeSet;
@@ -63,6 +63,45 @@ fn a_first_start_waits_until_its_data_is_recorded() {
     }
 }
 
+#[test]
+fn a_job_with_one_attempt_starts_at_most_once_whenever_it_is_interrupted() {
+    let interruptions = [
+        "daemon restart",
+        "engine dies\nengine up",
+        "engine dies\ndaemon restart\nengine up",
+        "engine down\nexit shop-job-0.g1 0\nrun 70\nengine up",
+        "exit shop-job-0.g1 1\ndaemon restart",
+        "engine dies\nprune\ndaemon restart\nengine up",
+    ];
+    for interruption in interruptions {
+        for ms in (0..200).step_by(5) {
+            let world = World::new(Box::new(|| 10));
+            let mut script = Script { world, services: Vec::new() };
+            let text = format!(
+                "node up\nservice job job restart=no\napply\nengine up\nplace shop-job-0.g1\n\
+                 run 0.{ms:03}\n{interruption}\nrun 99\nexit shop-job-0.g1 0\nrun 99"
+            );
+            text.lines().for_each(|line| script.run_command(line));
+            let World { engine, state, lines, .. } = &script.world;
+            let status = &state.instances[&instance("shop-job-0.g1")].status;
+            assert!(engine.starts <= 1 && status.state.has_ended(), "{text}\n{lines:#?}");
+        }
+    }
+}
+
+#[test]
+fn a_run_has_neither_the_name_nor_the_anonymous_volumes_of_its_service() {
+    let mut script = Script { world: World::new(Box::new(|| 10)), services: Vec::new() };
+    let text =
+        "node up\nservice web anonymous published=80\napply\nengine up\nstart web command\nrun 1";
+    text.lines().for_each(|line| script.run_command(line));
+    let plan = script.world.engine.last_plan.expect("a container");
+    assert_eq!(plan.endpoints[0].aliases, ["shop-web.run1"]);
+    assert_eq!(plan.labels["jaco.run"], "shop-web.run1");
+    assert_eq!(plan.spec.services[&plan.service].container.command, Some(vec!["dump".to_owned()]));
+    assert!(!plan.keeps_anonymous_volumes && plan.publish.is_empty());
+}
+
 struct Script {
     world: World,
     services: Vec<ServiceSpec>,
@@ -94,6 +133,9 @@ impl Script {
             ("writer", volumes) => world.engine.foreign_writers = foreign_writers(volumes),
             ("apply", []) => world.write(fixture::apply(&self.services)),
             ("place", ids) => self.place(ids),
+            ("start", [service, options @ ..]) => self.start_run(service, options),
+            ("client", [id, word]) => world
+                .deliver(Input::Client { instance: instance(id), is_waiting: *word == "waits" }),
             ("retire", ids) => {
                 let steps = ids.iter().map(|id| Step::Retire { instance: instance(id) });
                 world.write(fixture::schedule(steps.collect()));
@@ -131,6 +173,7 @@ impl Script {
                 let fault = Fault::new(ErrorCode::IsolationUnavailable, "no nf_tables");
                 world.deliver(Input::Isolation((*word == "ok").then_some(()).ok_or(fault)));
             }
+            ("prune", []) => world.engine.containers.retain(|_, it| it.facts.running),
             ("release", []) => self.release(),
             ("node", [word]) => self.change_node(word),
             ("pool", [word]) => {
@@ -269,6 +312,30 @@ impl Script {
             steps.push(fixture::place(&id.replica, id.generation, revision));
         }
         self.world.write(fixture::schedule(steps));
+    }
+
+    /// Creates and places a run, which is `attached` or has a `command` of its own.
+    fn start_run(&mut self, service: &str, words: &[&str]) {
+        let deployment = DeploymentName::from(fixture::DEPLOYMENT);
+        let options = RunOptions {
+            command: words.contains(&"command").then(|| vec!["dump".to_owned()]),
+            attached: words.contains(&"attached"),
+            ..RunOptions::default()
+        };
+        let run = NewRun {
+            revision: self.world.state.deployments[&deployment].revision,
+            deployment,
+            service: service.into(),
+            image: None,
+            options,
+            node: None,
+            active_deadline: None,
+        };
+        self.world.write(Command::ChangeRuns { change: Box::new(RunChange::Start(run)) });
+        let run = self.world.state.runs.values().max_by_key(|it| it.number).expect("a run");
+        let (run, node) = (run.id.clone(), NodeId::from(fixture::NODE));
+        let change = RunStep::Place { run, node, slot: Slot::Index(0) };
+        self.world.write(fixture::schedule(vec![Step::Run { change }]));
     }
 
     fn slot_of(&self, id: &InstanceId, revision: Revision) -> Step {

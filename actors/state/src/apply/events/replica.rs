@@ -9,6 +9,9 @@ use jaco_model::entity::{
 
 /// Records the placement, the retirement or a new status of an instance.
 pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
+    if new.run.is_some() {
+        return;
+    }
     let (state, status) = (&*tx.state, &new.status);
     let Some(old) = state.instances.get(&new.id) else {
         let message =
@@ -43,6 +46,9 @@ pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
 
 /// Records that an instance has left the state.
 pub(in crate::apply) fn instance_ended(tx: &mut Tx<'_>, instance: &Instance, from: InstanceState) {
+    if instance.run.is_some() {
+        return;
+    }
     let message = match instance.status.state {
         InstanceState::Stopped => "stopped".to_owned(),
         _ => format!("given up: {} cannot report it", host_of(tx.state, &instance.node)),
@@ -101,6 +107,9 @@ fn why_placed(state: &State, new: &Instance) -> String {
 }
 
 fn why_retired(state: &State, instance: &Instance) -> String {
+    if let Some(cause) = state.stop_cause(instance) {
+        return cause.message.clone();
+    }
     let (name, service) = (&instance.deployment, &instance.service);
     let Some(deployment) = state.deployments.get(name).filter(|it| it.deleting.is_none()) else {
         return "the deployment is deleted".to_owned();

@@ -1,7 +1,7 @@
 //! The images and registry credentials that a confined token may use.
 
 use super::{ReachItem, refuse_any};
-use crate::State;
+use crate::{ServiceKey, State};
 use jaco_model::access::Rights;
 use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::{canonical_repository, familiar, is_under};
@@ -27,6 +27,20 @@ impl State {
         refuse_any(deployment, foreign.map(|it| ReachItem::new("image", &it.reference)).collect())
     }
 
+    /// Like [`State::check_pins`], for the image of one run. It also must not be pulled with a
+    /// credential that the deployment does not use yet.
+    pub(crate) fn check_run_image(
+        &self,
+        rights: &Rights,
+        (deployment, service): &ServiceKey,
+        pin: &ImagePin,
+    ) -> Result<(), Fault> {
+        self.check_pins(rights, deployment, &[(service.clone(), pin.clone())].into())?;
+        let withheld = self.withheld_credential(deployment, &pin.reference);
+        let added = withheld.filter(|_| !pin.local && !rights.deploys_all());
+        refuse_any(deployment, added.into_iter().collect())
+    }
+
     /// Fails if a caller with `rights` is confined, and storing `image` would move a name or replace
     /// another's image.
     pub(crate) fn check_stored_image(
@@ -47,6 +61,7 @@ impl State {
     /// any copy with the digest, and a registry of the caller's choice can answer with any digest.
     fn is_of_other_repository(&self, pin: &ImagePin, digest: &str) -> bool {
         let pins = self.revisions.values().flat_map(|it| it.images.values());
+        let pins = pins.chain(self.runs.values().map(|it| &it.image));
         let pins = pins.filter(|it| it.digests().any(|it| it == digest));
         let stored = self.images.get(digest);
         let stored_names = stored.into_iter().flat_map(|it| &it.references);

@@ -90,7 +90,7 @@ fn answers_to(spec: &DeploymentSpec, service: &ServiceSpec, name: &str) -> bool 
 }
 
 fn host_paths(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
-    let mounts = spec.services.values().flat_map(|it| &it.container.mounts);
+    let mounts = spec.all_services().flat_map(|it| &it.container.mounts);
     let devices = spec.volumes.values().filter_map(|volume| {
         let option = |key| volume.driver_opts.get(key).map(String::as_str);
         bound_device(option("o"), option("device"))

@@ -12,7 +12,7 @@ use jaco_model::name;
 use jaco_model::spec::{
     Challenge, ContainerSpec, DeploymentSpec, DnsProvider, FileMount, FileSource, Mount, MountKind,
     NetworkAttachment, NetworkMode, NetworkSpec, ObjectRef, PortSpec, Protocol, RouteSpec,
-    RouteTarget, ServiceSpec, VolumeSpec, bound_device,
+    RouteTarget, RunOptions, ServiceSpec, VolumeSpec, bound_device,
 };
 use std::collections::BTreeSet;
 
@@ -29,10 +29,13 @@ pub(super) fn reach(state: &State, spec: &DeploymentSpec) -> BTreeSet<ReachItem>
         acme_dns,
         // The values come with the documents.
         secrets: _,
+        disabled,
     } = spec;
     let neighbours = Neighbours::of(state, &spec.name);
     let mut walk = Walk { state, spec, neighbours, found: BTreeSet::new() };
     services.values().for_each(|it| walk.service(it));
+    // These only ever run without their names and ports.
+    disabled.values().for_each(|it| walk.container(&it.for_run(&RunOptions::default()).container));
     networks.iter().for_each(|(key, it)| walk.network(key, it));
     volumes.iter().for_each(|(key, it)| walk.volume(key, it));
     routes.iter().for_each(|it| walk.route(it));
@@ -69,6 +72,9 @@ impl Walk<'_> {
             singleton: _,
             partition_grace: _,
             rebalance: _,
+            job: _,
+            // A scheduled command runs with the settings of `container`.
+            schedules: _,
         } = service;
         let replicas = format!("{}-{name}", self.spec.name);
         if self.neighbours.has_prefix_of(&replicas) {

@@ -1,0 +1,82 @@
+//! Jobs, as `get deployment`, a wait and a rollback show them.
+
+use super::Server;
+use super::run_logs::place_replica;
+use super::runs::{apply, shop};
+use jaco_endpoints::*;
+use jaco_model::command::Step;
+use jaco_model::entity::{InstanceState, Rollout, RolloutState};
+use jaco_model::view::{Progress, WaitFor};
+use jaco_model::{Revision, WallMs};
+
+async fn wait(server: &Server) -> Progress {
+    let query = WaitQuery { goal: WaitFor::Running, ..Default::default() };
+    server.lines(Wait { name: "shop".into(), query }).await.next().await.unwrap()
+}
+
+#[actix_web::test]
+async fn the_mode_tells_jobs_from_lasting_services() {
+    let server = shop(
+        "services:
+           a: {image: x, deploy: {mode: replicated-job}}
+           b: {image: x, deploy: {mode: global-job}}
+           c: {image: x, x-jaco: {schedule: '@daily'}}
+           d: {image: x, restart: 'no'}
+           e: {image: x, depends_on: {d: {condition: service_completed_successfully}}}",
+    )
+    .await;
+    let view = server.call(GetDeployment { name: "shop".into(), query: Default::default() }).await;
+    assert_eq!(
+        Vec::from_iter(view.unwrap().services.into_iter().map(|it| it.mode)),
+        ["replicated-job", "global-job", "scheduled", "replicated-job", "replicated"]
+    );
+}
+
+#[actix_web::test]
+async fn a_wait_names_a_service_whose_end_it_has_not_awaited() {
+    let server = shop("services: {migrate: {image: app, restart: 'no'}}").await;
+    place_replica(&server, "migrate", InstanceState::Running, None);
+    let Progress::Reached { warnings, .. } = wait(&server).await else { panic!("it waits") };
+    assert_eq!(Vec::from_iter(warnings.iter().map(|it| it.detail("service"))), [Some("migrate")]);
+}
+
+#[actix_web::test]
+async fn a_rollback_names_the_job_whose_effects_stay() {
+    let compose =
+        |image| format!("services: {{job: {{image: {image}, deploy: {{mode: replicated-job}}}}}}");
+    let server = shop(&compose("old")).await;
+    place_replica(&server, "job", InstanceState::Completed, Some(0));
+    apply(&server, &compose("new")).await;
+    let placed = jaco_fixtures::schedule(vec![jaco_fixtures::place("shop-job-0", 2, "a", 2)]);
+    server.daemon.commit(placed).unwrap();
+    super::runs::report(&server, "shop-job-0.g2", InstanceState::Completed, Some(0));
+
+    let rollback = Rollback { name: "shop".into(), body: Default::default() };
+    let answered = server.call(rollback).await.unwrap().warnings;
+    assert_eq!(Vec::from_iter(answered.iter().map(|it| it.detail("service"))), [Some("job")]);
+    let Progress::Reached { warnings, .. } = wait(&server).await else { panic!("it waits") };
+    assert_eq!(warnings, answered);
+}
+
+#[actix_web::test]
+async fn a_failed_job_ends_a_wait_with_its_instance_and_exit_code() {
+    let server = shop("services: {job: {image: app, deploy: {mode: replicated-job}}}").await;
+    place_replica(&server, "job", InstanceState::Failed, Some(7));
+    let rollout = Rollout {
+        deployment: "shop".into(),
+        service: "job".into(),
+        from: None,
+        to: Revision(1),
+        state: RolloutState::Completed,
+        is_rollback: false,
+        total: 1,
+        done: 0,
+        failures: 1,
+        started_at: WallMs(0),
+        reason: None,
+    };
+    server.daemon.commit(jaco_fixtures::schedule(vec![Step::SetRollout { rollout }])).unwrap();
+    let Progress::Ended { error, .. } = wait(&server).await else { panic!("it waits") };
+    let details = ["instance", "exit_code"].map(|key| error.detail(key));
+    assert_eq!(details, [Some("shop-job-0.g1"), Some("7")]);
+}

@@ -1,0 +1,92 @@
+//! The script commands for runs, and the description of their steps.
+
+use super::World;
+use jaco_model::command::{Command, NewRun, RunChange, RunStep};
+use jaco_model::entity::{ImagePin, ScheduleKey};
+use jaco_model::spec::{Concurrency, DeploymentSpec, RunOptions, Schedule};
+use jaco_model::{Millis, Revision};
+
+/// Runs what follows `runs` in a script:
+///
+/// - `start <service> [plain] [attached] [node=<host>] [deadline=<seconds>]`
+/// - `cron <service> new|replica` adds the yearly schedule `tidy`, and `now <service>` runs it
+/// - `disable <service>`, `cancel <run>`, `list`
+pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> String {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let change = match words[..] {
+        ["start", service, ref options @ ..] => {
+            RunChange::Start(new_run(world, spec, service, options))
+        }
+        ["now", service] => {
+            let (deployment, service) = (spec.name.clone(), service.into());
+            RunChange::RunSchedule {
+                schedule: ScheduleKey { deployment, service, name: "tidy".into() },
+            }
+        }
+        ["cancel", run] => RunChange::Cancel { run: run.into() },
+        ["cron", service, place] => {
+            spec.services.get_mut(service).unwrap().schedules.push(yearly(place == "replica"));
+            return String::new();
+        }
+        ["disable", service] => {
+            spec.disabled.extend(spec.services.remove_entry(service));
+            return String::new();
+        }
+        ["list"] => return list(world),
+        _ => panic!("no such command: {text}"),
+    };
+    let result = world.send(Command::ChangeRuns { change: Box::new(change) });
+    result.err().map(|fault| format!("refused: {fault}\n")).unwrap_or_default()
+}
+
+fn new_run(world: &World, spec: &DeploymentSpec, service: &str, words: &[&str]) -> NewRun {
+    let option = |key| words.iter().find_map(|it| it.strip_prefix(key));
+    let command = (!words.contains(&"plain")).then(|| vec!["sh".to_owned()]);
+    NewRun {
+        deployment: spec.name.clone(),
+        service: service.into(),
+        revision: world.state.current(&spec.name).map_or(Revision(0), |it| it.number),
+        image: spec.disabled.contains_key(service).then(|| ImagePin::registry("tool", "sha256:t")),
+        options: RunOptions {
+            command,
+            attached: words.contains(&"attached"),
+            ..RunOptions::default()
+        },
+        node: option("node=").map(|host| world.node_id(host)),
+        active_deadline: option("deadline=").map(|it| Millis::secs(it.parse().unwrap())),
+    }
+}
+
+fn yearly(in_replica: bool) -> Schedule {
+    Schedule {
+        name: "tidy".to_owned(),
+        expression: "@yearly".to_owned(),
+        timezone: "UTC".to_owned(),
+        concurrency: Concurrency::Replace,
+        starting_deadline: None,
+        command: Some(vec!["tidy".to_owned()]),
+        user: None,
+        in_replica,
+    }
+}
+
+fn list(world: &World) -> String {
+    let lines = world.state.runs.values().map(|run| {
+        let (state, fault) = world.state.shown_run(run);
+        let reason = fault.map(|it| format!(": {it}")).unwrap_or_default();
+        format!("{} {}{reason}\n", run.id, state.as_str())
+    });
+    lines.collect()
+}
+
+pub(crate) fn describe_step(world: &World, step: &RunStep) -> String {
+    match step {
+        RunStep::Record { schedule, time, .. } => format!("record {schedule} for {time}"),
+        RunStep::Place { run, node, slot } => {
+            format!("place {run} on {} with the data of {slot:?}", world.node_name(node))
+        }
+        RunStep::Assign { run, instance } => format!("assign {run} to {instance}"),
+        RunStep::Explain { run, waiting } => format!("explain {run}: {waiting}"),
+        RunStep::Abort { run, cause } => format!("abort {run}: {cause}"),
+    }
+}

@@ -1,0 +1,136 @@
+//! The life of a run. This file creates, stops and ends runs; its modules decide when.
+//!
+//! | state | event | next state |
+//! |---|---|---|
+//! | none | `jaco run`, a time of a schedule, or an instance of a job | pending |
+//! | none | a time whose previous run goes on, or whose deadline has passed | skipped, missed |
+//! | pending | no start before its deadline, or its schedule is held or removed | missed |
+//! | pending | its process starts | running |
+//! | pending, running | its process exits, or cannot start | succeeded, failed |
+//! | pending, running | it is canceled or takes too long, and its process has stopped | failed |
+//! | pending, running | its node is removed, or is down when the run is canceled | unknown |
+//!
+//! Tested by `testdata/runs.txt`, `job_runs.txt` and `schedules.txt`.
+
+mod commands;
+mod history;
+mod progress;
+mod schedules;
+mod steps;
+
+pub(super) use commands::change;
+pub(super) use history::purge;
+pub(super) use progress::{follow, follow_all, instance_ended, report_exec};
+pub(super) use schedules::{forget_due, set_back, skip_to_now, sync_schedules};
+pub(super) use steps::step;
+
+use super::report::end_instance;
+use super::{Tx, events};
+use crate::ServiceKey;
+use jaco_model::entity::{ClusterMeta, Desired, Instance, RevisionRecord, Run, RunState, Trigger};
+use jaco_model::spec::RunOptions;
+use jaco_model::{ErrorCode, Fault, Millis, RunId, ServiceName};
+
+/// Maximum number of runs of one service that are active beside its replicas.
+const ACTIVE_MAX: usize = 100;
+
+/// Time for which a run that a user has asked for waits for a node.
+const START_WITHIN: Millis = Millis::secs(600);
+
+/// Builds a pending run with the next number. The caller must store it.
+fn new_run(
+    tx: &mut Tx<'_>,
+    record: &RevisionRecord,
+    service: &ServiceName,
+    trigger: Trigger,
+) -> Run {
+    let number =
+        tx.state.cluster.as_ref().and_then(|it| it.last_run).unwrap_or(0).saturating_add(1);
+    if let Ok(cluster) = tx.cluster() {
+        tx.state.put_cluster(ClusterMeta { last_run: Some(number), ..cluster });
+    }
+    let deployment = record.spec.name.clone();
+    let job = record.spec.runnable(service.as_str()).and_then(|it| it.job);
+    Run {
+        id: RunId::new(format!("{deployment}-{service}.run{number}")),
+        number,
+        deployment,
+        service: service.clone(),
+        revision: record.number,
+        trigger,
+        state: RunState::Pending,
+        image: record.images.get(service).cloned().unwrap_or_default(),
+        options: RunOptions::default(),
+        node: None,
+        host: None,
+        instance: None,
+        in_replica: false,
+        exec_id: None,
+        created_at: tx.now,
+        start_by: None,
+        active_deadline: job.and_then(|it| it.active_deadline),
+        started_at: None,
+        finished_at: None,
+        exit_code: None,
+        attempts: 0,
+        fault: None,
+    }
+}
+
+/// Fails if the service has [`ACTIVE_MAX`] active runs.
+fn check_room(tx: &Tx<'_>, key: &ServiceKey) -> Result<(), Fault> {
+    let beside = tx.state.runs_of(key).filter(|it| it.trigger != Trigger::Revision);
+    if beside.filter(|it| !it.state.has_ended()).count() < ACTIVE_MAX {
+        return Ok(());
+    }
+    let (deployment, service) = key;
+    let message = format!("{ACTIVE_MAX} runs of {deployment}/{service} have not ended");
+    let hint = format!("wait for one, or cancel one of `jaco job ls {deployment}/{service}`");
+    Err(Fault::new(ErrorCode::RunSkipped, message).with("hint", hint))
+}
+
+fn store(tx: &mut Tx<'_>, run: Run) {
+    events::run(tx, &run);
+    let deployment = run.deployment.clone();
+    if tx.state.put(run) {
+        tx.mark_changed(&deployment);
+    }
+}
+
+/// Stops an active run. It ends once its process is gone, or at once if no node can report that.
+fn stop(tx: &mut Tx<'_>, run: &Run, cause: Fault) {
+    let is_lost = tx.state.lost_instance(run).is_some();
+    let instance = run.instance.as_ref().and_then(|id| tx.state.instances.get(id)).cloned();
+    let run = Run { fault: Some(run.stop_cause().cloned().unwrap_or(cause)), ..run.clone() };
+    match instance.filter(|_| !run.in_replica) {
+        Some(instance) => {
+            store(tx, run);
+            let from = instance.status.state;
+            let instance = Instance { desired: Desired::Stop, ..Instance::clone(&instance) };
+            if is_lost {
+                end_instance(tx, instance, from);
+            } else {
+                tx.put_instance(instance, Some(from));
+            }
+        }
+        None if run.exec_id.is_none() => end(tx, run, RunState::Failed, None),
+        None if is_lost => end(tx, run, RunState::Unknown, None),
+        None => store(tx, run),
+    }
+}
+
+/// Stores the result of a run. One that was being stopped has not succeeded, whatever its exit code.
+fn end(tx: &mut Tx<'_>, mut run: Run, result: RunState, fault: Option<Fault>) {
+    let cause = run.stop_cause().cloned();
+    run.state = match cause.as_ref().filter(|_| result != RunState::Unknown) {
+        Some(it) if it.code == ErrorCode::RunMissed && run.started_at.is_none() => RunState::Missed,
+        Some(_) => RunState::Failed,
+        None => result,
+    };
+    run.fault = cause.or(fault);
+    run.finished_at = run.finished_at.or(Some(tx.now));
+    run.options = RunOptions::default();
+    let key = (run.deployment.clone(), run.service.clone());
+    store(tx, run);
+    history::prune(tx, &key);
+}

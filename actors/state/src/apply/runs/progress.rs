@@ -1,0 +1,137 @@
+//! Keeps runs in step with the reports of their instances, and of their commands in replicas.
+
+use super::{end, history, new_run, store};
+use crate::apply::Tx;
+use crate::apply::schedule::not_found;
+use crate::host_of;
+use jaco_model::command::{ExecReport, Reply};
+use jaco_model::entity::{Desired, Instance, InstanceState, Run, RunState, Trigger};
+use jaco_model::{ErrorCode, Fault, NodeId, RunId, level};
+
+/// Updates the run of an instance that is about to be stored. An instance that exists only for its
+/// run is retired when that ends.
+pub(in crate::apply) fn follow(tx: &mut Tx<'_>, instance: &mut Instance) {
+    if tx.state.feature_level() < level::JOBS {
+        return;
+    }
+    let active = tx.state.run_of(instance).filter(|it| !it.state.has_ended());
+    let active = active.map(|it| Run::clone(it));
+    let Some(mut run) = active.or_else(|| record_job(tx, instance)) else { return };
+    let status = &instance.status;
+    // A job reports `starting` before its start, and a start that fails has an exit code too.
+    let is_up = matches!(status.state, InstanceState::Running | InstanceState::Degraded);
+    if is_up || status.started_at.is_some() {
+        let at = status.started_at.unwrap_or(tx.now).max(run.created_at).min(tx.now);
+        (run.state, run.started_at) = (RunState::Running, run.started_at.or(Some(at)));
+        run.attempts = status.restarts.saturating_add(1);
+    }
+    if !status.state.has_ended() {
+        run.fault = run.stop_cause().or(status.fault.as_ref()).cloned();
+        return store(tx, run);
+    }
+    // The node's clock gives the duration, even if start and exit arrive in one report.
+    run.finished_at = Some(status.since.max(run.started_at.unwrap_or(run.created_at)).min(tx.now));
+    run.exit_code = status.exit_code;
+    if status.state == InstanceState::Completed {
+        end(tx, run, RunState::Succeeded, None);
+    } else {
+        end(
+            tx,
+            run,
+            RunState::Failed,
+            status.fault.clone().or_else(|| status.exit_code.map(exited)),
+        );
+    }
+    if instance.run.is_some() {
+        instance.desired = Desired::Stop;
+    }
+}
+
+/// Records the jobs that have not ended when the feature level is raised.
+pub(in crate::apply) fn follow_all(tx: &mut Tx<'_>) {
+    for instance in tx.state.instances.clone().values() {
+        follow(tx, &mut Instance::clone(instance));
+    }
+}
+
+/// Builds the run of a job's instance that has work to do but no active run.
+fn record_job(tx: &mut Tx<'_>, instance: &Instance) -> Option<Run> {
+    let begins = match instance.status.state {
+        InstanceState::Lost => {
+            tx.state.run_of(instance).is_none() && !instance.status.has_completed()
+        }
+        state => !state.has_ended(),
+    };
+    if !begins || instance.run.is_some() || instance.desired == Desired::Stop {
+        return None;
+    }
+    tx.state.job_of(instance)?;
+    let record = tx.state.revision(&instance.deployment, instance.revision)?.clone();
+    Some(Run {
+        node: Some(instance.node.clone()),
+        host: Some(host_of(tx.state, &instance.node).as_str().into()),
+        instance: Some(instance.id.clone()),
+        ..new_run(tx, &record, &instance.service, Trigger::Revision)
+    })
+}
+
+/// Ends the runs of an instance that has left the state: its own, and the commands in it.
+pub(in crate::apply) fn instance_ended(tx: &mut Tx<'_>, instance: &Instance) {
+    let active = tx.state.active_runs_of(&instance.deployment);
+    let runs = active.filter(|it| it.instance.as_ref() == Some(&instance.id));
+    for mut run in runs.map(|it| Run::clone(it)).collect::<Vec<_>>() {
+        let may_have_started = !run.in_replica || run.exec_id.is_some();
+        if instance.status.state != InstanceState::Stopped && may_have_started {
+            let host = host_of(tx.state, &instance.node);
+            let fault = Fault::new(ErrorCode::NodeLost, format!("{host} was lost during the run"));
+            end(tx, run, RunState::Unknown, Some(fault.with("host", host)));
+        } else {
+            run.exit_code = instance.status.exit_code.filter(|_| !run.in_replica);
+            let fault = Fault::new(ErrorCode::Stopped, "its container was stopped");
+            end(tx, run, RunState::Failed, Some(fault));
+        }
+    }
+    let key = (instance.deployment.clone(), instance.service.clone());
+    if tx.state.runs_of(&key).next().is_some() {
+        history::prune(tx, &key);
+    }
+}
+
+pub(in crate::apply) fn report_exec(
+    tx: &mut Tx<'_>,
+    node: &NodeId,
+    id: &RunId,
+    report: &ExecReport,
+) -> Result<Reply, Fault> {
+    let mut run = Run::clone(tx.state.runs.get(id).ok_or_else(|| not_found("run", id))?);
+    if !run.in_replica || run.node.as_ref() != Some(node) {
+        let message = format!("{id} is not assigned to node {node}, which reported it");
+        return Err(Fault::new(ErrorCode::Forbidden, message));
+    }
+    match report {
+        ExecReport::Created { exec_id } => {
+            if run.state.has_ended() || run.exec_id.as_ref().is_some_and(|it| it != exec_id) {
+                return Err(Fault::new(ErrorCode::Conflict, format!("{id} must not start again")));
+            }
+            (run.state, run.attempts, run.exec_id) = (RunState::Running, 1, Some(exec_id.clone()));
+            run.started_at = run.started_at.or(Some(tx.now));
+            store(tx, run);
+        }
+        ExecReport::Ended { .. } if run.state.has_ended() => {}
+        ExecReport::Ended { exit_code, fault } => {
+            let result = match exit_code {
+                Some(0) => RunState::Succeeded,
+                None if run.exec_id.is_some() => RunState::Unknown,
+                Some(_) | None => RunState::Failed,
+            };
+            let fault = fault.clone().or_else(|| exit_code.filter(|it| *it != 0).map(exited));
+            end(tx, Run { exit_code: *exit_code, ..run }, result, fault);
+        }
+    }
+    Ok(Reply::Done)
+}
+
+fn exited(code: i64) -> Fault {
+    Fault::new(ErrorCode::ContainerExited, format!("exited with code {code}"))
+        .with("exit_code", code)
+}

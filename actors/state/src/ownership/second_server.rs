@@ -1,0 +1,88 @@
+//! Keeps a run from becoming a second server on the data of its service.
+//!
+//! A run *serves* if it has the command of its service and a writable volume or host path. The
+//! state machine places one only while nothing else of the service serves, and a replica that comes
+//! later waits on its node. So the two never wait for each other.
+
+use super::DataUser;
+use crate::{State, host_of};
+use jaco_model::entity::{Instance, Slot};
+use jaco_model::spec::{DeploymentSpec, RunOptions, ServiceSpec};
+use jaco_model::{ErrorCode, Fault};
+
+impl State {
+    /// Fails if a run of `service` with `options` would serve beside a replica or another run. The
+    /// runs of a service's own schedule (`is_scheduled`) follow its `concurrency` among themselves.
+    pub fn check_second_server(
+        &self,
+        spec: &DeploymentSpec,
+        service: &ServiceSpec,
+        options: &RunOptions,
+        is_scheduled: bool,
+    ) -> Result<(), Fault> {
+        let run = service.for_run(options);
+        if !serves(DataUser { spec, service: &run, slot: &Slot::Index(0) }) {
+            return Ok(());
+        }
+        let is_peer = |it: &Instance| {
+            is_scheduled && self.run_of(it).is_some_and(|it| it.schedule_name() == Some(""))
+        };
+        let Some(other) = self.servers(spec, service).find(|it| !is_peer(it)) else {
+            return Ok(());
+        };
+        let target = format!("{}/{}", spec.name, service.name);
+        let hint = format!(
+            "give the run a command of its own, or enter the running container with `jaco exec \
+             {target}`"
+        );
+        Err(self.served_by(other, "a second one could corrupt the data").with("hint", hint))
+    }
+
+    /// Returns the reason why a replica must not start, if a run serves in its place.
+    pub(super) fn run_before_replica(&self, user: DataUser<'_>) -> Option<Fault> {
+        let is_other_run = |it: &&Instance| it.run.is_some() && !user.is_run();
+        let other = self.servers(user.spec, user.service).find(is_other_run)?;
+        let is_own = self.spec_of(other) == Some(user.service);
+        let hint =
+            format!("wait for that run, or stop it with `jaco job cancel {}`", other.id.replica);
+        (!is_own).then(|| self.served_by(other, "the replica starts after it").with("hint", hint))
+    }
+
+    /// Returns the replicas and runs of a service that serve, or are about to.
+    fn servers<'a>(
+        &'a self,
+        spec: &DeploymentSpec,
+        service: &ServiceSpec,
+    ) -> impl Iterator<Item = &'a Instance> + use<'a> {
+        let key = (spec.name.clone(), service.name.clone());
+        let runs = self.runs_of(&key).filter(|it| !it.state.has_ended());
+        let runs = runs.filter_map(|it| self.instances.get(it.instance.as_ref()?));
+        let all = self.instances_of_service(&key).chain(runs).map(AsRef::as_ref);
+        all.filter(|it: &&Instance| {
+            let has_ended = it.status.state.has_ended() && it.status.in_place_done >= it.in_place;
+            !has_ended && DataUser::of(self, it).is_some_and(serves)
+        })
+    }
+
+    fn served_by(&self, other: &Instance, consequence: &str) -> Fault {
+        let mounts = DataUser::of(self, other).map(|it| it.mounts()).unwrap_or_default();
+        let mount = mounts.into_iter().next().unwrap_or_default();
+        let kind = if mount.is_volume() { "volume" } else { "path" };
+        let (host, by, source) = (host_of(self, &other.node), &other.id, &mount.source);
+        let message = format!(
+            "{by} on {host} runs the command of {} and writes to {kind} {source}; {consequence}",
+            other.service
+        );
+        let fault = Fault::new(ErrorCode::InUse, message).with("kind", kind).with("name", source);
+        fault.with("by", by).with("host", host)
+    }
+}
+
+fn serves(user: DataUser<'_>) -> bool {
+    let has_its_command = |declared: &ServiceSpec| {
+        let (ours, theirs) = (&user.service.container, &declared.container);
+        (&ours.command, &ours.entrypoint) == (&theirs.command, &theirs.entrypoint)
+    };
+    user.spec.runnable(user.service.name.as_str()).is_some_and(has_its_command)
+        && !user.mounts().is_empty()
+}

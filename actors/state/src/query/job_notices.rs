@@ -1,0 +1,77 @@
+//! Warnings about work that ends, for the output of `apply` and `rollback`.
+
+use crate::State;
+use jaco_model::entity::{Desired, Instance, InstanceState};
+use jaco_model::spec::{RestartCondition, ServiceSpec};
+use jaco_model::view::Warning;
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
+
+impl State {
+    /// Returns the warnings of the current revision if it is a rollback: the jobs whose effects
+    /// stay, and those that it ran without success.
+    pub fn rollback_warnings(&self, name: &DeploymentName) -> Vec<Warning> {
+        let is_supported = self.feature_level() >= level::JOBS;
+        let current = self.current(name).filter(|it| it.restored_from.is_some() && is_supported);
+        let Some(current) = current else { return Vec::new() };
+        let undone = self.deployments.get(name).and_then(|it| self.revision(name, it.previous?));
+        let mut warnings = Vec::new();
+        for (record, job) in
+            undone.iter().flat_map(|it| it.spec.services.values().map(move |job| (it, job)))
+        {
+            let (service, number) = (&job.name, record.number);
+            let restored = current.hashes.get(service);
+            let is_left_out = restored.is_none() || current.skipped_jobs.contains(service);
+            if is_left_out
+                && restored != record.hashes.get(service)
+                && record.spec.job(job).is_some()
+                && !job.is_scheduled()
+            {
+                let message = format!(
+                    "the rollback does not undo job {service}: its effects from revision {number} stay"
+                );
+                warnings.push(Fault::new(ErrorCode::RunSkipped, message).with("service", service));
+            }
+        }
+        warnings.extend(current.spec.services.keys().filter_map(|it| self.failed_job(name, it)));
+        warnings
+    }
+
+    fn failed_job(&self, name: &DeploymentName, service: &ServiceName) -> Option<Warning> {
+        self.failed_rollback_of(name, service)?;
+        let slots = self.replicas_of(&(name.clone(), service.clone()));
+        let mut instances = slots.filter_map(|it| self.newest_instance(it));
+        let failed = instances.find(|it| it.status.state != InstanceState::Completed)?;
+        let mut earlier = failed.status.history.iter().rev().filter_map(|it| it.fault.as_ref());
+        let cause = failed.status.fault.as_ref().or_else(|| earlier.next());
+        let (code, cause) =
+            cause.map_or((ErrorCode::ContainerExited, "it exited"), |it| (it.code, &it.message));
+        let message =
+            format!("job {service} failed in the rollback, which went on without it: {cause}");
+        let hint = format!("`jaco job logs {name}/{service}` shows its output");
+        Some(Fault::new(code, message).with("service", service).with("hint", hint))
+    }
+
+    /// Returns a notice for each service that looks like a job but is none: it is never restarted,
+    /// still runs, and listens nowhere.
+    pub fn unawaited_notices(&self, name: &DeploymentName) -> Vec<Warning> {
+        let current = self.current(name).filter(|_| self.feature_level() >= level::JOBS);
+        let Some(current) = current else { return Vec::new() };
+        let is_at_work = |it: &Instance| {
+            it.desired == Desired::Run && it.status.state.has_process() && !self.is_server(it)
+        };
+        let is_unawaited = |service: &&ServiceSpec| {
+            let mut instances = self.instances_of_service(&(name.clone(), service.name.clone()));
+            service.restart.condition == RestartCondition::None
+                && current.spec.job(service).is_none()
+                && instances.any(|it| is_at_work(it))
+        };
+        let notice = |ServiceSpec { name, .. }: &ServiceSpec| {
+            let message = format!(
+                "{name} is still running, and its end is not awaited; `deploy: {{mode: \
+                 replicated-job}}` makes it a job"
+            );
+            Fault::new(ErrorCode::ValidationFailed, message).with("service", name)
+        };
+        current.spec.services.values().filter(is_unawaited).map(notice).collect()
+    }
+}

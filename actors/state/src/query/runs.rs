@@ -1,0 +1,71 @@
+//! Lookups of runs, and the state that is shown for one.
+
+use super::{host_of, shown_state};
+use crate::{ServiceKey, State};
+use jaco_model::entity::{Desired, Instance, InstanceState, Run, RunState, Trigger};
+use jaco_model::{DeploymentName, ErrorCode, Fault};
+use std::sync::Arc;
+
+impl State {
+    /// Returns the runs of a service, oldest first.
+    pub fn runs_of<'a>(
+        &'a self,
+        key: &ServiceKey,
+    ) -> impl DoubleEndedIterator<Item = &'a Arc<Run>> + use<'a> {
+        let entries = self.runs_by_service.get(key);
+        entries.into_iter().flatten().filter_map(|(_, id)| self.runs.get(id))
+    }
+
+    /// Returns the runs that have not ended.
+    pub fn active_runs(&self) -> impl Iterator<Item = &Arc<Run>> {
+        self.active_by_deployment.keys().flat_map(|name| self.active_runs_of(name))
+    }
+
+    /// Returns the runs of a deployment that have not ended, oldest first.
+    pub fn active_runs_of<'a>(
+        &'a self,
+        name: &DeploymentName,
+    ) -> impl Iterator<Item = &'a Arc<Run>> + use<'a> {
+        let entries = self.active_by_deployment.get(name);
+        entries.into_iter().flatten().filter_map(|(_, id)| self.runs.get(id))
+    }
+
+    /// Returns the latest run of the instance's own process. It is kept as long as the instance.
+    pub fn run_of(&self, instance: &Instance) -> Option<&Arc<Run>> {
+        if let Some(run) = &instance.run {
+            return self.runs.get(&run.id);
+        }
+        let mut runs = self.runs_of(&(instance.deployment.clone(), instance.service.clone()));
+        runs.rfind(|it| {
+            it.trigger == Trigger::Revision && it.instance.as_ref() == Some(&instance.id)
+        })
+    }
+
+    /// Returns the cause if a current or past instance was retired because its run was canceled or
+    /// exceeded its deadline. Such a run is not repeated automatically.
+    pub fn stop_cause<'a>(&'a self, instance: &'a Instance) -> Option<&'a Fault> {
+        if instance.desired == Desired::Run {
+            return None;
+        }
+        let stored = instance.status.fault.as_ref().filter(|it| Run::is_stop_cause(it));
+        stored.or_else(|| self.run_of(instance)?.stop_cause())
+    }
+
+    /// Returns the state and error to display. A run is unknown while its node cannot report.
+    pub fn shown_run(&self, run: &Run) -> (RunState, Option<Fault>) {
+        let Some(instance) = self.lost_instance(run) else { return (run.state, run.fault.clone()) };
+        let host = host_of(self, &instance.node);
+        let message = format!("{host} does not report, and the run may still go on there");
+        let hint =
+            format!("bring {host} back, or give the run up with `jaco job cancel {}`", run.id);
+        let fault = Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint);
+        (RunState::Unknown, Some(fault))
+    }
+
+    /// Returns the instance of an active run, if its node or that node's engine is down.
+    pub fn lost_instance(&self, run: &Run) -> Option<&Arc<Instance>> {
+        let instance = self.instances.get(run.instance.as_ref()?)?;
+        let is_lost = shown_state(self, instance) == InstanceState::Lost;
+        (is_lost && !run.state.has_ended()).then_some(instance)
+    }
+}

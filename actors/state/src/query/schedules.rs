@@ -1,0 +1,66 @@
+//! Lookups of schedules, and the problem that is shown for one.
+
+use crate::State;
+use jaco_model::entity::{Run, RunState, ScheduleKey, ScheduleRecord};
+use jaco_model::spec::Schedule;
+use jaco_model::{DeploymentName, ErrorCode, Fault};
+use std::sync::Arc;
+
+impl State {
+    /// Returns the schedules of a deployment's current revision.
+    pub fn schedules_of<'a>(
+        &'a self,
+        name: &DeploymentName,
+    ) -> impl Iterator<Item = &'a Arc<ScheduleRecord>> + use<'a> {
+        let name = name.clone();
+        let first =
+            ScheduleKey { deployment: name.clone(), service: "".into(), name: String::new() };
+        let records = self.schedules.range(first..).map(|(_, record)| record);
+        records.take_while(move |it| it.key.deployment == name)
+    }
+
+    /// Returns a schedule as the current revision declares it.
+    pub fn schedule_spec(&self, key: &ScheduleKey) -> Option<&Schedule> {
+        self.current(&key.deployment)?.spec.services.get(&key.service)?.schedule(&key.name)
+    }
+
+    /// Returns the runs of a schedule, oldest first.
+    pub fn runs_of_schedule<'a>(
+        &'a self,
+        key: &ScheduleKey,
+    ) -> impl DoubleEndedIterator<Item = &'a Arc<Run>> + use<'a> {
+        let name = key.name.clone();
+        let runs = self.runs_of(&(key.deployment.clone(), key.service.clone()));
+        runs.filter(move |it| it.schedule_name() == Some(&name))
+    }
+
+    /// Returns the newest record of a schedule.
+    pub fn last_run(&self, key: &ScheduleKey) -> Option<&Arc<Run>> {
+        self.runs_of_schedule(key).next_back()
+    }
+
+    /// Returns an error if the latest result of a schedule is no success, or if its last two times
+    /// were skipped.
+    pub fn schedule_problem(&self, key: &ScheduleKey) -> Option<Fault> {
+        let mut follows_skip = false;
+        for run in self.runs_of_schedule(key).rev() {
+            let (state, cause) = self.shown_run(run);
+            let result = match state {
+                RunState::Succeeded => return None,
+                RunState::Failed => "has failed",
+                RunState::Missed => "was missed",
+                RunState::Unknown => "has an unknown result",
+                RunState::Skipped if follows_skip => "and the next one were skipped",
+                RunState::Skipped | RunState::Pending | RunState::Running => {
+                    follows_skip = state == RunState::Skipped;
+                    continue;
+                }
+            };
+            let cause =
+                cause.unwrap_or_else(|| Fault::new(ErrorCode::ContainerExited, "no details"));
+            let message = format!("run {} of {key} {result}: {}", run.id, cause.message);
+            return Some(Fault { message, ..cause }.with("schedule", key).with("run", &run.id));
+        }
+        None
+    }
+}

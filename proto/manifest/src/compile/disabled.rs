@@ -1,0 +1,78 @@
+//! Compiles the services of disabled profiles, which only `jaco run` starts.
+//!
+//! Each one is compiled by itself beside the enabled services, and only its own spec is kept. So it
+//! cannot change an enabled service or fail an apply. It is left out if it has an error, or needs a
+//! build, a privilege, or data that the deployment does not have without it.
+
+use super::context::{Context, Item};
+use super::service::{self, Draft};
+use super::{Input, networks, pipeline, volumes};
+use crate::DISABLED_KEY;
+use crate::node::Entry;
+use jaco_model::level;
+use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceSpec, is_free_bind};
+
+/// Maximum number of services, each of which costs one compilation of the manifest.
+const SERVICES_MAX: usize = 32;
+
+/// Adds the disabled services that can run to `spec`.
+pub(super) fn add(input: &Input<'_>, spec: &mut DeploymentSpec) {
+    let listed = input.compose.get(DISABLED_KEY).filter(|_| input.cluster.level >= level::JOBS);
+    for entry in listed.iter().flat_map(|it| it.entries()).take(SERVICES_MAX) {
+        let Some(service) = compile(input, spec, entry) else { continue };
+        if service.container.networks.iter().any(|it| it.network == networks::DEFAULT) {
+            spec.networks.entry(networks::DEFAULT.to_owned()).or_default();
+        }
+        spec.disabled.insert(service.name.clone(), service);
+    }
+}
+
+fn compile(input: &Input<'_>, spec: &DeploymentSpec, entry: &Entry) -> Option<ServiceSpec> {
+    let name = entry.key.as_str();
+    if spec.services.keys().any(|it| it.as_str().eq_ignore_ascii_case(name)) {
+        return None;
+    }
+    let (mut cx, item, mut input) = (Context::default(), Item::root(&entry.value), input.clone());
+    input.disabled.remove(name);
+    cx.containers = super::security::containers(input.compose.get("services")?);
+    let mut draft = service::decode(&mut cx, name, &item.location, &item);
+    reduce_to_run(&mut draft, spec);
+    let outcome = pipeline::compile_documents(&mut cx, &input, Some(draft));
+    let mut trial = outcome.spec?;
+    let service = trial.services.remove(name)?;
+    let is_valid = cx.errors.is_empty() && cx.unimplemented.is_empty();
+    let needs_more = outcome.builds.contains_key(name) || outcome.privileged.contains_key(name);
+    let has_volumes =
+        service.mounted_volumes().all(|key| spec.volumes.get(key) == trial.volumes.get(key));
+    (is_valid && !needs_more && has_volumes && stays_within(&service, spec)).then_some(service)
+}
+
+/// Drops what a run does not have. It starts no dependency, and nothing connects to it.
+fn reduce_to_run(draft: &mut Draft, spec: &DeploymentSpec) {
+    draft.ports.clear();
+    draft.routes.clear();
+    draft.options.schedules = Default::default();
+    draft.depends_on.retain(|it| spec.services.contains_key(&it.value.service));
+    draft.links.retain(|it| spec.services.contains_key(&it.value.service));
+}
+
+/// Returns true if the service has no privilege, and no file, host path or foreign volume that
+/// the enabled ones lack.
+fn stays_within(service: &ServiceSpec, spec: &DeploymentSpec) -> bool {
+    let is_known = |mount: &Mount| {
+        let source = mount.bind_source();
+        let mounts = spec.services.values().flat_map(|it| &it.container.mounts);
+        let mut mounts = mounts.filter(|it| it.read_only <= mount.read_only);
+        let MountKind::Volume { volume: key, .. } = &mount.kind else {
+            return source.is_some_and(|it| is_free_bind(it, mount.read_only, &[]))
+                || mounts.any(|it| it.bind_source() == source);
+        };
+        let own_name = volumes::plain(&spec.name, key).name;
+        spec.volumes.get(key).is_some_and(|it| !it.external && it.name == own_name)
+            || mounts
+                .any(|it| matches!(&it.kind, MountKind::Volume { volume, .. } if volume == key))
+    };
+    let container = &service.container;
+    container.privileged_fields(&spec.volumes, &is_known).is_empty()
+        && container.files.iter().all(|file| spec.files().any(|it| it.source == file.source))
+}

@@ -1,0 +1,114 @@
+//! Requests and responses for runs and schedules.
+
+use super::Warning;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ops::Not;
+
+/// A one-off run of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RunRequest {
+    pub service: String,
+    /// The program and its arguments. Empty for the service's own command.
+    pub command: Vec<String>,
+    /// Replaces the entrypoint. An empty list clears it.
+    pub entrypoint: Option<Vec<String>>,
+    /// `user[:group]`, by name or number.
+    pub user: Option<String>,
+    pub working_dir: Option<String>,
+    /// Additional variables.
+    pub environment: BTreeMap<String, String>,
+    /// Runs this image instead of the service's.
+    pub image: Option<String>,
+    /// The name of the only node that may run it.
+    pub node: Option<String>,
+    /// Stops the run after this many seconds.
+    pub timeout_seconds: Option<u64>,
+    /// Allocates a terminal.
+    pub tty: bool,
+    /// The container starts once a client attaches to it, which must happen within 30 seconds.
+    pub attach: bool,
+    /// The caller's images and registry credentials, for an image that has to be resolved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub project: Option<super::ProjectFiles>,
+}
+
+/// A run of a job or command.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunView {
+    pub run: String,
+    pub deployment: String,
+    pub service: String,
+    /// `pending`, `running`, `succeeded`, `failed`, `unknown`, `skipped` or `missed`.
+    pub state: String,
+    /// True if the state never changes again.
+    pub ended: bool,
+    /// `revision`, `command` or `schedule`.
+    pub trigger: String,
+    /// The schedule that it belongs to, such as `shop/web/cleanup`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<String>,
+    /// The time of that schedule; omitted for a run by hand.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduled_at: Option<String>,
+    /// The next time of that schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_at: Option<String>,
+    pub revision: u64,
+    pub image: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    pub created_at: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finished_at: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i64>,
+    /// Number of starts of its process.
+    pub attempts: u32,
+    /// The error code of the reason why it waits or did not succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// Only in the response to a start, such as a dependency that is down.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
+
+/// A schedule and its latest run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ScheduleView {
+    /// `deployment/service`, or `deployment/service/name` for an entry of `cron`.
+    pub schedule: String,
+    pub deployment: String,
+    pub service: String,
+    pub expression: String,
+    pub timezone: String,
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub paused: bool,
+    /// The next three times. Empty while it is paused or its service is stopped.
+    pub next: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last: Option<RunView>,
+    /// Set if its latest run has failed or was missed or lost, or the last two were skipped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<Warning>,
+}
+
+/// Selects schedules of a deployment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ScheduleRequest {
+    /// Omitted for all services.
+    pub service: Option<String>,
+    /// The name of an entry of `cron`; omitted for all schedules of the service.
+    pub name: Option<String>,
+}

@@ -1,0 +1,125 @@
+//! Waits for runs, and explains their results.
+
+use crate::client::Client;
+use crate::failed_revision::add_log_tail_of;
+use crate::output::{eprint_line, notice, one_line};
+use crate::reconnect::passing;
+use crate::{Failure, Format, Globals};
+use jaco_endpoints::GetRun;
+use jaco_model::entity::RunState;
+use jaco_model::view::RunView;
+use jaco_model::{ErrorCode, Fault, Millis};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The pause between two polls grows, because a run is placed in milliseconds and may take hours.
+const PAUSE_MIN: Duration = Duration::from_millis(4);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The time for a restarting daemon to come back.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
+
+/// Returns true if `word` has the form of a run's id, such as `shop-web.run7`.
+pub(crate) fn is_id(word: &str) -> bool {
+    word.rsplit_once(".run").is_some_and(|(_, number)| number.parse::<u64>().is_ok())
+}
+
+/// Updates `run` until it has ended or `is_reached` holds, and prints each new reason for the wait.
+pub(crate) async fn follow(
+    globals: &Globals,
+    client: &Client,
+    run: &mut RunView,
+    is_reached: fn(&RunView) -> bool,
+) -> Result<(), Failure> {
+    let (mut pause, mut answered_at, mut shown) = (PAUSE_MIN, Instant::now(), None);
+    while !run.ended && !is_reached(run) {
+        if let Some(reason) = run.message.as_ref().filter(|_| run.message != shown)
+            && globals.output == Format::Table
+        {
+            notice(globals, &format!("{} is {}: {}", run.run, run.state, one_line(reason)));
+            shown = Some(reason.clone());
+        }
+        sleep(pause).await;
+        pause = (pause * 5 / 4).min(PAUSE_MAX);
+        match client.request(GetRun { id: run.run.clone() }).await {
+            Ok(current) => (*run, answered_at) = (current, Instant::now()),
+            Err(failure) if passing(&failure).is_some() && answered_at.elapsed() < OUTAGE_MAX => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(())
+}
+
+/// Waits for the end of `run`, and returns the reason if it has not succeeded within `limit`. A
+/// limit of 0 waits forever. Ctrl-C ends the wait, but not the run.
+pub(crate) fn await_success(
+    globals: &Globals,
+    client: &Client,
+    run: &mut RunView,
+    limit: Millis,
+) -> Result<Option<Fault>, Failure> {
+    let limit = if limit.0 == 0 { Duration::MAX } else { Duration::from_millis(limit.0) };
+    let wait = async {
+        timeout(limit, follow(globals, client, run, |_| false)).await.unwrap_or(Ok(()))?;
+        if run.state == RunState::Succeeded.as_str() {
+            return Ok(None);
+        }
+        let mut fault = fault(run);
+        if run.ended && run.started_at.is_some() {
+            add_log_tail_of(client, run.run.clone(), &mut fault.details).await;
+        }
+        Ok(Some(fault))
+    };
+    client.until_interrupted(wait).unwrap_or_else(|| {
+        eprint_line(&format!("The run continues; follow it with: jaco wait job/{}", run.run));
+        Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
+    })
+}
+
+/// Returns the error for a run that has not succeeded, or not yet.
+pub(crate) fn fault(run: &RunView) -> Fault {
+    let RunView { run: id, state, .. } = run;
+    let reason = run.message.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+    if !run.ended {
+        return Fault::new(ErrorCode::WaitTimeout, format!("run {id} is still {state}{reason}"));
+    }
+    let code = ErrorCode::ALL.iter().find(|code| run.code.as_deref() == Some(code.as_str()));
+    let code = code.copied().unwrap_or(ErrorCode::ContainerExited);
+    let fault = Fault::new(code, format!("run {id} has ended as {state}{reason}"));
+    match run.exit_code {
+        Some(exit_code) => fault.with("exit_code", exit_code.to_string()),
+        None => fault,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_ends_with_its_number() {
+        for (word, is) in
+            [("shop-web.run7", true), ("web", false), ("web.runner", false), ("a.run7.g1", false)]
+        {
+            assert_eq!(is_id(word), is, "{word}");
+        }
+    }
+
+    #[test]
+    fn a_failed_run_exits_with_1_and_a_running_one_with_3() {
+        let running =
+            RunView { run: "a-b.run7".into(), state: "running".into(), ..Default::default() };
+        assert_eq!(fault(&running).code.exit_code(), 3);
+        let failed = fault(&RunView {
+            state: "failed".into(),
+            ended: true,
+            exit_code: Some(143),
+            code: Some("deadline_exceeded".into()),
+            message: Some("it took over 5m".into()),
+            ..running
+        });
+        assert_eq!((failed.code, failed.code.exit_code()), (ErrorCode::DeadlineExceeded, 1));
+        assert_eq!(failed.message, "run a-b.run7 has ended as failed: it took over 5m");
+        assert_eq!(failed.detail("exit_code"), Some("143"));
+    }
+}

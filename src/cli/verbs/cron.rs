@@ -1,0 +1,192 @@
+//! `jaco cron`: lists, runs, pauses and resumes schedules.
+
+use crate::client::Client;
+use crate::output::{Table, show, state};
+use crate::progress::parse_timeout;
+use crate::reconnect::or_too_old;
+use crate::{Failure, Format, Globals, Outcome, project, runs};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{ListSchedules, PauseSchedules, ResumeSchedules, RunSchedule};
+use jaco_model::view::{ScheduleRequest, ScheduleView};
+
+/// list, run, pause and resume schedules
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "cron")]
+pub(crate) struct Cron {
+    #[argh(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum Verb {
+    Ls(Ls),
+    Run(Run),
+    Pause(Pause),
+    Resume(Resume),
+}
+
+/// list schedules with their next time and last result
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "ls")]
+struct Ls {
+    /// a deployment or service (default: everything)
+    #[argh(positional, arg_name = "TARGET")]
+    target: Option<String>,
+}
+
+/// start a run of one schedule now, and print its id
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "run")]
+struct Run {
+    /// deployment, service or service/name (default: this directory's project)
+    #[argh(positional, arg_name = "SCHEDULE")]
+    schedule: Option<String>,
+    /// wait for the end of the run, and fail unless it succeeds
+    #[argh(switch)]
+    wait: bool,
+    /// time to wait; 0 waits forever (default: 10m)
+    #[argh(option, default = "String::from(\"10m\")")]
+    timeout: String,
+}
+
+/// start no more runs until `cron resume`, also after an apply
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "pause")]
+struct Pause {
+    /// deployment, service or service/name (default: this directory's project)
+    #[argh(positional, arg_name = "SCHEDULE")]
+    schedule: Option<String>,
+}
+
+/// resume paused schedules from their next time
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "resume")]
+struct Resume {
+    /// deployment, service or service/name (default: this directory's project)
+    #[argh(positional, arg_name = "SCHEDULE")]
+    schedule: Option<String>,
+}
+
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Cron) -> Outcome {
+    let outcome = match verb.verb {
+        Verb::Ls(Ls { target }) => list(globals, client, target.as_deref()),
+        Verb::Run(verb) => run_now(globals, client, &verb),
+        Verb::Pause(Pause { schedule }) => switch(globals, client, schedule.as_deref(), true),
+        Verb::Resume(Resume { schedule }) => switch(globals, client, schedule.as_deref(), false),
+    };
+    outcome.map_err(|failure| or_too_old(client, "know schedules", failure))
+}
+
+fn list(globals: &Globals, client: &Client, target: Option<&str>) -> Outcome {
+    let rows = client.call(ListSchedules { query: super::job::query(globals, client, target)? })?;
+    show(globals, &rows, || table(globals, &rows));
+    Ok(())
+}
+
+pub(super) fn table(globals: &Globals, rows: &[ScheduleView]) -> String {
+    Table::of(rows)
+        .column("SCHEDULE", |it| &it.schedule)
+        .column("EXPRESSION", |it| &it.expression)
+        .column("TIMEZONE", |it| &it.timezone)
+        .optional("NEXT", |it| match it.paused {
+            true => Some(state(globals, "paused")),
+            false => it.next.first().cloned(),
+        })
+        .optional("LAST", |it| it.last.as_ref().map(|run| state(globals, &run.state)))
+        .optional("PROBLEM", |it| it.problem.as_ref().map(ToString::to_string))
+        .spare(&["TIMEZONE", "EXPRESSION"])
+        .fit(globals.width())
+}
+
+fn run_now(globals: &Globals, client: &Client, verb: &Run) -> Outcome {
+    let limit = parse_timeout(&verb.timeout)?;
+    let (name, body) = resolve(globals, client, verb.schedule.as_deref())?;
+    let mut run = client.call(RunSchedule { name, body })?;
+    if globals.output == Format::Table {
+        crate::print(&format!("{}\n", run.run));
+    }
+    // A run that is skipped has ended at once.
+    let waits = verb.wait || run.ended;
+    let fault = if waits { runs::await_success(globals, client, &mut run, limit)? } else { None };
+    show(globals, &run, String::new);
+    fault.map_or(Ok(()), |fault| Err(fault.into()))
+}
+
+fn switch(globals: &Globals, client: &Client, given: Option<&str>, pauses: bool) -> Outcome {
+    let (name, body) = resolve(globals, client, given)?;
+    let (done, rows) = match pauses {
+        true => ("Paused", client.call(PauseSchedules { name, body })?),
+        false => ("Resumed", client.call(ResumeSchedules { name, body })?),
+    };
+    show(globals, &rows, || rows.iter().map(|it| format!("{done} {}\n", it.schedule)).collect());
+    Ok(())
+}
+
+/// Returns the deployment and the selection among its schedules.
+fn resolve(
+    globals: &Globals,
+    client: &Client,
+    given: Option<&str>,
+) -> Result<(String, ScheduleRequest), Failure> {
+    let target = match given.and_then(|it| it.split_once('/')) {
+        Some((first, rest)) if rest.contains('/') => format!("{first}/{rest}"),
+        // In a project, two parts may be a service and the name of its schedule.
+        Some((first, rest)) => format!("{}/{rest}", project::target(globals, client, Some(first))?),
+        None => project::target(globals, client, given)?,
+    };
+    split(&target)
+}
+
+fn split(target: &str) -> Result<(String, ScheduleRequest), Failure> {
+    let mut parts = target.split('/').map(str::to_owned);
+    match (parts.next(), parts.next(), parts.next(), parts.next()) {
+        (Some(deployment), service, name, None) if !target.split('/').any(str::is_empty) => {
+            Ok((deployment, ScheduleRequest { service, name }))
+        }
+        _ => Err(Failure::usage(format!("\"{target}\" is not DEPLOYMENT[/SERVICE[/NAME]]"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::view::RunView;
+    use jaco_model::{ErrorCode, Fault};
+
+    #[test]
+    fn a_schedule_has_up_to_three_parts() {
+        let all = ScheduleRequest::default();
+        assert_eq!(split("shop").unwrap(), ("shop".to_owned(), all));
+        let one = ScheduleRequest { service: Some("web".into()), name: Some("clean".into()) };
+        assert_eq!(split("shop/web/clean").unwrap(), ("shop".to_owned(), one));
+        for bad in ["", "shop/", "/web", "shop//clean", "shop/web/clean/now"] {
+            assert!(split(bad).unwrap_err().is(ErrorCode::Usage), "{bad}");
+        }
+    }
+
+    #[test]
+    fn the_table_has_the_next_time_the_last_result_and_the_problem() {
+        let new = ScheduleView {
+            schedule: "shop/backup".into(),
+            expression: "0 3 * * *".into(),
+            timezone: "UTC".into(),
+            next: vec!["2026-01-02T03:00:00Z".into(), "2026-01-03T03:00:00Z".into()],
+            ..ScheduleView::default()
+        };
+        let paused = ScheduleView {
+            paused: true,
+            last: Some(RunView { state: "missed".into(), ..RunView::default() }),
+            problem: Some(Fault::new(ErrorCode::RunMissed, "node-2 is down")),
+            ..new.clone()
+        };
+        assert_eq!(
+            table(&Globals::plain(), &[new, paused]),
+            "\
+SCHEDULE     EXPRESSION  TIMEZONE  NEXT                  LAST    PROBLEM
+shop/backup  0 3 * * *   UTC       2026-01-02T03:00:00Z  -       -
+shop/backup  0 3 * * *   UTC       PAUSED                MISSED  run_missed: node-2 is down
+"
+        );
+    }
+}

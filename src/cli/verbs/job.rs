@@ -1,0 +1,181 @@
+//! `jaco job`: lists runs, shows their logs and cancels them.
+
+use crate::client::Client;
+use crate::output::{Table, show, show_item, state};
+use crate::reconnect::or_too_old;
+use crate::time::{format_span, now};
+use crate::{Failure, Globals, Outcome, log_stream, project, runs};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{CancelRun, GetRun, ListRuns, LogsRequest, RunsQuery};
+use jaco_model::view::RunView;
+use jaco_model::{ErrorCode, Fault};
+
+/// list the runs of jobs, schedules and `jaco run`, show their logs, and cancel them
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "job")]
+pub(crate) struct Job {
+    #[argh(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum Verb {
+    Ls(Ls),
+    Logs(Logs),
+    Cancel(Cancel),
+}
+
+/// list the retained runs, oldest first
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "ls")]
+struct Ls {
+    /// a deployment or service (default: everything)
+    #[argh(positional, arg_name = "TARGET")]
+    target: Option<String>,
+}
+
+/// show the log of a run
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "logs")]
+struct Logs {
+    /// a run, or a service for its latest run that has started
+    #[argh(positional, arg_name = "RUN")]
+    run: String,
+    /// keep streaming new lines until the run ends
+    #[argh(switch, short = 'f')]
+    follow: bool,
+    /// only this number of lines from the end
+    #[argh(option, short = 'n')]
+    tail: Option<u64>,
+    /// show the timestamp of each line
+    #[argh(switch, short = 't')]
+    timestamps: bool,
+}
+
+/// stop a run, or give up one whose node is lost
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "cancel")]
+struct Cancel {
+    /// a run, as `job ls` shows it
+    #[argh(positional, arg_name = "RUN")]
+    run: String,
+}
+
+pub(crate) fn run(globals: &Globals, client: &Client, verb: Job) -> Outcome {
+    let outcome = match verb.verb {
+        Verb::Ls(Ls { target }) => list(globals, client, target.as_deref()),
+        Verb::Logs(verb) => logs(globals, client, &verb),
+        Verb::Cancel(Cancel { run }) => cancel(globals, client, run),
+    };
+    outcome.map_err(|failure| or_too_old(client, "know runs", failure))
+}
+
+/// Selects a deployment or service. Without a target it selects all, unless a flag names a project.
+pub(super) fn query(
+    globals: &Globals,
+    client: &Client,
+    given: Option<&str>,
+) -> Result<RunsQuery, Failure> {
+    let target = project::filter(globals, client, given)?;
+    let mut parts = target.iter().flat_map(|it| it.splitn(2, '/')).map(str::to_owned);
+    Ok(RunsQuery { deployment: parts.next(), service: parts.next() })
+}
+
+pub(super) fn list(globals: &Globals, client: &Client, target: Option<&str>) -> Outcome {
+    let runs = client.call(ListRuns { query: query(globals, client, target)? });
+    let runs = runs.map_err(|failure| or_too_old(client, "know runs", failure))?;
+    show(globals, &runs, || table(globals, &runs, now()));
+    Ok(())
+}
+
+fn table(globals: &Globals, runs: &[RunView], now: u64) -> String {
+    let duration = |run: &RunView| {
+        // The end of a lost run is unknown.
+        let until = run.finished_at.as_deref();
+        format_span(run.started_at.as_ref().filter(|_| until.is_some() || !run.ended)?, until, now)
+    };
+    Table::of(runs)
+        .column("RUN", |it| &it.run)
+        .column("SERVICE", |it| format!("{}/{}", it.deployment, it.service))
+        .column("STATE", |it| state(globals, &it.state))
+        .optional("STARTED", |it| it.started_at.as_ref())
+        .optional("DURATION", duration)
+        .optional("EXIT", |it| it.exit_code)
+        .optional("REASON", |it| it.message.as_ref())
+        .spare(&["SERVICE"])
+        .fit(globals.width())
+}
+
+fn logs(globals: &Globals, client: &Client, verb: &Logs) -> Outcome {
+    let run = find(globals, client, &verb.run)?;
+    if run.ended && run.instance.is_none() {
+        let reason = run.message.map(|it| format!(": {it}")).unwrap_or_default();
+        let message = format!("run {} has no log, because it never started{reason}", run.run);
+        return Err(Fault::new(ErrorCode::NotFound, message).into());
+    }
+    let (targets, follow) = (vec![run.run], verb.follow && !run.ended);
+    let request = LogsRequest { targets, follow, tail: verb.tail, ..LogsRequest::default() };
+    let read = log_stream::read(globals, client, request, |line| {
+        let ts = if verb.timestamps { format!("{} ", line.ts) } else { String::new() };
+        show_item(globals, &line, || format!("{ts}{}\n", line.line));
+    });
+    client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+}
+
+/// Returns the run with this id, or the latest one of this service that has started.
+fn find(globals: &Globals, client: &Client, word: &str) -> Result<RunView, Failure> {
+    if runs::is_id(word) {
+        return client.call(GetRun { id: word.to_owned() });
+    }
+    let runs = client.call(ListRuns { query: query(globals, client, Some(word))? })?;
+    runs.into_iter().rfind(|run| run.started_at.is_some()).ok_or_else(|| {
+        let fault = Fault::new(ErrorCode::NotFound, format!("no run of {word} has started"));
+        fault.with("hint", format!("jaco job ls {word}")).into()
+    })
+}
+
+fn cancel(globals: &Globals, client: &Client, id: String) -> Outcome {
+    let run = client.call(CancelRun { id })?;
+    show(globals, &run, || match run.ended && run.code.as_deref() != Some("run_canceled") {
+        true => format!("{} has ended as {}\n", run.run, run.state),
+        false => format!("Canceled {}\n", run.run),
+    });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_lasts_until_its_end_or_now() {
+        let run = |number: u8, state: &str, started_at: Option<&str>| RunView {
+            run: format!("shop-db.run{number}"),
+            deployment: "shop".into(),
+            service: "db".into(),
+            state: state.into(),
+            ended: state != "running",
+            started_at: started_at.map(Into::into),
+            ..RunView::default()
+        };
+        let start = Some("1970-01-01T00:00:10Z");
+        let finished_at = Some("1970-01-01T00:00:18Z".into());
+        let runs = [
+            RunView { finished_at, exit_code: Some(3), ..run(1, "failed", start) },
+            RunView { message: Some("node-2 is down".into()), ..run(2, "missed", None) },
+            run(3, "unknown", start),
+            run(4, "running", start),
+        ];
+        assert_eq!(
+            table(&Globals::plain(), &runs, 100_000),
+            "\
+RUN           SERVICE  STATE    STARTED               DURATION  EXIT  REASON
+shop-db.run1  shop/db  FAILED   1970-01-01T00:00:10Z  8s        3     -
+shop-db.run2  shop/db  MISSED   -                     -         -     node-2 is down
+shop-db.run3  shop/db  UNKNOWN  1970-01-01T00:00:10Z  -         -     -
+shop-db.run4  shop/db  RUNNING  1970-01-01T00:00:10Z  1m30s     -     -
+"
+        );
+    }
+}

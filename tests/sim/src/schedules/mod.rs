@@ -1,0 +1,249 @@
+//! The scenario of schedules and a job: its deployments, processes, operator and clock jumps.
+//!
+//! Two thirds of the seeds begin shortly before a change of daylight saving. `ledger` has the checks,
+//! which compare the records with `calendar` and with the starts that the engines see.
+
+mod calendar;
+mod ledger;
+
+use crate::client::{apply, service};
+use crate::clock::START;
+use crate::event::HostId;
+use crate::phase::Phase;
+use crate::plan::{FAULTS, Fault, Plan};
+use crate::queue::{MILLI, Micros, SECOND};
+use crate::random::Random;
+use crate::requests::{Owner, RequestKind};
+use crate::world::World;
+use calendar::{AUTUMN, DAY, HOUR, MINUTE, SPRING, Times, ZONE};
+use jaco_model::command::{Command, RunChange};
+use jaco_model::entity::{ImagePin, Leaving};
+use jaco_model::spec::{
+    Concurrency, JobSpec, RestartCondition, Schedule, ServiceMode, ServiceSpec,
+};
+use jaco_model::{DeploymentName, InstanceId, Millis, level};
+use ledger::{Ledger, Tracked};
+
+/// The seeds from this one on run the scenario.
+pub const SCHEDULE_SEEDS: u64 = 2_000_000_000;
+
+/// The deployment of the schedules.
+const NIGHTLY: &str = "nightly";
+/// The deployment whose only service is a job. A fault may make it fail.
+pub(crate) const RELEASE: &str = "release";
+const JOB: &str = "release-migrate-0";
+
+/// The `job.history` of each schedule.
+const HISTORY: u32 = 4;
+
+const KINDS_OF_FAULT: [Fault; 16] = [
+    Fault::Crash,
+    Fault::CrashAll,
+    Fault::Stop,
+    Fault::Pause,
+    Fault::Suspend,
+    Fault::Halves,
+    Fault::Isolate,
+    Fault::HealNetwork,
+    Fault::ClockJump,
+    Fault::Remove,
+    Fault::EngineRestart,
+    Fault::ContainerEnds,
+    Fault::Outage,
+    Fault::Reboot,
+    Fault::DaemonOutage,
+    Fault::CorePanic,
+];
+
+/// The state of the scenario.
+#[derive(Debug)]
+pub(crate) struct Schedules {
+    /// The true time at which the run begins.
+    pub(crate) begins: Micros,
+    ledger: Ledger,
+    /// The processes of runs, each with the time at which it exits with 0.
+    processes: Vec<(Micros, HostId, String)>,
+    has_jumps: bool,
+    has_pauses: bool,
+    /// The offset to which all wall clocks were last set, in milliseconds.
+    offset: i64,
+}
+
+impl Schedules {
+    pub(crate) fn new(random: &mut Random) -> Schedules {
+        let change = random.pick(&[SPRING, AUTUMN, START + 150 * DAY]).unwrap_or(SPRING);
+        let begins = change - random.between(10_000, 50_000);
+        let mut minutely = || Times::Minutely { second: random.below(60) };
+        let daily = |hour, minute, second| Times::Daily { hour, minute, second };
+        let schedules = [
+            ("forbid", minutely(), Concurrency::Forbid),
+            ("allow", minutely(), Concurrency::Allow),
+            ("replace", minutely(), Concurrency::Replace),
+            // Both ends of the hour that is skipped or repeated, and the time after it.
+            ("first", daily(2, 0, 10), Concurrency::Allow),
+            ("last", daily(2, 59, 55), Concurrency::Forbid),
+            ("after", daily(3, 0, 5), Concurrency::Replace),
+        ];
+        let tracked = schedules.map(|(name, times, how)| Tracked::new(name, times, how, begins));
+        Schedules {
+            begins: (begins - START) * MILLI,
+            ledger: Ledger::new(tracked.into()),
+            processes: Vec::new(),
+            has_jumps: random.chance(500),
+            has_pauses: random.chance(300),
+            offset: 0,
+        }
+    }
+
+    /// Returns the commands that create both deployments.
+    pub(crate) fn deployments(&self) -> [Command; 2] {
+        let scheduled = |tracked: &Tracked| ServiceSpec {
+            mode: ServiceMode::Replicated { replicas: 0 },
+            schedules: vec![Schedule {
+                name: String::new(),
+                expression: tracked.times.expression(),
+                timezone: ZONE.to_owned(),
+                concurrency: tracked.concurrency,
+                // Longer than the interval, so that several times of a gap could still start.
+                starting_deadline: (tracked.concurrency == Concurrency::Allow)
+                    .then_some(Millis(3 * MINUTE)),
+                command: None,
+                user: None,
+                in_replica: false,
+            }],
+            ..job(tracked.key.service.as_str())
+        };
+        let scheduled = self.ledger.schedules.iter().map(scheduled).collect();
+        [deployment(NIGHTLY, scheduled), deployment(RELEASE, vec![job("migrate")])]
+    }
+
+    /// Returns the number of scheduled times that have a record.
+    pub(crate) fn n_recorded(&self) -> usize {
+        self.ledger.schedules.iter().map(Tracked::n_recorded).sum()
+    }
+}
+
+/// Builds a job with one attempt.
+fn job(name: &str) -> ServiceSpec {
+    let mut job = ServiceSpec { name: name.into(), ..service(0, 1) };
+    job.job = Some(JobSpec { history: HISTORY, ..JobSpec::default() });
+    job.restart.condition = RestartCondition::None;
+    job
+}
+
+fn deployment(name: &str, services: Vec<ServiceSpec>) -> Command {
+    let mut request = apply(&DeploymentName::from(name), 0, 0, 0, None);
+    let pin = ImagePin::registry("web:0", "sha256:web:0");
+    request.images = services.iter().map(|it| (it.name.clone(), pin.clone())).collect();
+    request.spec.services = services.into_iter().map(|it| (it.name.clone(), it)).collect();
+    Command::Apply(Box::new(request))
+}
+
+impl Plan {
+    /// Leaves out the clients and the other deployments, because a run lasts for minutes.
+    pub(crate) fn with_schedules(self, random: &mut Random) -> Plan {
+        let founders = [1, 3, 4][random.weighted(&[2, 6, 1])];
+        let weight = |(fault, weight)| {
+            weight * u64::from(KINDS_OF_FAULT.contains(&fault) && random.chance(600))
+        };
+        Plan {
+            hosts: founders,
+            founders,
+            is_old_format: false,
+            grows_first: false,
+            faults: FAULTS.map(weight).into(),
+            chaos: random.between(60, 90) * SECOND,
+            fault_every: random.between(2, 10) * SECOND,
+            clients: 0,
+            level: level::NEWEST,
+            old_hosts: 0,
+            runs_ahead: false,
+            has_hopeless: false,
+            loses_data_host: false,
+            ..self
+        }
+    }
+}
+
+impl World {
+    /// Ends the processes that are due, and now and then pauses a schedule or sets the clocks.
+    pub(crate) fn advance_schedules(&mut self) {
+        let Some(mut scenario) = self.schedules.take() else { return };
+        let (now, is_chaos) = (self.now, self.phase == Phase::Chaos);
+        // Long runs would only delay the end.
+        let due = scenario.processes.extract_if(.., |(ends, ..)| *ends <= now || !is_chaos);
+        for (_, host, container) in due {
+            let facts = self.host(host).engine.inspect(&container).filter(|it| it.running);
+            self.one_shot.ended.extend(facts.and_then(|it| it.instance));
+            self.end_process(host, container, 0);
+        }
+        if is_chaos && scenario.has_jumps && self.random.chance(20) {
+            scenario.offset = self.jump_all_clocks(scenario.offset);
+        }
+        let pauses = is_chaos && scenario.has_pauses && self.random.chance(10);
+        let resumes = !is_chaos || self.random.chance(10);
+        self.schedules = Some(scenario);
+        if pauses || resumes {
+            self.pause_schedules(pauses);
+        }
+    }
+
+    /// Sets all wall clocks right, or so far off that cluster time steps. Returns their offset.
+    fn jump_all_clocks(&mut self, offset: i64) -> i64 {
+        let distance = self.random.pick(&[15 * MINUTE, HOUR, 7 * DAY]).unwrap_or(0).cast_signed();
+        let direction = if self.random.chance(600) { 1 } else { -1 };
+        let offset = if offset == 0 { direction * distance } else { 0 };
+        for host in (0..self.hosts.len()).map(HostId) {
+            self.set_wall(host, offset, true);
+        }
+        offset
+    }
+
+    /// Pauses or resumes one of the schedules that are in the other state.
+    fn pause_schedules(&mut self, paused: bool) {
+        let others = self.ledger.newest.schedules.values().filter(|it| it.paused != paused);
+        let others = Vec::from_iter(others.map(|it| it.key.clone()));
+        let is_busy = self.requests.open().any(|it| it.owner == Owner::Operator);
+        if let Some(key) = self.random.pick(&others).filter(|_| !is_busy) {
+            let change = Box::new(RunChange::Pause { schedules: vec![key], paused });
+            let command = RequestKind::Command(Command::ChangeRuns { change });
+            self.start_request(Owner::Operator, command, None);
+        }
+    }
+
+    /// Checks the start of a process, and plans its end. Some outlast the next time.
+    pub(crate) fn run_started(&mut self, host: HostId, container: &str) {
+        let instance = self.host(host).engine.inspect(container).and_then(|it| it.instance);
+        let Some(instance) = instance.filter(|_| self.schedules.is_some()) else { return };
+        let is_long = instance.replica.as_str() == JOB || self.random.chance(300);
+        let seconds = if is_long { self.random.between(30, 90) } else { self.random.below(10) };
+        let running = self.running_on_members();
+        let Some(scenario) = &mut self.schedules else { return };
+        scenario.processes.push((self.now + seconds * SECOND, host, container.to_owned()));
+        let check = scenario.ledger.record_start(&instance, &running);
+        self.require(check);
+    }
+
+    /// Ignores removed hosts, because a forced removal asserts that the host is powered off.
+    fn running_on_members(&self) -> Vec<InstanceId> {
+        let members =
+            self.ledger.newest.nodes.values().filter(|it| it.leaving != Some(Leaving::Force));
+        let hosts = members.filter_map(|node| self.host_of(&node.id));
+        let containers = hosts.flat_map(|host| self.host(host).engine.containers());
+        containers.filter(|it| it.running).filter_map(|it| it.instance.clone()).collect()
+    }
+
+    /// Checks the records of the newest state.
+    pub(crate) fn check_records(&mut self) {
+        let healed_at = matches!(self.phase, Phase::Heal { .. }).then(|| self.true_time());
+        let Some(scenario) = &mut self.schedules else { return };
+        let check = scenario.ledger.record_state(&self.ledger.newest, healed_at);
+        self.require(check);
+    }
+
+    /// Checks that the schedules work again and the job has ended.
+    pub(crate) fn check_schedules_recovered(&self) -> Result<(), String> {
+        let Some(scenario) = &self.schedules else { return Ok(()) };
+        scenario.ledger.check_recovered(&self.ledger.newest)
+    }
+}
