@@ -117,7 +117,10 @@ fn fault_text(fault: &Fault, columns: Option<usize>) -> String {
     let mut text = fit(format!("Error: {fault}"));
     for (key, value) in &fault.details {
         let positional = matches!(key.as_str(), "line" | "column" | "field");
-        if !positional && !value.is_empty() && !fault.message.contains(value.as_str()) {
+        if !positional
+            && !value.is_empty()
+            && (key.as_str() == "exit_code" || !fault.message.contains(value.as_str()))
+        {
             let gap = if value.contains('\n') { "\n    " } else { " " };
             let detail = format!("  {key}:{gap}{}", value.replace('\n', gap));
             text = match columns {

@@ -202,6 +202,12 @@ impl Display {
 /// Formats one service, such as `web 2/3 running, 1 pulling node-1`.
 fn line(service: &ServiceProgress) -> String {
     let ServiceProgress { name, wanted, running, failed, completed, doing } = service;
+    let is_note =
+        |it: &str| matches!(it, "scheduled" | "skipped by the rollback" | "failed in the rollback");
+    // The counts say nothing about a scheduled service, or a job that a rollback went on without.
+    if doing.first().is_some_and(|it| is_note(it)) {
+        return format!("  {name} {}", one_line(&doing.join(", ")));
+    }
     // Old replicas keep serving until they are replaced, so "running" would be misleading.
     let replaced = doing.iter().any(|what| what.contains("to be replaced"));
     let verb = match (*completed, replaced) {
@@ -242,5 +248,8 @@ mod tests {
         assert_eq!(line(&service(&["2 starting node-1"])), "  web 1/3 running, 2 starting node-1");
         let job = ServiceProgress { wanted: 1, completed: true, ..service(&[]) };
         assert_eq!(line(&job), "  web 1/1 completed");
+        assert_eq!(line(&service(&["scheduled"])), "  web scheduled");
+        let skipped = service(&["skipped by the rollback", "1 running node-1"]);
+        assert_eq!(line(&skipped), "  web skipped by the rollback, 1 running node-1");
     }
 }

@@ -84,11 +84,12 @@ pub(crate) async fn plan(
     existing_data::settle_constraints(&state, &mut command.spec);
     let uploads = files::uploads(&command.spec);
     let schedules = schedules::planned(&state, &command.spec, cluster.backend.cluster_time());
+    let removals = schedules::removals(&state, &command.spec);
     let without_nodes = wanted.without_nodes.into_iter().map(NodeName::new).collect();
     let preview = Preview { request: command, without_nodes };
     let mut view = compute(move || jaco_scheduler::preview(&state, &preview)).await??;
     (view.uploads, view.schedules) = (uploads, schedules);
-    view.warnings.extend(warnings);
+    view.warnings.extend(warnings.into_iter().chain(removals));
     writers.annotate(&mut view);
     Ok(view)
 }

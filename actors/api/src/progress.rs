@@ -22,16 +22,24 @@ pub(crate) fn service_progress(
         let mut view = ServiceProgress { name, wanted, ..ServiceProgress::default() };
         let mut doing: BTreeMap<String, u32> = BTreeMap::new();
         let replicas = goal.replicas(state, service);
-        view.completed = !replicas.is_empty()
+        let waiver = state.waiver(goal.deployment, &service.name);
+        let is_scheduled = service.is_scheduled() && replicas.is_empty();
+        // The CLI prints this note instead of the counts.
+        view.doing.extend(waiver.or(is_scheduled.then_some("scheduled")).map(str::to_owned));
+        view.completed = waiver.is_none()
+            && !replicas.is_empty()
             && replicas.iter().all(|it| it.is_done() && it.verdict == Verdict::Finished);
         for replica in replicas {
+            if waiver.is_some() && replica.is_done() && !replica.state.has_ended() {
+                *doing.entry(activity(api, state, &replica)).or_default() += 1;
+            }
             match replica.verdict {
                 _ if replica.is_done() => view.running += 1,
                 Verdict::Failed(_) if replica.instance.is_some() => view.failed += 1,
                 _ => *doing.entry(activity(api, state, &replica)).or_default() += 1,
             }
         }
-        view.doing = doing.into_iter().map(|(what, n)| format!("{n} {what}")).collect();
+        view.doing.extend(doing.into_iter().map(|(what, n)| format!("{n} {what}")));
         view.doing.extend(stale.map(|cause| format!("as last known ({})", cause.code)));
         view
     };

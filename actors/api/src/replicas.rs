@@ -5,13 +5,13 @@ use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult, not_found, rfc3339, unexpected_reply};
 use crate::target::{Target, find_deployment};
 use jaco_endpoints::{GetReplica, ListReplicas, ReplicasQuery, Restart};
-use jaco_model::Fault;
 use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{Instance, InstanceState, Replica, Slot, Transition};
 use jaco_model::spec::{Condition, PortSpec, Protocol};
 use jaco_model::view::{
     DependencyView, PlacementView, ReplicaDetail, ReplicaRow, RestartedView, TransitionView,
 };
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::{State, assess, assess_instance};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -158,7 +158,8 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
     let slot = slot.filter(|it| it.instance.is_some_and(|shown| shown.id == instance.id));
     // An instance without an error of its own shows the reason why it is not replaced.
     let fault = verdict.reason().or(status.fault.as_ref()).or_else(|| slot.as_ref()?.obstacle());
-    let (code, message, details) = reason(fault);
+    let waived = waived(state, &instance.deployment, &instance.service, fault);
+    let (code, message, details) = reason(waived.as_ref().filter(|_| slot.is_some()).or(fault));
     let ports = state.spec_of(instance).into_iter().flat_map(|spec| &spec.ports);
     // The time of a restart is reported only with the next change, so use that of the transition.
     let restarted =
@@ -192,7 +193,9 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
 /// The row of a slot that has no instance.
 fn waiting_row(state: &State, replica: &Replica) -> ReplicaRow {
     let assessed = assess(state, replica);
-    let (code, message, details) = reason(assessed.verdict.reason());
+    let last = replica.past.last().and_then(|it| it.status.fault.as_ref());
+    let waived = waived(state, &replica.deployment, &replica.service, last);
+    let (code, message, details) = reason(assessed.verdict.reason().or(waived.as_ref()));
     let record = state.current(&replica.deployment);
     let service = record.and_then(|record| record.spec.services.get(&replica.service));
     ReplicaRow {
@@ -208,6 +211,18 @@ fn waiting_row(state: &State, replica: &Replica) -> ReplicaRow {
         details,
         ..ReplicaRow::default()
     }
+}
+
+/// Returns the reason to show for a job that a rollback has waived, with the error of its last run.
+fn waived(
+    state: &State,
+    deployment: &DeploymentName,
+    service: &ServiceName,
+    last: Option<&Fault>,
+) -> Option<Fault> {
+    let waiver = state.waiver(deployment, service)?;
+    let last = last.map(|it| format!("; its last run: {}", it.message)).unwrap_or_default();
+    Some(Fault::new(ErrorCode::RunSkipped, format!("{waiver}{last}")))
 }
 
 /// The index of a slot, for services that number their replicas.

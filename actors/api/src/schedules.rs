@@ -10,7 +10,7 @@ use jaco_model::command::RunChange;
 use jaco_model::entity::ScheduleKey;
 use jaco_model::spec::{DeploymentSpec, Schedule};
 use jaco_model::view::{RunView, ScheduleRequest, ScheduleView};
-use jaco_model::{Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -119,6 +119,16 @@ pub(crate) fn planned(state: &State, spec: &DeploymentSpec, now: WallMs) -> Vec<
         ScheduleView { next, ..view(state, &key, schedule, now) }
     });
     views.collect()
+}
+
+/// Warns of each schedule that an apply of `spec` removes, because no replica changes with it.
+pub(crate) fn removals(state: &State, spec: &DeploymentSpec) -> Vec<Fault> {
+    let before = state.current(&spec.name).into_iter().flat_map(|record| of_spec(&record.spec));
+    let gone = before.filter(|(key, _)| of_spec(spec).all(|(kept, _)| kept != *key));
+    let warning = |(key, _)| {
+        Fault::new(ErrorCode::ValidationFailed, format!("the schedule {key} is removed"))
+    };
+    gone.map(warning).collect()
 }
 
 fn current<'a>(

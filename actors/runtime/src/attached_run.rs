@@ -4,6 +4,8 @@
 //! the container's streams, starts it, and hands the process to that client.
 
 use crate::engine::Engine;
+use crate::files::Files;
+use crate::open_input::OpenInput;
 use crate::process::{Process, failed, pid_of};
 use crate::watch::Deliver;
 use jaco_model::InstanceId;
@@ -42,11 +44,16 @@ impl Clients {
         engine: &Engine,
         (container, name): (&str, &str),
         has_terminal: bool,
+        files: &Files,
+        deliver: &Deliver,
     ) -> Result<(), EngineFault> {
         let left = || EngineFault { op: "start", ..failed("its client has left") };
         let client = self.lock().get(name).cloned().ok_or_else(left)?;
         let mut process = engine.attach_run(container, has_terminal).await?;
+        // The engine never closes the input of a terminal.
+        let note = if has_terminal { None } else { Some(files.note_open_input(name).await) };
         engine.request_start(container).await?;
+        process.open_input = note.map(|note| OpenInput::new(note, deliver.clone()));
         let state = engine.inspect_container(container).await.ok().and_then(|it| it.state);
         process.pid = pid_of(state.and_then(|it| it.pid));
         // The run goes on if the client has just left.

@@ -8,6 +8,7 @@ use crate::error::{fault, ignore_not_found, is_not_found, status};
 use crate::files::Files;
 use crate::inspect::{container_facts, parse_rfc3339_ms};
 use crate::runs::{note_restart, restarts_file};
+use crate::watch::Deliver;
 use bollard::errors::Error as ClientError;
 use bollard::models::{EndpointSettings, NetworkConnectRequest};
 use bollard::query_parameters::{
@@ -159,12 +160,14 @@ impl Engine {
         container: &str,
         files: &Files,
         clients: &Clients,
+        deliver: &Deliver,
     ) -> Result<(), EngineFault> {
         files.remove(&stop_deadline_file(container)).await;
         let found = self.inspect_container(container).await.unwrap_or_default();
         if let Some(config) = found.config.filter(|it| it.stdin_once == Some(true)) {
             let name = found.name.as_deref().unwrap_or_default().trim_start_matches('/');
-            return clients.start(self, (container, name), config.tty == Some(true)).await;
+            let has_terminal = config.tty == Some(true);
+            return clients.start(self, (container, name), has_terminal, files, deliver).await;
         }
         let ended = found.state.filter(|it| it.running == Some(false));
         let is_restart = ended.and_then(|it| parse_rfc3339_ms(&it.started_at?)).is_some();
@@ -243,6 +246,7 @@ impl Engine {
         files.remove(&restarts_file(container)).await;
         if let Some(name) = name {
             files.remove(name).await;
+            let _ = tokio::fs::remove_file(files.open_inputs().join(name)).await;
         }
         Ok(())
     }

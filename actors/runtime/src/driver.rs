@@ -57,6 +57,7 @@ impl DriverHandle {
     ) -> DriverHandle {
         let runtime = Handle::current();
         let deliver: Deliver = Arc::new(deliver);
+        let files = Files { directory: config.files, content: config.content };
         let (current, engine) = tokio::sync::watch::channel(None);
         let cluster_id = cluster_id.as_str().to_owned();
         let socket = PathBuf::from(config.docker_host.trim_start_matches("unix://"));
@@ -65,12 +66,12 @@ impl DriverHandle {
             watch(host.clone(), cluster.clone(), current.clone(), events.clone())
         }));
         let watch = Arc::new(task::AbortOnDrop::of(&watch));
-        let files = Files { directory: config.files, content: config.content };
         let inner = Inner {
             engine,
             socket,
             pulls: PullTable::new(config.images),
             cluster_id,
+            cut_inputs: files.noted_inputs(),
             files,
             clients: Clients::default(),
             deliver,
@@ -142,6 +143,8 @@ struct Inner {
     socket: PathBuf,
     pulls: PullTable,
     cluster_id: String,
+    /// The runs whose input an earlier daemon has left open.
+    cut_inputs: Vec<InstanceId>,
     files: Files,
     clients: Clients,
     deliver: Deliver,
@@ -155,6 +158,8 @@ impl Inner {
             Effect::RenewLease { op } => Input::LeaseRenewed { op, is_current: false },
             Effect::Propose { op, .. } => Input::Proposed { op, result: Err(misrouted()) },
             Effect::Observe { op } => {
+                // Not at the driver's start, because a mailbox without a core drops its inputs.
+                self.cut_inputs.iter().for_each(|id| (self.deliver)(Input::InputCut(id.clone())));
                 let request = async { self.engine("observe")?.observe(&self.cluster_id).await };
                 Input::Observed { op, result: request.await }
             }
@@ -255,7 +260,8 @@ impl Inner {
             let shift = self.engine("start")?.id_shift(container).await?;
             self.files.unpack(deployment, file, shift).await?;
         }
-        self.engine(EngineFault::CONNECT)?.start(container, &self.files, &self.clients).await
+        let engine = self.engine(EngineFault::CONNECT)?;
+        engine.start(container, &self.files, &self.clients, &self.deliver).await
     }
 
     async fn pull(&self, instance: &InstanceId, image: WantedImage) -> Result<(), PullFault> {

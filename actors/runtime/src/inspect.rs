@@ -51,6 +51,7 @@ pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFa
         health_output,
         failing_streak,
         started_at_ms,
+        finished_at_ms: state.finished_at.as_deref().and_then(parse_rfc3339_ms),
         addresses,
         fixed_addresses,
     }
@@ -158,7 +159,7 @@ mod tests {
             "Id": "abc",
             "State": {
                 "Status": "exited", "Running": false, "OOMKilled": true, "ExitCode": 137,
-                "StartedAt": "1970-01-01T00:00:01.25Z",
+                "StartedAt": "1970-01-01T00:00:01.25Z", "FinishedAt": "1970-01-01T00:00:02Z",
                 "Health": {"Status": "unhealthy", "FailingStreak": 3,
                     "Log": [{"ExitCode": 1, "Output": "old"}, {"ExitCode": 1, "Output": "new\n"}]}
             },
@@ -190,6 +191,7 @@ mod tests {
             health_output: "new".to_owned(),
             failing_streak: 3,
             started_at_ms: Some(1_250),
+            finished_at_ms: Some(2_000),
             addresses: [("jaco_shop__default".to_owned(), "10.0.0.2".to_owned())].into(),
             fixed_addresses: [("jaco_shop__default", "10.0.0.2"), ("jaco_shop_back", "10.1.0.2")]
                 .map(|(network, address)| (network.to_owned(), address.to_owned()))

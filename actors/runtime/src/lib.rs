@@ -28,6 +28,7 @@ mod load_sampler;
 mod locks;
 mod logs;
 mod networks_volumes;
+mod open_input;
 mod probe;
 pub mod process;
 mod processes;

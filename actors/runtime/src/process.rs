@@ -3,6 +3,7 @@
 use crate::attach::{DETACH_KEYS, Output};
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
+use crate::open_input::OpenInput;
 use crate::processes;
 use bollard::models::{ExecConfig, ExecInspectResponse};
 use bollard::query_parameters::{ResizeContainerTTYOptionsBuilder, ResizeExecOptionsBuilder};
@@ -67,6 +68,8 @@ pub struct Process {
     pub(crate) pid: Option<Pid>,
     /// An exec is bound until it ends, and a run while a part of its piped input is outstanding.
     is_bound: AtomicBool,
+    /// Only a run without a terminal has one.
+    pub(crate) open_input: Option<OpenInput>,
     output: Mutex<Output>,
     input: Mutex<OwnedWriteHalf>,
 }
@@ -171,7 +174,7 @@ impl Process {
     ) -> Process {
         let is_bound = AtomicBool::new(matches!(kind, Kind::Exec(_)));
         let (output, input) = (Mutex::new(output), Mutex::new(input));
-        Process { engine, container, kind, pid: None, is_bound, output, input }
+        Process { engine, container, kind, pid: None, is_bound, open_input: None, output, input }
     }
 
     /// Returns true for a run with a terminal.
@@ -229,6 +232,13 @@ impl Process {
         if let Kind::Run { .. } = self.kind {
             self.unbind();
         }
+        self.close_note().await;
+    }
+
+    async fn close_note(&self) {
+        if let Some(input) = &self.open_input {
+            input.close().await;
+        }
     }
 
     /// Resizes the terminal, unless the command has ended.
@@ -264,6 +274,7 @@ impl Process {
         };
         let code = code.map_err(|fault| EngineFault { op: "wait", ..fault })?;
         self.unbind();
+        self.close_note().await;
         Ok(code.and_then(|code| code.try_into().ok()).unwrap_or(u8::MAX))
     }
 
@@ -296,6 +307,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        // The core must learn of the cut before the exit.
+        self.open_input = None;
         if let Some(pid) = self.pid.filter(|_| self.is_bound()) {
             processes::kill_command(&self.container, pid);
         }

@@ -2,6 +2,7 @@
 //!
 //! - An instance is healthy once it has completed, however long that takes.
 //! - No replacement, move or scale-down stops a running instance. The next one waits for it.
+//! - A forced drain cancels a running instance, which is not repeated.
 //! - At most `max_concurrent` instances run at a time.
 //! - An instance that is lost with its node blocks its slot, unless it may be repeated.
 //! - A job that a rollback has waived gets no instances, and its rollout is complete.
@@ -12,8 +13,13 @@ use crate::pass::Pass;
 use crate::reconcile_service::Service;
 use crate::rollout_health::ReplicaHealth;
 use crate::slot_view::SlotView;
-use jaco_model::entity::{Instance, RevisionRecord, Rollout, RolloutState};
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::command::{RunStep, Step};
+use jaco_model::entity::{Drain, Instance, RevisionRecord, Rollout, RolloutState, Trigger};
+use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+
+/// The way out of a failed restart of a job. An old migration may never succeed again.
+pub(crate) const FAILED_RESTART_HINT: &str = "the job holds back its dependants at their next \
+    start; apply files with which it succeeds, or return to such files with `jaco rollback`";
 
 impl<'a> Pass<'a> {
     /// Completes the rollout of a waived job, and stops the attempts that it would still make.
@@ -27,6 +33,23 @@ impl<'a> Pass<'a> {
         for instance in service.slots.iter().flat_map(SlotView::active) {
             if !self.state.is_finished(instance) && !self.state.is_running_job(instance) {
                 self.retire(instance);
+            }
+        }
+    }
+
+    /// Cancels the running jobs on nodes that are drained by force and can report the stop.
+    pub(crate) fn cancel_drained_jobs(&mut self, name: &DeploymentName) {
+        let state = self.state;
+        for run in state.active_runs_of(name).filter(|it| it.trigger == Trigger::Revision) {
+            if let Some(instance) = run.instance.as_ref().and_then(|id| state.instances.get(id))
+                && let Some(node) = state.nodes.get(&instance.node)
+                && node.drain == Some(Drain::Stop)
+                && state.is_running_job(instance)
+                && state.lost_instance(run).is_none()
+            {
+                let message = format!("canceled by the forced drain of {}", node.name);
+                let cause = Fault::new(ErrorCode::RunCanceled, message);
+                self.push(Step::Run { change: RunStep::Abort { run: run.id.clone(), cause } });
             }
         }
     }

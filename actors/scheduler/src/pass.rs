@@ -135,6 +135,7 @@ impl<'a> Pass<'a> {
             self.delete_deployment(deployment);
         } else if let Some(record) = self.state.current(name).map(shared) {
             self.visit_revision(deployment, record);
+            self.cancel_drained_jobs(name);
             self.reconcile_runs(deployment);
         }
         let timers = std::mem::take(&mut self.timers);

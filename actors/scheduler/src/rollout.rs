@@ -15,6 +15,7 @@
 
 use crate::data_handover::awaited_writer;
 use crate::handover::is_staged;
+use crate::jobs::FAILED_RESTART_HINT;
 use crate::pass::Pass;
 use crate::reconcile_service::Service;
 use crate::rollout_health::{
@@ -49,9 +50,12 @@ impl<'a> Pass<'a> {
             // A completed rollback with failures waives the job, so that it holds back nothing.
             (rollout.state, rollout.reason) = (RolloutState::Completed, None);
         }
-        if let Some(fault) = failed.filter(|_| rollout.state == RolloutState::InProgress)
+        if let Some(mut fault) = failed.filter(|_| rollout.state == RolloutState::InProgress)
             && exceeds_failure_ratio(&rollout, policy)
         {
+            if is_job && rollout.from == Some(rollout.to) && fault.detail("hint").is_none() {
+                fault = fault.with("hint", FAILED_RESTART_HINT);
+            }
             rollout.reason = Some(fault);
             // A job that had failed before its rollout began says nothing about the revision.
             match is_job && is_new {

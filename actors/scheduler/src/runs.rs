@@ -4,7 +4,7 @@
 //! |---|---|
 //! | waits, and can start | place it, or assign it to a replica |
 //! | waits, and cannot start | explain why |
-//! | has not started by its starting deadline | stop it as missed |
+//! | cannot have started by its starting deadline | stop it as missed |
 //! | is past its `active_deadline`, or on a node that is drained by force | stop it |
 //! | is on a down node | none, unless it was canceled: then it is given up |
 //!
@@ -136,7 +136,8 @@ impl<'a> Pass<'a> {
             }
             has_passed
         };
-        if run.started_at.is_none() && run.start_by.is_some_and(|it| has_passed(it, Millis(1))) {
+        let start_by = run.start_by.filter(|_| !state.may_have_started(run));
+        if start_by.is_some_and(|it| has_passed(it, Millis(1))) {
             self.abort(run, missed(run));
         } else if let Some(limit) = run.active_deadline.filter(|it| has_passed(began, *it)) {
             let message = format!("it did not end within its deadline of {limit}");

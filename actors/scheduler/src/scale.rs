@@ -37,7 +37,7 @@ impl<'a> Pass<'a> {
             let is_finished = slot.current.is_some_and(|it| self.state.is_finished(it));
             let stays = |node: &Arc<Node>| {
                 filter::check_constraints(node, spec).is_none()
-                    && (is_finished || !self.is_emptied(node))
+                    && (is_finished || slot.is_interrupted() || !self.is_emptied(node))
             };
             if node.is_some_and(stays) {
                 // Global replicas leave a draining node last, so changes in other deployments can

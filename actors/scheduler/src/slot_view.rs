@@ -250,8 +250,8 @@ fn is_up_to_date(instance: &Instance, replica: &Replica, wanted: &DesiredSpec<'_
 }
 
 /// Returns true if the instance must be evicted from a draining node. Global services are removed
-/// last, in `scale.rs`. A running job may finish unless the drain is forced, because its successor
-/// would repeat its work.
+/// last, in `scale.rs`. A running job finishes or is canceled, because its successor would repeat
+/// its work.
 fn must_move(state: &State, instance: &Instance) -> bool {
     let Some(node) = state.nodes.get(&instance.node) else { return false };
     // The removal of a node requests a replacement for all instances but jobs.

@@ -29,6 +29,7 @@ fn cluster(n_services: usize) -> World {
             timezone: "UTC".to_owned(),
             concurrency: Concurrency::Allow,
             starting_deadline: Some(Millis(60 * MINUTE)),
+            active_deadline: None,
             command: None,
             user: None,
             in_replica: false,

@@ -48,7 +48,11 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
         job::schedule_links(cx, &mut chain, name, service);
     }
     let (status, running, wanted) = (summary.status.as_str(), summary.running, summary.wanted);
-    chain.end(format!("{status}, {running} of {wanted} replicas are running or have completed"))
+    let done = match summary.services.iter().any(|it| cx.state.is_waived(name, &it.name)) {
+        true => "are running, have completed or were left out by a rollback",
+        false => "are running or have completed",
+    };
+    chain.end(format!("{status}, {running} of {wanted} replicas {done}"))
 }
 
 fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) -> Link {
@@ -65,6 +69,11 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
     }
     if cx.state.is_stopped(name, &service.name) {
         return Err(stopped(&stopped_fault(name, Some(&service.name))));
+    }
+    // A run that goes on matters more than one that has ended.
+    let first = replicas.iter().min_by_key(|it| it.state.has_ended());
+    if let Some(link) = first.and_then(|it| job::settled(cx, it.replica, &it.verdict)) {
+        return link;
     }
     if service.running < service.wanted {
         let awaited = replicas.iter().find_map(|it| it.verdict.reason());

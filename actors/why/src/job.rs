@@ -81,16 +81,35 @@ fn schedule_link(cx: Context<'_>, key: &ScheduleKey, schedule: &Schedule) -> Lin
     })
 }
 
+/// Returns the link for the slot of a job that a rollback has waived, or that has failed for good.
+pub(crate) fn settled(cx: Context<'_>, replica: &Replica, verdict: &Verdict) -> Option<Link> {
+    let waiver = cx.state.waiver(&replica.deployment, &replica.service);
+    let Some(waiver) = waiver.filter(|_| *verdict == Verdict::Finished) else {
+        return failure(cx, replica, verdict).map(Err);
+    };
+    let last = last_run(cx, replica).map(|run| format!("; {}", describe(cx, run)));
+    Some(Ok(format!("{waiver}{}", last.unwrap_or_default())))
+}
+
 /// Returns the link for the slot of a job that has failed for good.
 pub(crate) fn failure(cx: Context<'_>, replica: &Replica, verdict: &Verdict) -> Option<BrokenLink> {
     let Verdict::Failed(_) = verdict else { return None };
+    let run = last_run(cx, replica).filter(|run| run.state == RunState::Failed)?;
+    let mut link = run_link(cx, run).err()?;
+    let rollout = cx.state.rollouts.get(&(replica.deployment.clone(), replica.service.clone()));
+    if let Some(hint) = rollout.and_then(|it| it.reason.as_ref()?.detail("hint")) {
+        link.fix = format!("{}; {hint}", link.fix);
+    }
+    Some(link)
+}
+
+fn last_run<'a>(cx: Context<'a>, replica: &Replica) -> Option<&'a Run> {
     let is_own = |run: &Run| {
         run.trigger == Trigger::Revision
             && run.instance.as_ref().is_some_and(|id| id.replica == replica.id)
     };
     let mut runs = cx.state.runs_of(&(replica.deployment.clone(), replica.service.clone()));
-    let run = runs.rfind(|run| is_own(run)).filter(|run| run.state == RunState::Failed)?;
-    run_link(cx, run).err()
+    runs.rfind(|run| is_own(run)).map(AsRef::as_ref)
 }
 
 fn run_link(cx: Context<'_>, run: &Run) -> Link {

@@ -42,9 +42,10 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     manifest(cx, &mut chain, replica, instance);
     let assessed = assess(cx.state, replica);
     let is_current = instance.is_none_or(|it| assessed.instance.is_some_and(|own| own.id == it.id));
-    if let Some(failure) = job::failure(cx, replica, &assessed.verdict).filter(|_| is_current) {
-        chain.add("job", "state", Err(failure));
-        return chain.end("");
+    if let Some(link) = job::settled(cx, replica, &assessed.verdict).filter(|_| is_current) {
+        let summary = link.as_ref().ok().cloned().unwrap_or_default();
+        chain.add("job", "state", link);
+        return chain.end(summary);
     }
     let Some(instance) = instance else {
         chain.add("scheduling", "state", Err(waiting(replica, &assessed.verdict)));

@@ -177,8 +177,10 @@ fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
 
 /// Finds a run by its id or that of its instance, or a scheduled or disabled service.
 fn find_work(state: &State, text: &str) -> Option<Subject> {
-    let instance = text.parse::<InstanceId>().ok();
-    if let Some(run) = state.runs.get(instance.as_ref().map_or(text, |id| id.replica.as_str())) {
+    let run = text.strip_prefix("job/").filter(|_| !state.deployments.contains_key("job"));
+    let run = run.unwrap_or(text);
+    let instance = run.parse::<InstanceId>().ok();
+    if let Some(run) = state.runs.get(instance.as_ref().map_or(run, |id| id.replica.as_str())) {
         return Some(Subject::Run(run.id.clone()));
     }
     let (deployment, service) = text.split_once('/')?;

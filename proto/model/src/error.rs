@@ -106,7 +106,7 @@ error_codes! {
     RestartExhausted "restart_exhausted" 503 1 false,
     NodeLost "node_lost" 503 1 true,
     Stopped "stopped" 409 1 false,
-    RunSkipped "run_skipped" 409 1 true,
+    RunSkipped "run_skipped" 409 1 false,
     RunMissed "run_missed" 503 1 true,
     RunCanceled "run_canceled" 409 1 false,
     DeadlineExceeded "deadline_exceeded" 503 1 false,

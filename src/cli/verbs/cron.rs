@@ -89,9 +89,10 @@ pub(super) fn table(globals: &Globals, rows: &[ScheduleView]) -> String {
         .column("SCHEDULE", |it| &it.schedule)
         .column("EXPRESSION", |it| &it.expression)
         .column("TIMEZONE", |it| &it.timezone)
-        .optional("NEXT", |it| match it.paused {
-            true => Some(state(globals, "paused")),
-            false => it.next.first().cloned(),
+        .column("NEXT", |it| match it.next.first() {
+            _ if it.paused => state(globals, "paused"),
+            Some(time) => time.clone(),
+            None => state(globals, "stopped"),
         })
         .optional("LAST", |it| it.last.as_ref().map(|run| state(globals, &run.state)))
         .optional("PROBLEM", |it| it.problem.as_ref().map(ToString::to_string))
@@ -124,7 +125,7 @@ fn switch(globals: &Globals, client: &Client, given: Option<&str>, pauses: bool)
 }
 
 /// Returns the deployment and the selection among its schedules.
-fn resolve(
+pub(super) fn resolve(
     globals: &Globals,
     client: &Client,
     given: Option<&str>,
@@ -180,12 +181,14 @@ mod tests {
             problem: Some(Fault::new(ErrorCode::RunMissed, "node-2 is down")),
             ..new.clone()
         };
+        let stopped = ScheduleView { next: Vec::new(), ..new.clone() };
         assert_eq!(
-            table(&Globals::plain(), &[new, paused]),
+            table(&Globals::plain(), &[new, paused, stopped]),
             "\
 SCHEDULE     EXPRESSION  TIMEZONE  NEXT                  LAST    PROBLEM
 shop/backup  0 3 * * *   UTC       2026-01-02T03:00:00Z  -       -
 shop/backup  0 3 * * *   UTC       PAUSED                MISSED  run_missed: node-2 is down
+shop/backup  0 3 * * *   UTC       STOPPED               -       -
 "
         );
     }

@@ -66,7 +66,7 @@ struct Replicas {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "jobs")]
 struct Jobs {
-    /// a deployment or service (default: everything)
+    /// a deployment, service or service/name (default: everything)
     #[argh(positional, arg_name = "TARGET")]
     target: Option<String>,
 }

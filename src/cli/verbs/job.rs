@@ -1,12 +1,13 @@
 //! `jaco job`: lists runs, shows their logs and cancels them.
 
 use crate::client::Client;
-use crate::output::{Table, show, show_item, state};
+use crate::output::{Table, notice, one_line, show, show_item, state};
 use crate::reconnect::or_too_old;
 use crate::time::{format_span, now};
 use crate::{Failure, Globals, Outcome, log_stream, project, runs};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{CancelRun, GetRun, ListRuns, LogsRequest, RunsQuery};
+use jaco_model::entity::RunState;
 use jaco_model::view::RunView;
 use jaco_model::{ErrorCode, Fault};
 
@@ -30,7 +31,7 @@ enum Verb {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "ls")]
 struct Ls {
-    /// a deployment or service (default: everything)
+    /// a deployment, service or service/name (default: everything)
     #[argh(positional, arg_name = "TARGET")]
     target: Option<String>,
 }
@@ -39,7 +40,7 @@ struct Ls {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "logs")]
 struct Logs {
-    /// a run, or a service for its latest run that has started
+    /// a run, or a service or service/name for its latest run that has started
     #[argh(positional, arg_name = "RUN")]
     run: String,
     /// keep streaming new lines until the run ends
@@ -82,8 +83,28 @@ pub(super) fn query(
     Ok(RunsQuery { deployment: parts.next(), service: parts.next() })
 }
 
+/// Returns the runs of a deployment, a service, or an entry of `cron` as `cron run` names it.
+fn select(
+    globals: &Globals,
+    client: &Client,
+    given: Option<&str>,
+) -> Result<Vec<RunView>, Failure> {
+    if !given.is_some_and(|it| it.contains('/')) {
+        return client.call(ListRuns { query: query(globals, client, given)? });
+    }
+    let (deployment, wanted) = super::cron::resolve(globals, client, given)?;
+    let query = RunsQuery { deployment: Some(deployment), service: wanted.service };
+    let mut runs = client.call(ListRuns { query })?;
+    runs.retain(|run| wanted.name.is_none() || entry_name(run) == wanted.name.as_deref());
+    Ok(runs)
+}
+
+fn entry_name(run: &RunView) -> Option<&str> {
+    run.schedule.as_ref()?.split('/').nth(2)
+}
+
 pub(super) fn list(globals: &Globals, client: &Client, target: Option<&str>) -> Outcome {
-    let runs = client.call(ListRuns { query: query(globals, client, target)? });
+    let runs = select(globals, client, target);
     let runs = runs.map_err(|failure| or_too_old(client, "know runs", failure))?;
     show(globals, &runs, || table(globals, &runs, now()));
     Ok(())
@@ -97,13 +118,17 @@ fn table(globals: &Globals, runs: &[RunView], now: u64) -> String {
     };
     Table::of(runs)
         .column("RUN", |it| &it.run)
-        .column("SERVICE", |it| format!("{}/{}", it.deployment, it.service))
+        .column("SERVICE", |it| {
+            it.schedule.clone().unwrap_or_else(|| format!("{}/{}", it.deployment, it.service))
+        })
         .column("STATE", |it| state(globals, &it.state))
         .optional("STARTED", |it| it.started_at.as_ref())
         .optional("DURATION", duration)
         .optional("EXIT", |it| it.exit_code)
+        .column("REVISION", |it| it.revision)
+        .optional("HOST", |it| it.host.as_ref())
         .optional("REASON", |it| it.message.as_ref())
-        .spare(&["SERVICE"])
+        .spare(&["REVISION", "HOST", "DURATION", "STARTED"])
         .fit(globals.width())
 }
 
@@ -114,6 +139,9 @@ fn logs(globals: &Globals, client: &Client, verb: &Logs) -> Outcome {
         let message = format!("run {} has no log, because it never started{reason}", run.run);
         return Err(Fault::new(ErrorCode::NotFound, message).into());
     }
+    if let Some(reason) = run.message.as_ref().filter(|_| run.started_at.is_none()) {
+        notice(globals, &format!("{} has not started: {}", run.run, one_line(reason)));
+    }
     let (targets, follow) = (vec![run.run], verb.follow && !run.ended);
     let request = LogsRequest { targets, follow, tail: verb.tail, ..LogsRequest::default() };
     let read = log_stream::read(globals, client, request, |line| {
@@ -123,16 +151,22 @@ fn logs(globals: &Globals, client: &Client, verb: &Logs) -> Outcome {
     client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
 }
 
-/// Returns the run with this id, or the latest one of this service that has started.
+/// Returns the run with this id, or the latest one of this service or schedule.
 fn find(globals: &Globals, client: &Client, word: &str) -> Result<RunView, Failure> {
     if runs::is_id(word) {
         return client.call(GetRun { id: word.to_owned() });
     }
-    let runs = client.call(ListRuns { query: query(globals, client, Some(word))? })?;
-    runs.into_iter().rfind(|run| run.started_at.is_some()).ok_or_else(|| {
+    latest(select(globals, client, Some(word))?).ok_or_else(|| {
         let fault = Fault::new(ErrorCode::NotFound, format!("no run of {word} has started"));
         fault.with("hint", format!("jaco job ls {word}")).into()
     })
+}
+
+/// Returns the last run that has started, or else the last one that could not.
+fn latest(mut runs: Vec<RunView>) -> Option<RunView> {
+    let started = runs.iter().rposition(|run| run.started_at.is_some());
+    let index = started.or_else(|| runs.iter().rposition(|run| run.ended))?;
+    Some(runs.swap_remove(index))
 }
 
 fn cancel(globals: &Globals, client: &Client, id: String) -> Outcome {
@@ -141,6 +175,10 @@ fn cancel(globals: &Globals, client: &Client, id: String) -> Outcome {
         true => format!("{} has ended as {}\n", run.run, run.state),
         false => format!("Canceled {}\n", run.run),
     });
+    if run.state == RunState::Unknown.as_str() {
+        let host = run.host.as_deref().unwrap_or("its node");
+        notice(globals, &format!("warning: {} may still run on {host}", run.run));
+    }
     Ok(())
 }
 
@@ -157,6 +195,8 @@ mod tests {
             state: state.into(),
             ended: state != "running",
             started_at: started_at.map(Into::into),
+            revision: 2,
+            host: started_at.map(|_| "a".into()),
             ..RunView::default()
         };
         let start = Some("1970-01-01T00:00:10Z");
@@ -165,16 +205,19 @@ mod tests {
             RunView { finished_at, exit_code: Some(3), ..run(1, "failed", start) },
             RunView { message: Some("node-2 is down".into()), ..run(2, "missed", None) },
             run(3, "unknown", start),
-            run(4, "running", start),
+            RunView { schedule: Some("shop/db/tidy".into()), ..run(4, "running", start) },
         ];
+        assert_eq!(runs.each_ref().map(entry_name), [None, None, None, Some("tidy")]);
+        assert_eq!(latest(runs[..2].to_vec()).as_ref(), Some(&runs[0]));
+        assert_eq!(latest(runs[1..2].to_vec()).as_ref(), Some(&runs[1]));
         assert_eq!(
             table(&Globals::plain(), &runs, 100_000),
             "\
-RUN           SERVICE  STATE    STARTED               DURATION  EXIT  REASON
-shop-db.run1  shop/db  FAILED   1970-01-01T00:00:10Z  8s        3     -
-shop-db.run2  shop/db  MISSED   -                     -         -     node-2 is down
-shop-db.run3  shop/db  UNKNOWN  1970-01-01T00:00:10Z  -         -     -
-shop-db.run4  shop/db  RUNNING  1970-01-01T00:00:10Z  1m30s     -     -
+RUN           SERVICE       STATE    STARTED               DURATION  EXIT  REVISION  HOST  REASON
+shop-db.run1  shop/db       FAILED   1970-01-01T00:00:10Z  8s        3     2         a     -
+shop-db.run2  shop/db       MISSED   -                     -         -     2         -     node-2 is down
+shop-db.run3  shop/db       UNKNOWN  1970-01-01T00:00:10Z  -         -     2         a     -
+shop-db.run4  shop/db/tidy  RUNNING  1970-01-01T00:00:10Z  1m30s     -     2         a     -
 "
         );
     }

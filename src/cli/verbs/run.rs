@@ -246,13 +246,15 @@ async fn cancel(client: &Client, id: &str) {
 fn explain_cut(failure: Failure, id: &str) -> Failure {
     use ErrorCode::{Canceled, NodeUnreachable, TokenExpired, TokenRevoked, Unreachable};
     let is_lost = |fault: &&Fault| {
-        matches!(fault.code, Unreachable | NodeUnreachable | Canceled | TokenRevoked | TokenExpired)
+        let lost = [Unreachable, NodeUnreachable, Canceled, TokenRevoked, TokenExpired];
+        (lost.contains(&fault.code) || fault.detail("op") == Some("wait"))
             && fault.detail("outcome") != Some("not_started")
     };
     let Some(fault) = failure.fault().filter(is_lost) else { return failure };
-    let fate = "the output is incomplete, and the run goes on unless it was still getting input";
+    let fate = "the output is incomplete, and the run may go on; it fails if piped input was cut";
     let message = format!("{}; {fate}", fault.message);
-    Fault { message, ..fault.clone() }.with("hint", format!("jaco job logs -f {id}")).into()
+    let hint = format!("`jaco job logs -f {id}` follows it, and `jaco job cancel {id}` ends it");
+    Fault { message, ..fault.clone() }.with("hint", hint).into()
 }
 
 #[cfg(test)]
@@ -313,7 +315,8 @@ mod tests {
             failure.fault().unwrap().detail("hint").map(str::to_owned)
         };
         let lost = Fault::new(ErrorCode::Unreachable, "lost");
-        assert_eq!(hint(lost.clone()).unwrap(), "jaco job logs -f shop-web.run7");
+        assert!(hint(lost.clone()).unwrap().contains("jaco job cancel shop-web.run7"));
+        assert!(hint(Fault::new(ErrorCode::DockerError, "broke").with("op", "wait")).is_some());
         assert_eq!(hint(lost.with("outcome", "not_started")), None);
         assert_eq!(hint(Fault::new(ErrorCode::RunCanceled, "canceled")), None);
     }

@@ -1,13 +1,13 @@
 //! `jaco stop` and `jaco start`: end the containers of services, and bring them back.
 
 use crate::client::Client;
-use crate::output::show;
+use crate::output::{notice, show};
 use crate::progress::{follow, parse_timeout, wait_for};
 use crate::reconnect::or_too_old;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{StartServices, StopServices};
-use jaco_model::view::{SwitchRequest, SwitchedView, WaitFor};
+use jaco_endpoints::{ListRuns, RunsQuery, StartServices, StopServices};
+use jaco_model::view::{RunView, SwitchRequest, SwitchedView, WaitFor};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// stop deployments or services; their counts, volumes and routes stay
@@ -109,6 +109,13 @@ impl Direction {
                 );
             }
             show(globals, &changed, || self.text(&changed, &named, &completed, detach));
+            if matches!(self.goal, WaitFor::Stopped) {
+                let query = RunsQuery { deployment: Some(changed.deployment), service: None };
+                // The stop has succeeded, also on a cluster that is too old to list runs.
+                for run in client.call(ListRuns { query }).unwrap_or_default() {
+                    going_on(&run, &named).iter().for_each(|line| notice(globals, line));
+                }
+            }
         }
         Ok(())
     }
@@ -136,6 +143,13 @@ impl Direction {
     }
 }
 
+/// Returns the notice for a one-off run that outlasts a stop of `services`, or of all if it is empty.
+fn going_on(run: &RunView, services: &[String]) -> Option<String> {
+    let (id, is_meant) = (&run.run, services.is_empty() || services.contains(&run.service));
+    (is_meant && !run.ended && run.trigger == "command")
+        .then(|| format!("The run {id} goes on; stop it with: jaco job cancel {id}"))
+}
+
 /// Groups the services by deployment. A deployment that is named as a whole has an empty list.
 fn by_deployment(targets: &[String]) -> BTreeMap<&str, Vec<String>> {
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -152,6 +166,17 @@ fn by_deployment(targets: &[String]) -> BTreeMap<&str, Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stop_names_the_one_off_runs_of_its_services() {
+        let (run, service, trigger) = ("shop-web.run7".into(), "web".into(), "command".into());
+        let run = RunView { run, service, trigger, ..RunView::default() };
+        assert!(going_on(&run, &[]).unwrap().ends_with("jaco job cancel shop-web.run7"));
+        assert!(going_on(&run, &["web".into()]).is_some());
+        assert_eq!(going_on(&run, &["db".into()]), None);
+        assert_eq!(going_on(&RunView { ended: true, ..run.clone() }, &[]), None);
+        assert_eq!(going_on(&RunView { trigger: "schedule".into(), ..run }, &[]), None);
+    }
 
     #[test]
     fn a_whole_deployment_includes_its_services() {

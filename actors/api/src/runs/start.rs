@@ -46,7 +46,12 @@ async fn prepare(
     check_run_privilege(api, rights, &record.spec, &service.name).await?;
     let down = service.depends_on.iter().filter_map(|it| dependency_down(&state, &deployment, it));
     let (mut warnings, mut image) = (Vec::from_iter(down), None);
-    if !record.images.contains_key(&service.name) || wanted.image.is_some() {
+    let is_pinned = record.images.contains_key(&service.name);
+    if !is_pinned {
+        let enabled = record.spec.with_image_of(service);
+        image = enabled.and_then(|it| record.images.get(&it.name)).cloned();
+    }
+    if (!is_pinned && image.is_none()) || wanted.image.is_some() {
         let mut own = ServiceSpec::clone(service);
         own.container.image = wanted.image.unwrap_or(own.container.image);
         own.placement.hosts = node.map_or(own.placement.hosts, |it| vec![it.name.clone()]);

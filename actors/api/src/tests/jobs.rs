@@ -54,8 +54,14 @@ async fn a_rollback_names_the_job_whose_effects_stay() {
     let rollback = Rollback { name: "shop".into(), body: Default::default() };
     let answered = server.call(rollback).await.unwrap().warnings;
     assert_eq!(Vec::from_iter(answered.iter().map(|it| it.detail("service"))), [Some("job")]);
-    let Progress::Reached { warnings, .. } = wait(&server).await else { panic!("it waits") };
+    let Progress::Reached { warnings, services, .. } = wait(&server).await else {
+        panic!("it waits")
+    };
     assert_eq!(warnings, answered);
+    assert!(!services[0].completed);
+    assert_eq!(services[0].doing, ["skipped by the rollback"]);
+    let rows = server.call(ListReplicas { query: Default::default() }).await.unwrap();
+    assert!(rows.iter().any(|it| it.message.as_deref() == Some("skipped by the rollback")));
 }
 
 #[actix_web::test]

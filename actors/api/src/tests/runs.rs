@@ -128,6 +128,18 @@ async fn another_image_and_that_of_a_disabled_service_are_pinned_only_for_the_ru
 }
 
 #[actix_web::test]
+async fn a_disabled_service_with_the_image_of_an_enabled_one_runs_the_deployed_version() {
+    let server = shop("{services: {web: {image: web}}, x-jaco-disabled: {sh: {image: web}}}").await;
+    server.daemon.change(|state| {
+        let key = state.revisions.keys().next().unwrap().clone();
+        let record = Arc::make_mut(state.revisions.get_mut(&key).unwrap());
+        record.images.get_mut("web").unwrap().digest = "sha256:older".into();
+    });
+    let run = server.call(start(of("sh"))).await.unwrap().run;
+    assert_eq!(server.daemon.state().runs[run.as_str()].image.digest, "sha256:older");
+}
+
+#[actix_web::test]
 async fn a_bad_request_names_its_field_and_starts_nothing() {
     let server = shop(SHOP).await;
     let text = |text: &str| Some(text.to_owned());
@@ -200,7 +212,7 @@ async fn a_privileged_volume_needs_the_right_to_start_a_run_and_to_attach_to_one
     let server = shop(
         "{services: {web: {image: web, volumes: ['data:/data:ro']}}, \
           volumes: {data: {name: disk, external: true}}, \
-          x-jaco-disabled: {tools: {image: tools, volumes: ['data:/data']}}}",
+          x-jaco-disabled: {tools: {image: tools, volumes: ['data:/data:ro']}}}",
     )
     .await;
     let (token, body) = (server.with_token("deploy"), RunRequest { attach: true, ..of("tools") });

@@ -2,8 +2,8 @@
 
 use super::runs::{finish, shop};
 use jaco_endpoints::*;
-use jaco_model::ErrorCode;
 use jaco_model::view::{DocumentsRequest, PlanRequest, ScheduleRequest, SwitchRequest};
+use jaco_model::{ErrorCode, Millis};
 
 pub(super) const SHOP: &str = "
 services:
@@ -15,7 +15,7 @@ services:
     x-jaco:
       cron:
         - {name: digest, schedule: '@daily', command: [digest]}
-        - {name: sweep, schedule: '@hourly', command: [sweep], in: replica}
+        - {name: sweep, schedule: '@hourly', command: [sweep], in: replica, active_deadline: 1m}
 ";
 
 fn select(service: Option<&str>, name: Option<&str>) -> ScheduleRequest {
@@ -57,6 +57,12 @@ async fn a_paused_or_stopped_schedule_has_no_times_but_a_plan_starts_the_stopped
     let plan = server.call(Plan { body: PlanRequest { documents, ..Default::default() } }).await;
     assert_eq!(Vec::from_iter(plan.unwrap().schedules.iter().map(|it| it.next.len())), [3, 0, 3]);
 
+    let (name, compose) = ("shop".to_owned(), "{services: {web: {image: web}}}".to_owned());
+    let documents = DocumentsRequest { name, compose, ..Default::default() };
+    let plan = server.call(Plan { body: PlanRequest { documents, ..Default::default() } }).await;
+    let warnings = plan.unwrap().warnings;
+    assert_eq!(warnings.iter().filter(|it| it.message.starts_with("the schedule ")).count(), 3);
+
     let resume = ResumeSchedules { name: "shop".into(), body: select(None, None) };
     let resumed = server.call(resume).await.unwrap();
     assert_eq!(Vec::from_iter(resumed.iter().map(|it| it.paused)), [false; 3]);
@@ -86,4 +92,13 @@ async fn a_schedule_of_a_privileged_service_needs_the_right_to_run_it_but_not_to
     let token = shop(compose).await.with_token("deploy:shop");
     assert_eq!(token.refusal(run("job", None)).await, ErrorCode::PrivilegedRequired);
     token.call(PauseSchedules { name: "shop".into(), body: select(None, None) }).await.unwrap();
+}
+
+#[actix_web::test]
+async fn a_run_has_the_deadline_of_its_cron_entry() {
+    let server = shop(SHOP).await;
+    for (name, deadline) in [("digest", None), ("sweep", Some(Millis::secs(60)))] {
+        let id = server.call(run("web", Some(name))).await.unwrap().run;
+        assert_eq!(server.daemon.state().runs[id.as_str()].active_deadline, deadline);
+    }
 }

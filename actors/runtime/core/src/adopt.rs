@@ -162,6 +162,7 @@ impl Task {
         let code = facts.exit_code.unwrap_or_default();
         let condition = self.service.restart.condition;
         let was_stopped = cx.engine.is_some_and(|engine| engine.has_stopped(facts));
+        self.is_end_unknown |= self.is_job && was_stopped && !self.is_signalled;
         self.is_signalled |= was_stopped || before == InstanceState::Lost;
         let is_unfinished =
             code != 0 || self.is_signalled || self.is_server() || self.is_restart_due(before);

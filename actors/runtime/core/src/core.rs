@@ -62,6 +62,8 @@ pub struct RuntimeCore {
     may_be_stale: bool,
     /// The runs for whose start a client waits.
     clients: BTreeSet<InstanceId>,
+    /// The runs whose input was cut. The state may not list them yet.
+    cut_inputs: BTreeSet<InstanceId>,
     addresses: AddressAllocator,
     /// Status of the firewall, or `None` before its first report.
     isolation: Option<Result<(), Fault>>,
@@ -95,6 +97,7 @@ impl RuntimeCore {
             needs_gc: false,
             may_be_stale: false,
             clients: BTreeSet::new(),
+            cut_inputs: BTreeSet::new(),
             addresses: AddressAllocator::default(),
             isolation: None,
             mtu: DEFAULT_MTU,
@@ -121,6 +124,7 @@ impl RuntimeCore {
             Input::DiskSampled { used, available } => self.node.disk_sampled(used, available),
             Input::Client { instance, is_waiting: true } => _ = self.clients.insert(instance),
             Input::Client { instance, is_waiting: false } => _ = self.clients.remove(&instance),
+            Input::InputCut(instance) => _ = self.cut_inputs.insert(instance),
             Input::Mtu(mtu) => self.mtu = mtu,
             Input::EngineUp(facts) => {
                 // Events may have been missed before this connection.
@@ -233,6 +237,7 @@ impl RuntimeCore {
             state,
             may_be_stale: self.may_be_stale,
             clients: &self.clients,
+            cut_inputs: &self.cut_inputs,
             engine: self.node.engine(),
             namespaces: NamespaceHosts::of(&self.tasks),
             bridge_config: self.bridge_config(),
@@ -297,6 +302,7 @@ impl RuntimeCore {
                 self.collect_garbage(&state);
             }
             let gone = |task: &Task| !task.listed && matches!(task.phase, Phase::Gone);
+            self.cut_inputs.retain(|id| !self.tasks.get(id).is_some_and(gone));
             self.tasks.retain(|_, task| !gone(task));
             self.report(now, &state);
             effects.extend(self.publish_addresses(&state));

@@ -5,7 +5,7 @@ use crate::health::Checks;
 use crate::job::exit_code_of_failed_start;
 use crate::lifecycle::{Context, engine_fault};
 use crate::operations::Subject;
-use crate::restart_policy::{RestartDecision, exit_fault, interrupted};
+use crate::restart_policy::{RestartDecision, exit_fault, interrupted, interrupted_by};
 use crate::task::{Container, Phase, Task};
 use crate::{ContainerFacts, Effect, EngineEvent, EngineFault, ExecOutcome, Health, PullFault};
 use jaco_kit_core::{Now, OpId};
@@ -14,6 +14,9 @@ use std::time::Duration;
 
 /// Exit code assumed when the real one is unknown: 128 + SIGKILL.
 const UNKNOWN_EXIT_CODE: i64 = 137;
+const INPUT_CUT: &str = "after it lost its client, so its input may have been cut";
+const END_UNKNOWN: &str =
+    "while Docker or the host was down, so it is not known whether it finished";
 
 impl Task {
     pub(crate) fn pulled(&mut self, op: OpId, result: Result<(), PullFault>, cx: &mut Context<'_>) {
@@ -92,14 +95,14 @@ impl Task {
     fn started(&mut self, cx: &mut Context<'_>) -> Phase {
         self.in_place_done = self.instance.in_place;
         self.retries.engine_backoff.reset();
-        self.is_signalled = false;
+        (self.is_signalled, self.is_end_unknown) = (false, false);
         self.retries.start_failures = 0;
         self.clear_fault(&[ErrorCode::DockerError]);
         self.checks = Checks::start(&self.service, cx.now.mono, None);
         let Some(container) = self.container.as_mut() else { return Phase::Idle };
         container.running = true;
         container.oom_killed = false;
-        container.started_at_ms = None;
+        (container.started_at_ms, container.finished_at) = (None, None);
         // The `die` event can overtake the response to the start. Hooks cannot run in that case.
         if container.ended.is_some() { self.inspect(cx) } else { self.post_start(0, cx) }
     }
@@ -292,7 +295,15 @@ impl Task {
         self.container.iter_mut().for_each(|container| container.running = false);
         self.exit_code = Some(code);
         let fault = exit_fault(code, oom_killed, self.restarts);
-        let fault = if self.is_signalled { interrupted(fault) } else { fault };
+        let is_cut = cx.cut_inputs.contains(self.id());
+        // A command exits with 0 also after a part of its input.
+        self.is_signalled |= is_cut;
+        let fault = match self.is_signalled {
+            true if is_cut => interrupted_by(fault, INPUT_CUT),
+            true if self.is_end_unknown => interrupted_by(fault, END_UNKNOWN),
+            true => interrupted(fault),
+            false => fault,
+        };
         self.phase = match self.decide_restart(code, ready, fault, cx) {
             RestartDecision::RestartAfter(wait) => Phase::Backoff { until: cx.now.mono.plus(wait) },
             RestartDecision::Completed => Phase::Ended { completed: true },

@@ -40,6 +40,8 @@ pub enum Input {
         instance: InstanceId,
         is_waiting: bool,
     },
+    /// The input of an attached run was closed before its client had ended it.
+    InputCut(InstanceId),
     /// A proposal was applied or rejected, or its result is unknown.
     Proposed {
         op: OpId,
@@ -141,6 +143,7 @@ impl Queued for Input {
             Input::EngineUp(_) | Input::EngineDown { .. } => Policy::Change("engine"),
             Input::Event { .. }
             | Input::Client { .. }
+            | Input::InputCut(_)
             | Input::Proposed { .. }
             | Input::LeaseRenewed { .. }
             | Input::Observed { .. }
@@ -302,6 +305,8 @@ pub struct ContainerFacts {
     pub failing_streak: u32,
     /// Start of the process, in milliseconds since the Unix epoch.
     pub started_at_ms: Option<u64>,
+    /// End of the latest process that has ended, on the same scale.
+    pub finished_at_ms: Option<u64>,
     /// Address by the engine's network name, while it runs.
     pub addresses: BTreeMap<String, String>,
     /// Static address by the engine's network name, set at creation and kept across restarts.

@@ -32,6 +32,8 @@ pub(crate) struct Context<'a> {
     pub(crate) may_be_stale: bool,
     /// The runs for whose start a client waits.
     pub(crate) clients: &'a BTreeSet<InstanceId>,
+    /// The runs whose input was cut.
+    pub(crate) cut_inputs: &'a BTreeSet<InstanceId>,
     /// `None` while the engine is down.
     pub(crate) engine: Option<&'a EngineFacts>,
     pub(crate) namespaces: NamespaceHosts,

@@ -3,7 +3,7 @@
 use crate::Effect;
 use crate::Settings;
 use crate::operations::{Operations, Subject};
-use crate::task::{Status, Task};
+use crate::task::{Phase, Status, Task};
 use jaco_kit_core::{Backoff, Mono, Now, OpId};
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
 use jaco_model::entity::InstanceState;
@@ -85,7 +85,10 @@ impl Reporter {
                 let status = &task.instance.status;
                 // Keep the stored transition time across a restart of the daemon.
                 let stored = entry.current.is_none() && status.state == view.state;
-                let since = if stored { status.since } else { WallMs(now.wall.0) };
+                // A job may have ended while the daemon was down.
+                let is_done = matches!(task.phase, Phase::Ended { .. }) && task.is_job;
+                let end = task.container.as_ref().filter(|_| is_done).and_then(|it| it.finished_at);
+                let since = if stored { status.since } else { end.unwrap_or(WallMs(now.wall.0)) };
                 entry.current = Some((view.state, since));
             }
             entry.is_awaited = task.is_job && task.is_wanted() && task.container.is_some();

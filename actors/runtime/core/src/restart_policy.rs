@@ -150,7 +150,12 @@ pub(crate) fn exit_fault(code: i64, oom_killed: bool, restarts: u32) -> Fault {
 
 /// Marks the fault of an exit as caused by a signal, or by the end of the engine or the host.
 pub(crate) fn interrupted(fault: Fault) -> Fault {
-    let message = format!("{} when it was stopped by a signal, Docker or the host", fault.message);
+    interrupted_by(fault, "when it was stopped by a signal, Docker or the host")
+}
+
+/// Marks the fault of an exit whose code proves nothing, and appends the reason to its message.
+pub(crate) fn interrupted_by(fault: Fault, reason: &str) -> Fault {
+    let message = format!("{} {reason}", fault.message);
     Fault { message, ..fault }.with(INTERRUPTED, true)
 }
 

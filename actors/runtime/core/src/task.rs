@@ -169,6 +169,8 @@ pub(crate) struct Container {
     pub(crate) ended: Option<i64>,
     /// Start of the process, by the engine's clock.
     pub(crate) started_at_ms: Option<u64>,
+    /// End of the process, if an inspection has found it ended.
+    pub(crate) finished_at: Option<WallMs>,
     /// Address by compose key of the network.
     pub(crate) addresses: BTreeMap<String, String>,
 }
@@ -200,6 +202,8 @@ pub(crate) struct Task {
     pub(crate) has_anonymous_volumes: bool,
     /// The process received a signal through the engine.
     pub(crate) is_signalled: bool,
+    /// A job counts as signalled only because the engine or the host has restarted.
+    pub(crate) is_end_unknown: bool,
     /// The container is created, and waits for its predecessor to stop.
     pub(crate) is_staged: bool,
     pub(crate) data_check: DataCheck,
@@ -250,6 +254,7 @@ impl Task {
             is_disconnected: false,
             has_anonymous_volumes: false,
             is_signalled: false,
+            is_end_unknown: false,
             is_staged: false,
             data_check: DataCheck::default(),
             joined: Vec::new(),
@@ -356,6 +361,7 @@ impl Task {
             oom_killed: facts.oom_killed,
             ended: None,
             started_at_ms: facts.started_at_ms,
+            finished_at: facts.finished_at_ms.filter(|_| !facts.running).map(WallMs),
             addresses,
         });
         if facts.running || self.is_job {

@@ -167,6 +167,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::StateMayBeStale(_)
         | Input::Isolation(_)
         | Input::Client { .. }
+        | Input::InputCut(_)
         | Input::Mtu(_)
         | Input::DiskSampled { .. }
         | Input::Condition(..)

@@ -64,6 +64,7 @@ fn yearly(in_replica: bool) -> Schedule {
         timezone: "UTC".to_owned(),
         concurrency: Concurrency::Replace,
         starting_deadline: None,
+        active_deadline: None,
         command: Some(vec!["tidy".to_owned()]),
         user: None,
         in_replica,

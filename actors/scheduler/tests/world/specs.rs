@@ -91,6 +91,7 @@ fn set_job(service: &mut ServiceSpec, settings: &str) {
                     timezone: "UTC".to_owned(),
                     concurrency: Concurrency::Forbid,
                     starting_deadline: None,
+                    active_deadline: None,
                     command: None,
                     user: None,
                     in_replica: false,

@@ -29,7 +29,7 @@ use super::{Tx, events};
 use crate::ServiceKey;
 use jaco_model::entity::{ClusterMeta, Desired, Instance, RevisionRecord, Run, RunState, Trigger};
 use jaco_model::spec::RunOptions;
-use jaco_model::{ErrorCode, Fault, Millis, RunId, ServiceName};
+use jaco_model::{ErrorCode, Fault, Millis, NodeName, RunId, ServiceName};
 
 /// Maximum number of runs of one service that are active beside its replicas.
 const ACTIVE_MAX: usize = 100;
@@ -114,16 +114,32 @@ fn stop(tx: &mut Tx<'_>, run: &Run, cause: Fault) {
             }
         }
         None if run.exec_id.is_none() => end(tx, run, RunState::Failed, None),
-        None if is_lost => end(tx, run, RunState::Unknown, None),
+        None if is_lost => end_lost(tx, run),
         None => store(tx, run),
     }
 }
 
+/// Ends a run whose node cannot report its result.
+fn end_lost(tx: &mut Tx<'_>, run: Run) {
+    let host = run.host.as_ref().map_or("its node", NodeName::as_str);
+    let message = format!("{host} was lost, and the run may still go on there");
+    let fault = Fault::new(ErrorCode::NodeLost, message).with("host", host);
+    end(tx, run, RunState::Unknown, Some(fault));
+}
+
 /// Stores the result of a run. One that was being stopped has not succeeded, whatever its exit code.
 fn end(tx: &mut Tx<'_>, mut run: Run, result: RunState, fault: Option<Fault>) {
-    let cause = run.stop_cause().cloned();
+    let mut cause = run.stop_cause().cloned();
+    if run.started_at.is_some() && cause.as_ref().is_some_and(|it| it.code == ErrorCode::RunMissed)
+    {
+        let message = "it was stopped at its starting deadline, but had already started";
+        cause = Some(Fault::new(ErrorCode::DeadlineExceeded, message));
+    }
+    if let (Some(cause), Some(fault), RunState::Unknown) = (&mut cause, &fault, result) {
+        cause.message = format!("{}; {}", cause.message, fault.message);
+    }
     run.state = match cause.as_ref().filter(|_| result != RunState::Unknown) {
-        Some(it) if it.code == ErrorCode::RunMissed && run.started_at.is_none() => RunState::Missed,
+        Some(it) if it.code == ErrorCode::RunMissed => RunState::Missed,
         Some(_) => RunState::Failed,
         None => result,
     };

@@ -1,14 +1,29 @@
 //! Keeps a run from becoming a second server on the data of its service.
 //!
-//! A run *serves* if it has the command of its service and a writable volume or host path. The
-//! state machine places one only while nothing else of the service serves, and a replica that comes
-//! later waits on its node. So the two never wait for each other.
+//! A run *serves* if it has the command of its service or starts a known database server, and has a
+//! writable volume or host path. The state machine places one only while nothing else of the
+//! service serves, and a replica that comes later waits on its node. So the two never wait for each
+//! other.
 
 use super::DataUser;
 use crate::{State, host_of};
 use jaco_model::entity::{Instance, Slot};
-use jaco_model::spec::{DeploymentSpec, RunOptions, ServiceSpec};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::spec::{ContainerSpec, DeploymentSpec, RunOptions, ServiceSpec};
+use jaco_model::{ErrorCode, Fault, name};
+
+/// Programs that serve a data directory, and the images that pass leading options on to them.
+const SERVERS: [&str; 8] = [
+    "etcd",
+    "mariadbd",
+    "mongod",
+    "mysqld",
+    "mysqld_safe",
+    "postgres",
+    "redis-server",
+    "valkey-server",
+];
+const SERVER_IMAGES: [&str; 7] =
+    ["mariadb", "mongo", "mysql", "postgis", "postgres", "redis", "valkey"];
 
 impl State {
     /// Fails if a run of `service` with `options` would serve beside a replica or another run. The
@@ -32,8 +47,8 @@ impl State {
         };
         let target = format!("{}/{}", spec.name, service.name);
         let hint = format!(
-            "give the run a command of its own, or enter the running container with `jaco exec \
-             {target}`"
+            "enter the running container with `jaco exec {target}`, or run a client or another \
+             command that starts no server"
         );
         Err(self.served_by(other, "a second one could corrupt the data").with("hint", hint))
     }
@@ -83,6 +98,41 @@ fn serves(user: DataUser<'_>) -> bool {
         let (ours, theirs) = (&user.service.container, &declared.container);
         (&ours.command, &ours.entrypoint) == (&theirs.command, &theirs.entrypoint)
     };
-    user.spec.runnable(user.service.name.as_str()).is_some_and(has_its_command)
+    let declared = user.spec.runnable(user.service.name.as_str());
+    (declared.is_some_and(has_its_command) || starts_database(&user.service.container))
         && !user.mounts().is_empty()
+}
+
+/// The locks of most databases rely on process ids, which do not cross containers.
+fn starts_database(container: &ContainerSpec) -> bool {
+    let is_among = |names: &[&str], path: &str| {
+        path.rsplit('/').next().is_some_and(|last| names.contains(&last))
+    };
+    match container.entrypoint.iter().chain(&container.command).flatten().next() {
+        Some(word) if word.starts_with('-') => {
+            is_among(&SERVER_IMAGES, name::repository(&container.image))
+        }
+        Some(program) => is_among(&SERVERS, program),
+        None => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_database_is_known_by_its_program_or_by_options_for_its_image() {
+        for (image, command, is_server) in [
+            ("db", "postgres -h *", true),
+            ("db", "/usr/sbin/mysqld", true),
+            ("docker.io/library/postgres:17", "-c fsync=off", true),
+            ("postgres:17", "psql -U postgres", false),
+            ("certbot", "--help", false),
+        ] {
+            let command = Some(command.split(' ').map(str::to_owned).collect());
+            let container = ContainerSpec { image: image.into(), command, ..Default::default() };
+            assert_eq!(starts_database(&container), is_server, "{container:?}");
+        }
+    }
 }

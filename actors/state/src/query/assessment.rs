@@ -160,7 +160,7 @@ impl<'a> Assessor<'a> {
         let (instance, state, verdict) =
             if self.state.is_waived(&replica.deployment, &replica.service) {
                 let (instance, state) = shown.unzip();
-                (instance, state.unwrap_or(InstanceState::Completed), Verdict::Finished)
+                (instance, state.unwrap_or(InstanceState::Stopped), Verdict::Finished)
             } else {
                 let (last, cause) = self.state.interruption(replica)?;
                 (Some(last), InstanceState::Failed, Verdict::Failed(cause))
@@ -376,7 +376,7 @@ impl<'a> Assessor<'a> {
 }
 
 /// Adds the first nodes' reasons to the message of a slot that fits nowhere, which only counts them.
-fn with_node_reasons(fault: &Fault) -> Fault {
+pub(super) fn with_node_reasons(fault: &Fault) -> Fault {
     let counts_nodes =
         matches!(fault.code, ErrorCode::Unschedulable | ErrorCode::CannotSatisfyHostPlacement);
     let is_node = |key: &str| !matches!(key, "hint" | "host" | "missing" | "others" | "reason");

@@ -5,8 +5,8 @@
 use super::{host_of, is_up_to_date, target_hash};
 use crate::State;
 use jaco_model::entity::{
-    Desired, Drain, Instance, InstanceState, NodeStatus, Replica, RevisionRecord, RevisionStatus,
-    Rollout, RolloutState, RunState, Slot, Trigger,
+    Desired, Instance, InstanceState, NodeStatus, Replica, RevisionRecord, RevisionStatus, Rollout,
+    RolloutState, RunState, Slot, Trigger,
 };
 use jaco_model::spec::{DeploymentSpec, JobSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, ServiceName, level};
@@ -41,7 +41,7 @@ impl State {
     /// Returns true for a job that may be at work, and that no replacement or move may stop.
     ///
     /// A job starts once the state holds its container, and is safe to stop before that or while an
-    /// error holds it up. A forced drain stops any job whose node can report the stop.
+    /// error holds it up. A forced drain cancels it.
     pub fn is_running_job(&self, instance: &Instance) -> bool {
         let Some(node) = self.nodes.get(&instance.node) else { return false };
         let status = &instance.status;
@@ -58,11 +58,9 @@ impl State {
             }
             _ => false,
         };
-        let is_lost = node.status == NodeStatus::Down || status.state == InstanceState::Lost;
         instance.desired == Desired::Run
             && !status.state.has_ended()
             && !is_held_up
-            && (is_lost || node.drain != Some(Drain::Stop))
             && self.job_of(instance).is_some()
     }
 

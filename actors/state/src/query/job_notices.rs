@@ -36,6 +36,14 @@ impl State {
         warnings
     }
 
+    /// Returns the words for a job that counts as done only because a rollback has waived it.
+    pub fn waiver(&self, name: &DeploymentName, service: &ServiceName) -> Option<&'static str> {
+        match self.failed_rollback_of(name, service) {
+            Some(_) => Some("failed in the rollback"),
+            None => self.is_waived(name, service).then_some("skipped by the rollback"),
+        }
+    }
+
     fn failed_job(&self, name: &DeploymentName, service: &ServiceName) -> Option<Warning> {
         self.failed_rollback_of(name, service)?;
         let slots = self.replicas_of(&(name.clone(), service.clone()));

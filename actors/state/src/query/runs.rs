@@ -1,5 +1,6 @@
 //! Lookups of runs, and the state that is shown for one.
 
+use super::assessment::with_node_reasons;
 use super::{host_of, shown_state};
 use crate::{ServiceKey, State};
 use jaco_model::entity::{Desired, Instance, InstanceState, Run, RunState, Trigger};
@@ -53,13 +54,25 @@ impl State {
 
     /// Returns the state and error to display. A run is unknown while its node cannot report.
     pub fn shown_run(&self, run: &Run) -> (RunState, Option<Fault>) {
-        let Some(instance) = self.lost_instance(run) else { return (run.state, run.fault.clone()) };
+        let Some(instance) = self.lost_instance(run) else {
+            return (run.state, run.fault.as_ref().map(with_node_reasons));
+        };
         let host = host_of(self, &instance.node);
         let message = format!("{host} does not report, and the run may still go on there");
         let hint =
             format!("bring {host} back, or give the run up with `jaco job cancel {}`", run.id);
         let fault = Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint);
         (RunState::Unknown, Some(fault))
+    }
+
+    /// Returns true if an active run has started, or may have done so without a report yet. A node
+    /// starts a container once the state holds it, unless an error holds it up.
+    pub fn may_have_started(&self, run: &Run) -> bool {
+        let instance = run.instance.as_ref().and_then(|id| self.instances.get(id));
+        let own = instance.filter(|_| !run.in_replica).map(|it| &it.status);
+        run.started_at.is_some()
+            || self.lost_instance(run).is_some()
+            || own.is_some_and(|it| it.container_id.is_some() && it.fault.is_none())
     }
 
     /// Returns the instance of an active run, if its node or that node's engine is down.

@@ -40,13 +40,16 @@ impl State {
     }
 
     /// Returns an error if the latest result of a schedule is no success, or if its last two times
-    /// were skipped.
+    /// were skipped. A run that the next one has replaced is no problem.
     pub fn schedule_problem(&self, key: &ScheduleKey) -> Option<Fault> {
         let mut follows_skip = false;
         for run in self.runs_of_schedule(key).rev() {
             let (state, cause) = self.shown_run(run);
+            let is_replaced =
+                run.stop_cause().and_then(|it| it.detail("reason")) == Some("replaced");
             let result = match state {
                 RunState::Succeeded => return None,
+                RunState::Failed if is_replaced => return None,
                 RunState::Failed => "has failed",
                 RunState::Missed => "was missed",
                 RunState::Unknown => "has an unknown result",

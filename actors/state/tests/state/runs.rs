@@ -5,7 +5,9 @@
 use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness, START};
 use crate::script::{Line, named};
-use jaco_model::command::{Command, ExecReport, NewRun, Reply, Rescue, RunChange, RunStep, Step};
+use jaco_model::command::{
+    Command, ExecReport, InstanceReport, NewRun, Reply, Rescue, RunChange, RunStep, Step,
+};
 use jaco_model::entity::{
     ImagePin, InstanceState, Lineage, LogOutline, Recovery, RecoveryKind, RunState, ScheduleKey,
     Slot, Trigger,
@@ -44,6 +46,7 @@ fn schedule(name: &str) -> Schedule {
         timezone: "UTC".to_owned(),
         concurrency: Concurrency::Forbid,
         starting_deadline: None,
+        active_deadline: None,
         command: None,
         user: None,
         in_replica: false,
@@ -241,6 +244,63 @@ fn a_run_has_no_slot_address_and_its_environment_stays_in_its_instance() {
     let sections = state.to_sections().into_iter();
     let with_secret = sections.filter(|it| String::from_utf8_lossy(&it.bytes).contains("hunter2"));
     assert_eq!(Vec::from_iter(with_secret.map(|it| it.name)), ["instances"]);
+}
+
+#[test]
+fn a_run_that_has_or_may_have_started_is_not_missed() {
+    let mut harness = database();
+    let new = new_run(&harness.state, "db", Some("psql"));
+    let id = start(&mut harness, new);
+    let run = RunId::from("shop-db.run1");
+    let report = |state, fault, started_at| {
+        let report = InstanceReport {
+            container_id: Some("c".into()),
+            fault,
+            started_at,
+            ..jaco_fixtures::instance_report(fixture::instance(&id), state, WallMs(START))
+        };
+        Command::Report { node: "n1".into(), instances: vec![report], volumes: Vec::new() }
+    };
+    let cause = Fault::new(ErrorCode::RunMissed, "late");
+    let abort = step(RunStep::Abort { run: run.clone(), cause: cause.clone() });
+    harness.clock += 700_000;
+    harness.run(report(InstanceState::Starting, None, None)).unwrap();
+    harness.run(abort.clone()).unwrap();
+    assert_eq!(harness.state.runs[&run].fault, None);
+
+    let held_up = Fault::new(ErrorCode::DockerError, "no answer");
+    harness.run(report(InstanceState::Starting, Some(held_up), None)).unwrap();
+    harness.run(abort).unwrap();
+    assert_eq!(harness.state.runs[&run].fault, Some(cause));
+
+    harness.run(report(InstanceState::Stopped, None, Some(WallMs(START)))).unwrap();
+    let text = summary(&harness.state);
+    assert!(text.contains(" failed: ") && text.contains("had already started"), "{text}");
+}
+
+#[test]
+fn a_command_that_dies_with_its_replica_says_so() {
+    let mut harness = Harness::initialised();
+    raise_level(&mut harness, level::JOBS);
+    let mut db = fixture::service("db", 1);
+    set(&mut db, "exec", "tidy");
+    harness.run(fixture::apply_command("shop", vec![db])).unwrap();
+    place_replica(&mut harness);
+    let (run, instance) = (RunId::from("shop-db.run1"), fixture::instance("shop-db-0.g1"));
+    let schedule =
+        ScheduleKey { deployment: "shop".into(), service: "db".into(), name: "tidy".into() };
+    let report = ExecReport::Ended { exit_code: Some(137), fault: None };
+    for command in [
+        fixture::report("n1", &[("shop-db-0.g1", InstanceState::Running)], 0),
+        change(RunChange::RunSchedule { schedule }),
+        step(RunStep::Assign { run: run.clone(), instance: instance.clone() }),
+        fixture::schedule(vec![Step::Retire { instance }]),
+        Command::ReportExec { node: "n1".into(), run, report },
+    ] {
+        harness.run(command).unwrap();
+    }
+    let text = summary(&harness.state);
+    assert!(text.contains("exited with code 137; its replica was replaced or stopped"), "{text}");
 }
 
 #[test]

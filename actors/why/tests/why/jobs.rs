@@ -4,7 +4,7 @@
 use crate::world::World;
 use jaco_fixtures::{self as fixtures, START, service};
 use jaco_model::command::{Command, InstanceReport, RunChange, RunStep, Step};
-use jaco_model::entity::{InstanceState, ScheduleKey, Slot};
+use jaco_model::entity::{InstanceState, RevisionRecord, ScheduleKey, Slot};
 use jaco_model::spec::{Concurrency, JobSpec, RestartCondition, Schedule, ServiceMode};
 use jaco_model::{ErrorCode, Fault, InstanceId, WallMs, level};
 
@@ -15,6 +15,12 @@ impl World {
         let step = |change| fixtures::schedule(vec![Step::Run { change }]);
         let command = match *words {
             ["deploy"] => return self.deploy_work(),
+            ["skip", name] => {
+                let mut record = RevisionRecord::clone(self.state.current(&"work".into()).unwrap());
+                record.skipped_jobs.insert(name.into());
+                self.state.revisions.insert(("work".into(), record.number), record.into());
+                return;
+            }
             ["pause", name] => {
                 let change = RunChange::Pause { schedules: vec![key(name)], paused: true };
                 Command::ChangeRuns { change: Box::new(change) }
@@ -85,6 +91,7 @@ fn nightly(name: &str, command: Option<Vec<String>>) -> Schedule {
         timezone: "UTC".to_owned(),
         concurrency: Concurrency::Forbid,
         starting_deadline: None,
+        active_deadline: None,
         command,
         user: None,
         in_replica: false,

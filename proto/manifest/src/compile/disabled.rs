@@ -2,7 +2,7 @@
 //!
 //! Each one is compiled by itself beside the enabled services, and only its own spec is kept. So it
 //! cannot change an enabled service or fail an apply. It is left out if it has an error, or needs a
-//! build, a privilege, or data that the deployment does not have without it.
+//! build of its own, a privilege, or data that the deployment does not have without it.
 
 use super::context::{Context, Item};
 use super::service::{self, Draft};
@@ -39,12 +39,20 @@ fn compile(input: &Input<'_>, spec: &DeploymentSpec, entry: &Entry) -> Option<Se
     reduce_to_run(&mut draft, spec);
     let outcome = pipeline::compile_documents(&mut cx, &input, Some(draft));
     let mut trial = outcome.spec?;
-    let service = trial.services.remove(name)?;
+    let mut service = trial.services.remove(name)?;
+    let build = outcome.builds.get(name).filter(|_| spec.with_image_of(&service).is_none());
+    if build.is_some() {
+        let twin = spec.services.values().find(|it| {
+            outcome.builds.get(&it.name) == build
+                && it.container.platform == service.container.platform
+        })?;
+        service.container.image.clone_from(&twin.container.image);
+    }
     let is_valid = cx.errors.is_empty() && cx.unimplemented.is_empty();
-    let needs_more = outcome.builds.contains_key(name) || outcome.privileged.contains_key(name);
+    let is_privileged = outcome.privileged.contains_key(name);
     let has_volumes =
         service.mounted_volumes().all(|key| spec.volumes.get(key) == trial.volumes.get(key));
-    (is_valid && !needs_more && has_volumes && stays_within(&service, spec)).then_some(service)
+    (is_valid && !is_privileged && has_volumes && stays_within(&service, spec)).then_some(service)
 }
 
 /// Drops what a run does not have. It starts no dependency, and nothing connects to it.

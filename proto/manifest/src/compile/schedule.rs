@@ -11,6 +11,7 @@ use jaco_model::timetable::Timetable;
 use jaco_model::{Millis, level};
 
 const ENTRY: Schema = closed(&[
+    honoured("active_deadline"),
     honoured("command"),
     honoured("in"),
     honoured("name"),
@@ -89,6 +90,7 @@ fn schedule(cx: &mut Context, item: &Item<'_>) -> Schedule {
         timezone: String::new(),
         concurrency: Concurrency::default(),
         starting_deadline: None,
+        active_deadline: None,
         command: None,
         user: None,
         in_replica: false,
@@ -116,9 +118,11 @@ fn entries(cx: &mut Context, list: &Item<'_>) -> Vec<Schedule> {
         }
         let user = fields.string_unless_empty(cx, "user");
         let in_replica = fields.choice(cx, "in", &[("new", false), ("replica", true)]);
+        let active_deadline =
+            fields.get("active_deadline").and_then(|it| it.duration_in(cx, DEADLINES));
         let Some((name, times)) = name.zip(times) else { continue };
         let in_replica = in_replica == Some(true);
-        entries.push(Schedule { name, command, user, in_replica, ..times });
+        entries.push(Schedule { name, active_deadline, command, user, in_replica, ..times });
     }
     entries
 }

@@ -10,9 +10,11 @@ use jaco_model::spec::{
 use jaco_model::{Millis, NodeName};
 use std::collections::BTreeSet;
 
+const SYNONYMS: &[(&str, &str)] = &[("timezone", "schedule_timezone"), ("tz", "schedule_timezone")];
+
 macro_rules! service_keys {
     ($($own:expr),+) => {
-        closed(&[
+        Schema { synonyms: SYNONYMS, ..closed(&[
             $($own,)+
             refused("compose_service", "this key does not exist; set name to the compose service"),
             honoured("concurrency"),
@@ -36,7 +38,7 @@ macro_rules! service_keys {
             honoured("start_limit"),
             honoured("starting_deadline"),
             honoured("update"),
-        ])
+        ]) }
     };
 }
 

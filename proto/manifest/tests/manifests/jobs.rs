@@ -85,10 +85,10 @@ fn a_disabled_service_is_stored_if_it_can_run_and_changes_nothing_else() {
         ("ports: ['8080:80'], links: ['web:alias'], networks: [back]", true),
         ("depends_on: {web: {condition: service_started}, other: {}}", true),
         ("x-jaco: {schedule: '@daily'}", true),
+        ("build: .", true),
         ("imgae: x", false),
         ("env_file: missing", false),
         ("env_file: own", false),
-        ("build: .", false),
         ("privileged: true, labels: {jaco.io/allow-privileged: 'true'}", false),
         ("group_add: [docker]", false),
         ("volumes: ['/srv/web:/w']", false),
@@ -115,4 +115,19 @@ fn a_disabled_service_is_stored_if_it_can_run_and_changes_nothing_else() {
 fn an_older_cluster_stores_no_disabled_service() {
     let spec = with_disabled("user: me", true, level::JOBS - 1).spec.unwrap();
     assert!(spec.disabled.is_empty());
+}
+
+#[test]
+fn a_disabled_service_with_the_build_of_an_enabled_one_gets_its_image() {
+    let compose = "services:
+      web: {build: ., image: app}
+      same: {build: ., profiles: [p]}
+      own: {build: ./own, profiles: [p]}";
+    let mut files = MemFiles::default();
+    files.add(format!("{PROJECT}/compose.yaml"), compose);
+    let mut loaded = load_project(&files).expect("the document loads");
+    loaded.keep_disabled(level::JOBS);
+    let spec = compile_for(&loaded, &files, at(level::JOBS)).spec.unwrap();
+    let images = spec.disabled.values().map(|it| (it.name.as_str(), it.container.image.as_str()));
+    assert_eq!(Vec::from_iter(images), [("same", "app")]);
 }

@@ -49,6 +49,9 @@ pub struct Schedule {
     pub concurrency: Concurrency,
     /// The latest start after a time; `None` means half the interval, and at most six hours.
     pub starting_deadline: Option<Millis>,
+    /// A run of this `cron` entry that takes longer is stopped, and has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub active_deadline: Option<Millis>,
     /// Replaces the service's command.
     pub command: Option<Vec<String>>,
     /// Replaces the service's user.
@@ -113,6 +116,12 @@ impl DeploymentSpec {
     /// Returns a service that `jaco run` can start, which includes those of disabled profiles.
     pub fn runnable(&self, service: &str) -> Option<&ServiceSpec> {
         self.services.get(service).or_else(|| self.disabled.get(service))
+    }
+
+    /// Returns an enabled service that has the image and the platform of `service`.
+    pub fn with_image_of(&self, service: &ServiceSpec) -> Option<&ServiceSpec> {
+        let wanted = (&service.container.image, &service.container.platform);
+        self.services.values().find(|it| (&it.container.image, &it.container.platform) == wanted)
     }
 
     /// Removes a service of a disabled profile, and the implicit network if no other one joins it.

@@ -115,6 +115,8 @@ fn a_disabled_service_runs(c: &Cluster) -> Result<()> {
 fn a_volume_gets_no_second_server(c: &Cluster) -> Result<()> {
     let refused = c.node(0).jaco(&["run", "shop/db"])?.exits(125)?;
     ensure!(refused.stderr.contains("jaco exec"), "{refused:?}");
+    let named = c.node(0).jaco(&["run", "shop/db", "postgres", "-h", "*"])?.exits(125)?;
+    ensure!(named.stderr.contains("jaco exec"), "{named:?}");
     let runs = c.node(0).runs("shop/db")?;
     ensure!(runs.is_empty(), "the refusal has left {runs:#?}");
 

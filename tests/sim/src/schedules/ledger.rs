@@ -69,6 +69,7 @@ impl Ledger {
         }
         let now = state.cluster_time().0;
         let went_back = now < self.time;
+        let is_batch = state.applied_index > self.index + 1;
         (self.index, self.time) = (state.applied_index, now);
         self.steps_back += u32::from(went_back);
         let is_after_faults = healed_at.is_some_and(|at| at.abs_diff(now) < TIME_OFF_MAX);
@@ -79,6 +80,15 @@ impl Ledger {
             }
             schedule.is_paused &= is_paused;
             let service = (schedule.key.deployment.clone(), schedule.key.service.clone());
+            // One entry of a batch may have pruned the records that another has made.
+            let n_ended = state.runs_of(&service).filter(|it| it.state.has_ended()).count();
+            let first_new =
+                state.runs_of(&service).find(|it| !schedule.runs.contains_key(it.id.as_str()));
+            if let Some(run) = first_new.filter(|_| is_batch && n_ended >= HISTORY as usize)
+                && let Trigger::Schedule { time: Some(time), .. } = run.trigger
+            {
+                schedule.checked_until = schedule.checked_until.max(time.0.min(now));
+            }
             let mut in_state = BTreeSet::new();
             for run in state.runs_of(&service) {
                 let Trigger::Schedule { time: Some(time), .. } = run.trigger else { continue };

@@ -107,6 +107,7 @@ impl Schedules {
                 // Longer than the interval, so that several times of a gap could still start.
                 starting_deadline: (tracked.concurrency == Concurrency::Allow)
                     .then_some(Millis(3 * MINUTE)),
+                active_deadline: None,
                 command: None,
                 user: None,
                 in_replica: false,

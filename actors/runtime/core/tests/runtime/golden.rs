@@ -90,6 +90,33 @@ fn a_job_with_one_attempt_starts_at_most_once_whenever_it_is_interrupted() {
 }
 
 #[test]
+fn a_run_that_ends_unobserved_has_its_own_end_and_an_honest_reason() {
+    for (before, after, reason) in [
+        ("engine down", "daemon restart", None),
+        ("engine down", "daemon restart\ncut shop-db.run1.g1", Some("input may have been cut")),
+        ("engine killed", "run 1", Some("not known whether it finished")),
+    ] {
+        let mut script = Script { world: World::new(Box::new(|| 10)), services: Vec::new() };
+        let text = format!(
+            "node up\nservice db\napply\nengine up\nstart db command attached\n\
+             client shop-db.run1.g1 waits\nrun 2\n{before}\nexit shop-db.run1.g1 0"
+        );
+        text.lines().for_each(|line| script.run_command(line));
+        let end = fixture::START + script.world.now;
+        for container in script.world.engine.containers.values_mut() {
+            container.facts.finished_at_ms = Some(end);
+        }
+        format!("run 1\n{after}\nengine up\nrun 2").lines().for_each(|it| script.run_command(it));
+        let run = script.world.state.runs.values().next().expect("a run");
+        assert_eq!(run.finished_at.map(|at| at.0), Some(end), "{run:?}");
+        match reason {
+            Some(end) => assert!(run.fault.as_ref().is_some_and(|it| it.message.ends_with(end))),
+            None => assert_eq!(run.fault, None),
+        }
+    }
+}
+
+#[test]
 fn a_run_has_neither_the_name_nor_the_anonymous_volumes_of_its_service() {
     let mut script = Script { world: World::new(Box::new(|| 10)), services: Vec::new() };
     let text =
@@ -136,6 +163,12 @@ impl Script {
             ("start", [service, options @ ..]) => self.start_run(service, options),
             ("client", [id, word]) => world
                 .deliver(Input::Client { instance: instance(id), is_waiting: *word == "waits" }),
+            ("cut", [id]) => world.deliver(Input::InputCut(instance(id))),
+            ("cancel", [id]) => {
+                let run = world.state.run_of(&world.state.instances[&instance(id)]);
+                let change = Box::new(RunChange::Cancel { run: run.expect("a run").id.clone() });
+                world.write(Command::ChangeRuns { change });
+            }
             ("retire", ids) => {
                 let steps = ids.iter().map(|id| Step::Retire { instance: instance(id) });
                 world.write(fixture::schedule(steps.collect()));

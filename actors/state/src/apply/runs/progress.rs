@@ -1,11 +1,11 @@
 //! Keeps runs in step with the reports of their instances, and of their commands in replicas.
 
-use super::{end, history, new_run, store};
+use super::{end, end_lost, history, new_run, store};
 use crate::apply::Tx;
 use crate::apply::schedule::not_found;
 use crate::host_of;
 use jaco_model::command::{ExecReport, Reply};
-use jaco_model::entity::{Desired, Instance, InstanceState, Run, RunState, Trigger};
+use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Run, RunState, Trigger};
 use jaco_model::{ErrorCode, Fault, NodeId, RunId, level};
 
 /// Updates the run of an instance that is about to be stored. An instance that exists only for its
@@ -18,13 +18,7 @@ pub(in crate::apply) fn follow(tx: &mut Tx<'_>, instance: &mut Instance) {
     let active = active.map(|it| Run::clone(it));
     let Some(mut run) = active.or_else(|| record_job(tx, instance)) else { return };
     let status = &instance.status;
-    // A job reports `starting` before its start, and a start that fails has an exit code too.
-    let is_up = matches!(status.state, InstanceState::Running | InstanceState::Degraded);
-    if is_up || status.started_at.is_some() {
-        let at = status.started_at.unwrap_or(tx.now).max(run.created_at).min(tx.now);
-        (run.state, run.started_at) = (RunState::Running, run.started_at.or(Some(at)));
-        run.attempts = status.restarts.saturating_add(1);
-    }
+    record_start(tx, &mut run, instance);
     if !status.state.has_ended() {
         run.fault = run.stop_cause().or(status.fault.as_ref()).cloned();
         return store(tx, run);
@@ -44,6 +38,17 @@ pub(in crate::apply) fn follow(tx: &mut Tx<'_>, instance: &mut Instance) {
     }
     if instance.run.is_some() {
         instance.desired = Desired::Stop;
+    }
+}
+
+fn record_start(tx: &Tx<'_>, run: &mut Run, instance: &Instance) {
+    let status = &instance.status;
+    // A job reports `starting` before its start, and a start that fails has an exit code too.
+    let is_up = matches!(status.state, InstanceState::Running | InstanceState::Degraded);
+    if is_up || status.started_at.is_some() {
+        let at = status.started_at.unwrap_or(tx.now).max(run.created_at).min(tx.now);
+        (run.state, run.started_at) = (RunState::Running, run.started_at.or(Some(at)));
+        run.attempts = status.restarts.saturating_add(1);
     }
 }
 
@@ -80,14 +85,16 @@ pub(in crate::apply) fn instance_ended(tx: &mut Tx<'_>, instance: &Instance) {
     let active = tx.state.active_runs_of(&instance.deployment);
     let runs = active.filter(|it| it.instance.as_ref() == Some(&instance.id));
     for mut run in runs.map(|it| Run::clone(it)).collect::<Vec<_>>() {
+        if !run.in_replica {
+            // The last report may be the first that has the start.
+            record_start(tx, &mut run, instance);
+        }
         let may_have_started = !run.in_replica || run.exec_id.is_some();
         if instance.status.state != InstanceState::Stopped && may_have_started {
-            let host = host_of(tx.state, &instance.node);
-            let fault = Fault::new(ErrorCode::NodeLost, format!("{host} was lost during the run"));
-            end(tx, run, RunState::Unknown, Some(fault.with("host", host)));
+            end_lost(tx, run);
         } else {
             run.exit_code = instance.status.exit_code.filter(|_| !run.in_replica);
-            let fault = Fault::new(ErrorCode::Stopped, "its container was stopped");
+            let fault = Fault::new(ErrorCode::Stopped, stop_reason(tx, &run, instance));
             end(tx, run, RunState::Failed, Some(fault));
         }
     }
@@ -124,11 +131,31 @@ pub(in crate::apply) fn report_exec(
                 None if run.exec_id.is_some() => RunState::Unknown,
                 Some(_) | None => RunState::Failed,
             };
-            let fault = fault.clone().or_else(|| exit_code.filter(|it| *it != 0).map(exited));
+            let mut fault = fault.clone().or_else(|| exit_code.filter(|it| *it != 0).map(exited));
+            let replica = run.instance.as_ref().and_then(|id| tx.state.instances.get(id));
+            if let Some(fault) = &mut fault
+                && let Some(replica) = replica.filter(|it| it.desired == Desired::Stop)
+            {
+                fault.message = format!("{}; {}", fault.message, stop_reason(tx, &run, replica));
+            }
             end(tx, Run { exit_code: *exit_code, ..run }, result, fault);
         }
     }
     Ok(Reply::Done)
+}
+
+/// Explains the end of a run that nobody has canceled, but whose instance is stopped.
+fn stop_reason(tx: &Tx<'_>, run: &Run, instance: &Instance) -> String {
+    match tx.state.nodes.get(&instance.node).filter(|it| it.drain == Some(Drain::Stop)) {
+        Some(node) => format!("{} is drained by force", node.name),
+        None if run.in_replica => "its replica was replaced or stopped".to_owned(),
+        None => match instance.status.exit_code.filter(|_| instance.status.restarts > 0) {
+            Some(code) => {
+                format!("it was stopped after {} attempts, the last with code {code}", run.attempts)
+            }
+            None => "its container was stopped".to_owned(),
+        },
+    }
 }
 
 fn exited(code: i64) -> Fault {

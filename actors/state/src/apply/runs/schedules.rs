@@ -143,7 +143,8 @@ fn admit(tx: &mut Tx<'_>, key: &ScheduleKey) -> Result<(), Fault> {
     let replaced = replaced_runs(concurrency, &active)?;
     check_room(tx, &(key.deployment.clone(), key.service.clone()))?;
     for run in replaced {
-        stop(tx, run, Fault::new(ErrorCode::RunCanceled, "replaced by the next run"));
+        let cause = Fault::new(ErrorCode::RunCanceled, "replaced by the next run");
+        stop(tx, run, cause.with("reason", "replaced"));
     }
     Ok(())
 }
@@ -172,7 +173,10 @@ fn scheduled_run(
     let mut run =
         new_run(tx, revision, &key.service, Trigger::Schedule { name: key.name.clone(), time });
     run.start_by = Some(start_by);
-    if let Some(Schedule { command, user, in_replica, .. }) = declared(revision, key).cloned() {
+    if let Some(Schedule { command, user, in_replica, active_deadline, .. }) =
+        declared(revision, key).cloned()
+    {
+        run.active_deadline = active_deadline.or(run.active_deadline);
         run.options = RunOptions { command, user, ..RunOptions::default() };
         run.in_replica = in_replica;
     }

@@ -26,7 +26,7 @@ pub(in crate::apply) fn step(tx: &mut Tx<'_>, step: &RunStep) -> Result<(), Faul
             store(tx, Run { fault: Some(reason.clone()), ..waiting(tx, run)? });
         }
         RunStep::Abort { run: id, cause } => {
-            let is_late = |it: &Run| it.started_at.is_none() && it.start_by < Some(tx.now);
+            let is_late = |it: &Run| !tx.state.may_have_started(it) && it.start_by < Some(tx.now);
             let run = tx.state.runs.get(id).filter(|it| {
                 !it.state.has_ended() && (cause.code != ErrorCode::RunMissed || is_late(it))
             });
