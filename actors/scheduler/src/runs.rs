@@ -120,7 +120,7 @@ impl<'a> Pass<'a> {
             return;
         };
         let Some(node) = state.nodes.get(&instance.node) else { return };
-        // The instance of a slot is evicted with its slot.
+        // `cancel_drained_jobs` does this for the instances of slots.
         if node.drain == Some(Drain::Stop) && instance.run.is_some() {
             let message = format!("{} is drained by force", node.name);
             return self.abort(run, Fault::new(ErrorCode::RunCanceled, message));

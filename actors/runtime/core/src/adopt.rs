@@ -47,6 +47,9 @@ impl Task {
                 }
                 self.adopt(Some(facts), InstanceState::Pending, false, cx);
             }
+            (_, Some(facts)) if self.is_unstarted_job() && !facts.never_started => {
+                self.phase = self.inspect(cx);
+            }
             (_, Some(_)) => {}
             (Phase::Ended { .. } | Phase::Backoff { .. } | Phase::Stopping(_), None) => {
                 self.forget_container()

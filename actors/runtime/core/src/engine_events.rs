@@ -239,6 +239,7 @@ impl Task {
                     self.mark_healthy(cx.now);
                 }
             }
+            EngineEvent::Started if self.is_unstarted_job() => self.phase = self.inspect(cx),
             // The event can arrive after a short job has ended.
             EngineEvent::Started if self.is_job => {}
             EngineEvent::Started => {

@@ -31,6 +31,12 @@ impl Task {
         self.is_job && (cx.may_be_stale || is_unreported || self.lacks_client(cx))
     }
 
+    /// Returns true for a job that waits for its first start. The engine may still carry out the
+    /// request of an earlier daemon, and that start must count.
+    pub(crate) fn is_unstarted_job(&self) -> bool {
+        self.is_job && matches!(self.phase, Phase::Created) && self.started_at.is_none()
+    }
+
     /// Fails an attached run whose client has not come in time.
     pub(crate) fn give_up_on_client(&mut self, cx: &Context<'_>) -> Option<Phase> {
         let now = cx.now.mono;

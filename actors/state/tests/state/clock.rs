@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 const HOUR: u64 = 3_600_000;
 const YEAR: u64 = 365 * 24 * HOUR;
 
-/// Fields with timestamps from outside the cluster.
-const EXTERNAL: [&str; 6] = ["authority", "chosen_at", "end", "not_after", "not_before", "start"];
+/// Fields with timestamps from outside the cluster, and the position in a schedule's calendar.
+const EXTERNAL: [&str; 7] =
+    ["authority", "chosen_at", "done_until", "end", "not_after", "not_before", "start"];
 
 /// Returns every stored timestamp by its path in the snapshot.
 fn times(state: &State) -> BTreeMap<String, u64> {
