@@ -126,6 +126,29 @@ fn a_volume_gets_no_second_server(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// The engine ends the input when the daemon dies, so the command exits with 0.
+pub(crate) fn a_part_of_the_input_is_no_success(c: &mut Cluster) -> Result<()> {
+    let mut client = spawn(c, &["shop/web", "cat"])?;
+    let mut stdin = client.stdin.take().context("no stdin")?;
+    stdin.write_all(b"half\n")?;
+    let mut stdout = BufReader::new(client.stdout.take().context("no stdout")?);
+    let mut line = String::new();
+    stdout.read_line(&mut line)?;
+    ensure!(line == "half\n", "{line:?}");
+    let cut = c.node(0).runs("shop/web")?.pop().context("no run")?;
+
+    c.node_mut(1).daemon().kill()?;
+    let ended = client.wait_with_output()?;
+    ensure!(ended.status.code() == Some(125), "{ended:?}");
+    c.node_mut(1).daemon().start_again()?;
+    c.healthy(&[0, 1])?;
+    let run =
+        c.node(0).run_until("shop/web", |it| it["run"] == cut["run"] && it["ended"] == true)?;
+    let names_input = run["message"].as_str().is_some_and(|it| it.contains("input"));
+    ensure!(run["state"] == "failed" && names_input, "{run:#}");
+    Ok(())
+}
+
 fn spawn(c: &Cluster, args: &[&str]) -> Result<Child> {
     let mut client = c.node(0).command(&[&["run"], args].concat());
     Ok(client.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)

@@ -22,7 +22,8 @@ fn jobs_commands_and_schedules_run_and_are_recorded() -> Result<()> {
         let schedules = schedules::Trial::begin(c).context("the start of the schedules")?;
         modes::check(c)?;
         commands::check(c)?;
-        schedules.check(c)
+        schedules.check(c)?;
+        commands::a_part_of_the_input_is_no_success(c).context("a killed daemon")
     })
 }
 
