@@ -87,8 +87,12 @@ pub(crate) fn load_options(flags: &InputFlags) -> LoadOptions {
 pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Problems> {
     let mut loaded = jaco_manifest::load(&load_options(flags), &OsFiles)?;
     loaded.keep_disabled(rules.level);
-    let (outcome, Contents { secrets, configs, paths, links }) =
-        compile_with_contents(&loaded, rules)?;
+    let mut compiled = compile_with_contents(&loaded, rules)?;
+    if compiled.0.spec.as_ref().is_some_and(|spec| loaded.clear_unstored(spec)) {
+        // Their paths must not count as those of the deployment either.
+        compiled = compile_with_contents(&loaded, rules)?;
+    }
+    let (outcome, Contents { secrets, configs, paths, links }) = compiled;
     let documents = DocumentsRequest {
         project: (rules.level >= level::COMPOSE).then(|| ProjectFiles {
             links: if rules.accepts_links { links.into_inner() } else { BTreeMap::new() },

@@ -283,7 +283,7 @@ fn services(
             networks: networks.map(|attachment| attachment.network.clone()).collect(),
             image: service.container.image.clone(),
             digest: image.map(|pin| pin.digest.clone()).unwrap_or_default(),
-            mode: match (&service.mode, record.spec.job(service)) {
+            mode: match (&service.mode, service.job) {
                 _ if service.is_scheduled() => "scheduled",
                 (ServiceMode::Replicated { .. }, None) => "replicated",
                 (ServiceMode::Replicated { .. }, Some(_)) => "replicated-job",

@@ -6,7 +6,7 @@
 //! | waits, and cannot start | explain why |
 //! | cannot have started by its starting deadline | stop it as missed |
 //! | is past its `active_deadline`, or on a node that is drained by force | stop it |
-//! | is on a down node | none, unless it was canceled: then it is given up |
+//! | may have started on a down node | none, unless it was canceled: then it is given up |
 //!
 //! A lost run is never repeated here. Only the slot of a job does that.
 //!
@@ -113,7 +113,7 @@ impl<'a> Pass<'a> {
             Some(cause) if is_lost && cause.code == ErrorCode::RunCanceled => {
                 return self.abort(run, cause.clone());
             }
-            None if !is_lost => {}
+            None if !is_lost || (run.start_by.is_some() && !state.may_have_started(run)) => {}
             Some(_) | None => return,
         }
         let Some(instance) = run.instance.as_ref().and_then(|id| state.instances.get(id)) else {

@@ -110,6 +110,18 @@ impl Loaded {
             self.compose = compose;
         }
     }
+
+    /// Reduces the disabled services that `spec` does not store to their names, so that their values
+    /// stay on this machine. Returns true if there are any.
+    pub fn clear_unstored(&mut self, spec: &jaco_model::spec::DeploymentSpec) -> bool {
+        let Some(listed) = self.compose.get_mut(DISABLED_KEY) else { return false };
+        let entries = listed.entries_mut().iter_mut();
+        let unstored = entries.filter(|it| !spec.disabled.contains_key(it.key.as_str()));
+        unstored.fold(false, |_, entry| {
+            entry.value.value = Value::Map(Vec::new());
+            true
+        })
+    }
 }
 
 /// The parsed jaco.yaml.

@@ -74,6 +74,13 @@ impl Node {
         if let Value::Map(entries) = &self.value { entries } else { &[] }
     }
 
+    /// Removes a key of a map.
+    pub fn remove(&mut self, key: &str) {
+        if let Value::Map(entries) = &mut self.value {
+            entries.retain(|entry| entry.key != key);
+        }
+    }
+
     pub(crate) fn entries_mut(&mut self) -> &mut [Entry] {
         if let Value::Map(entries) = &mut self.value { entries } else { &mut [] }
     }

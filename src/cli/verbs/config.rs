@@ -87,9 +87,7 @@ fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
     }
     let mut document = jaco_manifest::canonical(&loaded);
     // Compose prints no service of a disabled profile.
-    if let jaco_manifest::node::Value::Map(entries) = &mut document.value {
-        entries.retain(|entry| entry.key != jaco_manifest::DISABLED_KEY);
-    }
+    document.remove(jaco_manifest::DISABLED_KEY);
     if let Some(overlay) = loaded.overlay {
         document.set(&["x-overlay"], overlay.value);
     }

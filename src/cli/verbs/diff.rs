@@ -102,6 +102,10 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
         }
         Err(failure) => return Err(failure),
     };
+    // A revision from before feature level 6 lacks the disabled services of unchanged files.
+    if !from.compose.contains(jaco_manifest::DISABLED_KEY) {
+        checked.loaded.compose.remove(jaco_manifest::DISABLED_KEY);
+    }
     // The server masks its side, so unmasked local secrets would show up as differences.
     if !verb.reveal {
         jaco_manifest::redact(&mut checked.loaded.compose);

@@ -28,7 +28,7 @@ async fn the_mode_tells_jobs_from_lasting_services() {
     let view = server.call(GetDeployment { name: "shop".into(), query: Default::default() }).await;
     assert_eq!(
         Vec::from_iter(view.unwrap().services.into_iter().map(|it| it.mode)),
-        ["replicated-job", "global-job", "scheduled", "replicated-job", "replicated"]
+        ["replicated-job", "global-job", "scheduled", "replicated", "replicated"]
     );
 }
 

@@ -116,9 +116,7 @@ impl RuntimeCore {
                 self.node.set_condition(Condition::IsolationUnavailable, result.is_err());
                 self.isolation = Some(result);
             }
-            Input::HostAddresses(endpoints, others) => {
-                self.node.location = Some((endpoints, others))
-            }
+            Input::HostAddresses(own, others) => self.node.location = Some((own, others)),
             Input::Mesh(mesh) => self.node.set_mesh(mesh),
             Input::Condition(condition, is_set) => self.node.set_condition(condition, is_set),
             Input::DiskSampled { used, available } => self.node.disk_sampled(used, available),

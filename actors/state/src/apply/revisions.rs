@@ -74,6 +74,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     tx.state.put(record);
     address::refresh(tx, &name);
     runs::sync_schedules(tx, &name);
+    runs::follow_new_jobs(tx, &name);
     prune_history(tx.state, &name);
     tx.mark_changed(&name);
     number

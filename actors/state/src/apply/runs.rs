@@ -20,7 +20,7 @@ mod steps;
 
 pub(super) use commands::change;
 pub(super) use history::purge;
-pub(super) use progress::{follow, follow_all, instance_ended, report_exec};
+pub(super) use progress::{follow, follow_all, follow_new_jobs, instance_ended, report_exec};
 pub(super) use schedules::{forget_due, set_back, skip_to_now, sync_schedules};
 pub(super) use steps::step;
 

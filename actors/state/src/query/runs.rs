@@ -70,9 +70,10 @@ impl State {
     pub fn may_have_started(&self, run: &Run) -> bool {
         let instance = run.instance.as_ref().and_then(|id| self.instances.get(id));
         let own = instance.filter(|_| !run.in_replica).map(|it| &it.status);
+        // The error of a lost node may be outdated.
+        let is_lost = self.lost_instance(run).is_some();
         run.started_at.is_some()
-            || self.lost_instance(run).is_some()
-            || own.is_some_and(|it| it.container_id.is_some() && it.fault.is_none())
+            || own.is_some_and(|it| it.container_id.is_some() && (is_lost || it.fault.is_none()))
     }
 
     /// Returns the instance of an active run, if its node or that node's engine is down.

@@ -77,6 +77,27 @@ fn with_disabled(keys: &str, keeps: bool, level: u32) -> Outcome {
 }
 
 #[test]
+fn only_the_name_of_a_disabled_service_that_is_not_stored_is_sent() {
+    let compose = "name: shop
+services:
+  web: {image: x}
+  tool: {image: x, profiles: [p], environment: {A: shared}}
+  root: {image: x, profiles: [p], environment: {A: private}, group_add: [docker]}";
+    let mut files = MemFiles::default();
+    files.add(format!("{PROJECT}/compose.yaml"), compose);
+    let mut loaded = load_project(&files).expect("the document loads");
+    loaded.keep_disabled(level::JOBS);
+    let spec = compile_for(&loaded, &files, at(level::JOBS)).spec.expect("it compiles");
+    assert!(loaded.clear_unstored(&spec));
+    let sent = jaco_manifest::emit(&loaded.compose);
+    assert!(
+        sent.contains("shared") && sent.contains("root") && !sent.contains("private"),
+        "{sent}"
+    );
+    assert_eq!(compile_for(&loaded, &files, at(level::JOBS)).spec, Some(spec));
+}
+
+#[test]
 fn a_disabled_service_is_stored_if_it_can_run_and_changes_nothing_else() {
     for (keys, is_stored) in [
         ("env_file: conf", true),

@@ -6,7 +6,7 @@ use crate::apply::schedule::not_found;
 use crate::host_of;
 use jaco_model::command::{ExecReport, Reply};
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Run, RunState, Trigger};
-use jaco_model::{ErrorCode, Fault, NodeId, RunId, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RunId, level};
 
 /// Updates the run of an instance that is about to be stored. An instance that exists only for its
 /// run is retired when that ends.
@@ -59,6 +59,15 @@ pub(in crate::apply) fn follow_all(tx: &mut Tx<'_>) {
     }
 }
 
+/// Records the instances that a new revision has turned into jobs without replacing them.
+pub(in crate::apply) fn follow_new_jobs(tx: &mut Tx<'_>, name: &DeploymentName) {
+    let state = tx.state.clone();
+    let jobs = state.instances_in(name).filter(|it| state.job_of(it).is_some());
+    for instance in jobs.filter(|it| state.run_of(it).is_none()) {
+        follow(tx, &mut Instance::clone(instance));
+    }
+}
+
 /// Builds the run of a job's instance that has work to do but no active run.
 fn record_job(tx: &mut Tx<'_>, instance: &Instance) -> Option<Run> {
     let begins = match instance.status.state {
@@ -89,7 +98,8 @@ pub(in crate::apply) fn instance_ended(tx: &mut Tx<'_>, instance: &Instance) {
             // The last report may be the first that has the start.
             record_start(tx, &mut run, instance);
         }
-        let may_have_started = !run.in_replica || run.exec_id.is_some();
+        let has_container = !run.in_replica && instance.status.container_id.is_some();
+        let may_have_started = has_container || run.started_at.is_some();
         if instance.status.state != InstanceState::Stopped && may_have_started {
             end_lost(tx, run);
         } else {
