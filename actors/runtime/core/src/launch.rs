@@ -9,6 +9,7 @@ use crate::plan::ContainerExtras;
 use crate::shared_namespaces::HostStatus;
 use crate::task::{Phase, Task};
 use crate::{Effect, NetworkPlan, plan, resolv_conf};
+use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -25,10 +26,7 @@ impl Task {
             return Some(self.create_failed(&fault, cx.now));
         }
         let ready = found.iter().all(|availability| *availability == Availability::Ready);
-        if !ready
-            || self.awaits_firewall(cx)
-            || cx.ops.launches() >= cx.settings.max_concurrent_starts
-        {
+        if !ready || self.awaits_firewall(cx) || self.awaits_start_permit(cx) {
             return None;
         }
         let Ok((shared, runs)) = cx.namespaces.hosts(self) else { return Some(Phase::Idle) };
@@ -114,6 +112,16 @@ impl Task {
         plan::attached(&self.service.container).filter_map(entry).collect()
     }
 
+    /// Returns true if too many creates and starts are in flight. A create lasts as long as its
+    /// files are unpacked, so there is a reserve for services that hold no permit.
+    fn awaits_start_permit(&self, cx: &Context<'_>) -> bool {
+        let Instance { deployment, service, .. } = &*self.instance;
+        let mut holders = cx.ops.launches().filter_map(|id| cx.state.instances.get(id));
+        let holds_one = holders.any(|it| it.deployment == *deployment && it.service == *service);
+        let reserve = if holds_one { 0 } else { cx.settings.reserved_starts };
+        cx.ops.launches().count() >= cx.settings.max_concurrent_starts + reserve
+    }
+
     /// Returns true if the instance must wait for the firewall, and updates its fault.
     fn awaits_firewall(&mut self, cx: &Context<'_>) -> bool {
         match &cx.isolation_fault {
@@ -154,7 +162,7 @@ impl Task {
             || self.awaits_lease(cx)
             || self.awaits_record(cx)
             || self.awaits_job_start(cx)
-            || !owns_data && cx.ops.launches() >= cx.settings.max_concurrent_starts
+            || !owns_data && self.awaits_start_permit(cx)
         {
             return None;
         }

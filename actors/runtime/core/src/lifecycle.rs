@@ -138,7 +138,11 @@ impl Task {
             return None;
         }
         self.clear_fault(&[ErrorCode::DependsOnUnmet]);
-        if cx.ops.pulls() >= cx.settings.max_concurrent_pulls {
+        // Instances with the same image share one download, and so one permit.
+        let pulling = cx.ops.pulls().filter_map(|id| cx.state.instances.get(id));
+        let mut images: BTreeSet<_> = pulling.map(|it| it.image.exact_name()).collect();
+        images.insert(self.instance.image.exact_name());
+        if images.len() > cx.settings.max_concurrent_pulls {
             return None;
         }
         let container = &self.service.container;

@@ -73,14 +73,20 @@ impl Operations {
         self.pending.retain(|_, subject| !subject.is_engine_op());
     }
 
-    /// Number of pulls in flight.
-    pub(crate) fn pulls(&self) -> usize {
-        self.pending.values().filter(|s| matches!(s, Subject::Pull(_))).count()
+    /// The instances with a pull in flight.
+    pub(crate) fn pulls(&self) -> impl Iterator<Item = &InstanceId> {
+        self.pending.values().filter_map(|subject| match subject {
+            Subject::Pull(id) => Some(id),
+            _ => None,
+        })
     }
 
-    /// Number of creates and starts in flight.
-    pub(crate) fn launches(&self) -> usize {
-        self.pending.values().filter(|s| matches!(s, Subject::Launch(_))).count()
+    /// The instances with a create or start in flight.
+    pub(crate) fn launches(&self) -> impl Iterator<Item = &InstanceId> {
+        self.pending.values().filter_map(|subject| match subject {
+            Subject::Launch(id) => Some(id),
+            _ => None,
+        })
     }
 
     /// Returns true if the instance has an operation in flight.

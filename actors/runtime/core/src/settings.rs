@@ -26,9 +26,12 @@ pub struct Host {
 /// Limits and timeouts. The defaults are the production values.
 #[derive(Clone, Debug)]
 pub struct Settings {
+    /// Counts images.
     pub max_concurrent_pulls: usize,
     /// Counts both creates and starts.
     pub max_concurrent_starts: usize,
+    /// Further creates and starts, one for each service that has none in flight.
+    pub reserved_starts: usize,
     /// Interval between full observations of the engine.
     pub observe_every: Duration,
     /// Time without a response before the node reports `engine_unavailable`.
@@ -68,7 +71,8 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             max_concurrent_pulls: 4,
-            max_concurrent_starts: 8,
+            max_concurrent_starts: 16,
+            reserved_starts: 4,
             observe_every: Duration::from_secs(30),
             engine_timeout: Duration::from_secs(10),
             engine_loss_after: Duration::from_secs(60),

@@ -50,6 +50,28 @@ fn a_container_is_recreated_only_after_its_removal_has_finished() {
 }
 
 #[test]
+fn many_slow_replicas_do_not_hold_up_another_service() {
+    let many: String = (0..20).map(|index| format!(" shop-big-{index}.g1")).collect();
+    for (slow, creates) in [("slow-pull 20", 1), ("slow-create 16", 17)] {
+        let output = Script::play(&format!(
+            "service big\nservice small\napply\nengine up\nfail {slow}\nplace{many}\nrun 1\n\
+             place shop-small-0.g1\nrun 9"
+        ));
+        assert_eq!(output.matches("  create ").count(), creates, "{output}");
+        assert_eq!(output.matches("  start ").count(), 1, "{output}");
+    }
+}
+
+#[test]
+fn at_most_four_images_are_pulled_at_once() {
+    let each = |text: &str| (0..6).map(|it| text.replace('N', &it.to_string())).collect::<String>();
+    let (services, instances) = (each("service sN\n"), each(" shop-sN-0.g1"));
+    let script = format!("{services}apply\nengine up\nfail slow-pull 6\nplace{instances}\nrun 9");
+    let output = Script::play(&script);
+    assert_eq!(output.matches("  pull ").count(), 4, "{output}");
+}
+
+#[test]
 fn a_first_start_waits_until_its_data_is_recorded() {
     for data in ["volume=pg", "folder=/srv/pg", "anonymous"] {
         let cut_off = format!(
@@ -391,7 +413,7 @@ impl Script {
         let (service, index) = spec
             .services
             .keys()
-            .flat_map(|service| (0..9).map(move |index| (service, index)))
+            .flat_map(|service| (0..20).map(move |index| (service, index)))
             .find(|(service, index)| name::replica_id(&deployment, service, *index) == id.replica)
             .expect("a replica of a service");
         fixture::add(service.as_str(), index)

@@ -231,7 +231,6 @@ proptest! {
         heal(&mut world);
         assert_matches(&world);
         assert_idle(&mut world);
-        prop_assert!(world.pulls_at_once <= 8, "pulls of two lives of the daemon at most");
 
         // A restart of the daemon, or of an engine that spares containers, changes nothing.
         let before = world.engine.containers.len();

@@ -49,7 +49,6 @@ pub(crate) struct World {
     pub(crate) open_ports: Option<BTreeSet<u16>>,
     pub(crate) lines: Vec<String>,
     pub(crate) proposals: u32,
-    pub(crate) pulls_at_once: usize,
     /// Allows stopping containers of wanted instances, as happens when checks fail.
     pub(crate) may_stop: bool,
     latency: Latency,
@@ -97,7 +96,6 @@ impl World {
             open_ports: None,
             lines: Vec::new(),
             proposals: 0,
-            pulls_at_once: 0,
             may_stop: false,
             latency,
             queue: BTreeMap::new(),
@@ -214,14 +212,12 @@ impl World {
                 Effect::Stop { grace, container, .. } if self.ignores_stop_signal(container) => {
                     grace.0
                 }
+                Effect::Pull { .. } if self.fails("slow-pull") => 60_000,
+                Effect::Create { .. } if self.fails("slow-create") => 60_000,
                 _ => wait,
             };
             self.enqueue(wait, Scheduled::Execute(effect));
         }
-        let pulls = |(_, scheduled): &&(u64, Scheduled)| {
-            matches!(scheduled, Scheduled::Execute(Effect::Pull { .. }))
-        };
-        self.pulls_at_once = self.pulls_at_once.max(self.queue.values().filter(pulls).count());
     }
 
     fn ignores_stop_signal(&self, container: &str) -> bool {
