@@ -3,7 +3,6 @@
 use crate::disk::Area;
 use crate::error::{Error, Result};
 use crate::store::Store;
-use crate::transfer::BATCH;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use jaco_model::ContentId;
 use jaco_peers::rpc::{Call, DecodeError, Empty, Handlers, Method, Payload, Raw, StreamCall};
@@ -13,6 +12,9 @@ use std::time::Duration;
 
 /// Bytes of a [`ReadPiece`]. Kept small, because liveness probes share the connection.
 pub(crate) const PIECE: usize = 256 << 10;
+/// The time in which a [`Keep`] starts new batches. Each call checks the whole index, so one batch
+/// for each would take quadratic time.
+const KEEP_TIME: Duration = Duration::from_secs(5);
 
 /// Asks whether a node has all of some content.
 #[derive(Serialize, Deserialize)]
@@ -26,7 +28,7 @@ impl Call for Has {
     type Reply = IsComplete;
 }
 
-/// Makes a node fetch one batch of some content.
+/// Makes a node fetch some content for a short time.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Keep {
     pub(crate) keep: ContentId,
@@ -48,6 +50,30 @@ impl Call for FindChunks {
     const METHOD: Method = Method::Content;
     const TIMEOUT: Duration = Duration::from_secs(15);
     type Reply = Vec<ContentId>;
+}
+
+/// Asks for the plaintext size of each chunk of some content. An older node rejects it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ChunkSizes {
+    pub(crate) chunk_sizes: ContentId,
+}
+
+impl Call for ChunkSizes {
+    const METHOD: Method = Method::Content;
+    const TIMEOUT: Duration = Duration::from_secs(15);
+    type Reply = Vec<usize>;
+}
+
+/// Makes a node decrypt a chunk, which removes a damaged one. An older node rejects it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CheckChunk {
+    pub(crate) check_chunk: ContentId,
+}
+
+impl Call for CheckChunk {
+    const METHOD: Method = Method::Content;
+    const TIMEOUT: Duration = Duration::from_secs(15);
+    type Reply = ();
 }
 
 /// Reads one piece of an index, or of a chunk if either node is older than 0.6.
@@ -107,7 +133,13 @@ impl Store {
             Ok(IsComplete(store.has(&has).await?))
         });
         handlers.call(self.clone(), |store, _, Keep { keep }| async move {
-            Ok(IsComplete(store.fetch_some(&keep, BATCH).await?))
+            Ok(IsComplete(store.fetch_for(&keep, KEEP_TIME).await?.is_none()))
+        });
+        handlers.call(self.clone(), |store, _, ChunkSizes { chunk_sizes }| async move {
+            Ok(store.chunk_sizes(chunk_sizes).await?)
+        });
+        handlers.call(self.clone(), |store, _, CheckChunk { check_chunk }| async move {
+            Ok(store.on_disk(move |disk| disk.read(Area::Chunks, &check_chunk).map(drop)).await?)
         });
         handlers.call(self.clone(), |store, _, ReadPiece::Read { area, id, offset }| async move {
             let sealed = store.read_sealed(area, id).await?;

@@ -1,7 +1,7 @@
 //! The sealed files of one node. Every function here blocks.
 
 use crate::error::{Error, Result};
-use crate::keys::{DataKeys, DecryptError, HEADER};
+use crate::keys::{DataKeys, DecryptError, HEADER, OVERHEAD};
 use crate::uploads::ChunkOwner;
 use jaco_archive::chunk_id;
 use jaco_kit::Clock;
@@ -121,6 +121,11 @@ impl Disk {
 
     pub(crate) fn has_chunk(&self, id: &ContentId) -> bool {
         self.path(Area::Chunks, id).is_ok_and(|path| path.is_file())
+    }
+
+    /// Returns the plaintext size of a chunk without reading it.
+    pub(crate) fn chunk_size(&self, id: &ContentId) -> Result<usize> {
+        Ok((self.path(Area::Chunks, id)?.metadata()?.len() as usize).saturating_sub(OVERHEAD))
     }
 
     pub(crate) fn is_complete(&self, id: &ContentId) -> bool {

@@ -23,6 +23,8 @@ const FORMAT: u8 = 1;
 /// Format and key number.
 pub(crate) const HEADER: usize = 5;
 const NONCE: usize = 24;
+/// The bytes that sealing adds: header, nonce and tag.
+pub(crate) const OVERHEAD: usize = HEADER + NONCE + 16;
 const CHUNK_NAMES: &str = "jaco chunk names 1";
 const HPKE_INFO: &[u8] = b"jaco data keys 1";
 

@@ -17,6 +17,7 @@ mod keys;
 mod local;
 mod mounts;
 mod policy;
+mod ranges;
 mod reconcile;
 mod store;
 #[cfg(test)]
@@ -31,5 +32,6 @@ pub use disk::check_space;
 pub use error::Error;
 pub use local::Local;
 pub use mounts::wipe;
+pub use ranges::RangeReader;
 pub use store::{Cluster, Store};
 pub use uploads::ChunkOwner;

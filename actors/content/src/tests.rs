@@ -313,6 +313,25 @@ async fn chunks_come_by_stream_and_from_an_old_member_by_calls() {
 }
 
 #[tokio::test]
+async fn ranges_fetch_only_their_chunks_and_a_sender_drops_a_damaged_one() {
+    let world = World::new(&["a", "b"]);
+    let mut bytes = vec![0; 8 << 20];
+    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+    let id = world.store("a").add(bytes.clone()).await.unwrap();
+    let reader = world.store("b").reader(id.clone()).await.unwrap();
+    let ranges = [3_000_000..4_000_000, 8_000_000..u64::MAX];
+    let read = reader.read(Some(&ranges)).try_concat().await.unwrap();
+    assert!(read == [&bytes[3_000_000..4_000_000], &bytes[8_000_000..]].concat());
+    assert!(world.streamed.load(Relaxed) < bytes.len() / 2);
+
+    let disk = world.store("a").disk().await.unwrap();
+    let first = disk.root.join("chunks").join(disk.index(&id).unwrap()[0].as_str());
+    std::fs::write(first, [0; 60]).unwrap();
+    assert!(reader.read(None).try_concat().await.is_err());
+    assert!(!world.store("b").exists(&id).await, "the next apply uploads it again");
+}
+
+#[tokio::test]
 async fn a_download_ends_once_its_source_fails_a_call() {
     let world = World::new(&["a", "b"]);
     let id = world.upload("a", b"hush").await;

@@ -1,21 +1,24 @@
 //! Transfers content between nodes. The receiver pulls it, and it stays encrypted on the way.
 
-use crate::calls::{Has, IsComplete, Keep, PIECE, ReadChunks, ReadPiece};
+use crate::calls::{CheckChunk, Has, IsComplete, Keep, PIECE, ReadChunks, ReadPiece};
 use crate::disk::Area;
 use crate::error::{Error, Result};
 use crate::policy;
 use crate::store::Store;
-use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt, TryStreamExt};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use jaco_kit::Stopwatch;
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId};
 use jaco_peers::rpc::{Call, Raw};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-/// Chunks of one stream, and of one `Keep`, so that each ends soon.
+/// Chunks of one stream, so that it ends soon.
 pub(crate) const BATCH: usize = 16;
+/// Chunks that are written while the next one arrives, so that the file system syncs them together.
+const WRITES_AT_ONCE: usize = 8;
 /// Allows for the largest chunk on a slow link.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -56,31 +59,9 @@ impl Store {
         Ok(())
     }
 
-    /// The plaintext of some content, wherever it is. It is fetched while it is read.
-    pub async fn stream(
-        self: Arc<Self>,
-        id: ContentId,
-    ) -> Result<BoxStream<'static, io::Result<Vec<u8>>>> {
-        self.fetch_some(&id, 0).await?;
-        let index = id.clone();
-        let chunks = self.on_disk(move |disk| disk.index(&index)).await?;
-        // Each batch checks the whole index, so their number is bounded.
-        let batch = BATCH.max(chunks.len() / 32);
-        let read = move |chunk| {
-            let (store, id) = (self.clone(), id.clone());
-            async move {
-                if !store.disk().await?.has_chunk(&chunk) {
-                    store.fetch_some(&id, batch).await?;
-                }
-                store.on_disk(move |disk| disk.read(Area::Chunks, &chunk)).await
-            }
-        };
-        Ok(stream::iter(chunks).then(read).map_err(io::Error::other).boxed())
-    }
-
     /// Returns true as soon as one node is found to have all of the content.
     pub async fn exists(&self, id: &ContentId) -> bool {
-        self.fetch_some(id, 0).await.is_ok()
+        self.fetch_for(id, Duration::ZERO).await.is_ok()
     }
 
     /// The members that are up and have all of some content.
@@ -104,13 +85,14 @@ impl Store {
 
     /// Makes the content complete on this node.
     pub(crate) async fn fetch(&self, id: &ContentId) -> Result<()> {
-        self.fetch_some(id, usize::MAX).await.map(drop)
+        self.fetch_for(id, Duration::MAX).await.map(drop)
     }
 
-    /// Fetches at most `most` chunks from the first member that has them. Returns whether that was all.
-    pub(crate) async fn fetch_some(&self, id: &ContentId, most: usize) -> Result<bool> {
+    /// Fetches the index from the first member that has the content, and starts batches of chunks
+    /// until `time` is up. Returns that member if chunks are left.
+    pub(crate) async fn fetch_for(&self, id: &ContentId, time: Duration) -> Result<Option<NodeId>> {
         if self.has(id).await? {
-            return Ok(true);
+            return Ok(None);
         }
         let (state, me) = (self.state(), self.cluster.me());
         let mut replies = FuturesUnordered::new();
@@ -122,16 +104,16 @@ impl Store {
             && let Some((node, reply)) = replies.next().await
         {
             if matches!(reply, Ok(true)) {
-                outcome = self.fetch_from(node, id, most).await;
+                let is_complete = self.fetch_from(node, id, time).await;
+                outcome = is_complete.map(|it| (!it).then(|| node.clone()));
             }
         }
         outcome
     }
 
-    async fn fetch_from(&self, node: &NodeId, id: &ContentId, most: usize) -> Result<bool> {
+    async fn fetch_from(&self, node: &NodeId, id: &ContentId, time: Duration) -> Result<bool> {
         // The index comes first: it keeps the chunks of an interrupted transfer from being garbage.
-        let index = self.read_pieces(node, Area::Indexes, id).await?;
-        let (id, disk) = (id.clone(), self.disk().await?);
+        let (index, id) = (self.read_pieces(node, Area::Indexes, id).await?, id.clone());
         let missing: Vec<_> = self
             .on_disk(move |disk| {
                 disk.write_sealed(Area::Indexes, &id, &index)?;
@@ -142,18 +124,29 @@ impl Store {
                     .collect())
             })
             .await?;
-        for batch in missing[..most.min(missing.len())].chunks(BATCH) {
-            let _one_at_a_time = self.downloading.lock().await;
-            let wanted: BTreeSet<_> = batch.iter().filter(|it| !disk.has_chunk(it)).collect();
-            if !wanted.is_empty() {
-                self.download(node, wanted.into_iter().cloned().collect()).await?;
+        let stopwatch = Stopwatch::start();
+        for batch in missing.chunks(BATCH) {
+            if stopwatch.elapsed() >= time {
+                return Ok(false);
             }
+            self.download_missing(node, batch).await?;
         }
-        Ok(missing.len() <= most)
+        Ok(true)
+    }
+
+    /// Downloads those of some chunks that have not arrived meanwhile.
+    pub(crate) async fn download_missing(&self, node: &NodeId, chunks: &[ContentId]) -> Result<()> {
+        let (disk, _one_at_a_time) = (self.disk().await?, self.downloading.lock().await);
+        let wanted: BTreeSet<_> = chunks.iter().filter(|it| !disk.has_chunk(it)).collect();
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        self.download(node, wanted.into_iter().cloned().collect()).await
     }
 
     pub(crate) async fn download(&self, node: &NodeId, chunks: Vec<ContentId>) -> Result<()> {
         let mut items = self.cluster.rpc().stream(node, ReadChunks(chunks.clone())).fuse();
+        let (disk, mut writes) = (self.disk().await?, VecDeque::new());
         for id in chunks {
             let item = tokio::select! {
                 item = timeout(CHUNK_TIMEOUT, items.next()) => item.map_err(timed_out)?,
@@ -167,7 +160,29 @@ impl Store {
                 // A peer older than 0.6 has rejected the stream.
                 Some(Err(_)) | None => self.read_pieces(node, Area::Chunks, &id).await?,
             };
-            self.on_disk(move |disk| disk.write_sealed(Area::Chunks, &id, &sealed)).await?;
+            let disk = disk.clone();
+            writes.push_back(spawn_blocking(move || disk.write_sealed(Area::Chunks, &id, &sealed)));
+            self.await_writes(node, &mut writes, WRITES_AT_ONCE - 1).await?;
+        }
+        self.await_writes(node, &mut writes, 0).await
+    }
+
+    /// Waits until at most `left` writes of chunks from `node` are under way.
+    async fn await_writes(
+        &self,
+        node: &NodeId,
+        writes: &mut VecDeque<JoinHandle<Result<()>>>,
+        left: usize,
+    ) -> Result<()> {
+        while writes.len() > left
+            && let Some(write) = writes.pop_front()
+        {
+            let written = write.await.map_err(io::Error::other)?;
+            if let Err(Error::Damaged(chunk)) = &written {
+                // The sender does not decrypt, and would go on offering its damaged copy.
+                let _ = self.call(node, CheckChunk { check_chunk: chunk.clone() }).await;
+            }
+            written?;
         }
         Ok(())
     }
@@ -210,7 +225,7 @@ impl Store {
         Ok(self.call(node, Has { has: id.clone() }).await?.0)
     }
 
-    async fn call<C: Call>(&self, node: &NodeId, request: C) -> Result<C::Reply> {
+    pub(crate) async fn call<C: Call>(&self, node: &NodeId, request: C) -> Result<C::Reply> {
         self.cluster.rpc().call(node, request).await.map_err(Error::Cluster)
     }
 }

@@ -21,7 +21,7 @@ pub use jaco_runtime::{Lookup, ResolvedImage, WantedImage};
 use jaco_content::{Cluster, Store};
 use jaco_model::view::EngineImage;
 use jaco_model::{ContentId, ErrorCode, Fault, InstanceId};
-use jaco_runtime::{DriverHandle, Engine, PullFault};
+use jaco_runtime::{ArchiveReader, DriverHandle, Engine, PullFault};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -67,6 +67,11 @@ impl Images {
             .get()
             .and_then(DriverHandle::engine)
             .ok_or_else(jaco_runtime::engine_unavailable)
+    }
+
+    async fn open_archive(&self, archive: &ContentId) -> Result<ArchiveReader, Fault> {
+        let reader = self.store.clone().reader(archive.clone()).await?;
+        Ok(Arc::new(move |ranges| reader.read(ranges)))
     }
 
     /// This engine's copy of a pinned image.

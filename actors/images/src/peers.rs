@@ -4,14 +4,16 @@ use crate::calls::{Export, Find, Progress, Release};
 use crate::stored::{describe, missing_image};
 use crate::{Images, policy};
 use futures_util::future::{BoxFuture, join_all};
-use futures_util::{StreamExt, TryFutureExt, stream};
+use futures_util::{StreamExt, TryFutureExt};
 use jaco_kit::task;
 use jaco_model::entity::{ImagePin, Instance, StoredImage};
 use jaco_model::view::{EngineImage, Login};
 use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_peers::rpc::Call;
-use jaco_runtime::{Archive, ImageSources, PullFault, PullReason, WantedImage};
+use jaco_runtime::{Archive, ArchiveReader, ImageSources, PullFault, PullReason, WantedImage};
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::watch;
 
 impl Images {
     /// Frees the space of removed images on all nodes. One that is missed frees it within a week.
@@ -80,14 +82,14 @@ impl Images {
         &self,
         image: &WantedImage,
         ask_peers: bool,
-    ) -> Result<Option<(Archive, u64)>, Fault> {
+    ) -> Result<Option<(ArchiveReader, u64)>, Fault> {
         // Each new image is the occasion to drop those whose revisions are gone.
         self.prune_engine().await?;
         let (state, me, mut outcome) = (self.state(), self.cluster.me(), Ok(None));
         let fits = |offered: &str| policy::fits(&state, me.as_ref(), image, offered);
         if let Some(stored) = state.images.get(&image.pin.digest).filter(|it| fits(&it.arch)) {
-            let archive = self.store.clone().stream(stored.content.clone()).await;
-            outcome = archive.map(|it| Some((it, stored.size))).map_err(Fault::from);
+            let archive = self.open_archive(&stored.content).await;
+            outcome = archive.map(|it| Some((it, stored.size)));
         }
         if !ask_peers || matches!(outcome, Ok(Some(_))) {
             return outcome;
@@ -122,27 +124,33 @@ impl Images {
         let mut outcome = Err(missing_image(&pin.reference));
         for (node, copy) in self.peer_copies(&exact).await {
             let Some(image) = copy.filter(|_| outcome.is_err()) else { continue };
-            outcome =
-                self.fetch_from_peer(node, &image).await.map(|it| (describe(pin, &image), it));
+            outcome = self
+                .fetch_from_peer(node, &image)
+                .await
+                .map(|it| (describe(pin, &image), it(None)));
         }
         outcome
     }
 
-    /// The archive of a member's image. Both nodes release it once it has been read.
-    async fn fetch_from_peer(&self, node: NodeId, image: &EngineImage) -> Result<Archive, Fault> {
+    /// The archive of a member's image. Both nodes release it once it is no longer read.
+    async fn fetch_from_peer(
+        &self,
+        node: NodeId,
+        image: &EngineImage,
+    ) -> Result<ArchiveReader, Fault> {
         self.store.check_space(image.size * 2).await?;
         let (store, rpc) = (self.store.clone(), self.cluster.rpc().clone());
         let content = rpc.call(&node, Export { export: image.clone() }).await?;
-        let archive = store.clone().stream(content.clone()).await?;
-        let release = async move {
+        let (archive, (users, user)) = (self.open_archive(&content).await?, watch::channel(()));
+        tokio::spawn(task::connection(async move {
+            users.closed().await;
             let _ = rpc.call(&node, Release { release: vec![content.clone()] }).await;
             store.release(content).await
-        };
-        let at_end = async {
-            tokio::spawn(task::connection(release));
-            stream::empty()
-        };
-        Ok(archive.chain(stream::once(at_end).flatten()).boxed())
+        }));
+        Ok(Arc::new(move |ranges| {
+            let user = user.clone();
+            archive(ranges).inspect(move |_| _ = user.has_changed()).boxed()
+        }))
     }
 }
 
@@ -160,7 +168,7 @@ impl ImageSources for Images {
         &'a self,
         image: &'a WantedImage,
         ask_peers: bool,
-    ) -> BoxFuture<'a, Result<Option<(Archive, u64)>, PullFault>> {
+    ) -> BoxFuture<'a, Result<Option<(ArchiveReader, u64)>, PullFault>> {
         Box::pin(self.find_archive(image, ask_peers).map_err(|fault| match fault.code {
             ErrorCode::StorageLow => PullFault::new(PullReason::DiskFull, fault.message),
             ErrorCode::ImagePullFailed => PullFault::new(PullReason::NotFound, fault.message),

@@ -2,13 +2,12 @@
 
 use crate::logins::is_short_lived;
 use crate::{Images, failed, policy};
-use futures_util::TryStreamExt;
 use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::canonical_reference;
 use jaco_model::spec::{PullPolicy, ServiceSpec};
 use jaco_model::view::{EngineImage, ProjectFiles};
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
-use jaco_runtime::{PullFault, PullReason, ResolvedImage, WantedImage, check_layers, pin_of};
+use jaco_runtime::{PullFault, PullReason, ResolvedImage, WantedImage, check_archive, pin_of};
 use std::io;
 
 /// Exports that are remembered. A forgotten one only costs another `docker save`.
@@ -46,10 +45,10 @@ impl Images {
         reference: &str,
         archive: ContentId,
     ) -> Result<StoredImage, Fault> {
-        let (engine, bytes) = (self.engine()?, self.store.clone().stream(archive.clone()).await?);
+        let (engine, reader) = (self.engine()?, self.open_archive(&archive).await?);
         // `record` repeats a copy that has failed, and reports the error.
         let (loaded, _) =
-            tokio::join!(engine.load_as(reference, bytes), self.store.replicate(&archive));
+            tokio::join!(engine.load_as(reference, &reader), self.store.replicate(&archive));
         let image = loaded.map_err(|fault| load_failed(&fault))?;
         let stored = self.record(&pin_of(reference, &image), &image, archive).await?;
         Ok(StoredImage { pushed: true, ..stored })
@@ -76,8 +75,7 @@ impl Images {
         }
         let callers = caller.images.get(&pin.reference).filter(|it| it.id == pin.digest);
         if let Some((image, upload)) = callers.zip(caller.content.get(&pin.digest)) {
-            let mut archive = check_layers(self.store.clone().stream(upload.clone()).await?);
-            while archive.try_next().await.map_err(archive_error(image))?.is_some() {}
+            check_archive(&self.open_archive(upload).await?).await.map_err(archive_error(image))?;
             return self.record(pin, image, upload.clone()).await.map(Some);
         }
         let token = found.login.as_ref().filter(|it| is_short_lived(it));
@@ -168,7 +166,7 @@ fn names(pin: &ImagePin) -> std::collections::BTreeSet<String> {
     [canonical_reference(&pin.reference)].into()
 }
 
-/// Converts an error of reading an archive, which [`check_layers`] may have rejected.
+/// Converts an error of reading an archive, which [`check_archive`] may have rejected.
 fn archive_error(image: &EngineImage) -> impl FnOnce(io::Error) -> Fault {
     move |error| {
         if error.kind() != io::ErrorKind::InvalidData {

@@ -2,6 +2,7 @@
 
 use crate::confinement::Confinement;
 use crate::error::{Error, error_message, fault};
+use crate::image::ImageFacts;
 use crate::inspect::parse_rfc3339_ms;
 use crate::locks::Locks;
 use bollard::models::LocalNodeState;
@@ -69,6 +70,7 @@ pub struct Engine {
     /// Start of the engine, in milliseconds since the Unix epoch.
     started_at_ms: u64,
     locks: Locks,
+    image_facts: Arc<ImageFacts>,
 }
 
 impl Engine {
@@ -107,6 +109,7 @@ impl Engine {
             confinement: Arc::default(),
             started_at_ms,
             locks: Locks::default(),
+            image_facts: Arc::default(),
         })
     }
 
@@ -115,12 +118,16 @@ impl Engine {
         self.api
     }
 
-    pub(crate) fn socket(&self) -> &Path {
+    pub fn socket(&self) -> &Path {
         &self.socket
     }
 
     pub(crate) fn locks(&self) -> &Locks {
         &self.locks
+    }
+
+    pub(crate) fn image_facts(&self) -> &ImageFacts {
+        &self.image_facts
     }
 
     /// Queries the engine's version and the capabilities of its host.
@@ -207,11 +214,21 @@ impl Engine {
         &self,
         path: &str,
     ) -> Result<serde_json::Value, bollard::errors::Error> {
+        self.get_with(path, "").await
+    }
+
+    /// Like [`Engine::get`]. The `query` begins with `?` and is not escaped.
+    pub(crate) async fn get_with(
+        &self,
+        path: &str,
+        query: &str,
+    ) -> Result<serde_json::Value, bollard::errors::Error> {
         let escaped = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._/:@".contains(&byte) {
             true => char::from(byte).to_string(),
             false => format!("%{byte:02X}"),
         };
-        let path = format!("/v{}{}", self.api, path.bytes().map(escaped).collect::<String>());
+        let path =
+            format!("/v{}{}{query}", self.api, path.bytes().map(escaped).collect::<String>());
         let docker = self.query_client().with_request_modifier(move |it| with_path(it, &path));
         Ok(serde_json::from_str(&docker.ping().await?)?)
     }

@@ -51,8 +51,8 @@ pub use error::Error;
 pub use files::Content;
 pub use host_paths::{PathContent, path_content};
 pub use image::{
-    Archive, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage, WantedImage,
-    check_layers, pin_of,
+    Archive, ArchiveReader, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage,
+    WantedImage, check_archive, check_layers, pin_of,
 };
 pub use jaco_runtime_core::{EngineFault, PullFault, PullReason};
 pub use lease_watchdog::Watchdog;

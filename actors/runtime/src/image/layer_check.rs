@@ -1,21 +1,74 @@
-//! Checks, while an archive of `docker save` streams past, that it has all its layers.
+//! Checks that an archive of `docker save` has all its layers: while it streams past, or by seeking
+//! from header to header, which also gives its table of contents.
 //!
 //! The containerd image store does not download a layer that it has already unpacked from an
 //! archive. Such an image runs, but its export silently lacks the layers (moby/moby#49473), and
 //! loading that export may succeed too.
 
-use super::local::Archive;
-use futures_util::{StreamExt, stream};
+use super::local::{Archive, ArchiveReader};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use tar::{EntryType, Header, PaxExtensions};
 
 const BLOCK: usize = 512;
 /// The file that lists the configuration and the layers of each image.
 const MANIFEST: &str = "manifest.json";
 /// The most bytes that are kept of a manifest or an extended header.
-const KEPT_MAX: usize = 1 << 20;
+pub(super) const KEPT_MAX: usize = 1 << 20;
+/// The bytes that are read at once while seeking, so that small files share a read.
+const WINDOW: u64 = 32 << 10;
+/// The most reads for a table of contents. An image has at most 128 layers for each platform.
+const WINDOWS_MAX: usize = 1_024;
+
+/// The table of contents of a complete archive.
+pub(super) struct Contents {
+    pub(super) entries: BTreeMap<String, Entry>,
+    pub(super) manifest: Vec<u8>,
+    /// The end of the last entry.
+    pub(super) end: u64,
+}
+
+/// A file in an archive.
+pub(super) struct Entry {
+    /// Its place with all headers and the padding.
+    pub(super) span: Range<u64>,
+    pub(super) data: Range<u64>,
+    pub(super) first_byte: u8,
+    /// The target of a symbolic link.
+    pub(super) link: Option<String>,
+}
+
+/// Fails with an error of kind `InvalidData` if an archive is incomplete.
+pub async fn check_archive(archive: &ArchiveReader) -> io::Result<()> {
+    if read_contents(archive).await.is_some() {
+        return Ok(());
+    }
+    let mut whole = check_layers(archive(None));
+    while whole.try_next().await?.is_some() {}
+    Ok(())
+}
+
+/// Reads the headers of an archive. Returns `None` if it is incomplete or cannot be read in ranges.
+pub(super) async fn read_contents(archive: &ArchiveReader) -> Option<Contents> {
+    let mut scan = Scan::default();
+    for _ in 0..WINDOWS_MAX {
+        let window = read_range(archive, scan.offset..scan.offset.checked_add(WINDOW)?).await;
+        scan.feed(&window.filter(|it| !it.is_empty())?).ok()?;
+        if scan.has_ended {
+            let Scan { entries, manifest, end, .. } = scan;
+            return Some(Contents { entries, manifest, end });
+        }
+        scan.skip_content();
+    }
+    None
+}
+
+pub(super) async fn read_range(archive: &ArchiveReader, range: Range<u64>) -> Option<Vec<u8>> {
+    archive(Some(&[range])).try_concat().await.ok()
+}
 
 /// Passes an archive on. An incomplete one ends with an error of kind `InvalidData` in place of its
 /// last bytes, so that no reader accepts it.
@@ -33,6 +86,10 @@ pub fn check_layers(archive: Archive) -> Archive {
 /// An incremental reader of a tar file.
 #[derive(Default)]
 struct Scan {
+    /// The bytes that were read or skipped.
+    offset: u64,
+    /// The end of the last entry. An extended header belongs to the entry after it.
+    end: u64,
     /// The part of the next header that has arrived.
     header: Vec<u8>,
     /// Bytes left of the current entry, with its padding.
@@ -41,7 +98,7 @@ struct Scan {
     manifest: Vec<u8>,
     /// The PAX header of the next entry. It has the size of a layer of 8 GiB or more.
     extensions: Vec<u8>,
-    names: BTreeSet<String>,
+    entries: BTreeMap<String, Entry>,
     has_ended: bool,
 }
 
@@ -50,6 +107,8 @@ struct Scan {
 enum Content {
     Manifest,
     Extensions,
+    /// A file whose first byte has not arrived.
+    Unread(String),
     #[default]
     Other,
 }
@@ -63,6 +122,7 @@ impl Scan {
             };
             let (part, rest) = bytes.split_at(wanted.min(bytes.len()));
             bytes = rest;
+            self.offset += part.len() as u64;
             if self.left > 0 {
                 self.take_content(part);
             } else {
@@ -75,11 +135,25 @@ impl Scan {
         Ok(())
     }
 
+    /// Advances to the next header, unless more of the current entry is needed.
+    fn skip_content(&mut self) {
+        if matches!(self.content, Content::Other) {
+            self.offset += std::mem::take(&mut self.left);
+        }
+    }
+
     fn take_content(&mut self, part: &[u8]) {
         self.left -= part.len() as u64;
-        let kept = match self.content {
+        let kept = match &self.content {
             Content::Manifest => &mut self.manifest,
             Content::Extensions => &mut self.extensions,
+            Content::Unread(name) => {
+                if let Some(entry) = self.entries.get_mut(name) {
+                    entry.first_byte = part[0];
+                }
+                self.content = Content::Other;
+                return;
+            }
             Content::Other => return,
         };
         // Both are text, so the zeros are padding.
@@ -96,16 +170,26 @@ impl Scan {
         let header = Header::from_byte_slice(&block);
         let large = PaxExtensions::new(&extensions).flatten().find(|it| it.key() == Ok("size"));
         let size = large.and_then(|it| it.value().ok()?.parse().ok()).or(header.entry_size().ok());
-        let padded = size.and_then(|size: u64| size.checked_next_multiple_of(BLOCK as u64));
-        self.left = padded.ok_or_else(|| incomplete("is not a tar file"))?;
-        let name =
-            String::from_utf8_lossy(&header.path_bytes()).trim_start_matches("./").to_owned();
+        let ends = |size: u64| {
+            let padded = size.checked_next_multiple_of(BLOCK as u64)?;
+            Some((self.offset.checked_add(size)?, self.offset.checked_add(padded)?))
+        };
+        let (data_end, end) = size.and_then(ends).ok_or_else(|| incomplete("is not a tar file"))?;
+        self.left = end - self.offset;
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let name = text(&header.path_bytes()).trim_start_matches("./").to_owned();
         self.content = match header.entry_type() {
             EntryType::XHeader => Content::Extensions,
-            _ if name == MANIFEST => Content::Manifest,
-            _ => Content::Other,
+            EntryType::GNULongName | EntryType::GNULongLink => Content::Other,
+            kind => {
+                let link = header.link_name_bytes().filter(|_| kind.is_symlink());
+                let (span, data) = (self.end..end, self.offset..data_end);
+                let entry = Entry { span, data, first_byte: 0, link: link.map(|it| text(&it)) };
+                self.entries.insert(name.clone(), entry);
+                self.end = end;
+                if name == MANIFEST { Content::Manifest } else { Content::Unread(name) }
+            }
         };
-        self.names.insert(name);
         Ok(())
     }
 
@@ -115,7 +199,7 @@ impl Scan {
             .map_err(|_| incomplete(&format!("has no readable {MANIFEST}")))?;
         let layers = images.iter().filter_map(|image| image["Layers"].as_array()).flatten();
         let files = layers.chain(images.iter().map(|image| &image["Config"]));
-        match files.filter_map(Value::as_str).find(|file| !self.names.contains(*file)) {
+        match files.filter_map(Value::as_str).find(|file| !self.entries.contains_key(*file)) {
             Some(file) => Err(incomplete(&format!("lacks {file}"))),
             None => Ok(()),
         }

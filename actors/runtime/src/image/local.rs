@@ -2,6 +2,7 @@
 
 use super::fault::pull_fault;
 use super::layer_check::check_layers;
+use super::partial_load::Id;
 use super::pull::STALL_TIMEOUT;
 use crate::engine::Engine;
 use crate::error::is_not_found;
@@ -14,6 +15,8 @@ use jaco_runtime_core::{PullFault, PullReason};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io;
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The repository of images that came from another node, each tagged with the digest of its pin. An
@@ -25,6 +28,9 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 
 /// The bytes of `docker save`.
 pub type Archive = BoxStream<'static, io::Result<Vec<u8>>>;
+
+/// Reads some ranges of a stored archive, which need not be possible, or with `None` all of it.
+pub type ArchiveReader = Arc<dyn Fn(Option<&[Range<u64>]>) -> Archive + Send + Sync>;
 
 impl Engine {
     /// The engine's own copy of an image, by reference, digest or id.
@@ -109,9 +115,9 @@ impl Engine {
     pub(super) async fn load_pinned(
         &self,
         digest: &str,
-        archive: Archive,
+        archive: &ArchiveReader,
     ) -> Result<(), PullFault> {
-        let names = self.load_images(check_layers(archive)).await?;
+        let names = self.load_needed(archive, Id::Any).await?;
         self.tag(&names[0], CACHE, &cache_tag(digest)).await
     }
 
@@ -119,9 +125,9 @@ impl Engine {
     pub async fn load_as(
         &self,
         reference: &str,
-        archive: Archive,
+        archive: &ArchiveReader,
     ) -> Result<EngineImage, PullFault> {
-        let id = match self.load_images(check_layers(archive)).await?.as_slice() {
+        let id = match self.load_needed(archive, Id::Stable).await?.as_slice() {
             [id] if id.starts_with("sha256:") => id.clone(),
             _ => {
                 let message = "it has names, or several images";

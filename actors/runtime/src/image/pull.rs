@@ -1,7 +1,7 @@
 //! Pulls images by digest. Replicas that need the same image share one pull.
 
 use super::fault::pull_fault;
-use super::local::Archive;
+use super::local::ArchiveReader;
 use super::login::with_logins;
 use super::resolve::not_pullable;
 use crate::engine::Engine;
@@ -53,7 +53,7 @@ pub trait ImageSources: fmt::Debug + Send + Sync {
         &'a self,
         image: &'a WantedImage,
         ask_peers: bool,
-    ) -> BoxFuture<'a, Result<Option<(Archive, u64)>, PullFault>>;
+    ) -> BoxFuture<'a, Result<Option<(ArchiveReader, u64)>, PullFault>>;
 }
 
 /// The progress of a pull.
@@ -241,9 +241,14 @@ impl Pull {
         };
         let progress = self.progress.clone();
         *lock_unpoisoned(&progress) = PullProgress { bytes_total, ..PullProgress::default() };
-        let archive = archive
-            .inspect_ok(move |bytes| lock_unpoisoned(&progress).bytes_done += bytes.len() as u64);
-        Some(self.engine.load_pinned(&self.image.pin.digest, archive.boxed()).await)
+        let counted: ArchiveReader = Arc::new(move |ranges| {
+            let progress = progress.clone();
+            let count = move |bytes: &Vec<u8>| {
+                lock_unpoisoned(&progress).bytes_done += bytes.len() as u64;
+            };
+            archive(ranges).inspect_ok(count).boxed()
+        });
+        Some(self.engine.load_pinned(&self.image.pin.digest, &counted).await)
     }
 
     async fn download(&self, logins: &[Login]) -> Outcome {

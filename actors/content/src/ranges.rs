@@ -1,0 +1,142 @@
+//! Reads ranges of content, and fetches only the chunks that they touch.
+
+use crate::calls::ChunkSizes;
+use crate::disk::Area;
+use crate::error::{Error, Result};
+use crate::store::Store;
+use crate::transfer::BATCH;
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use jaco_kit::task;
+use jaco_model::{ContentId, NodeId};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Content that is open for reading, wherever it is.
+#[derive(Clone, Debug)]
+pub struct RangeReader {
+    store: Arc<Store>,
+    id: ContentId,
+    chunks: Arc<[ContentId]>,
+    /// The size of each chunk. An older member does not report them.
+    sizes: Option<Arc<[usize]>>,
+    /// The member that has the chunks that this node lacks.
+    source: Option<NodeId>,
+}
+
+/// The wanted bytes of one chunk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Piece {
+    chunk: usize,
+    bytes: Range<usize>,
+}
+
+impl Store {
+    /// The plaintext of some content, wherever it is. It is fetched while it is read.
+    pub async fn stream(
+        self: Arc<Self>,
+        id: ContentId,
+    ) -> Result<BoxStream<'static, io::Result<Vec<u8>>>> {
+        Ok(self.reader(id).await?.read(None))
+    }
+
+    /// Opens content. No chunk is fetched yet.
+    pub async fn reader(self: Arc<Self>, id: ContentId) -> Result<RangeReader> {
+        let (source, index) = (self.fetch_for(&id, Duration::ZERO).await?, id.clone());
+        let chunks = self.on_disk(move |disk| disk.index(&index)).await?;
+        let sizes = match &source {
+            None => self.chunk_sizes(id.clone()).await,
+            Some(node) => self.call(node, ChunkSizes { chunk_sizes: id.clone() }).await,
+        };
+        let sizes = sizes.ok().filter(|it| it.len() == chunks.len()).map(Arc::from);
+        Ok(RangeReader { store: self, id, chunks: chunks.into(), sizes, source })
+    }
+
+    pub(crate) async fn chunk_sizes(&self, id: ContentId) -> Result<Vec<usize>> {
+        self.on_disk(move |disk| disk.index(&id)?.iter().map(|it| disk.chunk_size(it)).collect())
+            .await
+    }
+}
+
+impl RangeReader {
+    /// Returns the bytes of these ranges as far as the content has them, or without ranges all of
+    /// it. Only the latter works if the source is an older member.
+    pub fn read(&self, ranges: Option<&[Range<u64>]>) -> BoxStream<'static, io::Result<Vec<u8>>> {
+        let whole = |chunk| Piece { chunk, bytes: 0..usize::MAX };
+        let pieces: Vec<_> = match (ranges, &self.sizes) {
+            (None, _) => (0..self.chunks.len()).map(whole).collect(),
+            (Some(ranges), Some(sizes)) => ranges.iter().flat_map(|it| pieces(sizes, it)).collect(),
+            (Some(_), None) => {
+                return stream::iter([Err(io::ErrorKind::Unsupported.into())]).boxed();
+            }
+        };
+        let (fetcher, reader) = (self.clone(), self.clone());
+        // The next batch arrives while this one is read. It has a task of its own, because a
+        // download that waits for a slow reader would hold up all others.
+        let fetch = move |batch| tokio::spawn(task::connection(fetcher.clone().fetch(batch)));
+        let batches: Vec<_> = pieces.chunks(BATCH).map(<[Piece]>::to_vec).collect();
+        let fetched = stream::iter(batches).map(fetch).buffered(2);
+        let fetched = fetched.map(|it| it.map_err(io::Error::other)?.map_err(io::Error::other));
+        let pieces = fetched.map_ok(|batch| stream::iter(batch).map(Ok)).try_flatten();
+        pieces.and_then(move |piece| reader.clone().decrypt(piece)).boxed()
+    }
+
+    async fn fetch(self, batch: Vec<Piece>) -> Result<Vec<Piece>> {
+        let disk = self.store.disk().await?;
+        let chunks = batch.iter().map(|it| &self.chunks[it.chunk]);
+        let missing: Vec<_> = chunks.filter(|it| !disk.has_chunk(it)).cloned().collect();
+        let has_all = match &self.source {
+            _ if missing.is_empty() => true,
+            Some(node) => self.store.download_missing(node, &missing).await.is_ok(),
+            None => false,
+        };
+        if !has_all {
+            self.store.fetch(&self.id).await?;
+        }
+        Ok(batch)
+    }
+
+    async fn decrypt(self, piece: Piece) -> io::Result<Vec<u8>> {
+        let chunk = self.chunks[piece.chunk].clone();
+        let read = self.store.on_disk(move |disk| disk.read(Area::Chunks, &chunk)).await;
+        let mut bytes = read.map_err(io::Error::other)?;
+        if piece.bytes.end != usize::MAX && piece.bytes.end > bytes.len() {
+            return Err(io::Error::other(Error::Damaged(self.id)));
+        }
+        bytes.truncate(piece.bytes.end);
+        bytes.drain(..piece.bytes.start);
+        Ok(bytes)
+    }
+}
+
+/// Returns the pieces that make up a range of content with chunks of these sizes.
+fn pieces(sizes: &[usize], range: &Range<u64>) -> Vec<Piece> {
+    let (mut start, mut pieces) = (0, Vec::new());
+    for (chunk, &size) in sizes.iter().enumerate() {
+        let within = |offset: u64| offset.saturating_sub(start).min(size as u64) as usize;
+        let bytes = within(range.start)..within(range.end);
+        if !bytes.is_empty() {
+            pieces.push(Piece { chunk, bytes });
+        }
+        start += size as u64;
+    }
+    pieces
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pieces_of_any_range_are_its_bytes() {
+        let chunks = ["abc", "", "d", "efgh"];
+        let (sizes, whole) = (chunks.map(str::len), chunks.concat());
+        for (start, end) in (0..10).flat_map(|start| (start..10).map(move |end| (start, end))) {
+            let found = pieces(&sizes, &(start as u64..end as u64));
+            assert!(found.iter().all(|it| !it.bytes.is_empty()));
+            let text: String = found.into_iter().map(|it| &chunks[it.chunk][it.bytes]).collect();
+            assert_eq!(text, whole[start.min(8)..end.min(8)]);
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Loads an archive without the layers that the engine has (ADR 0030).
+//!
+//! The classic store does not open the file of a layer that it has. The containerd store accepts
+//! such an archive only with an OCI index, and also if it has the layers under another compression.
+//! The image then cannot be exported, so it counts only once the engine reports it as complete.
+
+use super::layer_check::{KEPT_MAX, check_layers, read_contents, read_range};
+use super::local::ArchiveReader;
+use super::trim::{self, Image, Trimmed, texts};
+use crate::engine::{ApiVersion, Engine};
+use bollard::query_parameters::RemoveImageOptions;
+use futures_util::{StreamExt, stream};
+use jaco_runtime_core::PullFault;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use tokio::sync::{Mutex, OnceCell};
+
+/// The first version that reports whether an image has all its blobs: Docker Engine 28.
+const REPORTS_BLOBS: ApiVersion = ApiVersion::v1(48);
+/// The newest images that are searched for layers.
+const IMAGES_MAX: usize = 128;
+
+/// The facts about an engine's images that do not change while it runs.
+#[derive(Debug, Default)]
+pub(crate) struct ImageFacts {
+    store: OnceCell<ImageStore>,
+    /// The diff ids of the listed images, by image id.
+    layers: Mutex<BTreeMap<String, Vec<String>>>,
+}
+
+#[derive(Debug)]
+enum ImageStore {
+    Classic,
+    Containerd { arch: String },
+}
+
+/// The id that a loaded image may have in the containerd store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Id {
+    /// The same after each load of the archive.
+    Stable,
+    /// Any. An image that may be incomplete then gets one that no pin has.
+    Any,
+}
+
+impl Engine {
+    /// Like [`Engine::load_images`], but reads as little of the archive as the engine allows.
+    pub(super) async fn load_needed(
+        &self,
+        archive: &ArchiveReader,
+        id: Id,
+    ) -> Result<Vec<String>, PullFault> {
+        let (mut loaded, mut incomplete) = (None, None);
+        for Trimmed { ranges, tail } in self.attempts(archive, id).await.unwrap_or_default() {
+            let bytes = archive(Some(&ranges)).chain(stream::iter([Ok(tail)])).boxed();
+            match self.load_images(bytes).await {
+                Ok(names) if self.is_complete(&names[0]).await => {
+                    loaded = Some(names);
+                    break;
+                }
+                Ok(mut names) => incomplete = names.pop(),
+                Err(fault) => tracing::info!(fault.message, "a part of an image did not load"),
+            }
+        }
+        let outcome = match loaded {
+            Some(names) => Ok(names),
+            None => self.load_images(check_layers(archive(None))).await,
+        };
+        // Until here it has kept the new layers unpacked.
+        if let Some(id) = incomplete.filter(|id| !outcome.as_ref().is_ok_and(|it| it.contains(id)))
+            && self.inspect_image(&id).await.is_ok_and(|it| texts(&it["RepoTags"]).is_empty())
+        {
+            let _ = self.command_client().remove_image(&id, None::<RemoveImageOptions>, None).await;
+        }
+        outcome
+    }
+
+    /// Returns the archives to try before the whole one.
+    async fn attempts(&self, archive: &ArchiveReader, id: Id) -> Option<Vec<Trimmed>> {
+        let (store, contents) = (self.image_store().await?, read_contents(archive).await?);
+        let config = trim::find_config(&contents).filter(|it| it.end - it.start <= KEPT_MAX as u64);
+        let config = read_range(archive, config?).await?;
+        let image = Image::new(&contents, &config)?;
+        let known = self.known_layers(&image).await?;
+        let ImageStore::Containerd { arch } = store else {
+            return (known > 0).then(|| vec![image.without(known)]);
+        };
+        // The archive may have further platforms, which its `manifest.json` does not list.
+        if self.api() < REPORTS_BLOBS || *arch != image.arch {
+            return None;
+        }
+        // A failed attempt reads the new layers in vain.
+        let short = image.is_much(known).then(|| match image.has_index() && id == Id::Stable {
+            true => Some(image.without(known)),
+            false => image.with_new_index(known),
+        });
+        // Without an index, the engine would pick the blobs and so the id by what it happens to have.
+        let whole = (!image.has_index()).then(|| image.with_new_index(0));
+        Some([short, whole].into_iter().flatten().flatten().collect())
+    }
+
+    /// Returns the number of leading layers that the engine has.
+    async fn known_layers(&self, image: &Image<'_>) -> Option<usize> {
+        let mut layers = self.image_facts().layers.lock().await;
+        let (listed, mut earlier) =
+            (self.get("/images/json").await.ok()?, std::mem::take(&mut *layers));
+        for id in listed.as_array()?.iter().take(IMAGES_MAX).filter_map(|it| it["Id"].as_str()) {
+            let diff_ids = match earlier.remove(id).filter(|it| !it.is_empty()) {
+                Some(diff_ids) => diff_ids,
+                None => {
+                    texts(&self.inspect_image(id).await.unwrap_or_default()["RootFS"]["Layers"])
+                }
+            };
+            layers.insert(id.to_owned(), diff_ids);
+        }
+        Some(layers.values().map(|it| image.shared_layers(it)).max().unwrap_or_default())
+    }
+
+    async fn is_complete(&self, id: &str) -> bool {
+        let Some(ImageStore::Containerd { arch }) = self.image_store().await else { return true };
+        let image = self.get_with(&format!("/images/{id}/json"), "?manifests=1").await;
+        let is_own = |it: &&Value| it["ImageData"]["Platform"]["architecture"] == *arch;
+        let image = image.unwrap_or_default();
+        image["Manifests"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(is_own)
+            .any(|it| it["Available"] == true)
+    }
+
+    async fn image_store(&self) -> Option<&ImageStore> {
+        let query = async || {
+            let driver = self.get("/info").await?["DriverStatus"].to_string();
+            if !driver.contains("io.containerd.snapshotter") {
+                return Ok::<_, bollard::errors::Error>(ImageStore::Classic);
+            }
+            let arch = self.query_client().version().await?.arch.unwrap_or_default();
+            Ok(ImageStore::Containerd { arch })
+        };
+        self.image_facts().store.get_or_try_init(query).await.ok()
+    }
+}
