@@ -57,6 +57,6 @@ pub use run::Run;
 pub use runbook::Runbook;
 pub use runs::run_id;
 pub use stack::{Stack, checked, probe, quick_update, resident};
-pub use stock_images::{import_postgres, import_python, import_script, import_stock_images};
+pub use stock_images::{import_python, import_script, import_stock_images};
 pub use traffic::{import_client, served_stack, without_failed_requests};
 pub use writers::{WriteLog, with_writers};

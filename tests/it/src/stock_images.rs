@@ -1,140 +1,36 @@
 //! Images called `nginx:stable` and `postgres:15`, and one with Python, made from Debian's packages.
 
-use crate::{Cluster, Run};
-use anyhow::{Context, Result};
-use jaco_lab::{Program, alembic_packages};
+use crate::Cluster;
+use anyhow::Result;
+use jaco_lab::ImageFiles;
 use serde_json::json;
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
-
-/// The part of the official entrypoint that the examples need.
-const POSTGRES_ENTRYPOINT: &str = r#"set -e
-[ "$1" = postgres ] || exec "$@"
-as="setpriv --reuid 999 --regid 999 --clear-groups"
-chown 999:999 "$PGDATA" /var/run/postgresql
-if [ ! -f "$PGDATA/PG_VERSION" ]; then
-    $as initdb --no-sync --pwfile="$POSTGRES_PASSWORD_FILE"
-    echo "host all all all scram-sha-256" >>"$PGDATA/pg_hba.conf"
-    cat /docker-entrypoint-initdb.d/*.sql | $as postgres --single -j postgres
-fi
-exec $as postgres -h '*'
-"#;
 
 const PYTHON_ENVIRONMENT: [&str; 2] = ["PATH=/usr/bin", "PYTHONPATH=/site"];
 
-/// Directories that no test needs.
-const NEEDLESS: [&str; 3] = ["man", "__pycache__", "test"];
-
-#[derive(Default)]
-struct Image(BTreeMap<String, Vec<u8>>);
-
-impl Image {
-    fn add_program(&mut self, package: &str, name: &str) -> Result<Program> {
-        let program = Program::fetch(package, name)?;
-        program.files()?.iter().try_for_each(|(inside, source)| self.add(inside, source))?;
-        Ok(program)
-    }
-
-    fn add(&mut self, inside: &Path, source: &Path) -> Result<()> {
-        if source.is_file() {
-            self.0.insert(inside.display().to_string(), fs::read(source)?);
-        } else if source.is_dir() && !NEEDLESS.iter().any(|it| source.ends_with(it)) {
-            for entry in fs::read_dir(source)?.flatten() {
-                self.add(&inside.join(entry.file_name()), &entry.path())?;
-            }
-        }
-        Ok(())
-    }
-
-    fn with_texts(self, texts: &[(&str, &str)]) -> Vec<(String, Vec<u8>)> {
-        let users = [
-            ("etc/passwd", "root:x:0:0::/:\npostgres:x:999:999::/:\nnobody:x:65534:65534::/:\n"),
-            ("etc/group", "root:x:0:\nnogroup:x:65534:\n"),
-        ];
-        self.0
-            .into_iter()
-            .chain(texts.iter().chain(&users).map(|(path, text)| ((*path).into(), (*text).into())))
-            .collect()
-    }
-}
-
 /// Imports nginx and PostgreSQL on every host.
 pub fn import_stock_images(c: &Cluster) -> Result<()> {
-    let mut nginx = Image::default();
-    nginx.add_program("nginx", "nginx")?;
+    let nginx = ImageFiles::program("nginx", "nginx")?;
     let files = nginx.with_texts(&[("var/lib/nginx/.keep", ""), ("run/.keep", "")]);
     c.lab().import_image_everywhere(
         &files,
         &json!({ "Cmd": ["nginx", "-g", "daemon off;"] }),
         "nginx:stable",
     )?;
-    import_postgres(c)
-}
-
-/// Imports PostgreSQL on every host.
-pub fn import_postgres(c: &Cluster) -> Result<()> {
-    let mut postgres = Image::default();
-    for (package, names) in [
-        ("postgresql", "initdb psql pg_dump pg_isready"),
-        ("coreutils", "cat chown sleep stat"),
-        ("util-linux", "setpriv"),
-    ] {
-        names.split(' ').try_for_each(|name| postgres.add_program(package, name).map(drop))?;
-    }
-    postgres.add(Path::new("bin/sh"), Path::new("/bin/dash"))?;
-    // <root>/usr/lib/postgresql/<version>/bin/postgres
-    let server = postgres.add_program("postgresql", "postgres")?;
-    let above = |steps| server.path().ancestors().nth(steps).context("PostgreSQL's directory");
-    let (root, version) = (above(6)?, above(2)?.strip_prefix(above(3)?)?.display());
-    let lib = format!("usr/lib/postgresql/{version}");
-    for path in [
-        format!("usr/share/postgresql/{version}"),
-        format!("{lib}/lib/plpgsql.so"),
-        format!("{lib}/lib/dict_snowball.so"),
-    ] {
-        postgres.add(Path::new(&path), &root.join(&path))?;
-    }
-    let config = json!({
-        "Entrypoint": ["sh", "/entrypoint"],
-        "Cmd": ["postgres"],
-        "Env": [format!("PATH=/{lib}/bin:/usr/bin:/bin"), "PGDATA=/var/lib/postgresql/data"],
-        "Volumes": { "/var/lib/postgresql/data": {} },
-        "StopSignal": "SIGINT",
-    });
-    let files = postgres.with_texts(&[
-        ("entrypoint", POSTGRES_ENTRYPOINT),
-        ("var/run/postgresql/.keep", ""),
-        ("usr/share/zoneinfo/.keep", ""),
-    ]);
-    c.lab().import_image_everywhere(&files, &config, "postgres:15")
+    c.lab().import_postgres()
 }
 
 /// Imports Python with Alembic on every host, in place of the image of `docs/examples/notes`.
 pub fn import_python(c: &Cluster, tag: &str) -> Result<()> {
     let config = json!({ "Env": PYTHON_ENVIRONMENT });
-    c.lab().import_image_everywhere(&python()?.with_texts(&[]), &config, tag)
+    c.lab().import_image_everywhere(&ImageFiles::python()?.with_texts(&[]), &config, tag)
 }
 
 /// Like [`import_python`], with `script` as the entrypoint.
 pub fn import_script(c: &Cluster, tag: &str, script: &str) -> Result<()> {
     let config = json!({ "Env": PYTHON_ENVIRONMENT, "Entrypoint": ["python3", "/main.py"] });
-    c.lab().import_image_everywhere(&python()?.with_texts(&[("main.py", script)]), &config, tag)
-}
-
-fn python() -> Result<Image> {
-    let mut image = Image::default();
-    // Python's modules for hashes and TLS load its libraries.
-    image.add_program("openssl", "openssl")?;
-    let python = image.add_program("python3", "python3")?;
-    let query = "import sysconfig; print(sysconfig.get_path('stdlib'))";
-    let library = Run::of(python.command().args(["-c", query]))?.exits(0)?.stdout;
-    let library = Path::new(library.trim());
-    image.add(library.strip_prefix("/")?, library)?;
-    image.add(Path::new("site"), &alembic_packages()?)?;
-    // The files for compilers are large, and the packages' extensions are optional.
-    image.0.retain(|path, _| {
-        !(path.contains("/config-") || path.starts_with("site/") && path.ends_with(".so"))
-    });
-    Ok(image)
+    c.lab().import_image_everywhere(
+        &ImageFiles::python()?.with_texts(&[("main.py", script)]),
+        &config,
+        tag,
+    )
 }

@@ -8,7 +8,7 @@ mod swarm;
 use std::fs;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Runbook, import_postgres, import_script};
+use jaco_it::{Cluster, Runbook, import_script};
 
 const ALL: [usize; 3] = [0, 1, 2];
 const PROJECT: &str = "/srv/shop";
@@ -16,7 +16,7 @@ const PASSWORD: &str = "correct-horse-battery";
 
 /// Imports the application's images, as if each host had pulled them.
 fn prepare_hosts(c: &Cluster) -> Result<Runbook> {
-    import_postgres(c)?;
+    c.lab().import_postgres()?;
     import_script(c, "shop:1", include_str!("shop.py"))?;
     Runbook::in_project(c, PROJECT)
 }
