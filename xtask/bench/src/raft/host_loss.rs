@@ -13,12 +13,14 @@ use super::failover::Cluster;
 use super::jaco::Jaco;
 use super::members::swarm_comparison;
 use super::swarm::{Swarm, probe_image};
-use crate::measure::{percentile, sleep, stopwatch};
+use crate::measure::{median, percentile, sleep, stopwatch};
 use crate::{Figure, Goal, Reporter};
 
 pub(super) const METHOD: &str = "Three nodes run three replicas without a health check. Hosts \
-    with a replica fail in turn: link down, SIGKILL, freeze, reboot and power loss. The API and \
-    the engines are polled every 50 ms. Swarm gets its own number of failures (`--peer-losses`).";
+    with a replica fail in turn, alternately the leader and a follower: link down, SIGKILL, \
+    freeze, reboot and power loss. The API and the engines are polled every 50 ms. Swarm has no \
+    restart delay and its default heartbeat of 5 s, which `bench compare` shortens to 1 s. It \
+    gets its own number of failures (`--peer-losses`).";
 
 pub(super) const PAIR_METHOD: &str = "In a cluster of two, the node that does not vote runs all \
     three replicas and fails in five ways: link down, SIGKILL, freeze, reboot and power loss.";
@@ -76,30 +78,44 @@ struct Times {
     serving: Duration,
 }
 
+/// One failure in a cluster of three.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    was_leader: bool,
+    times: Times,
+}
+
 pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let ours = bench.jaco.as_deref().map(|binary| measure_jaco(bench, binary)).transpose()?;
     let theirs = measure_swarm(bench)?;
-    let count = ours.as_ref().unwrap_or(&theirs).len();
-    for part in [0.5, 0.99] {
-        let of = |times: &[Times], pick: fn(&Times) -> Duration| {
-            percentile(&mut times.iter().map(pick).collect::<Vec<_>>(), part).as_secs_f64()
+    // Swarm takes far longer without its leader, so one figure would describe neither role.
+    for (role, was_leader) in [("follower", false), ("leader", true)] {
+        let serving = |samples: &[Sample]| {
+            let of_role = samples.iter().filter(|one| one.was_leader == was_leader);
+            median(&mut of_role.map(|one| one.times.serving.as_secs_f64()).collect::<Vec<_>>())
         };
-        let name = |what| format!("{what}, p{} of {count}", part * 100.0);
-        let serving = |times: &[Times]| of(times, |one| one.serving);
-        let what = name("host lost until its replicas serve elsewhere");
         reporter.record(&swarm_comparison(
-            what,
+            format!("{role} lost until its replicas serve elsewhere, median"),
             ours.as_deref().map(serving),
             serving(&theirs),
             Goal::AtMost(7.0),
         ))?;
-        let Some(ours) = &ours else { continue };
+    }
+    let Some(ours) = &ours else { return Ok(()) };
+    for part in [0.5, 0.99] {
+        let of = |pick: fn(&Times) -> Duration| {
+            percentile(&mut ours.iter().map(|one| pick(&one.times)).collect::<Vec<_>>(), part)
+                .as_secs_f64()
+        };
+        let name = |what| format!("{what}, p{} of {}", part * 100.0, ours.len());
+        let serving = of(|one| one.serving);
         reporter.record(&seconds(
-            name("host lost until detected"),
-            of(ours, |one| one.detected),
-            5.0,
+            name("host lost until its replicas serve elsewhere"),
+            serving,
+            7.0,
         ))?;
-        let started = of(ours, |one| one.running.saturating_sub(one.detected));
+        reporter.record(&seconds(name("host lost until detected"), of(|one| one.detected), 5.0))?;
+        let started = of(|one| one.running.saturating_sub(one.detected));
         reporter.record(&seconds(
             name("detected until its replicas run elsewhere"),
             started,
@@ -130,19 +146,23 @@ fn seconds(name: String, value: f64, goal: f64) -> Figure {
     Figure { name: name.into(), value, unit: "s", peer: None, goal: Goal::AtMost(goal) }
 }
 
-fn measure_swarm(bench: &Bench) -> Result<Vec<Times>> {
+fn measure_swarm(bench: &Bench) -> Result<Vec<Sample>> {
     let hosts = bench.hosts(HOSTS)?;
     let mut swarm = Swarm::start(hosts)?;
     let service = json!({
         "Name": "web",
-        "TaskTemplate": { "ContainerSpec": { "Image": probe_image(&hosts[0])? } },
+        "TaskTemplate": {
+            "ContainerSpec": { "Image": probe_image(&hosts[0])? },
+            // By default, a replacement waits for 5 s.
+            "RestartPolicy": { "Condition": "any", "Delay": 0 },
+        },
         "Mode": { "Replicated": { "Replicas": HOSTS } },
     });
     hosts[0].engine().post("/services/create", &service)?;
     losses(bench, &mut swarm, bench.peer_losses)
 }
 
-fn measure_jaco(bench: &Bench, binary: &Path) -> Result<Vec<Times>> {
+fn measure_jaco(bench: &Bench, binary: &Path) -> Result<Vec<Sample>> {
     losses(bench, &mut start_web(binary, bench.hosts(HOSTS)?)?, bench.losses)
 }
 
@@ -157,17 +177,24 @@ pub(super) fn start_web(binary: &Path, hosts: &[Host]) -> Result<Jaco> {
     Ok(jaco)
 }
 
-/// Fails the hosts that have a replica in turn, including the leader.
-fn losses<O: Orchestrator>(bench: &Bench, cluster: &mut O, count: u32) -> Result<Vec<Times>> {
+/// Fails the hosts that have a replica in turn, and prefers the leader every other time.
+fn losses<O: Orchestrator>(bench: &Bench, cluster: &mut O, count: u32) -> Result<Vec<Sample>> {
     let hosts = bench.hosts(HOSTS)?;
     let (mut all, mut last) = (Vec::new(), HOSTS - 1);
-    for (_, loss) in (0..count).zip(LOSSES.into_iter().cycle()) {
+    for (number, loss) in (0..count).zip(LOSSES.into_iter().cycle()) {
         wait("all replicas", || {
             Ok(cluster.healthy_leader().is_some() && running::<O>(hosts)? == HOSTS)
         })?;
         let has_one = |host: &usize| running::<O>([&hosts[*host]]).is_ok_and(|count| count > 0);
-        last = (1..=HOSTS).map(|step| (last + step) % HOSTS).find(has_one).context("no replica")?;
-        all.push(fail_host(bench, cluster, last, loss)?);
+        let leader =
+            until_every("a leader", LIMIT, POLL_INTERVAL, || Ok(cluster.healthy_leader()))?;
+        let in_turn = (1..=HOSTS).map(|step| (last + step) % HOSTS).filter(has_one);
+        let has_other_role = |host: &usize| (*host == leader) != (number % 2 == 0);
+        last = in_turn.min_by_key(has_other_role).context("no replica")?;
+        all.push(Sample {
+            was_leader: last == leader,
+            times: fail_host(bench, cluster, last, loss)?,
+        });
     }
     Ok(all)
 }
