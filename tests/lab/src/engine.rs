@@ -114,6 +114,8 @@ fn start_daemon(host: &HostLayout, program: &str, args: &[String]) -> Result<()>
         .args(inner.get_args())
         .args(args)
         .env_remove("NOTIFY_SOCKET")
+        // Otherwise Swarm tries to pull before it starts a task, and a lab reaches no registry.
+        .env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1")
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)

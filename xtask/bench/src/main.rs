@@ -12,6 +12,7 @@
 
 mod access;
 mod bare;
+mod compare;
 mod dashboard;
 mod images;
 mod ingress;
@@ -51,6 +52,7 @@ struct Bench {
 enum Suite {
     SingleNode(single_node::SingleNode),
     Access(access::Access),
+    Compare(compare::Compare),
     Dashboard(dashboard::Dashboard),
     Files(access::Files),
     Images(images::Images),
@@ -69,6 +71,7 @@ fn main() -> ExitCode {
     let outcome = match suite {
         Suite::SingleNode(suite) => suite.run(write),
         Suite::Access(suite) => suite.run(write),
+        Suite::Compare(suite) => suite.run(write),
         Suite::Dashboard(suite) => suite.run(write),
         Suite::Files(suite) => suite.run(write),
         Suite::Images(suite) => suite.run(write),
@@ -95,6 +98,12 @@ fn exec_release_build() -> Result<ExitCode> {
     Err(error).context("cannot start the release build")
 }
 
+/// Returns the binary of `--jaco`, or builds the release.
+fn given_or_release(jaco: Option<PathBuf>) -> Result<PathBuf> {
+    let release = Artifact { package: "jaco", is_static: true, is_release: true };
+    jaco.map_or_else(|| build_binary(release), Ok)
+}
+
 /// Runs `measure` on a new lab with the probe image. Builds a release binary if `jaco` is `None`.
 fn on_lab(
     name: &str,
@@ -103,8 +112,7 @@ fn on_lab(
     measure: impl FnOnce(&Path, &[Host]) -> Result<()>,
 ) -> Result<()> {
     ensure_tools()?;
-    let release = Artifact { package: "jaco", is_static: true, is_release: true };
-    let jaco = jaco.map_or_else(|| build_binary(release), Ok)?;
+    let jaco = given_or_release(jaco)?;
     let lab = Lab::up(LabOptions::new(name, hosts))?;
     lab.import_probe_everywhere(&probe_binary()?, PROBE_IMAGE)?;
     measure(&jaco, lab.hosts()).and(lab.down())

@@ -52,9 +52,9 @@ impl HttpProtocol {
 
 /// The result of a throughput run.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rate {
+pub(crate) struct Rate {
     pub(super) requests: f64,
-    pub(super) per_second: f64,
+    pub(crate) per_second: f64,
 }
 
 /// Measures throughput with closed-loop clients. `script` is a wrk script that generates the
@@ -187,7 +187,7 @@ fn number(text: &str, pattern: &str) -> Option<f64> {
     word?.parse().ok()
 }
 
-fn parse_wrk(text: &str) -> Result<Rate> {
+pub(crate) fn parse_wrk(text: &str) -> Result<Rate> {
     let is_clean = !text.contains("Non-2xx") && !text.contains("Socket errors");
     ensure!(is_clean, "some requests failed: {text}");
     let requests = number(text, " requests in").context("no number of requests")?;

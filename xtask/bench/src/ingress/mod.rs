@@ -5,7 +5,7 @@
 //! child process.
 
 mod idle;
-mod load;
+pub(crate) mod load;
 mod ports;
 mod proxies;
 mod proxy_process;

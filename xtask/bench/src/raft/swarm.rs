@@ -1,4 +1,4 @@
-//! Runs Docker Swarm on lab hosts, for comparing joins, failover and rollouts.
+//! Runs Docker Swarm on lab hosts, for comparing joins, failover, rollouts and whole stacks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -53,6 +53,13 @@ impl Swarm {
             swarm.joins.push(took);
         }
         Ok(swarm)
+    }
+
+    /// Sets the heartbeat to 1 s, so that a node is down after 3 s instead of 15 s. A node adopts
+    /// the new period at its next heartbeat.
+    pub(crate) fn shorten_heartbeat(&self) -> Result<()> {
+        let host = self.hosts.first().context("a swarm without hosts")?;
+        host.run_docker(&["swarm", "update", "--dispatcher-heartbeat", "1s"])
     }
 }
 

@@ -1,0 +1,131 @@
+//! Takes one stack on one system through its start, a load, an edit and the loss of a host.
+//!
+//! The engines and the front decide when a step has ended, never the system's own report.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use jaco_lab::{EngineRelease, Host, Lab, LabOptions};
+
+use super::client::{Client, Disruption};
+use super::stack::{NEW, OLD, Stack, VERSION_LABEL};
+use super::system::{Kind, System};
+use crate::measure::{sleep, timed};
+use crate::raft::host_loss::{count, wait};
+use crate::{Figure, Goal};
+
+/// Longer than the `monitor` window of both orchestrators, and than Swarm's default heartbeat.
+const BETWEEN: Duration = Duration::from_secs(6);
+
+/// An old replica among three escapes this many requests with a chance of 0.03 %.
+const IN_A_ROW: usize = 20;
+
+struct Trial<'a> {
+    stack: Stack,
+    system: System<'a>,
+    hosts: &'a [Host],
+    client: Client,
+    domains: Vec<String>,
+}
+
+/// Returns the system's figures. Each trial has new engines, so none inherits memory or rules.
+pub(super) fn run(stack: Stack, kind: Kind, jaco: &Path) -> Result<Vec<Figure>> {
+    // Health checks need Engine 25 for `start_interval`.
+    let engines = vec![EngineRelease::V28; kind.hosts().into()];
+    let lab = Lab::up(LabOptions::new("bench-compare", kind.hosts()).with_engines(&engines))?;
+    stack.import_images(&lab)?;
+    let hosts = lab.hosts();
+    let system = System::start(kind, jaco, hosts)?;
+    let client = Client::of(&hosts[0]);
+    let figures = Trial { stack, system, hosts, client, domains: stack.domains() }.measure()?;
+    eprintln!("{} on {}:", stack.name(), kind.name());
+    figures.iter().for_each(|figure| eprintln!("{}", figure.summary()));
+    lab.down()?;
+    Ok(figures)
+}
+
+impl Trial<'_> {
+    fn measure(self) -> Result<Vec<Figure>> {
+        let figure = |name: &'static str, value, unit| Figure::new(name, value, unit, Goal::None);
+        let mut figures = vec![figure("time to running", self.start()?.as_secs_f64(), "s")];
+        sleep(BETWEEN);
+        let memory = self.system.memory_mb()?;
+        figures.push(figure("memory of engine, orchestrator and front, per host", memory, "MB"));
+        // One small service would measure the same path as the site.
+        if self.stack != Stack::Services {
+            let rate = self.client.throughput(&self.domains[0])?;
+            figures.push(figure("requests through the front", rate, "1/s"));
+        }
+        let (took, disruption) = self.edit()?;
+        figures.push(figure("edit to running", took.as_secs_f64(), "s"));
+        figures.extend(request_figures("during the update", disruption));
+        // No system can replace a database whose only copy is on the lost host.
+        if self.stack != Stack::App && self.hosts.len() > 1 {
+            let (took, disruption) = self.lose_host()?;
+            figures.push(figure("lost host to running elsewhere", took.as_secs_f64(), "s"));
+            figures.extend(request_figures("after the loss", disruption));
+        }
+        Ok(figures)
+    }
+
+    fn start(&self) -> Result<Duration> {
+        let (took, ()) = timed(|| {
+            self.system.deploy(self.stack, OLD)?;
+            self.wait_until_complete(self.hosts)
+        })?;
+        Ok(took)
+    }
+
+    /// The time ends when only the new version responds. The requests go on until the old
+    /// containers have stopped.
+    fn edit(&self) -> Result<(Duration, Disruption)> {
+        let new = format!("VERSION={NEW}");
+        self.client.during(&self.domains[..1], || {
+            let (took, ()) = timed(|| {
+                self.system.deploy(self.stack, NEW)?;
+                wait("the new version", || {
+                    Ok(running(self.hosts, &[NEW])? == self.stack.edited()
+                        && (0..IN_A_ROW).all(|_| self.client.finds(&self.domains[0], &new)))
+                })
+            })?;
+            self.wait_until_complete(self.hosts)?;
+            Ok(took)
+        })
+    }
+
+    /// Cuts off the last host, which is neither the leader nor the client's front.
+    fn lose_host(&self) -> Result<(Duration, Disruption)> {
+        let (lost, survivors) = self.hosts.split_last().context("a lab without hosts")?;
+        self.system.prepare_for_loss()?;
+        sleep(BETWEEN);
+        let share = running(std::slice::from_ref(lost), &[OLD, NEW])?;
+        eprintln!("{} has {share} of {} containers", lost.name(), self.stack.containers());
+        ensure!(share > 0, "the host to lose runs nothing");
+        self.client.during(&self.domains, || {
+            lost.link_down()?;
+            Ok(timed(|| self.wait_until_complete(survivors))?.0)
+        })
+    }
+
+    /// Waits until `hosts` run exactly the stack's containers, and each domain responds.
+    fn wait_until_complete(&self, hosts: &[Host]) -> Result<()> {
+        wait("all containers", || Ok(running(hosts, &[OLD, NEW])? == self.stack.containers()))?;
+        let responds = |domain: &String| wait(domain, || Ok(self.client.finds(domain, "VERSION=")));
+        self.domains.iter().try_for_each(responds)
+    }
+}
+
+/// Counts the running containers of these versions of the stack's own image.
+fn running(hosts: &[Host], versions: &[&str]) -> Result<usize> {
+    let on = |host: &Host| {
+        let containers = host.engine().get("/containers/json")?;
+        Ok(count(&containers, |one| versions.iter().any(|it| one["Labels"][VERSION_LABEL] == *it)))
+    };
+    hosts.iter().map(on).sum()
+}
+
+fn request_figures(when: &str, disruption: Disruption) -> [Figure; 2] {
+    [("failed requests", disruption.failed), ("responses later than 1 s", disruption.slow)]
+        .map(|(what, count)| Figure::new(format!("{what} {when}"), count as f64, "", Goal::None))
+}
