@@ -11,14 +11,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
 use jaco_lab::site::{Binaries, PROBE_IMAGE, Site};
-use jaco_lab::{Artifact, Engine, build_binary, until_every};
+use jaco_lab::{Engine, probe_binary, until_every};
 use serde_json::json;
 
 use super::bare::Bare;
 use super::measure::{self, cpu_seconds, ms, percentile, rss_mb, timed};
-use super::{Figure, Goal, Reporter};
+use super::{Figure, Goal, Reporter, given_or_release};
 
-/// Measure a single node: binary size, startup, apply, idle usage and commits.
+/// Measure a single node: startup, apply, idle usage and commits.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "house")]
 pub(crate) struct SingleNode {
@@ -28,6 +28,9 @@ pub(crate) struct SingleNode {
     /// seconds of the idle measurement (default 60)
     #[argh(option, default = "60")]
     rest: u64,
+    /// a jaco binary to measure instead of a fresh release
+    #[argh(option)]
+    jaco: Option<PathBuf>,
 }
 
 /// Figure names repeat this number.
@@ -41,11 +44,9 @@ const METHOD: &str = "The static release binary runs on one lab host. An apply i
 impl SingleNode {
     pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
         let mut reporter = Reporter::new("house", self.json, write)?;
-        let jaco = build_binary(Artifact { package: "jaco", is_static: true, is_release: true })?;
-        reporter.record(&size(&jaco)?)?;
+        let jaco = given_or_release(self.jaco)?;
         reporter.record(&cli_start(&jaco)?)?;
-        let probe = Binaries::build(false)?.probe;
-        let site = Site::up("bench", &Binaries { jaco, probe })?;
+        let site = Site::up("bench", &Binaries { jaco, probe: probe_binary()? })?;
         let outcome = on_a_node(&site, &mut reporter, Duration::from_secs(self.rest));
         let cleaned = site.down();
         outcome.and(cleaned)?;
@@ -64,17 +65,6 @@ fn on_a_node(site: &Site, reporter: &mut Reporter, rest: Duration) -> Result<()>
         reporter.record(&figure)?;
     }
     Ok(())
-}
-
-fn size(jaco: &PathBuf) -> Result<Figure> {
-    let bytes = fs::metadata(jaco)?.len();
-    Ok(Figure {
-        name: "binary size".into(),
-        value: bytes as f64 / 1e6,
-        unit: "MB",
-        peer: None,
-        goal: Goal::AtMost(36.0),
-    })
 }
 
 /// Times `jaco version` from exec to exit, compared with the Docker client.

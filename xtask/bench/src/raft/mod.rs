@@ -26,7 +26,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use argh::FromArgs;
 use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::{Artifact, Lab, LabOptions, build_binary, ensure_tools, probe_binary};
+use jaco_lab::{Lab, LabOptions, ensure_tools, probe_binary};
 
 use super::{PartSpec, Reporter};
 
@@ -133,9 +133,7 @@ impl Raft {
             bail!("--voters must be 1, 3 or 5, not {odd}");
         }
         let reporter = Reporter::new("raft", self.json, write)?;
-        let built =
-            || build_binary(Artifact { package: "jaco", is_static: true, is_release: true });
-        let jaco = if self.peers_only { None } else { Some(self.jaco.map_or_else(built, Ok)?) };
+        let jaco = if self.peers_only { None } else { Some(crate::given_or_release(self.jaco)?) };
         let probe = probe_binary()?;
         let bench = Bench {
             lab: Lab::up(LabOptions::new("bench-raft", HOSTS))?,

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::{Artifact, build_binary, until};
+use jaco_lab::until;
 use serde_json::{Value, json};
 
 use crate::netns::{ChildGuard, Netns};
@@ -78,9 +78,7 @@ struct Keys {
 impl Tunnels {
     /// Creates the hosts and tunnels. Builds a release binary if `jaco` is `None`.
     pub(super) fn open(jaco: Option<PathBuf>) -> Result<Tunnels> {
-        let built =
-            || build_binary(Artifact { package: "jaco", is_static: true, is_release: true });
-        let jaco = fs::canonicalize(jaco.map_or_else(built, Ok)?)?;
+        let jaco = fs::canonicalize(crate::given_or_release(jaco)?)?;
         let go = Program::fetch("wireguard-go", "wireguard-go")?;
         let wg = Program::fetch("wireguard-tools", "wg")?;
         let hosts = [Netns::new()?, Netns::new()?];
