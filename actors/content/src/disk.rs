@@ -2,6 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::keys::{DataKeys, DecryptError, HEADER, OVERHEAD};
+use crate::prefixes::Prefixes;
 use crate::uploads::ChunkOwner;
 use jaco_archive::chunk_id;
 use jaco_kit::Clock;
@@ -49,11 +50,12 @@ pub(crate) struct Disk {
     pub(crate) keys: DataKeys,
     /// False while a restore fills the store, which syncs once at its end.
     pub(crate) syncs: bool,
+    pub(crate) prefixes: Prefixes,
 }
 
 impl Disk {
     pub(crate) fn new(data_dir: &Path, keys: DataKeys) -> Disk {
-        Disk { root: data_dir.join("content"), keys, syncs: true }
+        Disk { root: data_dir.join("content"), keys, syncs: true, prefixes: Prefixes::default() }
     }
 
     pub(crate) fn add_chunk(&self, name: &ContentId, bytes: &[u8]) -> Result<()> {
@@ -70,19 +72,25 @@ impl Disk {
         self.read(Area::Chunks, name).is_ok() && self.touch(Area::Chunks, name)
     }
 
+    /// Like [`Disk::reuse_chunk`], but does not decrypt again what this daemon has joined into large
+    /// content. The next reader removes such a chunk if it is damaged.
+    pub(crate) fn confirm_chunk(&self, name: &ContentId) -> bool {
+        if self.prefixes.cover(name) {
+            self.touch(Area::Chunks, name)
+        } else {
+            self.reuse_chunk(name)
+        }
+    }
+
     /// Joins chunks into content. Its name depends neither on where it was cut nor on the owner.
     pub(crate) fn add_index(&self, owner: &ChunkOwner, chunks: &[ContentId]) -> Result<ContentId> {
-        let (mut hasher, mut names) = (self.keys.hasher(), Vec::new());
-        for id in chunks {
-            let name = self.keys.chunk_name(owner, id);
-            // A client may name old chunks without asking for them first.
-            self.touch(Area::Chunks, &name);
-            hasher.update(&self.read(Area::Chunks, &name).map_err(|error| match error {
-                Error::Missing(_) => Error::Missing(id.clone()),
-                other => other,
-            })?);
-            names.push(name);
+        let names = Vec::from_iter(chunks.iter().map(|id| self.keys.chunk_name(owner, id)));
+        // A client may name old chunks without asking for them first.
+        if let Some(at) = names.iter().position(|name| !self.touch(Area::Chunks, name)) {
+            return Err(Error::Missing(chunks[at].clone()));
         }
+        let mut hasher = self.keys.hasher();
+        self.prefixes.hash(&names, &mut hasher, |at| self.read(Area::Chunks, &names[at]))?;
         self.write_index(id_of(&hasher), &names)
     }
 

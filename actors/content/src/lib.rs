@@ -9,6 +9,7 @@
 mod archive;
 mod bound_files;
 mod calls;
+mod cipher;
 mod claims;
 mod disk;
 mod error;
@@ -17,6 +18,7 @@ mod keys;
 mod local;
 mod mounts;
 mod policy;
+mod prefixes;
 mod ranges;
 mod reconcile;
 mod store;

@@ -34,7 +34,7 @@ impl Store {
         let names = chunks.iter().map(|id| disk.keys.chunk_name(&owner, id));
         self.fetch_chunks(names.filter(|name| !disk.has_chunk(name)).collect()).await;
         self.on_disk(move |disk| {
-            let is_missing = |id: &_| !disk.reuse_chunk(&disk.keys.chunk_name(&owner, id));
+            let is_missing = |id: &_| !disk.confirm_chunk(&disk.keys.chunk_name(&owner, id));
             Ok(chunks.into_iter().filter(is_missing).collect())
         })
         .await
