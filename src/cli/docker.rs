@@ -2,7 +2,7 @@
 //! `ssh://` work as the caller is used to.
 
 use super::client::Client;
-use super::{Failure, transfer};
+use super::{Failure, logging, notices, transfer};
 use jaco_model::image::canonical_reference;
 use jaco_model::view::EngineImage;
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
@@ -10,6 +10,7 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -37,14 +38,11 @@ struct Inspected {
 impl Docker<'_> {
     /// Those of some images that the engine has; none if the caller has no Docker.
     pub(crate) fn images(&self, references: &BTreeSet<&str>) -> BTreeMap<String, EngineImage> {
-        let mut command = tokio::process::Command::from(self.command("inspect"));
-        command.args(references).kill_on_drop(true);
-        let output = self
-            .client
-            .block_on(async { tokio::time::timeout(LIMIT, command.output()).await.ok()?.ok() });
+        let mut command = self.command("image", "inspect");
+        command.args(references);
         // It fails if one is missing, and prints the others all the same.
         let listed: Vec<Inspected> =
-            output.and_then(|it| serde_json::from_slice(&it.stdout).ok()).unwrap_or_default();
+            serde_json::from_slice(&self.output(command)).unwrap_or_default();
         let find = |reference: &&str| {
             let wanted = canonical_reference(reference);
             let found = listed
@@ -64,18 +62,49 @@ impl Docker<'_> {
         references.iter().filter_map(find).collect()
     }
 
+    /// Uploads the archive of an image, without a name.
+    pub(crate) fn upload(&self, image: &EngineImage) -> Result<ContentId, Failure> {
+        let records = notices::cache_directory().map(|it| it.join("jaco/layers"));
+        if image.size >= jaco_push::SIZE_MIN
+            && let Some(records) = records.filter(|it| notices::is_own(it))
+            && let Some(socket) = self.socket()
+            && transfer::takes_batches(self.client)?
+        {
+            match transfer::layers(self.client, &socket, &image.id, &records)? {
+                Ok(content) => return Ok(content),
+                Err(reason) => logging::info(format_args!("the whole image is read: {reason}")),
+            }
+        }
+        self.save(&image.id)?.upload(self.client)
+    }
+
+    /// Returns the engine's socket if it is on this machine.
+    fn socket(&self) -> Option<PathBuf> {
+        let output = self.output(self.command("context", "inspect"));
+        let contexts: serde_json::Value = serde_json::from_slice(&output).ok()?;
+        Some(contexts[0]["Endpoints"]["docker"]["Host"].as_str()?.strip_prefix("unix://")?.into())
+    }
+
     /// Starts `docker save`.
     pub(crate) fn save(&self, name: &str) -> Result<Save, Failure> {
-        let child = self.command("save").arg(name).stdout(Stdio::piped()).spawn();
+        let child = self.command("image", "save").arg(name).stdout(Stdio::piped()).spawn();
         let child = child.map_err(|error| save_failed(name, &not_started(error)))?;
         Ok(Save { name: name.to_owned(), child })
     }
 
-    fn command(&self, verb: &str) -> Command {
+    /// Returns what a command prints; nothing if it does not start or end.
+    fn output(&self, command: Command) -> Vec<u8> {
+        let mut command = tokio::process::Command::from(command);
+        command.kill_on_drop(true);
+        let output = async { tokio::time::timeout(LIMIT, command.output()).await.ok()?.ok() };
+        self.client.block_on(output).map(|it| it.stdout).unwrap_or_default()
+    }
+
+    fn command(&self, object: &str, verb: &str) -> Command {
         let mut command = Command::new("docker");
         command
             .args(self.host.map(|host| format!("--host={host}")))
-            .args(["image", verb, "--"])
+            .args([object, verb, "--"])
             .stdin(Stdio::null());
         command
     }

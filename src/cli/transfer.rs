@@ -6,12 +6,14 @@
 
 use super::Failure;
 use super::client::Client;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, future, stream};
 use jaco_endpoints::{AddChunk, AddChunks, AddContent, Chunk, Chunks, FindMissingChunks};
 use jaco_model::view::ContentRequest;
 use jaco_model::{ContentId, ErrorCode};
+use jaco_push::{Batch, StoreRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
+use std::path::Path;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -25,8 +27,6 @@ pub(crate) type Source = Box<dyn Read + Send>;
 
 /// The id of uploaded content, and those of its chunks.
 pub(crate) type Sent = (ContentId, Vec<ContentId>);
-
-type Batch = Vec<(ContentId, Vec<u8>)>;
 
 /// Uploads one source. The inner error is that of reading it.
 pub(crate) fn one(client: &Client, source: Source) -> Result<io::Result<ContentId>, Failure> {
@@ -44,6 +44,40 @@ pub(crate) fn all(client: &Client, sources: Vec<Source>) -> Result<Vec<io::Resul
     let mut next =
         |chunks| (joined.next().expect("the pipeline has answered each call").id, chunks);
     Ok(lists.into_iter().map(|list| list.map(&mut next)).collect())
+}
+
+/// Uploads the image `id` of the engine at `socket`, which reads only the layers that the cluster
+/// lacks. The daemon must take batches. The inner error is the reason to use `docker save`.
+pub(crate) fn layers(
+    client: &Client,
+    socket: &Path,
+    id: &str,
+    records: &Path,
+) -> Result<io::Result<ContentId>, Failure> {
+    let (sender, mut requests) = mpsc::channel(1);
+    let served = stream::poll_fn(move |cx| requests.poll_recv(cx)).map(|it| serve(client, it));
+    // A failed upload closes the channel. That ends the export, which first removes its tag.
+    let served = async { served.buffer_unordered(AT_ONCE).try_collect::<()>().await };
+    let export = jaco_push::export(socket, id, records, sender);
+    let (chunks, served) = client.block_on(Box::pin(future::join(export, served)));
+    served?;
+    match chunks {
+        Ok(chunks) => Ok(Ok(client.call(AddContent { body: ContentRequest { chunks } })?.id)),
+        Err(reason) => Ok(Err(reason)),
+    }
+}
+
+async fn serve(client: &Client, request: StoreRequest) -> Result<(), Failure> {
+    match request {
+        StoreRequest::Add(batch) => drop(send(client, batch).await?),
+        StoreRequest::Confirm(chunks, reply) => {
+            let ask = |ids: &[ContentId]| find_missing(client, ids.to_vec());
+            let answers = stream::iter(chunks.chunks(Chunks::MAX)).then(ask);
+            let is_stored = answers.try_all(|it| future::ready(it == Some(Vec::new()))).await?;
+            let _ = reply.send(is_stored);
+        }
+    }
+    Ok(())
 }
 
 /// Returns false for a daemon older than 0.6, which takes one chunk at a time and names it itself.

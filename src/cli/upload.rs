@@ -74,7 +74,7 @@ pub(crate) fn missing_image(
     let image = project.images.get(name).filter(|it| !project.content.contains_key(&it.id));
     let Some(image) = image else { return Err(failure) };
     notice(globals, &format!("Sending {name} ({} MB)", image.size / 1_000_000));
-    let archive = Docker { client, host: None }.save(&image.id)?.upload(client)?;
+    let archive = Docker { client, host: None }.upload(image)?;
     project.content.insert(image.id.clone(), archive);
     Ok(())
 }

@@ -64,6 +64,11 @@ impl Store {
         }
     }
 
+    /// The directory in which exports note the chunks of image layers. It goes with the store.
+    pub fn layer_records(&self) -> PathBuf {
+        self.data_dir.join("content/layers")
+    }
+
     /// Stores some bytes on this node.
     pub async fn add(&self, bytes: Vec<u8>) -> Result<ContentId> {
         self.on_disk(move |disk| disk.add(std::iter::once(Ok(bytes)))).await

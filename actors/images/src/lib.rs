@@ -12,6 +12,7 @@ mod logins;
 mod nameless;
 mod peers;
 mod policy;
+mod pushed;
 mod resolve;
 mod stored;
 

@@ -124,7 +124,13 @@ impl Images {
             return Ok(content.clone());
         }
         self.store.check_space(image.size).await?;
-        let added = self.store.add_stream(self.engine()?.export_image(image)).await;
+        let added = match self.export_by_push(&image.id).await {
+            Ok(content) => Ok(content),
+            Err(reason) => {
+                tracing::debug!(image = image.id, %reason, "the whole image is read");
+                self.store.add_stream(self.engine()?.export_image(image)).await
+            }
+        };
         let content = added.map_err(|error| match error {
             jaco_content::Error::Io(error) => archive_error(image)(error),
             other => other.into(),

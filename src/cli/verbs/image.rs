@@ -8,7 +8,7 @@ use crate::{Failure, Globals, Outcome, time, transfer};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};
 use jaco_model::name::repository;
-use jaco_model::view::{ImageView, PruneRequest, PushRequest};
+use jaco_model::view::{EngineImage, ImageView, PruneRequest, PushRequest};
 use jaco_model::{ErrorCode, Fault};
 use std::io::{self, IsTerminal};
 
@@ -107,32 +107,33 @@ fn push(globals: &Globals, client: &Client, verb: &Push) -> Result<Vec<ImageView
     let own = docker.images(&verb.images.iter().map(String::as_str).collect());
     for reference in &verb.images {
         notice(globals, &format!("Pushing {reference}"));
-        rows.extend(push_one(&docker, reference, own.get(reference).map(|it| it.id.as_str()))?);
+        rows.extend(push_one(&docker, reference, own.get(reference))?);
     }
     Ok(rows)
 }
 
-/// `id` is that of the image in the caller's engine, if it was found there.
+/// `own` is the image in the caller's engine, if it was found there.
 fn push_one(
     docker: &Docker<'_>,
     reference: &str,
-    id: Option<&str>,
+    own: Option<&EngineImage>,
 ) -> Result<Vec<ImageView>, Failure> {
     let (client, reference) = (docker.client, reference.to_owned());
     let store = |body| client.call(PushImage { body });
     // The engine prepares the archive while the connection opens. A remote node rarely has the image.
-    let early = id.filter(|_| client.is_remote()).map(|id| docker.save(id)).transpose()?;
+    let early = own.filter(|it| client.is_remote() && it.size < jaco_push::SIZE_MIN);
+    let early = early.map(|it| docker.save(&it.id)).transpose()?;
     // Nothing is uploaded if the node's own engine has the image.
-    if id.is_some() || docker.host.is_none() {
-        let may_be_here = id.is_some() || client.is_remote();
-        match store(PushRequest::Engine { reference: reference.clone(), id: id.map(Into::into) }) {
+    if own.is_some() || docker.host.is_none() {
+        let (id, may_be_here) = (own.map(|it| it.id.clone()), own.is_some() || client.is_remote());
+        match store(PushRequest::Engine { reference: reference.clone(), id }) {
             Err(failure) if may_be_here && missing_image(&failure).is_some() => {}
             stored => return stored,
         }
     }
-    store(match id {
-        Some(id) if transfer::takes_batches(client)? => {
-            let content = early.map_or_else(|| docker.save(id), Ok)?.upload(client)?;
+    store(match own {
+        Some(image) if transfer::takes_batches(client)? => {
+            let content = early.map_or_else(|| docker.upload(image), |it| it.upload(client))?;
             PushRequest::Unnamed { reference, content }
         }
         // Without an id, `docker save` reports the problem with the engine or the name.

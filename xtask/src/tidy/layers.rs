@@ -27,6 +27,8 @@ enum Layer<'a> {
     Config,
     /// The form of uploads, which the command line shares with the content store.
     Archive,
+    /// The reader of new layers, which the command line shares with the node.
+    Push,
     /// Certificates and the pinned CA, which the command line shares with the transport.
     Pki,
     /// Pings and channels of a session, which the command line shares with the node.
@@ -86,6 +88,7 @@ impl<'a> Layer<'a> {
             ["proto", "manifest"] => Self::Manifest,
             ["actors", "kit", "core"] => Self::KitCore,
             ["actors", "content", "archive"] => Self::Archive,
+            ["actors", "images", "push"] => Self::Push,
             ["actors", "sessions", "link"] => Self::Link,
             ["actors", "kit"] => Self::Kit,
             ["actors", "state"] => Self::State,
@@ -110,7 +113,7 @@ impl<'a> Layer<'a> {
         match self {
             Self::Model | Self::Wire | Self::Manifest | Self::KitCore | Self::State => true,
             Self::Endpoints | Self::Dashboard | Self::Core(_) | Self::Wiring => true,
-            Self::Https | Self::Traces => false,
+            Self::Https | Self::Traces | Self::Push => false,
             Self::Config | Self::Kit | Self::Shell(_) | Self::Api | Self::Pki => false,
             Self::Release | Self::Version | Self::Daemon | Self::Cli | Self::Root => false,
             Self::Archive | Self::Link | Self::Simulator | Self::It | Self::Lab | Self::Probe => {
@@ -124,7 +127,7 @@ impl<'a> Layer<'a> {
     fn is_product(self) -> bool {
         let is_shared =
             matches!(self, Self::Config | Self::Archive | Self::Link | Self::Pki | Self::Version);
-        let is_library = matches!(self, Self::Kit | Self::Https | Self::Traces);
+        let is_library = matches!(self, Self::Kit | Self::Https | Self::Traces | Self::Push);
         self.is_pure() || is_shared || is_library || matches!(self, Self::Shell(_) | Self::Api)
     }
 
@@ -138,6 +141,7 @@ impl<'a> Layer<'a> {
             Self::Wire | Self::Endpoints | Self::Manifest | Self::State => other == Self::Model,
             Self::Archive | Self::Version => other == Self::Model,
             Self::Link | Self::Dashboard => matches!(other, Self::Model | Self::Endpoints),
+            Self::Push => matches!(other, Self::Model | Self::Kit | Self::Archive),
             Self::Pki | Self::Https => matches!(other, Self::Model | Self::Kit),
             Self::Traces => matches!(other, Self::Model | Self::Kit | Self::Https),
             Self::Config => matches!(other, Self::Model | Self::Manifest),
@@ -204,7 +208,7 @@ impl<'a> Layer<'a> {
             | ("peers", Self::Core("raft" | "liveness") | Self::Pki)
             | ("content", Self::Shell("peers") | Self::Archive)
             // Images move between the engine and the content store.
-            | ("images", Self::Shell("peers" | "content" | "runtime"))
+            | ("images", Self::Shell("peers" | "content" | "runtime") | Self::Push)
             | ("acme" | "notify", Self::Https)
             // The channels are part of the configuration.
             | ("notify", Self::Config) => true,

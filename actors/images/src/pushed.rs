@@ -1,0 +1,34 @@
+//! Reads only the new layers of one of this engine's images into the content store.
+
+use crate::Images;
+use jaco_content::ChunkOwner;
+use jaco_model::ContentId;
+use jaco_push::StoreRequest;
+use std::io;
+use tokio::sync::mpsc;
+
+impl Images {
+    /// Returns the archive of the image `id`. After an error, `docker save` is the way to read it.
+    pub(crate) async fn export_by_push(&self, id: &str) -> io::Result<ContentId> {
+        let (engine, owner) = (self.engine().map_err(io::Error::other)?, ChunkOwner::default());
+        let ((sender, mut requests), records) = (mpsc::channel(1), self.store.layer_records());
+        let serve = async {
+            while let Some(request) = requests.recv().await {
+                match request {
+                    StoreRequest::Add(batch) => {
+                        let chunks = batch.into_iter().map(|(_, chunk)| chunk).collect();
+                        self.store.add_chunks(&owner, chunks).await.map_err(io::Error::other)?;
+                    }
+                    StoreRequest::Confirm(chunks, reply) => {
+                        let missing = self.store.missing_chunks(&owner, chunks).await;
+                        let _ = reply.send(missing.is_ok_and(|it| it.is_empty()));
+                    }
+                }
+            }
+            Ok(())
+        };
+        let export = jaco_push::export(engine.socket(), id, &records, sender);
+        let (chunks, ()) = tokio::try_join!(export, serve)?;
+        self.store.join_chunks(&owner, chunks).await.map_err(io::Error::other)
+    }
+}
