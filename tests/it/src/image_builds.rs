@@ -1,10 +1,16 @@
 //! Helpers that check which build of an image each node runs.
 
-use crate::{Cluster, IMAGE, Stack, probe};
-use anyhow::{Result, ensure};
-use jaco_lab::until;
+use crate::{Cluster, IMAGE, Run, Stack, probe};
+use anyhow::{Context, Result, ensure};
+use jaco_lab::{Host, until};
 use serde_json::json;
+use std::fs::{self, File};
+use std::io::Read;
 use std::time::Duration;
+
+const BASE_BYTES: u64 = 8_000_000;
+/// A smaller image is read with `docker save`.
+const LARGE_BYTES: u64 = 32_000_000;
 
 /// Builds the test image on one node under another name, marked with a version.
 pub fn build(c: &Cluster, node: usize, tag: &str, version: &str) -> Result<()> {
@@ -37,4 +43,60 @@ pub fn all_run(c: &Cluster, stack: &Stack, version: &str) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// Builds the test image with one more layer, which is large and cannot be compressed.
+pub fn build_base(c: &Cluster, node: usize, tag: &str) -> Result<()> {
+    c.node(node).host().build_image(tag, IMAGE, "noise", &noise(BASE_BYTES)?)
+}
+
+/// Applies two builds on `base`, from [`build_base`]. The other nodes' engines must read the base
+/// for the first, and not for the second.
+pub fn only_changed_layers_are_loaded(c: &Cluster, node: usize, base: &str) -> Result<()> {
+    let (stack, builder) = (everywhere("layers", "layers")?, c.node(node));
+    let counters = || -> Result<Vec<u64>> {
+        let others = c.nodes().iter().filter(|it| it.name() != builder.name());
+        others.map(|it| bytes_read(it.host())).collect()
+    };
+    for (version, reads_base) in [("first", true), ("second", false)] {
+        builder.host().build_image("layers", base, version, version.as_bytes())?;
+        let before = counters()?;
+        builder.ok(&["apply", &stack.path(), "--timeout", "60s"])?;
+        all_run(c, &stack, version)?;
+        for read in counters()?.iter().zip(before).map(|(after, before)| after - before) {
+            ensure!((read >= BASE_BYTES) == reads_base, "{read} bytes were read for the {version}");
+        }
+    }
+    builder.ok(&["delete", "layers", "--yes"]).map(drop)
+}
+
+/// Pushes two large builds from the engine of `builder` through the daemon of `receiver`. The engine
+/// must read the base for the first and not for the second, and be left with no further name.
+pub fn only_changed_layers_are_read(c: &Cluster, builder: usize, receiver: usize) -> Result<()> {
+    let (host, tag) = (c.node(builder).host(), &format!("read-{builder}-{receiver}"));
+    let (cache, socket) = (tempfile::tempdir()?, c.node(receiver).socket());
+    host.build_image("large", IMAGE, "noise", &noise(LARGE_BYTES)?)?;
+    for (version, reads_base) in [("first", true), ("second", false)] {
+        host.build_image(tag, "large", version, version.as_bytes())?;
+        let (before, mut push) =
+            (bytes_read(host)?, c.node(builder).command(&["image", "push", tag]));
+        Run::of(push.env("JACO_SOCKET", &socket).env("XDG_CACHE_HOME", cache.path()))?.exits(0)?;
+        let read = bytes_read(host)? - before;
+        ensure!((read >= LARGE_BYTES) == reads_base, "{read} bytes were read for the {version}");
+    }
+    let images = c.node(builder).engine().get("/images/json")?;
+    ensure!(!images.to_string().contains("127.0.0.1"), "{images:#}");
+    Ok(())
+}
+
+fn noise(size: u64) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open("/dev/urandom")?.take(size).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Returns the bytes that a host's engine has read from files and sockets.
+fn bytes_read(host: &Host) -> Result<u64> {
+    let text = fs::read_to_string(format!("/proc/{}/io", host.engine_pid()?))?;
+    Ok(text.split_whitespace().nth(1).context("no rchar")?.parse()?)
 }

@@ -6,6 +6,10 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use jaco_it::image_builds::{
+    all_run, build, build_base, everywhere, only_changed_layers_are_loaded,
+    only_changed_layers_are_read,
+};
 use jaco_it::reachability::{TCP_PORT, UDP_PORT, check_matrix};
 use jaco_it::topology::{Endpoint, Topology};
 use jaco_it::{Cluster, Container, ReplicaWatch, Run, Stack, checked, row_of, with_engines};
@@ -40,8 +44,6 @@ fn three_engines_of_the_middle_release_are_one_network() -> Result<()> {
 
 #[test]
 fn builds_cross_between_the_classic_and_the_containerd_store() -> Result<()> {
-    use jaco_it::image_builds::{all_run, build, everywhere};
-
     with_engines("stores", &[V28, Installed, V28], |c| {
         let (host, registry) = (c.node(0).host(), format!("{}:5000", c.node(1).host().address()));
         let tag = &format!("{registry}/app:1");
@@ -65,14 +67,19 @@ fn builds_cross_between_the_classic_and_the_containerd_store() -> Result<()> {
             all_run(c, &stack, version)?;
         }
         c.node(0).ok(&["rollback", "stores", "--to", "2"])?;
-        all_run(c, &stack, "unpushed")
+        all_run(c, &stack, "unpushed")?;
+        for node in [0, 1] {
+            build_base(c, node, "base")?;
+            only_changed_layers_are_loaded(c, node, "base")?;
+        }
+        // The command line reads the containerd store, and a daemon its own classic one.
+        only_changed_layers_are_read(c, 0, 2)?;
+        only_changed_layers_are_read(c, 1, 1)
     })
 }
 
 #[test]
 fn an_image_that_lacks_a_layer_in_the_containerd_store_runs_and_is_not_passed_on() -> Result<()> {
-    use jaco_it::image_builds::{all_run, build, everywhere};
-
     with_engines("hollow", &[Installed, V28], |c| {
         let registry = format!("{}:5000", c.node(0).host().address());
         let (classic, containerd) = (c.node(0).host(), c.node(1).host());
@@ -99,6 +106,25 @@ fn an_image_that_lacks_a_layer_in_the_containerd_store_runs_and_is_not_passed_on
         all_run(c, &stack, "second")?;
         let pushed = c.node(1).jaco(&["image", "push", second])?;
         ensure!(pushed.stderr.contains("the image's archive lacks"), "{pushed:?}");
+
+        // A base that is there under another compression must not make a load incomplete.
+        let base = &format!("{registry}/base:1");
+        build_base(c, 0, base)?;
+        classic.run_docker(&["push", base])?;
+        containerd.run_docker(&["pull", base])?;
+        only_changed_layers_are_loaded(c, 0, base)?;
+        let images = c.node(1).engine().get("/images/json?manifests=1")?;
+        let incomplete = images.as_array().into_iter().flatten().filter(|image| {
+            image["Manifests"][0]["Available"] != true
+                && !image["RepoTags"].to_string().contains(&registry)
+        });
+        ensure!(incomplete.count() == 0, "{images:#}");
+
+        // The id is the pin, so it must not depend on the layers that the engine had.
+        build_base(c, 0, "pushed")?;
+        let push = ["image", "push", "pushed", "--docker-host", &classic.docker_host()];
+        let ids = [c.node(1).ok(&push)?, c.node(1).ok(&push)?].map(|it| it[0]["digest"].clone());
+        ensure!(ids[0].is_string() && ids[0] == ids[1], "{ids:?}");
         Ok(())
     })
 }

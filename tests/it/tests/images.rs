@@ -1,7 +1,9 @@
 //! Images without a registry, and from a private one with namespaces, a mirror and a rate limit.
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::image_builds::{all_run, build, everywhere};
+use jaco_it::image_builds::{
+    all_run, build, build_base, everywhere, only_changed_layers_are_loaded,
+};
 use jaco_it::{Cluster, Run, Stack, probe, with_cluster};
 use jaco_lab::{Program, Server, until};
 use serde_json::{Value, json};
@@ -81,6 +83,8 @@ fn every_node_gets_its_image() -> Result<()> {
 
         setup.builds_travel()?;
         setup.archives_are_stored_and_pruned()?;
+        build_base(c, 0, "base")?;
+        only_changed_layers_are_loaded(c, 0, "base")?;
         setup.the_mirror_is_asked_once()?;
         setup.an_image_outlives_its_token()?;
         let red = setup.credentials_keep_to_their_scope()?;
