@@ -1,6 +1,7 @@
 //! Bidirectional copy between two TCP streams, with half-close.
 
 use super::counters::{Counters, add};
+use super::sys::{receive, report_unread};
 use super::traffic::Traffic;
 use socket2::SockRef;
 use std::cell::RefCell;
@@ -8,6 +9,7 @@ use std::io::{self, ErrorKind};
 use std::net::Shutdown;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 const BUFFER: usize = 64 << 10;
@@ -44,6 +46,7 @@ async fn one_way(
     counter: &AtomicU64,
     on_transfer: impl Fn(),
 ) -> io::Result<()> {
+    report_unread(from);
     let (mut rest, mut turn) = (Vec::new(), 0);
     loop {
         from.readable().await?;
@@ -81,8 +84,7 @@ async fn one_way(
 /// Reads once and writes without blocking. Unwritten bytes are copied to `rest`.
 fn step(from: &TcpStream, to: &TcpStream, rest: &mut Vec<u8>) -> io::Result<usize> {
     BYTES.with_borrow_mut(|bytes| {
-        // A short read must not clear the readiness: reads also stop at urgent data, as in FTP.
-        let read = from.try_read(bytes)?;
+        let read = read(from, bytes)?;
         let written = match to.try_write(&bytes[..read]) {
             Ok(written) => written,
             Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
@@ -91,4 +93,18 @@ fn step(from: &TcpStream, to: &TcpStream, rest: &mut Vec<u8>) -> io::Result<usiz
         rest.extend_from_slice(&bytes[written..read]);
         Ok(read)
     })
+}
+
+/// Like `try_read`, but clears the readiness with the last bytes, which saves the read that fails.
+/// A short read would not show that they are the last: reads also stop at urgent data, as in FTP.
+fn read(from: &TcpStream, bytes: &mut [u8]) -> io::Result<usize> {
+    let mut last = None;
+    let read = from.try_io(Interest::READABLE, || match receive(from, bytes)? {
+        (count @ 1.., true) => {
+            last = Some(count);
+            Err(ErrorKind::WouldBlock.into())
+        }
+        (count, _) => Ok(count),
+    });
+    last.map_or(read, Ok)
 }

@@ -149,6 +149,23 @@ fn tcp_is_relayed_in_both_directions_with_half_close() {
 }
 
 #[test]
+fn bytes_after_urgent_data_are_relayed() {
+    let fixture =
+        Fixture { is_replacing: true, ..Fixture::new(Protocol::Tcp, PortOptions::default()) };
+    fixture.echo(2);
+    fixture.serve(&[]);
+    fixture.open();
+    // The connection is held, so all bytes arrive before the first read, which stops at the mark.
+    let mut stream = fixture.connect();
+    stream.set_nodelay(true).expect("an option");
+    stream.write_all(b"a").expect("room");
+    socket2::SockRef::from(&stream).send_out_of_band(b"-").expect("room");
+    stream.write_all(b"b").expect("room");
+    fixture.serve(&[2]);
+    assert_eq!(read_bytes(&mut stream, 3), b"\x02ab");
+}
+
+#[test]
 fn a_dead_replica_is_skipped_and_no_replica_causes_a_reset() {
     let fixture = Fixture::new(Protocol::Tcp, PortOptions::default());
     fixture.echo(3);
