@@ -4,7 +4,6 @@ use super::local_reply::LocalReply;
 use hyper::body::Incoming;
 use hyper::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HOST, HeaderMap, HeaderName, HeaderValue,
-    PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::{Method, Request, Version};
 use ipnet::IpNet;
@@ -21,8 +20,6 @@ const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host")
 const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 pub(crate) const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
-pub(crate) const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 const EMPTY: HeaderValue = HeaderValue::from_static("");
 pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -59,38 +56,39 @@ pub(crate) fn host(request: &Request<Incoming>, local: IpAddr) -> Result<String,
 
 /// Removes hop-by-hop headers (RFC 9110, 7.6.1).
 pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) {
-    if headers.contains_key(CONNECTION) {
-        let named: Vec<HeaderName> = text_values(headers, CONNECTION)
-            .flat_map(|value| value.split(','))
+    // Usually none is present, and one scan is cheaper than seven lookups.
+    let mut names = names_where(headers, is_hop_by_hop);
+    if names.contains(&CONNECTION) {
+        let listed = text_values(headers, CONNECTION).flat_map(|value| value.split(','));
+        let listed = listed
             .map(str::trim)
-            // `Keep-Alive` is removed below; skipping it here avoids an allocation.
+            // `Keep-Alive` is removed anyway; skipping it here avoids an allocation.
             .filter(|name| !name.eq_ignore_ascii_case("keep-alive"))
-            .filter_map(|name| name.parse().ok())
-            .collect();
-        for name in named {
-            // `Connection` must not be able to remove routing or framing headers.
-            if name != HOST && name != CONTENT_LENGTH {
-                headers.remove(name);
-            }
-        }
-        headers.remove(CONNECTION);
+            .filter_map(|name| name.parse::<HeaderName>().ok());
+        // `Connection` must not be able to remove routing or framing headers.
+        names.extend(listed.filter(|name| name != HOST && name != CONTENT_LENGTH));
     }
-    // Usually none is present, and one scan is cheaper than six lookups.
-    if headers.keys().any(|name| HOP_BY_HOP.contains(name)) {
-        for name in &HOP_BY_HOP {
-            headers.remove(name);
-        }
+    for name in names {
+        headers.remove(name);
     }
 }
 
-static HOP_BY_HOP: [HeaderName; 6] = [
-    TRANSFER_ENCODING,
-    UPGRADE,
-    KEEP_ALIVE,
-    PROXY_CONNECTION,
-    PROXY_AUTHENTICATE,
-    PROXY_AUTHORIZATION,
-];
+fn is_hop_by_hop(name: &str) -> bool {
+    matches!(
+        name,
+        "connection"
+            | "keep-alive"
+            | "proxy-authenticate"
+            | "proxy-authorization"
+            | "proxy-connection"
+            | "transfer-encoding"
+            | "upgrade"
+    )
+}
+
+fn names_where(headers: &HeaderMap, select: impl Fn(&str) -> bool) -> Vec<HeaderName> {
+    headers.keys().filter(|name| select(name.as_str())).cloned().collect()
+}
 
 /// Returns the client address, honouring `X-Forwarded-For` from trusted proxies.
 pub(crate) fn client(headers: &HeaderMap, peer: IpAddr, trusted: &[IpNet]) -> IpAddr {
@@ -153,9 +151,7 @@ pub(crate) fn forwarded(
     may_pre_encode: bool,
 ) -> Option<ForwardingTemplate> {
     let chain = chain(headers, origin);
-    let reserved: Vec<HeaderName> =
-        headers.keys().filter(|name| header_values::is_reserved(name.as_str())).cloned().collect();
-    for name in reserved {
+    for name in names_where(headers, header_values::is_reserved) {
         headers.remove(name);
     }
     let mut cache = cache.borrow_mut();

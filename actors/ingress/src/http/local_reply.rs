@@ -107,7 +107,8 @@ impl ReplyContext {
     }
 
     pub(crate) fn id(&self) -> &str {
-        self.id.to_str().unwrap_or_default()
+        // Faster than `to_str`, which checks one byte at a time.
+        str::from_utf8(self.id.as_bytes()).unwrap_or_default()
     }
 }
 

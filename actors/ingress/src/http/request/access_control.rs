@@ -135,8 +135,11 @@ impl RequestContext {
                 &(to + &query.unwrap_or_default()),
             ));
         }
-        let length = header_str(request.headers(), CONTENT_LENGTH.as_str()).parse::<u64>().ok();
-        if options.body_limit.zip(length).is_some_and(|(limit, length)| length > limit) {
+        if let Some(limit) = options.body_limit
+            && let Some(length) = request.headers().get(CONTENT_LENGTH)
+            && let Some(length) = length.to_str().ok().and_then(|text| text.parse::<u64>().ok())
+            && length > limit
+        {
             return Err(LocalReply::new(StatusCode::PAYLOAD_TOO_LARGE, "body_limit"));
         }
         Ok(())

@@ -225,11 +225,9 @@ impl RequestContext {
         if route.strips_credentials() {
             fields.remove(AUTHORIZATION);
         }
-        let authority = request.uri().authority().map(|authority| authority.to_string());
-        let fields = request.headers_mut();
-        match (&options.host_header, authority) {
+        match (&options.host_header, self.uri.authority()) {
             (HostHeader::Literal(host), _) => headers::set(fields, header::HOST, host),
-            (_, Some(authority)) => headers::set(fields, header::HOST, &authority),
+            (_, Some(authority)) => headers::set(fields, header::HOST, authority.as_str()),
             _ => {}
         }
         let origin = self.origin();
@@ -280,7 +278,9 @@ impl RequestContext {
         headers::strip_hop_by_hop(response.headers_mut());
         // The upstream's alternative services do not apply to the proxy's address.
         response.headers_mut().remove(header::ALT_SVC);
-        headers::apply(response.headers_mut(), &options.response_headers, &self.origin());
+        if options.response_headers != HeaderRules::default() {
+            headers::apply(response.headers_mut(), &options.response_headers, &self.origin());
+        }
         if let Some(seconds) = options.hsts.filter(|_| self.entrypoint.is_https) {
             let name = header::STRICT_TRANSPORT_SECURITY;
             headers::set(response.headers_mut(), name, &format!("max-age={seconds}"));

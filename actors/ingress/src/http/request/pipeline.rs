@@ -92,7 +92,10 @@ impl RequestContext {
             return Err(framing_error_reply(*framing_error));
         }
         self.host = headers::host(&request, self.downstream.local.ip())?;
-        if request.uri().authority().is_none() && !request.headers().contains_key(header::HOST) {
+        if self.version == Version::HTTP_10
+            && request.uri().authority().is_none()
+            && !request.headers().contains_key(header::HOST)
+        {
             // The upstream request is HTTP/1.1, which requires `Host`.
             let host = headers::value(self.host.clone());
             request.headers_mut().insert(header::HOST, host);

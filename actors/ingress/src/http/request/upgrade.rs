@@ -37,14 +37,12 @@ impl Upgrade {
             return Ok(Some(Upgrade { client, protocol, is_http2: true }));
         }
         let headers = request.headers();
+        let Some(protocol) = headers.get(header::UPGRADE).cloned() else { return Ok(None) };
         let is_requested = text_values(headers, header::CONNECTION)
             .flat_map(|value| value.split(','))
             .any(|name| name.trim().eq_ignore_ascii_case("upgrade"));
-        let Some(protocol) = headers.get(header::UPGRADE).filter(|_| is_requested).cloned() else {
-            return Ok(None);
-        };
         // A server may ignore `Upgrade` (RFC 9110, 7.8); the client then continues with HTTP/1.1.
-        if protocol.to_str().map_or(true, carries_http) {
+        if !is_requested || protocol.to_str().map_or(true, carries_http) {
             return Ok(None);
         }
         // An upgrade with a body is ambiguous, so it is forwarded as an ordinary request.

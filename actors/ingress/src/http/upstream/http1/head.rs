@@ -1,12 +1,10 @@
 //! Encodes request heads and parses response heads and trailers.
 
-use crate::http::headers::{EncodedForwardingHeaders, KEEP_ALIVE, needs_zero_length, write_line};
+use crate::http::headers::{EncodedForwardingHeaders, needs_zero_length, write_line};
 use crate::http::upstream::error::InvalidResponse;
 use bytes::Bytes;
 use hyper::ext::ReasonPhrase;
-use hyper::header::{
-    CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING,
-};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::http::{request, response};
 use hyper::{Method, Response, StatusCode, Version};
 use jaco_ingress_core::request::response_framing::{
@@ -118,21 +116,23 @@ pub(super) fn read(
         parts.extensions.insert(phrase);
     }
     parts.headers = fields(bytes, read.headers)?;
-    let is_http10 = parts.version == Version::HTTP_10;
-    let (status, headers) = (parts.status.as_u16(), &parts.headers);
-    let all = |name: HeaderName| headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
-    let length =
-        length(status, is_http10, is_head_request, all(CONTENT_LENGTH), all(TRANSFER_ENCODING));
-    let length = length.ok_or(InvalidResponse)?;
-    let connection = headers.get_all(CONNECTION);
-    let has_token = |word| {
-        let mut values = connection.iter().filter_map(|it| it.to_str().ok());
-        values.any(|it| it.split(',').any(|it| it.trim().eq_ignore_ascii_case(word)))
+    let (status, is_http10) = (parts.status.as_u16(), parts.version == Version::HTTP_10);
+    // Most names differ in length, so a scan of the lines is cheaper than a lookup in the map.
+    let all = |name: &'static str| {
+        let lines = read.headers.iter().filter(move |line| line.name.eq_ignore_ascii_case(name));
+        lines.map(|line| line.value)
     };
-    let is_reusable = if is_http10 { has_token("keep-alive") } else { !has_token("close") };
+    let length =
+        length(status, is_http10, is_head_request, all("content-length"), all("transfer-encoding"));
+    let length = length.ok_or(InvalidResponse)?;
+    let has_token = |word: &[u8]| {
+        let mut tokens = all("connection").flat_map(|value| value.split(|byte| *byte == b','));
+        tokens.any(|token| token.trim_ascii().eq_ignore_ascii_case(word))
+    };
+    let is_reusable = if is_http10 { has_token(b"keep-alive") } else { !has_token(b"close") };
     // `Keep-Alive` is hop-by-hop, so it only counts together with a `Connection` header.
-    let idle = connection.iter().next().and_then(|_| headers.get(KEEP_ALIVE));
-    let idle = idle.and_then(|value| idle_timeout(value.as_bytes())).map(Duration::from_secs);
+    let idle = all("connection").next().and_then(|_| all("keep-alive").next());
+    let idle = idle.and_then(idle_timeout).map(Duration::from_secs);
     Ok(Some((ResponseHead { parts, length, is_reusable, idle }, size)))
 }
 
@@ -157,6 +157,10 @@ fn fields(bytes: &Bytes, lines: &[httparse::Header<'_>]) -> Result<HeaderMap, In
     // One extra slot for `X-Request-Id`.
     let mut headers = HeaderMap::try_with_capacity(lines.len() + 1).map_err(|_| InvalidResponse)?;
     for line in lines {
+        // Most responses have this hop-by-hop line, which costs more to remove than to skip.
+        if line.name.eq_ignore_ascii_case("connection") && line.value == b"keep-alive" {
+            continue;
+        }
         let name = HeaderName::from_bytes(line.name.as_bytes()).map_err(|_| InvalidResponse)?;
         let value = HeaderValue::from_maybe_shared(bytes.slice_ref(line.value));
         headers
