@@ -1,10 +1,11 @@
-//! Anonymous network namespaces, each kept alive by a worker thread.
+//! Network namespaces, each kept alive by a worker thread.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Sender, channel};
 
 use anyhow::{Context, Result, bail, ensure};
+use nix::sched::{CloneFlags, setns, unshare};
 use rustix::thread::{CpuSet, sched_setaffinity};
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -18,20 +19,29 @@ pub(crate) struct Netns {
 impl Netns {
     /// Creates a namespace with its loopback interface up.
     pub(crate) fn new() -> Result<Netns> {
+        let netns = Netns::enter(|| unshare(CloneFlags::CLONE_NEWNET))?;
+        netns.ip("link set lo up")?;
+        Ok(netns)
+    }
+
+    /// Joins the namespace of a process.
+    pub(crate) fn of_process(pid: i64) -> Result<Netns> {
+        let namespace = fs::File::open(format!("/proc/{pid}/ns/net"))?;
+        Netns::enter(move || setns(namespace, CloneFlags::CLONE_NEWNET))
+    }
+
+    fn enter(switch: impl FnOnce() -> nix::Result<()> + Send + 'static) -> Result<Netns> {
         let (jobs, queue) = channel::<Job>();
         let (sender, receiver) = channel();
         std::thread::spawn(move || {
-            let created = nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET);
-            let created = created.map(|()| rustix::thread::gettid().as_raw_nonzero().get());
-            let is_created = created.is_ok();
-            if sender.send(created).is_ok() && is_created {
+            let entered = switch().map(|()| rustix::thread::gettid().as_raw_nonzero().get());
+            let is_entered = entered.is_ok();
+            if sender.send(entered).is_ok() && is_entered {
                 queue.into_iter().for_each(|job| job());
             }
         });
         let thread_id = receiver.recv()?.context("a network namespace needs root")?;
-        let netns = Netns { jobs, thread_id };
-        netns.ip("link set lo up")?;
-        Ok(netns)
+        Ok(Netns { jobs, thread_id })
     }
 
     /// Runs `job` in the namespace and waits for its result.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::proxies::{NAME, Proxy};
-use super::testbed::Testbed;
+use super::testbed::{Testbed, write};
 use crate::measure::percentile;
 
 /// Concurrent requests: connections, or connections times streams for HTTP/2.
@@ -19,7 +19,10 @@ const FIXED_RATE: usize = 5_000;
 /// The clients send simultaneously, so more of them would measure the duration of a burst.
 const FIXED_RATE_CLIENTS: usize = 10;
 /// Unmeasured time for connections and handshakes.
-const WARM_UP: Duration = Duration::from_secs(1);
+const WARM_UP: Duration = Duration::from_millis(300);
+/// Makes wrk connect to the loopback address, whatever the host of its URL.
+const WRK_RESOLVE: &str =
+    "function wrk.resolve(_, port) wrk.addrs = wrk.lookup('127.0.0.1', port) end\n";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HttpProtocol {
@@ -58,13 +61,13 @@ pub(crate) struct Rate {
 }
 
 /// Measures throughput with closed-loop clients. `script` is a wrk script that generates the
-/// requests.
+/// requests, or empty.
 pub(super) fn measure_throughput(
     testbed: &Testbed,
     proxy: Proxy,
     protocol: HttpProtocol,
     length: Duration,
-    script: Option<&Path>,
+    script: &str,
 ) -> Result<Rate> {
     let seconds = length.as_secs();
     if protocol == HttpProtocol::Http2 {
@@ -75,9 +78,7 @@ pub(super) fn measure_throughput(
     }
     let mut command = testbed.programs.wrk.command();
     command.args(["-t1", &format!("-c{CLIENTS}"), &format!("-d{seconds}s")]);
-    if let Some(script) = script {
-        command.arg("-s").arg(script);
-    }
+    command.arg("-s").arg(write(&testbed.directory, "wrk.lua", &[WRK_RESOLVE, script].concat())?);
     command.arg(protocol.url(proxy));
     parse_wrk(&testbed.output(command)?)
 }
@@ -109,7 +110,7 @@ pub(super) fn fixed_rate_command(
     let mut command = h2load(testbed, protocol);
     let each = FIXED_RATE / FIXED_RATE_CLIENTS;
     command.args(["-c", &FIXED_RATE_CLIENTS.to_string(), "--rps", &each.to_string()]);
-    command.args(["--warm-up-time", &WARM_UP.as_secs().to_string()]);
+    command.args(["--warm-up-time", &format!("{}ms", WARM_UP.as_millis())]);
     command.args(["-D", &length.as_secs().to_string()]);
     command.arg("--log-file").arg(log).arg(protocol.url(proxy));
     command
@@ -117,7 +118,7 @@ pub(super) fn fixed_rate_command(
 
 fn h2load(testbed: &Testbed, protocol: HttpProtocol) -> Command {
     let mut command = testbed.programs.h2load.command();
-    command.arg("-t1");
+    command.args(["-t1", "--connect-to", "127.0.0.1"]);
     if protocol != HttpProtocol::Http2 {
         command.arg("--h1");
     }

@@ -1,11 +1,12 @@
 //! `cargo xtask bench ingress`: the ingress compared with Debian's nginx, HAProxy and Caddy.
 //!
-//! Everything runs in a private network namespace and exits with this task. The measured proxy is
-//! pinned to the first CPU; the clients and the upstream share the second. JACO's drivers run in a
-//! child process.
+//! The measured proxy is pinned to the first CPU; the clients and the upstream share the second.
+//! The parts `requests` and `ports` measure a daemon on a lab host. The others need control of the
+//! routing table, so they run JACO's proxy in a child process, in a private network namespace.
 
 mod idle;
 pub(crate) mod load;
+mod node;
 mod ports;
 mod proxies;
 mod proxy_process;
@@ -25,6 +26,8 @@ use argh::FromArgs;
 
 pub(crate) use proxy_process::ProxyProcess;
 
+use self::node::on_node;
+use self::testbed::Testbed;
 use super::{PartSpec, Reporter, exec_release_build};
 
 /// Compare the ingress with nginx, HAProxy and Caddy. Needs an idle machine.
@@ -41,8 +44,9 @@ pub(crate) struct Ingress {
     /// rounds per comparison (default 5)
     #[argh(option, default = "5")]
     rounds: usize,
-    /// seconds of each load (default 4)
-    #[argh(option, default = "4")]
+    /// seconds of each load (default 1); the part requests fails if an HTTP/2 connection reaches
+    /// the daemon's limit of 10,000 requests
+    #[argh(option, default = "1")]
     seconds: u64,
     /// number of route changes, one per second (default 30)
     #[argh(option, default = "30")]
@@ -50,6 +54,9 @@ pub(crate) struct Ingress {
     /// run three short rounds and few changes, for a rough estimate
     #[argh(switch)]
     quick: bool,
+    /// a jaco binary to measure in the parts requests and ports, instead of a fresh release
+    #[argh(option)]
+    jaco: Option<PathBuf>,
 }
 
 /// A part that can be measured alone.
@@ -90,7 +97,8 @@ struct RunOptions {
 
 impl Ingress {
     pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
-        if cfg!(debug_assertions) {
+        let is_linked = |part: &Part| !matches!(part, Part::Requests | Part::Ports);
+        if cfg!(debug_assertions) && (self.part.is_empty() || self.part.iter().any(is_linked)) {
             return exec_release_build();
         }
         let mut options = RunOptions {
@@ -106,16 +114,19 @@ impl Ingress {
             "--rounds and --changes must be positive"
         );
         ensure!(!options.length.is_zero(), "--seconds must be positive");
-        let testbed = testbed::Testbed::new()?;
-        let reporter = Reporter::new("ingress", self.json, write)?;
+        let (reporter, jaco) = (Reporter::new("ingress", self.json, write)?, self.jaco);
         reporter.measure(&PARTS, &self.part, |part, reporter| match part {
-            Part::Requests => requests::measure(&testbed, options, reporter),
-            Part::Routes => requests::measure_routes(&testbed, options, reporter),
-            Part::Idle => idle::measure(&testbed, reporter),
-            Part::Ports => ports::measure(&testbed, options, reporter),
+            Part::Requests => {
+                on_node(jaco.clone(), |testbed| requests::measure(testbed, options, reporter))
+            }
+            Part::Routes => requests::measure_routes(&Testbed::linked()?, options, reporter),
+            Part::Idle => idle::measure(&Testbed::linked()?, reporter),
+            Part::Ports => {
+                on_node(jaco.clone(), |testbed| ports::measure(testbed, options, reporter))
+            }
             Part::Reload => table_rebuild::measure(options, reporter)
-                .and_then(|()| reload::measure(&testbed, options, reporter)),
-            Part::Changes => reload::measure_changes(&testbed, options, reporter),
+                .and_then(|()| reload::measure(&Testbed::linked()?, options, reporter)),
+            Part::Changes => reload::measure_changes(&Testbed::linked()?, options, reporter),
         })?;
         Ok(ExitCode::SUCCESS)
     }

@@ -12,11 +12,12 @@ use anyhow::{Result, anyhow, ensure};
 use super::RunOptions;
 use super::proxies::{ECHO, Proxy, SOURCE};
 use super::testbed::Testbed;
-use crate::measure::{median, sleep, stopwatch};
+use crate::measure::{cpu_seconds, median, sleep, stopwatch};
 use crate::{Figure, Goal, Reporter};
 
-pub(super) const METHOD: &str = "JACO's port balancer and HAProxy in TCP mode take turns on one \
-    CPU. Clients and servers share a second CPU. Figures are medians of the rounds.";
+pub(super) const METHOD: &str = "The daemon of the released binary and HAProxy in TCP mode take \
+    turns on one CPU of a lab host. The servers run in the network namespace of a replica and \
+    share a second CPU with the clients. Figures are medians of the rounds.";
 
 /// Connections of the bulk transfer.
 const BULK: usize = 4;
@@ -44,38 +45,38 @@ pub(super) fn measure(
     options: RunOptions,
     reporter: &mut Reporter,
 ) -> Result<()> {
-    testbed.run(|| {
+    testbed.run_in_replica(|| {
         serve(SOURCE, source)?;
         serve(ECHO, echo)
     })?;
-    let mut proxies = [Proxy::Jaco, Proxy::Haproxy].map(|proxy| (proxy, Vec::new()));
-    let _running = (Proxy::Jaco.start(testbed)?, Proxy::Haproxy.start(testbed)?);
+    let running = [Proxy::Jaco.start(testbed)?, Proxy::Haproxy.start(testbed)?];
     for (load, name, unit, factor) in LOADS {
+        let (mut rates, mut costs) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
         for _ in 0..options.rounds {
-            for (proxy, samples) in &mut proxies {
-                let (proxy, length) = (*proxy, options.length);
-                let per_second = testbed.run(move || rate(load, proxy, length))?;
-                samples.push(per_second * factor);
+            for (at, proxy) in [Proxy::Jaco, Proxy::Haproxy].into_iter().enumerate() {
+                let (pid, length) = (running[at].pid(), options.length);
+                let (per_second, each) = testbed.run(move || rate(load, proxy, pid, length))?;
+                rates[at].push(per_second * factor);
+                costs[at].push(each * 1e6);
             }
         }
-        let [value, peer] = proxies.each_mut().map(|(_, samples)| {
-            let value = median(samples);
-            samples.clear();
-            value
-        });
-        reporter.record(&Figure {
-            name: name.into(),
-            value,
-            unit,
-            peer: Some(("haproxy", peer)),
-            goal: Goal::None,
-        })?;
+        let mut record = |name: &'static str, unit, goal, samples: [Vec<f64>; 2]| {
+            let [value, peer] = samples.map(|mut samples| median(&mut samples));
+            let peer = Some(("haproxy", peer));
+            reporter.record(&Figure { name: name.into(), value, unit, peer, goal })
+        };
+        if matches!(load, Load::RoundTrips) {
+            record(name, unit, Goal::RatioAtLeast(1.0), rates)?;
+            record("TCP port: CPU time per round trip", "us", Goal::None, costs)?;
+        } else {
+            record(name, unit, Goal::None, rates)?;
+        }
     }
     Ok(())
 }
 
-/// Returns the bytes, round trips or connections per second.
-fn rate(load: Load, proxy: Proxy, length: Duration) -> Result<f64> {
+/// Returns the bytes, round trips or connections per second, and the CPU seconds of `pid` for each.
+fn rate(load: Load, proxy: Proxy, pid: u32, length: Duration) -> Result<(f64, f64)> {
     let (clients, port) = match load {
         Load::Bytes => (BULK, proxy.source()),
         Load::RoundTrips | Load::Connections => (CLIENTS, proxy.echo()),
@@ -93,15 +94,16 @@ fn rate(load: Load, proxy: Proxy, length: Duration) -> Result<f64> {
     // Warm up before counting.
     sleep(length / 4);
     let (clock, before) = (stopwatch(), count.load(Ordering::Relaxed));
+    let used_before = cpu_seconds(pid);
     sleep(length);
     let counted = count.load(Ordering::Relaxed) - before;
-    let took = clock();
+    let (took, used_after) = (clock(), cpu_seconds(pid));
     done.store(true, Ordering::Relaxed);
     for worker in workers {
         worker.join().map_err(|_| anyhow!("a client panicked"))??;
     }
     ensure!(counted > 0, "the proxy forwarded nothing");
-    Ok(counted as f64 / took.as_secs_f64())
+    Ok((counted as f64 / took.as_secs_f64(), (used_after? - used_before?) / counted as f64))
 }
 
 fn open(port: u16) -> Result<TcpStream> {
@@ -151,7 +153,7 @@ fn round_trip(stream: &mut TcpStream) -> Result<()> {
 
 /// Accepts connections until this process exits.
 fn serve(port: u16, handler: fn(TcpStream)) -> Result<()> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             thread::spawn(move || handler(stream));

@@ -1,16 +1,18 @@
 //! Ports and configuration of the four proxies. All reuse upstream connections and forward the
 //! client's address; all but Caddy add a request id.
 
+use std::io::Write;
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::testbed::{JacoProxy, Process, Testbed, write};
 use jaco_lab::Program;
 
 /// The hostname in requests.
-pub(super) const NAME: &str = "localhost";
+pub(super) const NAME: &str = "bench.test";
 /// Ports of the HTTP upstream, the bulk data server and the echo server.
 pub(super) const SERVICE: u16 = 9000;
 pub(super) const SOURCE: u16 = 9001;
@@ -44,27 +46,30 @@ impl Proxy {
     }
 
     pub(super) fn http(self) -> u16 {
-        8_000 + self.number()
+        80 + self.number()
     }
 
     pub(super) fn https(self) -> u16 {
-        8_440 + self.number()
+        443 + self.number()
     }
 
     /// Returns the published port of the bulk data server.
     pub(super) fn source(self) -> u16 {
-        7_000 + self.number()
+        7_100 + self.number()
     }
 
     /// Returns the published port of the echo server.
     pub(super) fn echo(self) -> u16 {
-        7_010 + self.number()
+        7_110 + self.number()
     }
 
     /// Starts the proxy and waits until it listens.
     pub(super) fn start(self, testbed: &Testbed) -> Result<RunningProxy> {
         let process = match self {
-            Proxy::Jaco => RunningProxy::JacoProxy(JacoProxy::start(testbed)?),
+            Proxy::Jaco => match &testbed.node {
+                Some(node) => RunningProxy::Daemon(node.daemon),
+                None => RunningProxy::JacoProxy(JacoProxy::start(testbed)?),
+            },
             Proxy::Nginx => RunningProxy::Peer(testbed.start_measured(nginx(
                 testbed,
                 false,
@@ -80,6 +85,8 @@ impl Proxy {
 }
 
 pub(super) enum RunningProxy {
+    /// The pid of a daemon that runs as long as its testbed.
+    Daemon(u32),
     JacoProxy(JacoProxy),
     Peer(Process),
 }
@@ -87,14 +94,16 @@ pub(super) enum RunningProxy {
 impl RunningProxy {
     pub(super) fn pid(&self) -> u32 {
         match self {
+            RunningProxy::Daemon(pid) => *pid,
             RunningProxy::JacoProxy(ours) => ours.started.pid,
             RunningProxy::Peer(started) => started.pid,
         }
     }
 
-    /// Returns an error if the process has exited.
+    /// Returns an error if a child process has exited.
     pub(super) fn check(&mut self) -> Result<()> {
         match self {
+            RunningProxy::Daemon(_) => Ok(()),
             RunningProxy::JacoProxy(ours) => ours.started.check(),
             RunningProxy::Peer(started) => started.check(),
         }
@@ -154,10 +163,19 @@ http {{
 /// Returns the command of the upstream behind all proxies.
 pub(super) fn service(programs: &Programs, directory: &Path) -> Result<Command> {
     let servers = format!(
-        "server {{ listen 127.0.0.1:{SERVICE} backlog=1024; location / {{ return 200 \
-         'an answer of some forty bytes, no more.\\n'; }} }}"
+        "server {{ listen {SERVICE} backlog=1024; location / {{ return 200 \
+         'an answer of some forty bytes, no more.\\n'; }} location = /status {{ stub_status; }} }}"
     );
     nginx_with(&programs.nginx, directory, "service", false, &servers)
+}
+
+/// Returns the number of requests that the upstream has received. Runs in the upstream's namespace.
+pub(super) fn service_requests() -> Result<f64> {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, SERVICE))?;
+    stream.write_all(b"GET /status HTTP/1.0\r\n\r\n")?;
+    let status = std::io::read_to_string(stream)?;
+    let counts = status.split_once("accepts handled requests").map(|(_, counts)| counts);
+    Ok(counts.and_then(|counts| counts.split_whitespace().nth(2)).context("no status")?.parse()?)
 }
 
 /// Additional nginx routes, on the default host and on other hosts.
@@ -186,13 +204,13 @@ impl Routes {
 /// Configures nginx as a proxy.
 pub(super) fn nginx(testbed: &Testbed, is_reloading: bool, routes: &Routes) -> Result<Command> {
     let Routes { here, elsewhere } = routes;
-    let (http, https) = (Proxy::Nginx.http(), Proxy::Nginx.https());
+    let (http, https, upstream) = (Proxy::Nginx.http(), Proxy::Nginx.https(), testbed.upstream());
     let servers = format!(
         "proxy_http_version 1.1; proxy_set_header Connection ''; proxy_set_header Host $host;
   proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme;
   proxy_set_header X-Real-IP $remote_addr; proxy_set_header X-Request-Id $request_id;
   add_header X-Request-Id $request_id;
-  upstream web {{ server 127.0.0.1:{SERVICE}; keepalive 128; keepalive_requests 1000000000; }}
+  upstream web {{ server {upstream}:{SERVICE}; keepalive 128; keepalive_requests 1000000000; }}
   server {{
     listen 127.0.0.1:{http} backlog=1024; listen 127.0.0.1:{https} ssl http2 backlog=1024;
     server_name {NAME}; ssl_certificate chain.pem; ssl_certificate_key key.pem;
@@ -215,7 +233,7 @@ pub(super) fn path_name(number: usize) -> String {
 }
 
 fn haproxy(testbed: &Testbed) -> Result<Command> {
-    let of = Proxy::Haproxy;
+    let (of, upstream) = (Proxy::Haproxy, testbed.upstream());
     let (http, https, source, echo) = (of.http(), of.https(), of.source(), of.echo());
     let text = format!(
         "global
@@ -236,15 +254,15 @@ frontend http
 backend web
   mode http
   http-reuse always
-  server one 127.0.0.1:{SERVICE}
+  server one {upstream}:{SERVICE}
 listen source
   mode tcp
   bind 127.0.0.1:{source}
-  server one 127.0.0.1:{SOURCE}
+  server one {upstream}:{SOURCE}
 listen echo
   mode tcp
   bind 127.0.0.1:{echo}
-  server one 127.0.0.1:{ECHO}
+  server one {upstream}:{ECHO}
 "
     );
     write(&testbed.directory, "haproxy.cfg", &text)?;
@@ -254,8 +272,8 @@ listen echo
 }
 
 fn caddy(testbed: &Testbed) -> Result<Command> {
-    let (http, https) = (Proxy::Caddy.http(), Proxy::Caddy.https());
-    let proxy = format!("reverse_proxy 127.0.0.1:{SERVICE}");
+    let (http, https, upstream) = (Proxy::Caddy.http(), Proxy::Caddy.https(), testbed.upstream());
+    let proxy = format!("reverse_proxy {upstream}:{SERVICE}");
     let text = format!(
         "{{
   admin off

@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 
 use anyhow::{Context, Result, bail, ensure};
 use argh::FromArgs;
-use jaco_ingress::{Config, DriverHandle, L4};
+use jaco_ingress::{Config, DriverHandle};
 use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, ServedCertificate, Table};
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
@@ -34,8 +34,7 @@ impl ProxyProcess {
     /// - `serve` serves the prepared table.
     pub(crate) fn run(self) -> Result<ExitCode> {
         let proxy = Proxy::Jaco;
-        let drivers =
-            Drivers::open(&[(ListenKind::Http, proxy.http()), (ListenKind::Https, proxy.https())])?;
+        let http = open(&[(ListenKind::Http, proxy.http()), (ListenKind::Https, proxy.https())])?;
         let read = |name| fs::read_to_string(self.directory.join(name));
         let (chain_pem, key_pem) = (read("chain.pem")?, read("key.pem")?);
         let certificate = Arc::new(ServedCertificate { chain_pem, key_pem });
@@ -48,10 +47,10 @@ impl ProxyProcess {
             match command {
                 "routes" => {
                     now = Arc::new(tables::table(usize::try_from(number)?, &certificate));
-                    drivers.serve(now.clone());
+                    http.run(Effect::Serve(now.clone()));
                 }
                 "prepare" => next = Arc::new(tables::changed(&now, number)),
-                "serve" => drivers.serve(next.clone()),
+                "serve" => http.run(Effect::Serve(next.clone())),
                 _ => bail!("unknown command {command}"),
             }
             println!("done");
@@ -61,45 +60,27 @@ impl ProxyProcess {
     }
 }
 
-/// The HTTP proxy and the port balancer, with one thread each.
-struct Drivers {
-    http: DriverHandle,
-    l4: L4,
-}
-
-impl Drivers {
-    fn open(listeners: &[(ListenKind, u16)]) -> Result<Drivers> {
-        let mut config = Config::new(Clock::new());
-        config.workers = 1;
-        // All clients share one address, and the other proxies keep their connections open too.
-        config.connections.client = usize::MAX;
-        config.connections.handshakes = 1 << 16;
-        config.requests_per_connection = u64::MAX;
-        let (sender, receiver) = mpsc::channel();
-        let http = DriverHandle::spawn(config, move |input| {
-            if let Input::Listening { result, .. } = input {
-                // The receiver is dropped once all listeners are open.
-                let _ = sender.send(result);
-            }
-        })?;
-        for (kind, port) in listeners {
-            let address = SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
-            let key = ListenKey { kind: *kind, address };
-            http.run(Effect::Listen { op: OpId(1), key });
-            let result = receiver.recv().context("the driver stopped")?;
-            ensure!(result.is_ok(), "port {port}: {result:?}");
+/// Starts the proxy with one thread.
+fn open(listeners: &[(ListenKind, u16)]) -> Result<DriverHandle> {
+    let mut config = Config::new(Clock::new());
+    config.workers = 1;
+    // All clients share one address, and the other proxies keep their connections open too.
+    config.connections.client = usize::MAX;
+    config.connections.handshakes = 1 << 16;
+    config.requests_per_connection = u64::MAX;
+    let (sender, receiver) = mpsc::channel();
+    let http = DriverHandle::spawn(config, move |input| {
+        if let Input::Listening { result, .. } = input {
+            // The receiver is dropped once all listeners are open.
+            let _ = sender.send(result);
         }
-        let l4 = L4::start()?;
-        for port in [Proxy::Jaco.source(), Proxy::Jaco.echo()] {
-            let (sender, receiver) = mpsc::channel();
-            l4.open(tables::port(port), move |result| drop(sender.send(result)));
-            receiver.recv()?.with_context(|| format!("port {port}"))?;
-        }
-        Ok(Drivers { http, l4 })
+    })?;
+    for (kind, port) in listeners {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
+        let key = ListenKey { kind: *kind, address };
+        http.run(Effect::Listen { op: OpId(1), key });
+        let result = receiver.recv().context("the driver stopped")?;
+        ensure!(result.is_ok(), "port {port}: {result:?}");
     }
-
-    fn serve(&self, table: Arc<Table>) {
-        self.l4.serve(table.clone());
-        self.http.run(Effect::Serve(table));
-    }
+    Ok(http)
 }

@@ -1,20 +1,23 @@
 //! Request throughput, CPU time and latency, and throughput with many routes.
 
+use std::thread;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 
 use super::RunOptions;
 use super::load::{HttpProtocol, measure_latency, measure_throughput};
-use super::proxies::{NAME, PATHS, Proxy, RunningProxy, host_name, path_name};
-use super::testbed::{JacoProxy, Testbed, write};
-use crate::measure::{cpu_seconds, median, ms};
+use super::proxies::{NAME, PATHS, Proxy, RunningProxy, host_name, path_name, service_requests};
+use super::testbed::{JacoProxy, Testbed};
+use crate::measure::{cpu_seconds, median, ms, sleep, stopwatch};
 use crate::{Figure, Goal, Reporter};
 
-pub(super) const METHOD: &str = "The proxies take turns on one CPU. The clients and an nginx \
-    upstream with a 40-byte response share a second CPU. Throughput is measured with 64 \
-    concurrent requests (wrk; h2load for HTTP/2), latency with h2load at a fixed rate. Figures \
-    are medians of the rounds.";
+pub(super) const METHOD: &str = "The daemon of the released binary and the other proxies take \
+    turns on one CPU of a lab host. The upstream is nginx with a 40-byte response, in the network \
+    namespace of a replica; it shares a second CPU with the clients. Throughput and the CPU time \
+    of the whole process are measured with 64 concurrent requests on established connections (wrk; \
+    h2load for HTTP/2), latency with h2load at a fixed rate. Figures are medians of the rounds; \
+    Caddy runs one round.";
 
 pub(super) const ROUTES_METHOD: &str = "wrk cycles through 1,000 hosts with 10 paths and one \
     service each, on 64 connections. The baseline sends the same paths to one route. The proxy \
@@ -22,6 +25,9 @@ pub(super) const ROUTES_METHOD: &str = "wrk cycles through 1,000 hosts with 10 p
 
 /// Number of routes in a large cluster.
 pub(super) const MANY_ROUTES: usize = 10_000;
+
+/// Unmeasured time of each load. It excludes the TLS handshakes, whose cost differs widely.
+const MARGIN: Duration = Duration::from_secs(1);
 
 /// The results of one proxy in all rounds.
 #[derive(Default)]
@@ -42,8 +48,11 @@ pub(super) fn measure(
     }
     for protocol in HttpProtocol::ALL {
         let mut all: Vec<Samples> = proxies.iter().map(|_| Samples::default()).collect();
-        for _ in 0..options.rounds {
+        for round in 0..options.rounds {
             for ((proxy, process), samples) in proxies.iter_mut().zip(&mut all) {
+                if *proxy == Proxy::Caddy && round > 0 {
+                    continue;
+                }
                 measure_round(testbed, *proxy, process, protocol, options.length, samples)?;
             }
         }
@@ -64,12 +73,24 @@ fn measure_round(
     length: Duration,
     samples: &mut Samples,
 ) -> Result<()> {
-    let before = cpu_seconds(process.pid())?;
-    let rate = measure_throughput(testbed, proxy, protocol, length, None)?;
-    let used = cpu_seconds(process.pid())? - before;
+    let clock = stopwatch();
+    let read = || -> Result<_> {
+        Ok((testbed.run_in_replica(service_requests)?, cpu_seconds(process.pid())?, clock()))
+    };
+    let (before, after) = thread::scope(|scope| -> Result<_> {
+        let load =
+            scope.spawn(|| measure_throughput(testbed, proxy, protocol, length + MARGIN, ""));
+        sleep(MARGIN * 3 / 4);
+        let before = read()?;
+        sleep(length);
+        let after = read()?;
+        load.join().map_err(|_| anyhow!("the load panicked"))??;
+        Ok((before, after))
+    })?;
     process.check()?;
-    samples.per_second.push(rate.per_second);
-    samples.micros_each.push(used * 1e6 / rate.requests);
+    let requests = after.0 - before.0;
+    samples.per_second.push(requests / (after.2 - before.2).as_secs_f64());
+    samples.micros_each.push((after.1 - before.1) * 1e6 / requests);
     let mut times = measure_latency(testbed, proxy, protocol, length)?;
     samples.p99.push(ms(times.p99()));
     Ok(())
@@ -91,16 +112,12 @@ fn report(
         },
         Proxy::Caddy => (Goal::RatioAtLeast(1.5), Goal::None),
     };
+    let cpu = if peer == Proxy::Caddy { Goal::None } else { Goal::RatioAtMost(1.0) };
     let name = protocol.name();
     let of = |value: &mut Vec<f64>, other: &mut Vec<f64>| (median(value), median(other));
     for (what, unit, goal, (value, other)) in [
         ("requests", "1/s", rate, of(&mut ours.per_second, &mut theirs.per_second)),
-        (
-            "CPU time per request",
-            "us",
-            Goal::None,
-            of(&mut ours.micros_each, &mut theirs.micros_each),
-        ),
+        ("CPU time per request", "us", cpu, of(&mut ours.micros_each, &mut theirs.micros_each)),
         ("p99 at 5,000 requests/s", "ms", time, of(&mut ours.p99, &mut theirs.p99)),
     ] {
         let name = format!("{name}: {what}").into();
@@ -116,8 +133,7 @@ pub(super) fn measure_routes(
 ) -> Result<()> {
     let mut ours = JacoProxy::start(testbed)?;
     testbed.wait_for(Proxy::Jaco.http())?;
-    let one = write(&testbed.directory, "one.lua", &script(|_| NAME.to_owned()))?;
-    let many = write(&testbed.directory, "many.lua", &script(host_name))?;
+    let (one, many) = (script(|_| NAME.to_owned()), script(host_name));
     let (mut one_route, mut many_routes) = (Vec::new(), Vec::new());
     for _ in 0..options.rounds {
         for (routes, script, samples) in
@@ -125,8 +141,7 @@ pub(super) fn measure_routes(
         {
             ours.send(&format!("routes {routes}"))?;
             let protocol = HttpProtocol::Http1;
-            let rate =
-                measure_throughput(testbed, Proxy::Jaco, protocol, options.length, Some(script))?;
+            let rate = measure_throughput(testbed, Proxy::Jaco, protocol, options.length, script)?;
             samples.push(rate.per_second);
         }
     }

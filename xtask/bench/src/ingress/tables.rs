@@ -1,25 +1,17 @@
 //! Route tables for JACO's proxy.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use jaco_ingress_core::{
-    Endpoint, ListenKey, ListenKind, PortTarget, Route, RouteConfig, ServedCertificate, Service,
-    Table, VirtualHost,
+    Endpoint, Route, RouteConfig, ServedCertificate, Service, Table, VirtualHost,
 };
-use jaco_model::spec::{
-    PortOptions, Protocol, Redirect, RouteOptions, RouteTarget, TlsMode, UpstreamProtocol,
-};
+use jaco_model::spec::{Redirect, RouteOptions, RouteTarget, TlsMode, UpstreamProtocol};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, Millis, NodeId, ReplicaId, ServiceName, WallMs,
 };
 
-use super::proxies::{ECHO, NAME, PATHS, Proxy, SERVICE, SOURCE, host_name, path_name};
-
-pub(super) fn port(number: u16) -> ListenKey {
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, number));
-    ListenKey { kind: ListenKind::Port(Protocol::Tcp), address }
-}
+use super::proxies::{NAME, PATHS, SERVICE, host_name, path_name};
 
 /// Builds a table with `routes` routes and one service per host.
 pub(super) fn table(routes: usize, certificate: &Arc<ServedCertificate>) -> Table {
@@ -42,17 +34,6 @@ pub(super) fn table(routes: usize, certificate: &Arc<ServedCertificate>) -> Tabl
         table.services.insert((deployment(), service.clone()), Arc::new(replicas(service)));
     }
     table.virtual_hosts = sites.into_iter().collect();
-    let service = ServiceName::new("web-0");
-    for (here, there) in [(Proxy::Jaco.source(), SOURCE), (Proxy::Jaco.echo(), ECHO)] {
-        let target = PortTarget {
-            shows_client: true,
-            deployment: deployment(),
-            service: service.clone(),
-            port: there,
-            options: PortOptions::default(),
-        };
-        table.ports.insert(port(here), Arc::new(target));
-    }
     table
 }
 

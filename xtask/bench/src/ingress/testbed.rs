@@ -18,7 +18,7 @@ use crate::netns::{ChildGuard, Netns};
 /// Timeout for a process to start or a port to open.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The CPU of the measured proxy, and the CPU of everything else.
-const MEASURED_CPU: usize = 0;
+pub(super) const MEASURED_CPU: usize = 0;
 const OTHER_CPU: usize = 1;
 /// Open file limit of the measured processes.
 const FILES: u64 = 16_384;
@@ -29,7 +29,16 @@ pub(super) struct Testbed {
     pub(super) programs: Programs,
     /// Holds configuration files and program output.
     pub(super) directory: PathBuf,
+    /// `None` if the upstream shares `netns`, and JACO's proxy is linked into this program.
+    pub(super) node: Option<Node>,
     _service: Process,
+}
+
+/// A daemon and its replica.
+pub(super) struct Node {
+    pub(super) daemon: u32,
+    pub(super) replica: Netns,
+    pub(super) address: Ipv4Addr,
 }
 
 /// A program whose processes are all killed on drop, and also when this task is killed.
@@ -47,28 +56,33 @@ impl Process {
 }
 
 impl Testbed {
-    /// Creates the namespace and starts the upstream.
-    pub(super) fn new() -> Result<Testbed> {
-        let limit = getrlimit(Resource::Nofile);
-        let enough = limit.maximum.is_none_or(|most| most >= FILES);
-        ensure!(enough, "{FILES} open files are needed: raise the hard limit");
-        setrlimit(Resource::Nofile, Rlimit { current: Some(FILES), maximum: limit.maximum })?;
-        let netns = Netns::new()?;
+    /// Creates a namespace for the proxies and the upstream.
+    pub(super) fn linked() -> Result<Testbed> {
+        Testbed::start(Netns::new()?, None, prepare()?)
+    }
+
+    /// Starts the upstream. `directory` is the result of [`prepare`].
+    pub(super) fn start(netns: Netns, node: Option<Node>, directory: PathBuf) -> Result<Testbed> {
         // Tens of thousands of connections each need a local port.
         netns.sysctl("ipv4/ip_local_port_range", "10000 65000")?;
-        let directory = crate::scratch_dir("ingress")?;
-        fs::create_dir_all(&directory)?;
-        let made = rcgen::generate_simple_self_signed(vec![proxies::NAME.to_owned()])?;
-        let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-        fs::write(directory.join("chain.pem"), &chain)?;
-        fs::write(directory.join("key.pem"), &key)?;
-        fs::write(directory.join("both.pem"), chain + &key)?;
+        netns.sysctl("ipv4/tcp_tw_reuse", "1")?;
         let programs = Programs::fetch()?;
         let command = proxies::service(&programs, &directory)?;
-        let service = start(&netns, OTHER_CPU, command)?;
-        let testbed = Testbed { netns, programs, directory, _service: service };
-        testbed.wait_for(proxies::SERVICE)?;
-        Ok(testbed)
+        let upstream = node.as_ref().map_or(&netns, |node| &node.replica);
+        let service = start(upstream, OTHER_CPU, command)?;
+        wait_for(upstream, proxies::SERVICE)?;
+        Ok(Testbed { netns, programs, directory, node, _service: service })
+    }
+
+    /// Returns the address at which the proxies reach the upstream.
+    pub(super) fn upstream(&self) -> Ipv4Addr {
+        self.node.as_ref().map_or(Ipv4Addr::LOCALHOST, |node| node.address)
+    }
+
+    /// Runs `job` in the namespace of the replica, on the other CPU.
+    pub(super) fn run_in_replica<T: Send + 'static>(&self, job: fn() -> Result<T>) -> Result<T> {
+        // The start of the upstream has pinned this thread.
+        self.node.as_ref().context("no replica")?.replica.run(job)
     }
 
     /// Starts a program on the measured CPU.
@@ -102,10 +116,31 @@ impl Testbed {
 
     /// Waits until `port` accepts connections.
     pub(super) fn wait_for(&self, port: u16) -> Result<()> {
-        until(&format!("port {port}"), TIMEOUT, || {
-            self.run(move || Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok().map(drop)))
-        })
+        wait_for(&self.netns, port)
     }
+}
+
+/// Raises the open file limit, and returns a directory with a new certificate.
+pub(super) fn prepare() -> Result<PathBuf> {
+    let limit = getrlimit(Resource::Nofile);
+    let enough = limit.maximum.is_none_or(|most| most >= FILES);
+    ensure!(enough, "{FILES} open files are needed: raise the hard limit");
+    setrlimit(Resource::Nofile, Rlimit { current: Some(FILES), maximum: limit.maximum })?;
+    let directory = crate::scratch_dir("ingress")?;
+    fs::create_dir_all(&directory)?;
+    let made = rcgen::generate_simple_self_signed(vec![proxies::NAME.to_owned()])?;
+    let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    fs::write(directory.join("chain.pem"), &chain)?;
+    fs::write(directory.join("key.pem"), &key)?;
+    fs::write(directory.join("both.pem"), chain + &key)?;
+    Ok(directory)
+}
+
+fn wait_for(netns: &Netns, port: u16) -> Result<()> {
+    netns.pin(OTHER_CPU)?;
+    until(&format!("port {port}"), TIMEOUT, || {
+        netns.run(move || Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok().map(drop)))
+    })
 }
 
 fn start(netns: &Netns, processor: usize, command: Command) -> Result<Process> {
