@@ -1,9 +1,8 @@
 //! The cryptography: data keys seal content, and each node's seal key unwraps the data keys.
 
+use crate::cipher::{Cipher, NONCE, TAG};
 use crate::disk::write_durably;
 use crate::uploads::ChunkOwner;
-use chacha20poly1305::XChaCha20Poly1305;
-use chacha20poly1305::aead::{Aead, AeadInPlace, KeyInit, Payload};
 use hpke::aead::ChaCha20Poly1305;
 use hpke::kdf::HkdfSha256;
 use hpke::kem::X25519HkdfSha256;
@@ -22,9 +21,8 @@ type Key = [u8; 32];
 const FORMAT: u8 = 1;
 /// Format and key number.
 pub(crate) const HEADER: usize = 5;
-const NONCE: usize = 24;
 /// The bytes that sealing adds: header, nonce and tag.
-pub(crate) const OVERHEAD: usize = HEADER + NONCE + 16;
+pub(crate) const OVERHEAD: usize = HEADER + NONCE + TAG;
 const CHUNK_NAMES: &str = "jaco chunk names 1";
 const HPKE_INFO: &[u8] = b"jaco data keys 1";
 
@@ -178,35 +176,28 @@ impl DataKeys {
 
     /// Returns true if a header of a known format names a later key.
     pub(crate) fn lacks_key_of(&self, header: &[u8; HEADER]) -> bool {
-        header[0] <= FORMAT && self.cipher(header).is_none()
+        header[0] <= FORMAT && self.key(header).is_none()
     }
 
     /// Encrypts `plain` so that it opens only in this cluster and under this name.
     pub(crate) fn seal(&self, name: &str, plain: &[u8]) -> io::Result<Vec<u8>> {
         let (header, nonce) = (self.header(), Entropy.bytes::<NONCE>()?);
-        let payload = Payload { msg: plain, aad: &self.associated_data(&header, name) };
-        let sealed =
-            self.cipher(&header).and_then(|cipher| cipher.encrypt(&nonce.into(), payload).ok());
-        Ok([&header[..], &nonce, &sealed.ok_or_else(|| io::Error::other("cannot encrypt"))?]
-            .concat())
+        let (associated, prefix) =
+            (self.associated_data(&header, name), [&header[..], &nonce].concat());
+        let seal = |key| Cipher::new(key, &nonce).seal(&associated, &prefix, plain);
+        self.key(&header).and_then(seal).ok_or_else(|| io::Error::other("cannot encrypt"))
     }
 
-    /// Decrypts in place, because the kernel has to clear each page of a second large buffer.
-    pub(crate) fn open(&self, name: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>, DecryptError> {
+    pub(crate) fn open(&self, name: &str, bytes: Vec<u8>) -> Result<Vec<u8>, DecryptError> {
         let (&header, rest) = bytes.split_first_chunk().ok_or(DecryptError::Damaged)?;
-        let nonce = *rest.first_chunk::<NONCE>().ok_or(DecryptError::Damaged)?;
-        bytes.drain(..HEADER + NONCE);
-        self.cipher(&header)
-            .ok_or(DecryptError::TooNew)?
-            .decrypt_in_place(&nonce.into(), &self.associated_data(&header, name), &mut bytes)
-            .map_err(|_| DecryptError::Damaged)?;
-        Ok(bytes)
+        let nonce = rest.first_chunk().ok_or(DecryptError::Damaged)?;
+        Cipher::new(self.key(&header).ok_or(DecryptError::TooNew)?, nonce)
+            .open(&self.associated_data(&header, name), HEADER + NONCE, bytes)
+            .ok_or(DecryptError::Damaged)
     }
 
-    fn cipher(&self, [format, number @ ..]: &[u8; HEADER]) -> Option<XChaCha20Poly1305> {
-        let key =
-            self.sealing.get(u32::from_be_bytes(*number) as usize).filter(|_| *format <= FORMAT)?;
-        Some(XChaCha20Poly1305::new(key.into()))
+    fn key(&self, [format, number @ ..]: &[u8; HEADER]) -> Option<&Key> {
+        self.sealing.get(u32::from_be_bytes(*number) as usize).filter(|_| *format <= FORMAT)
     }
 
     fn associated_data(&self, header: &[u8; HEADER], name: &str) -> Vec<u8> {
