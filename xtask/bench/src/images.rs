@@ -1,34 +1,56 @@
-//! `cargo xtask bench images`: time and traffic to distribute an image to three other nodes.
+//! `cargo xtask bench images`: time, traffic and memory to distribute an image to other nodes.
 
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{ExitCode, Stdio};
+use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use argh::FromArgs;
-use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::{Host, Program, Server};
+use jaco_kit::Clock;
+use jaco_lab::{EngineRelease, Host, Laptop, Program, Server, ensure_ssh_tools, probe_binary};
 use serde_json::json;
 
-use crate::measure::timed;
+use crate::measure::{cost_of, median, peak_rss_mb, reset_peak, sleep, timed};
 use crate::raft::jaco::Jaco;
 use crate::{Figure, Goal, Reporter, on_lab};
 
 const METHOD: &str = "An image of incompressible random bytes is built on one lab host and timed \
-    until it runs on three others. The same is repeated after a 10 MB layer has changed. Each \
-    transfer method gets its own image. Traffic is the sum of the bytes sent by all hosts.";
+    until the engines of three others have started it. The same is repeated after a 10 MB layer has \
+    changed, which is the median of three changes. `apply` ends later, because it also waits until \
+    the containers have stayed up for a second. Each transfer method gets its own image. Traffic is \
+    the sum of the bytes sent by all hosts, and memory the highest peak of one process.";
+const GROWTH_METHOD: &str = "The same with one receiving node, and an image of ten times the size. \
+    The changed layer has 10 MB in both.";
 
 /// Size of the changed layer in MB.
 const TOP: usize = 10;
+const CHANGES: usize = 3;
+const GROWTH: usize = 10;
+/// The pause before a transfer, in which the containers of the version before stop.
+const PAUSE: Duration = Duration::from_secs(2);
 
-/// Send an image to three nodes, compared with `docker save | ssh docker load` and a registry.
+/// Send an image to three nodes, compared with a registry and `docker save | ssh docker load`.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "images")]
 pub(crate) struct Images {
     /// size of the image in MB (default: 500)
     #[argh(option, default = "500")]
     size: usize,
+    /// use Docker Engine 28.5 with the containerd image store; implies --no-save
+    #[argh(switch)]
+    containerd: bool,
+    /// build on a host outside the cluster, which reaches it over SSH
+    #[argh(switch)]
+    laptop: bool,
+    /// leave out `docker save | ssh docker load`
+    #[argh(switch)]
+    no_save: bool,
+    /// compare with an image of ten times the size instead, on one node; needs 60 times the size
+    /// on disk
+    #[argh(switch)]
+    growth: bool,
     /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
@@ -37,62 +59,124 @@ pub(crate) struct Images {
     jaco: Option<PathBuf>,
 }
 
-/// The values of one transfer method, in the order of `FIGURES`.
+/// The values of one transfer method, in the order of `FIGURES`. Only JACO has the last two.
 type Costs = Vec<f64>;
 
-const FIGURES: [(&str, &str); 4] = [
-    ("new image", "s"),
-    ("new image, on the wire", "MB"),
-    ("changed layer", "s"),
-    ("changed layer, on the wire", "MB"),
+/// The name, the unit and the goal beside a registry.
+const FIGURES: [(&str, &str, Goal); 7] = [
+    ("new image", "s", Goal::RatioAtMost(1.0)),
+    ("new image, on the wire", "MB", Goal::None),
+    ("changed layer", "s", Goal::RatioAtMost(1.2)),
+    ("changed layer, on the wire", "MB", Goal::None),
+    ("changed layer, until the command ends", "s", Goal::None),
+    ("client memory", "MB", Goal::None),
+    ("daemon memory", "MB", Goal::None),
 ];
 
 impl Images {
     pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+        ensure!(!(self.containerd && self.laptop), "hosts with Docker Engine 28.5 have no SSH");
         let mut reporter = Reporter::new("images", self.json.clone(), write)?;
-        on_lab("bench-images", self.jaco.clone(), 4, |jaco, hosts| {
-            let peers = [
-                ("docker save | ssh docker load", self.by_ssh(hosts)?),
-                ("push and pull", self.by_registry(hosts)?),
-            ];
-            let own = self.by_jaco(jaco, hosts)?;
-            for (index, (name, unit)) in FIGURES.into_iter().enumerate() {
-                for (peer, costs) in &peers {
-                    reporter.record(&Figure {
-                        name: name.into(),
-                        value: own[index],
-                        unit,
-                        peer: Some((peer, costs[index])),
-                        goal: Goal::None,
-                    })?;
-                }
-            }
-            Ok(())
-        })?;
-        reporter.finish_section(None, METHOD)?;
+        if self.growth {
+            self.compare_sizes(&mut reporter)?;
+        } else {
+            self.compare_methods(&mut reporter)?;
+        }
+        let variants =
+            [(self.containerd, "containerd"), (self.laptop, "laptop"), (self.growth, "growth")];
+        let part: Vec<_> = variants.iter().filter(|it| it.0).map(|it| it.1).collect();
+        reporter
+            .finish_variant(&part.join(", "), if self.growth { GROWTH_METHOD } else { METHOD })?;
         Ok(ExitCode::SUCCESS)
     }
 
-    fn by_jaco(&self, binary: &Path, hosts: &[Host]) -> Result<Costs> {
-        let jaco = Jaco::start(binary, hosts)?;
-        let placement = json!({ "constraints": [format!("node.hostname != {}", hosts[0].name())] });
-        let deploy = json!({ "mode": "global", "placement": placement, "update_config": { "parallelism": 0, "monitor": "0s" } });
-        self.measure(hosts, "sent", |tag| {
-            jaco.apply(
-                "images",
-                json!({ "app": { "image": tag, "network_mode": "none", "deploy": deploy } }),
-                true,
-            )
+    fn compare_methods(&self, reporter: &mut Reporter) -> Result<()> {
+        self.on_hosts(4, |jaco, hosts| {
+            let piped =
+                if self.no_save || self.containerd { Vec::new() } else { self.by_ssh(hosts)? };
+            let pulled = self.by_registry(hosts)?;
+            let own = self.by_jaco(jaco, hosts, self.size)?;
+            for (index, (name, unit, goal)) in FIGURES.into_iter().enumerate() {
+                let peer = pulled.get(index).map(|value| ("push and pull", *value));
+                let figure = Figure { name: name.into(), value: own[index], unit, peer, goal };
+                reporter.record(&figure)?;
+                if let Some(value) = piped.get(index) {
+                    let peer = Some(("docker save | ssh docker load", *value));
+                    reporter.record(&Figure { peer, goal: Goal::None, ..figure })?;
+                }
+            }
+            Ok(())
         })
     }
 
-    fn by_registry(&self, hosts: &[Host]) -> Result<Costs> {
-        let (_registry, address) =
-            (Server::registry(&hosts[0])?, format!("{}:5000", hosts[0].address()));
-        hosts.iter().try_for_each(|host| {
-            host.configure_engine(&json!({ "insecure-registries": [address] }))
+    fn compare_sizes(&self, reporter: &mut Reporter) -> Result<()> {
+        let mut costs = Vec::new();
+        for size in [self.size, self.size * GROWTH] {
+            self.on_hosts(2, |jaco, hosts| {
+                self.by_jaco(jaco, hosts, size).map(|it| costs.push(it))
+            })?;
+        }
+        for (index, (name, unit, _)) in FIGURES.into_iter().enumerate() {
+            reporter.record(&Figure {
+                name: format!("{} MB: {name}", self.size * GROWTH).into(),
+                value: costs[1][index],
+                unit,
+                peer: Some(("a tenth of the size", costs[0][index])),
+                goal: Goal::RatioAtMost(GROWTH as f64),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Runs `measure` on a new lab whose first host has a registry that all engines trust.
+    fn on_hosts(
+        &self,
+        count: u8,
+        measure: impl FnOnce(&Path, &[Host]) -> Result<()>,
+    ) -> Result<()> {
+        on_lab("bench-images", self.jaco.clone(), count, |jaco, hosts| {
+            // First, because another engine's release hides the machine's programs.
+            let _registry = Server::registry(&hosts[0])?;
+            let mut settings = json!({ "insecure-registries": [registry_address(hosts)] });
+            if self.containerd {
+                settings["features"] = json!({ "containerd-snapshotter": true });
+                settings["storage-driver"] = json!("overlayfs");
+                hosts.iter().try_for_each(|host| host.replace_engine(EngineRelease::V28))?;
+            }
+            hosts.iter().try_for_each(|host| host.configure_engine(&settings))?;
+            measure(&std::path::absolute(jaco)?, hosts)
+        })
+    }
+
+    fn by_jaco(&self, binary: &Path, hosts: &[Host], size: usize) -> Result<Costs> {
+        let mut laptop = None;
+        if self.laptop {
+            ensure_ssh_tools()?;
+            hosts[1].serve_ssh(binary)?;
+            laptop = Some(Laptop::new(&hosts[0], &[&hosts[1]])?);
+        }
+        let jaco = Jaco::start(binary, &hosts[usize::from(self.laptop)..])?;
+        let mut apply = match &laptop {
+            Some(laptop) => laptop.command(binary),
+            None => jaco.command(0, &[])?,
+        };
+        if self.laptop {
+            apply.args(["--server", &format!("ssh://{}", hosts[1].name())]);
+        }
+        apply.args(["--quiet", "apply"]).arg(write_project(&hosts[0], "sent")?);
+        jaco.pids().into_iter().try_for_each(reset_peak)?;
+        let mut client_mb = 0_f64;
+        let mut costs = measure(hosts, "sent", size, |_| {
+            client_mb = client_mb.max(cost_of(&mut apply)?.memory_mb);
+            Ok(())
         })?;
-        self.measure(hosts, &format!("{address}/pulled"), |tag| {
+        let peaks = jaco.pids().into_iter().map(peak_rss_mb).collect::<Result<Vec<_>>>()?;
+        costs.extend([client_mb, peaks.into_iter().fold(0.0, f64::max)]);
+        Ok(costs)
+    }
+
+    fn by_registry(&self, hosts: &[Host]) -> Result<Costs> {
+        measure(hosts, &format!("{}/pulled", registry_address(hosts)), self.size, |tag| {
             hosts[0].run_docker(&["push", tag])?;
             run_on_others(hosts, tag, |host| host.run_docker(&["pull", tag]))
         })
@@ -119,7 +203,7 @@ impl Images {
         let ssh = format!(
             "ssh -q -F none -i {key} -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null"
         );
-        self.measure(hosts, "piped", |tag| {
+        measure(hosts, "piped", self.size, |tag| {
             run_on_others(hosts, tag, |host| {
                 let (from, to) = (hosts[0].docker_host(), host.docker_host());
                 shell(
@@ -132,30 +216,80 @@ impl Images {
             })
         })
     }
+}
 
-    fn measure(
-        &self,
-        hosts: &[Host],
-        tag: &str,
-        deliver: impl Fn(&str) -> Result<()>,
-    ) -> Result<Costs> {
-        hosts[0].build_image(
-            "base",
-            PROBE_IMAGE,
-            "base",
-            &random(self.size.saturating_sub(TOP))?,
-        )?;
-        let mut costs = Vec::new();
-        for _ in 0..2 {
-            hosts[0].build_image(tag, "base", "top", &random(TOP)?)?;
-            // Flush the build's writes so that they do not slow the transfer down.
-            shell(&hosts[0], "sync")?;
-            let before = bytes_sent(hosts)?;
-            let (took, ()) = timed(|| deliver(tag))?;
-            costs.extend([took.as_secs_f64(), (bytes_sent(hosts)? - before) / 1e6]);
-        }
-        Ok(costs)
+fn registry_address(hosts: &[Host]) -> String {
+    format!("{}:5000", hosts[0].address())
+}
+
+/// Writes a project that runs an image on all nodes but this host, and returns its directory.
+fn write_project(host: &Host, tag: &str) -> Result<PathBuf> {
+    let placement = json!({ "constraints": [format!("node.hostname != {}", host.name())] });
+    let update = json!({ "parallelism": 0, "monitor": "0s" });
+    let deploy = json!({ "mode": "global", "placement": placement, "update_config": update });
+    let app = json!({ "image": tag, "network_mode": "none", "deploy": deploy });
+    let directory = host.data_dir().join("images");
+    fs::create_dir_all(&directory)?;
+    fs::write(directory.join("compose.yaml"), json!({ "services": { "app": app } }).to_string())?;
+    Ok(directory)
+}
+
+fn measure(
+    hosts: &[Host],
+    tag: &str,
+    size: usize,
+    mut deliver: impl FnMut(&str) -> Result<()>,
+) -> Result<Costs> {
+    import_base(&hosts[0], size.saturating_sub(TOP))?;
+    let (mut started, mut megabytes, mut ended) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..=CHANGES {
+        hosts[0].build_image(tag, "base", "top", &random(TOP)?)?;
+        // Flush the build's writes so that they do not slow the transfer down.
+        shell(&hosts[0], "sync")?;
+        sleep(PAUSE);
+        let (before, since) = (bytes_sent(hosts)?, now());
+        ended.push(timed(|| deliver(tag))?.0.as_secs_f64());
+        megabytes.push((bytes_sent(hosts)? - before) / 1e6);
+        started.push(last_start(&hosts[1..], since)? - since);
     }
+    let new = [started[0], megabytes[0]];
+    let changed = [started, megabytes, ended].map(|mut samples| median(&mut samples[1..]));
+    Ok([new.as_slice(), &changed].concat())
+}
+
+/// Returns the time by which each host has started a container after `since`.
+fn last_start(hosts: &[Host], since: f64) -> Result<f64> {
+    let (mut last, times) =
+        (since, [format!("--since={since:.3}"), format!("--until={:.3}", now())]);
+    for host in hosts {
+        let mut events = host.docker(["events", "--filter=event=start", "--format={{.TimeNano}}"]);
+        let text = String::from_utf8(events.args(&times).output()?.stdout)?;
+        let nanoseconds = text.lines().last().context("a host has started no container")?;
+        last = last.max(nanoseconds.parse::<f64>()? / 1e9);
+    }
+    Ok(last)
+}
+
+/// Seconds since the Unix epoch.
+fn now() -> f64 {
+    Clock::new().wall().0 as f64 / 1e3
+}
+
+/// Makes the image `base` of the probe and random bytes. A build would copy them several times.
+fn import_base(host: &Host, megabytes: usize) -> Result<()> {
+    let mut import = host.docker(["import", "--change", r#"ENTRYPOINT ["/probe"]"#, "-", "base"]);
+    let mut child = import.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
+    let mut layer = tar::Builder::new(child.stdin.take().context("no input")?);
+    // The engine rejects sparse entries.
+    layer.sparse(false);
+    layer.append_path_with_name(probe_binary()?, "probe")?;
+    let (mut header, size) = (tar::Header::new_gnu(), megabytes as u64 * 1_000_000);
+    header.set_size(size);
+    header.set_mode(0o644);
+    layer.append_data(&mut header, "base", File::open("/dev/urandom")?.take(size))?;
+    drop(layer.into_inner()?);
+    ensure!(child.wait()?.success(), "docker import has failed");
+    Ok(())
 }
 
 /// Transfers the image to all hosts but the first concurrently, and starts a container on each.

@@ -49,11 +49,20 @@ impl Reporter {
 
     /// Writes the current figures to docs/benchmarks.md if `--write` was given.
     pub(crate) fn finish_section(&self, part: Option<&str>, method: &str) -> Result<()> {
+        self.write_section(part, args_for_part(std::env::args().skip(1), part), method)
+    }
+
+    /// Like [`Reporter::finish_section`], for a run whose switches make it a `variant` of the suite.
+    pub(crate) fn finish_variant(&self, variant: &str, method: &str) -> Result<()> {
+        let variant = Some(variant).filter(|it| !it.is_empty());
+        self.write_section(variant, args_for_part(std::env::args().skip(1), None), method)
+    }
+
+    fn write_section(&self, part: Option<&str>, args: Vec<String>, method: &str) -> Result<()> {
         if !self.write_docs || self.figures.is_empty() {
             return Ok(());
         }
         let title = part.map_or(self.suite.to_owned(), |part| format!("{}: {part}", self.suite));
-        let args = args_for_part(std::env::args().skip(1), part);
         let mut section = Section::new(&title, args.into_iter(), method);
         for figure in &self.figures {
             section.add(figure);
