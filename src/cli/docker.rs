@@ -2,6 +2,7 @@
 //! `ssh://` work as the caller is used to.
 
 use super::client::Client;
+use super::later_builds::LaterBuilds;
 use super::{Failure, logging, notices, transfer};
 use jaco_model::image::canonical_reference;
 use jaco_model::view::EngineImage;
@@ -59,7 +60,17 @@ impl Docker<'_> {
             };
             Some(((*reference).to_owned(), image))
         };
-        references.iter().filter_map(find).collect()
+        let mut images = references.iter().filter_map(find).collect();
+        LaterBuilds::of_user().inspect(|it| it.correct(&mut images));
+        images
+    }
+
+    /// Notes the images that have replaced `sent` while the cluster was storing those.
+    pub(crate) fn note_later_builds(&self, sent: &BTreeMap<String, EngineImage>) {
+        if let Some(later) = LaterBuilds::of_user().filter(|_| !sent.is_empty()) {
+            let current = self.images(&sent.keys().map(String::as_str).collect());
+            later.note(sent, &current, WallMs(jaco_kit::Clock::new().wall().0));
+        }
     }
 
     /// Uploads the archive of an image, without a name.

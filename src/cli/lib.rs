@@ -29,6 +29,7 @@ mod input_flags;
 #[cfg(all(feature = "host", target_os = "linux"))]
 #[path = "../../tests/interface/mod.rs"]
 mod interface;
+mod later_builds;
 mod log_stream;
 mod logging;
 mod manifest;

@@ -1,7 +1,7 @@
 //! `jaco apply`: sends a deployment's files and follows the rollout.
 
 use crate::client::Client;
-use crate::docker::missing_image;
+use crate::docker::{Docker, missing_image};
 use crate::input_flags::with_input_flags;
 use crate::manifest::{Checked, load_silently, report, warn_from_server};
 use crate::notices::Notices;
@@ -189,6 +189,9 @@ pub(crate) fn send(
             upload::missing_path(client, checked, &mut request.documents, failure)?;
         }
     };
+    if let Some(project) = request.documents.project.as_ref().filter(|_| applied.changed) {
+        Docker { client, host: None }.note_later_builds(&project.images);
+    }
     warn_from_server(globals, &checked.outcome.problems, &applied.warnings);
     if !applied.uploads.is_empty() {
         notices.print(globals, &format!("Mounted as copies: {}", applied.uploads.join(", ")));

@@ -109,6 +109,7 @@ fn push(globals: &Globals, client: &Client, verb: &Push) -> Result<Vec<ImageView
         notice(globals, &format!("Pushing {reference}"));
         rows.extend(push_one(&docker, reference, own.get(reference))?);
     }
+    docker.note_later_builds(&own);
     Ok(rows)
 }
 
