@@ -110,6 +110,7 @@ async fn read_across_restarts(
         let now = clock.mono();
         if std::mem::take(&mut display.borrow_mut().has_received) {
             lost_at = Some(now);
+            display.borrow_mut().show_outage();
         }
         let is_late = limit > 0 && now.0 >= limit;
         // `lost_at` is `None` if the daemon never responded, which is reported immediately.
@@ -196,6 +197,16 @@ impl Display {
                 .for_each(|line| eprint_line(line));
         }
         self.lines = lines;
+    }
+
+    fn show_outage(&mut self) {
+        let line = "  the connection is lost; reconnecting";
+        match (self.quiet, self.live) {
+            (true, _) => {}
+            (false, true) => self.block.draw(format!("{line}\n")),
+            (false, false) => eprint_line(line),
+        }
+        self.lines.clear();
     }
 }
 

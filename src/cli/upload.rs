@@ -73,7 +73,8 @@ pub(crate) fn missing_image(
     // Each image is uploaded at most once, which bounds the retries.
     let image = project.images.get(name).filter(|it| !project.content.contains_key(&it.id));
     let Some(image) = image else { return Err(failure) };
-    notice(globals, &format!("Sending {name} ({} MB)", image.size / 1_000_000));
+    let megabytes = image.size / 1_000_000;
+    notice(globals, &format!("Sending {name} ({megabytes} MB, less what the cluster has)"));
     let archive = Docker { client, host: None }.upload(image)?;
     project.content.insert(image.id.clone(), archive);
     Ok(())

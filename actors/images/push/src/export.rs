@@ -7,6 +7,7 @@ use crate::records::Records;
 use crate::registry::Registry;
 use jaco_kit::Entropy;
 use jaco_model::ContentId;
+use serde_json::Value;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -78,7 +79,9 @@ async fn push(
     };
     engine.untag(&name).await;
     let Some(digest) = registry.received().tagged.clone() else {
-        return Err(io::Error::other(output?.lines().last().unwrap_or_default()));
+        let last = serde_json::from_str::<Value>(output?.lines().last().unwrap_or_default());
+        let reason = last.unwrap_or_default()["error"].take();
+        return Err(io::Error::other(reason.as_str().unwrap_or("the engine has ended the push")));
     };
     if image.is_classic {
         engine.untag(&format!("{name}@{digest}")).await;
