@@ -1,6 +1,6 @@
 //! `cargo xtask bench compare`: whole stacks on JACO, Docker Swarm and Docker Compose.
 //!
-//! ADR 0059 has the method, and the choices that favour one side.
+//! ADR 0058 has the method, and the choices that favour one side.
 
 mod client;
 mod stack;
@@ -41,7 +41,7 @@ macro_rules! method {
             " JACO and Swarm have three hosts, and Compose has one. The peers' front is HAProxy, \
              and Swarm's heartbeat is 1 s instead of 5 s when a host is lost. During the edit and \
              the loss, a client sends 100 requests a second. Each figure is from one trial; \
-             [ADR 0059](adr/0059-comparison.md) has the method and what favours whom."
+             [ADR 0058](adr/0058-comparison.md) has the method and what favours whom."
         )
     };
 }

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use jaco_lab::{EngineRelease, Host, Lab, LabOptions};
 
 use super::client::{Client, Disruption};
@@ -94,17 +94,26 @@ impl Trial<'_> {
         })
     }
 
-    /// Cuts off the last host, which is neither the leader nor the client's front.
+    /// Cuts off a host with containers. The first host stays: it is the leader and the front.
     fn lose_host(&self) -> Result<(Duration, Disruption)> {
-        let (lost, survivors) = self.hosts.split_last().context("a lab without hosts")?;
         self.system.prepare_for_loss()?;
         sleep(BETWEEN);
-        let share = running(std::slice::from_ref(lost), &[OLD, NEW])?;
-        eprintln!("{} has {share} of {} containers", lost.name(), self.stack.containers());
-        ensure!(share > 0, "the host to lose runs nothing");
+        let share = |host| running(std::slice::from_ref(host), &[OLD, NEW]);
+        let shares = self.hosts.iter().map(share).collect::<Result<Vec<_>>>()?;
+        // Swarm's update can leave a host without a replica.
+        let index = shares.iter().rposition(|share| *share > 0).filter(|index| *index > 0);
+        let index = index.context("only the first host runs containers")?;
+        let mut survivors = self.hosts.to_vec();
+        let lost = survivors.remove(index);
+        eprintln!(
+            "{} has {} of {} containers",
+            lost.name(),
+            shares[index],
+            self.stack.containers()
+        );
         self.client.during(&self.domains, || {
             lost.link_down()?;
-            Ok(timed(|| self.wait_until_complete(survivors))?.0)
+            Ok(timed(|| self.wait_until_complete(&survivors))?.0)
         })
     }
 
