@@ -272,6 +272,7 @@ mod tests {
             documents: Default::default(),
             images: BTreeMap::new(),
             discard_writes: false,
+            restores: Vec::new(),
             expected_revision: None,
             origin: Default::default(),
             privileged: BTreeMap::new(),

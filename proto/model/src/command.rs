@@ -7,6 +7,7 @@
 //! Long because it lists every command.
 
 mod acme;
+mod data;
 mod description;
 mod incident;
 mod recovery;
@@ -15,6 +16,7 @@ mod resource;
 mod run;
 
 pub use acme::{AcmeChange, AcmeStep};
+pub use data::{DataChange, DataReport, DataStep, Maintenance, NewRestore};
 pub use description::{Description, Proposer};
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};
@@ -232,6 +234,10 @@ pub enum Command {
         from: NodeId,
         to: NodeId,
     },
+    /// Changes a backup target, or starts or cancels a backup or restore of volumes.
+    ChangeData { change: Box<DataChange> },
+    /// Reports the progress of a node's backups and restores of volumes.
+    ReportData { node: NodeId, report: Box<DataReport> },
     /// Changes cluster-wide settings.
     ChangeSettings {
         /// New values, in configuration file syntax.
@@ -332,6 +338,9 @@ impl Command {
             Command::ChangeResource { change } => {
                 user("change_resource").needing(Some(change.feature()))
             }
+            Command::ChangeData { .. } => {
+                user("change_data").since(level::VOLUME_BACKUPS, "a backup of volumes")
+            }
             Command::Resume => user("resume").since(level::RECOVERY, "resuming a cluster"),
             Command::RecordBackup { node, .. } => {
                 user("record_backup").or_node(node).since(level::RECOVERY, "recording a backup")
@@ -364,6 +373,9 @@ impl Command {
             Command::Report { node: id, .. } => node("report", id),
             Command::ReportExec { node: id, .. } => {
                 node("report_exec", id).since(level::JOBS, "a run")
+            }
+            Command::ReportData { node: id, .. } => {
+                node("report_data", id).since(level::VOLUME_BACKUPS, "a backup of volumes")
             }
             Command::Witness { node: id, sight, .. } => {
                 node("witness", id).needing(sight.feature())
@@ -495,6 +507,9 @@ pub struct ApplyDeployment {
     /// Give up the written files that the revision replaces, instead of rejecting it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub discard_writes: bool,
+    /// Restores that fill the volumes of the revision before its services first start.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restores: Vec<NewRestore>,
 }
 
 /// Payload of [`Command::Rollback`].
@@ -560,6 +575,8 @@ pub enum Step {
     ReleaseBlock { scope: Scope, node: NodeId },
     /// Records, places or ends a run.
     Run { change: RunStep },
+    /// Starts a backup of volumes, or advances or ends a backup or restore.
+    Data { change: DataStep },
 }
 
 /// The result of a successful command. It is stored for a while, so that a retry gets the same
@@ -591,6 +608,8 @@ pub enum Reply {
     },
     /// Reply to the start or cancellation of a run.
     Run { run: RunId },
+    /// Reply to the start or cancellation of a backup or restore of volumes.
+    Operation { id: u64 },
     /// Reply to `JoinNode` and `RejoinNode`.
     Joined {
         /// A retry returns the id assigned by the first attempt.

@@ -7,6 +7,8 @@ mod acme;
 mod address;
 mod audit;
 mod certificate;
+mod data;
+mod data_operation;
 mod event;
 mod image;
 mod incident;
@@ -32,6 +34,11 @@ pub use audit::{AuditEvent, AuditType};
 pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
 };
+pub use data::{
+    Backup, BackupTarget, Contents, CopyKey, Failures, GroupKey, GroupRecord, Marker, Part,
+    PartKind, Role, VolumeCopy,
+};
+pub use data_operation::{DataOperation, DataPhase, DataWork, RestoreWork};
 pub use event::{ClusterEvent, EventId, EventType};
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use incident::{Incident, IncidentPhase};

@@ -132,6 +132,9 @@ pub const EVENTS: u32 = 6;
 /// Enables jobs, schedules and [`crate::entity::Run`].
 pub const JOBS: u32 = 6;
 
+/// Enables [`crate::spec::BackupSpec`], backup targets and copies of volumes.
+pub const VOLUME_BACKUPS: u32 = 6;
+
 /// Enables [`crate::entity::Incident`].
 pub const INCIDENTS: u32 = 6;
 
@@ -218,6 +221,8 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
             MOUNT_TEMPLATES,
             "a template in a mount",
         ),
+        (services().any(|it| it.backup.is_some()), VOLUME_BACKUPS, "a backup of volumes"),
+        (!apply.restores.is_empty(), VOLUME_BACKUPS, "a restore of volumes"),
         (services().any(|it| !it.schedules.is_empty()), JOBS, "a schedule"),
         (services().any(|it| it.job.is_some()), JOBS, "a job"),
         (options().any(|it| it.forward_auth.is_some()), FORWARD_AUTH, "forward_auth of a route"),

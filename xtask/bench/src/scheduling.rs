@@ -240,6 +240,7 @@ impl Cluster {
             spec,
             documents: Documents::default(),
             discard_writes: false,
+            restores: Vec::new(),
             expected_revision: None,
             origin: Origin::default(),
             privileged: BTreeMap::new(),

@@ -25,6 +25,12 @@ enum Layer<'a> {
     Endpoints,
     Manifest,
     Config,
+    /// The messages between a daemon and its volume agent.
+    AgentProtocol,
+    /// The program in the agent's container, which alone links the restic format.
+    Agent,
+    /// The files of backup targets, for volumes and for the cluster's backup.
+    Targets,
     /// The form of uploads, which the command line shares with the content store.
     Archive,
     /// The reader of new layers, which the command line shares with the node.
@@ -80,6 +86,7 @@ impl<'a> Layer<'a> {
             ["actors", "dashboard"] => Self::Dashboard,
             ["actors", "https"] => Self::Https,
             ["actors", "traces"] => Self::Traces,
+            ["proto", "agent"] => Self::AgentProtocol,
             ["proto", "codegen"] => Self::Codegen,
             ["proto", "config"] => Self::Config,
             ["proto", "model"] => Self::Model,
@@ -90,6 +97,8 @@ impl<'a> Layer<'a> {
             ["actors", "content", "archive"] => Self::Archive,
             ["actors", "images", "push"] => Self::Push,
             ["actors", "sessions", "link"] => Self::Link,
+            ["actors", "volumes", "agent"] => Self::Agent,
+            ["actors", "volumes", "targets"] => Self::Targets,
             ["actors", "kit"] => Self::Kit,
             ["actors", "state"] => Self::State,
             ["actors", "wiring"] => Self::Wiring,
@@ -113,7 +122,8 @@ impl<'a> Layer<'a> {
         match self {
             Self::Model | Self::Wire | Self::Manifest | Self::KitCore | Self::State => true,
             Self::Endpoints | Self::Dashboard | Self::Core(_) | Self::Wiring => true,
-            Self::Https | Self::Traces | Self::Push => false,
+            Self::AgentProtocol => true,
+            Self::Https | Self::Traces | Self::Push | Self::Agent | Self::Targets => false,
             Self::Config | Self::Kit | Self::Shell(_) | Self::Api | Self::Pki => false,
             Self::Release | Self::Version | Self::Daemon | Self::Cli | Self::Root => false,
             Self::Archive | Self::Link | Self::Simulator | Self::It | Self::Lab | Self::Probe => {
@@ -127,7 +137,8 @@ impl<'a> Layer<'a> {
     fn is_product(self) -> bool {
         let is_shared =
             matches!(self, Self::Config | Self::Archive | Self::Link | Self::Pki | Self::Version);
-        let is_library = matches!(self, Self::Kit | Self::Https | Self::Traces | Self::Push);
+        let is_library = matches!(self, Self::Kit | Self::Https | Self::Traces | Self::Push)
+            || matches!(self, Self::Agent | Self::Targets);
         self.is_pure() || is_shared || is_library || matches!(self, Self::Shell(_) | Self::Api)
     }
 
@@ -139,11 +150,17 @@ impl<'a> Layer<'a> {
             Self::Codegen | Self::Report | Self::Release => false,
             Self::Fixtures => matches!(other, Self::Model | Self::State | Self::Manifest),
             Self::Wire | Self::Endpoints | Self::Manifest | Self::State => other == Self::Model,
-            Self::Archive | Self::Version => other == Self::Model,
+            Self::Archive | Self::Version | Self::AgentProtocol => other == Self::Model,
             Self::Link | Self::Dashboard => matches!(other, Self::Model | Self::Endpoints),
             Self::Push => matches!(other, Self::Model | Self::Kit | Self::Archive),
             Self::Pki | Self::Https => matches!(other, Self::Model | Self::Kit),
             Self::Traces => matches!(other, Self::Model | Self::Kit | Self::Https),
+            Self::Targets => {
+                matches!(other, Self::Model | Self::Kit | Self::Https | Self::AgentProtocol)
+            }
+            Self::Agent => {
+                matches!(other, Self::Model | Self::Kit | Self::Targets | Self::AgentProtocol)
+            }
             Self::Config => matches!(other, Self::Model | Self::Manifest),
             Self::Kit => matches!(other, Self::Model | Self::KitCore),
             // An alert carries the sentence of `why`.
@@ -165,7 +182,9 @@ impl<'a> Layer<'a> {
             Self::Shell("backup") => {
                 let is_used =
                     matches!(other, Self::Shell("content" | "images" | "membership" | "raft"));
-                is_used || other.is_pure() || matches!(other, Self::Kit | Self::Config)
+                is_used
+                    || other.is_pure()
+                    || matches!(other, Self::Kit | Self::Config | Self::Targets)
             }
             // A session joins a call of a peer to a container, whose image it may have to fetch.
             Self::Shell("sessions") => {
@@ -209,6 +228,9 @@ impl<'a> Layer<'a> {
             | ("content", Self::Shell("peers") | Self::Archive)
             // Images move between the engine and the content store.
             | ("images", Self::Shell("peers" | "content" | "runtime") | Self::Push)
+            // An agent is a container, and the secrets of its target are content.
+            | ("volumes", Self::Shell("peers" | "content" | "runtime"))
+            | ("volumes", Self::AgentProtocol | Self::Targets)
             | ("acme" | "notify", Self::Https)
             // The channels are part of the configuration.
             | ("notify", Self::Config) => true,

@@ -93,6 +93,7 @@ pub(super) async fn prepare(
         expected_revision: None,
         origin: Origin::default(),
         discard_writes: false,
+        restores: Vec::new(),
         privileged,
     };
     Ok(Prepared { state, command, pins, bound_files, warnings, writers, image_ports })

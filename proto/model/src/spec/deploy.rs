@@ -1,8 +1,9 @@
 //! Specs of a deployment and its services: replica counts, placement, updates and restarts.
 
 use super::{
-    BoundPath, ContainerSpec, DnsProvider, FileMount, Isolation, JobSpec, MountKind, NetworkMode,
-    NetworkSpec, PortSpec, ProbeSpec, RouteSpec, Schedule, SecretText, VolumeSpec,
+    BackupSpec, BoundPath, Capture, ContainerSpec, DnsProvider, FileMount, Isolation, JobSpec,
+    MountKind, NetworkMode, NetworkSpec, PortSpec, ProbeSpec, RouteSpec, Schedule, SecretText,
+    VolumeSpec,
 };
 use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
@@ -123,6 +124,11 @@ pub struct ServiceSpec {
     /// The service's own `schedule`, or the entries of its `cron`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<Schedule>,
+    /// Set if the manifest has `capture` or `max_pause`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capture: Option<Capture>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Box<BackupSpec>>,
 }
 
 impl ServiceSpec {

@@ -183,6 +183,7 @@ impl ServiceSpec {
         }
         (run.probe, run.singleton, run.partition_grace) = (None, false, None);
         (run.ports, run.schedules) = (Vec::new(), Vec::new());
+        (run.capture, run.backup) = (None, None);
         run.job = Some(self.job.unwrap_or_default());
         run
     }

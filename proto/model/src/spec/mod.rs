@@ -3,6 +3,7 @@
 //! Only `proto/manifest` creates these values. It resolves all defaults, so a spec means the same
 //! on every node and in every version.
 
+mod backup;
 mod container;
 mod deploy;
 mod dns_provider;
@@ -16,6 +17,7 @@ mod route;
 mod secret;
 mod storage;
 
+pub use backup::{BackupSpec, Capture, Dump, Retention};
 pub use container::{
     BlkioDevice, BlkioLimits, ContainerSpec, DeviceMapping, DeviceRequest, Hook, Isolation,
     Logging, PullPolicy, Resources, Security, Ulimit,

@@ -41,6 +41,7 @@ pub(crate) fn apply(
         },
         documents: Documents { compose: format!("v{value}"), jaco: String::new() },
         discard_writes: false,
+        restores: Vec::new(),
         expected_revision,
         origin: Origin::default(),
         privileged: BTreeMap::new(),
@@ -144,6 +145,8 @@ pub(crate) fn service(image: u64, replicas: u32) -> ServiceSpec {
         rebalance: true,
         job: None,
         schedules: Vec::new(),
+        capture: None,
+        backup: None,
     }
 }
 

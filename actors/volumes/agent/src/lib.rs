@@ -1,0 +1,1 @@
+//! The volume agent: points of volumes, and restic repositories.

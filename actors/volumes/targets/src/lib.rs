@@ -1,0 +1,1 @@
+//! The files of a backup target: a directory, S3 or SFTP.

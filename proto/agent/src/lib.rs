@@ -1,0 +1,17 @@
+//! The messages between a daemon and its volume agent, which are always the same binary.
+//!
+//! The agent opens connections to one unix socket, and sends one [`Request`] at a time on each. The
+//! daemon answers each with a [`Reply`]. The agent exits when its first connection closes.
+
+#![forbid(unsafe_code)]
+
+mod frame;
+mod message;
+mod task;
+
+pub use frame::{Lengths, PAYLOAD_MAX, encode};
+pub use message::{Answer, Entry, Outcome, Reply, Request, Source, StoreRequest};
+pub use task::{BackUpTask, CopyAction, Place, Repository, RestoreTask, Task};
+
+/// The argument of `jacod` that runs the agent. The path of the socket follows.
+pub const VERB: &str = "volume-agent";

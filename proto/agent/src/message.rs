@@ -1,0 +1,86 @@
+//! The requests of an agent, and the answers of its daemon.
+
+use crate::Task;
+use jaco_model::command::Maintenance;
+use jaco_model::entity::{Backup, DataPhase};
+use jaco_model::{Fault, WallMs};
+use serde::{Deserialize, Serialize};
+
+/// A request of the agent. Its answer is [`Answer::Done`] unless stated otherwise.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Request {
+    /// The first request. Returns [`Answer::Task`].
+    Task,
+    /// Paths are relative to the task's repository.
+    Store(StoreRequest),
+    /// The repository exists. The answer waits until the state has recorded this.
+    Opened,
+    Phase(DataPhase),
+    /// Pauses or stops the writers. Returns [`Answer::Time`], the time of the point.
+    Pause,
+    /// Lets the writers go on. Fails if the pause was broken, which voids the point.
+    Resume,
+    /// The volumes are no longer read, and the `after` hook can run. Returns [`Answer::Time`], the
+    /// time of the point: that of the pause, or else of the task's start.
+    Captured,
+    /// Returns the next bytes of a command's output as the payload, and starts the command at the
+    /// first request. An empty payload is the end. It fails instead unless the exit code was 0.
+    Read(Source),
+    /// The payload is the next part of an export.
+    Output,
+    /// Reverses this connection, without an answer: the daemon sends [`StoreRequest`]s, and the
+    /// agent replies.
+    Serve,
+    /// The last request.
+    Finish(Box<Result<Outcome, Fault>>),
+}
+
+/// A command in the replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Source {
+    Dump,
+    Tar,
+}
+
+/// An operation on the files of a target. Paths are relative, with `/` between their parts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StoreRequest {
+    /// Returns the file or exactly `(offset, length)` of it as the payload, or [`Answer::Missing`].
+    Read { path: String, range: Option<(u64, u64)> },
+    /// Stores the payload, whole and durably or not at all. It replaces an existing file.
+    Write { path: String },
+    /// Returns [`Answer::Entries`]: the files at any depth below a directory, which may be absent.
+    List { directory: String },
+    /// A file that is absent is no error.
+    Remove { path: String },
+}
+
+/// The reply to a request.
+pub type Reply = Result<Answer, Fault>;
+
+/// The result of a request.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Answer {
+    Done,
+    Missing,
+    Entries(Vec<Entry>),
+    Task(Box<Task>),
+    Time(WallMs),
+}
+
+/// A file in a target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// Relative to the listed directory.
+    pub path: String,
+    pub size: u64,
+}
+
+/// The result of a task.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Outcome {
+    Done,
+    BackedUp(Backup, Maintenance),
+    /// Oldest first. Empty if the repository does not exist.
+    Listed(Vec<Backup>),
+}

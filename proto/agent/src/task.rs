@@ -1,0 +1,96 @@
+//! The tasks of an agent. Each agent performs one. Paths are those inside its container.
+
+use jaco_model::WallMs;
+use jaco_model::entity::{Contents, Marker, Part};
+use jaco_model::spec::{Capture, Retention, SecretText};
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+
+/// The work of one agent.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Task {
+    BackUp(BackUpTask),
+    /// Lists the backups of a repository.
+    List(Repository),
+    Restore(RestoreTask),
+    /// Outputs a backup as a tar, or only its dump.
+    Export {
+        repository: Repository,
+        backup: String,
+        is_dump: bool,
+    },
+    /// Performs the actions in order. Repeating the task is harmless.
+    Change(Vec<CopyAction>),
+    /// Serves the files of a directory on this many connections, until the daemon closes the first.
+    Serve {
+        directory: PathBuf,
+        connections: usize,
+    },
+}
+
+/// The repository that the daemon serves to the agent.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Repository {
+    pub password: SecretText,
+    /// True if it was seen before, so that its absence is `target_missing`.
+    pub must_exist: bool,
+}
+
+/// A part, and the directory that has its files.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Place {
+    pub part: Part,
+    pub directory: PathBuf,
+    /// A writable directory for the agent's own files, which lasts between backups and may not exist
+    /// yet. Reflinks work only if it is on the same mount.
+    pub work: PathBuf,
+}
+
+/// Makes a point and stores it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BackUpTask {
+    pub repository: Repository,
+    /// The host name of the snapshot: the group.
+    pub group: String,
+    /// Empty if the backup has only the dump.
+    pub places: Vec<Place>,
+    pub capture: Capture,
+    /// As in [`jaco_model::spec::BackupSpec::exclude`].
+    pub exclude: Vec<String>,
+    /// Stored in the snapshot. If it names a dump, the agent reads one.
+    pub contents: Contents,
+    /// Cluster time at the start.
+    pub now: WallMs,
+    /// The time zone in which days and weeks are counted.
+    pub timezone: String,
+    /// `None` forgets nothing. Nothing is forgotten either if the new backup has shrunk.
+    pub keep: Option<Retention>,
+    /// Read back a tenth of the old data, after pruning if backups may be forgotten.
+    pub is_check_due: bool,
+}
+
+/// Fills new copies from a backup, and syncs their file systems.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RestoreTask {
+    pub repository: Repository,
+    /// The snapshot's id.
+    pub backup: String,
+    /// Each part of the backup, and a directory that is absent or empty.
+    pub places: Vec<(Part, PathBuf)>,
+}
+
+/// A durable change to a copy or its marker.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum CopyAction {
+    Mark {
+        file: PathBuf,
+        marker: Marker,
+    },
+    /// Does nothing if `to` exists or `from` does not.
+    Rename {
+        from: PathBuf,
+        to: PathBuf,
+    },
+    /// Removes a directory with all in it, if it exists. It never enters another mount.
+    Remove(PathBuf),
+}

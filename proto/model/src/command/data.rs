@@ -1,0 +1,106 @@
+//! Changes to backup targets, data operations and copies: by users, the scheduler and nodes.
+
+use crate::entity::{Backup, BackupTarget, CopyKey, DataPhase, GroupKey, Part, Role};
+use crate::{Fault, NodeId, WallMs};
+use serde::{Deserialize, Serialize};
+
+/// A user's change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DataChange {
+    /// Adds a target, or replaces the one with the same name and URL.
+    StoreTarget(BackupTarget),
+    /// Removes a target that no current revision and no operation uses. Its backups stay.
+    RemoveTarget {
+        name: String,
+    },
+    /// Starts a backup now.
+    BackUp {
+        group: GroupKey,
+    },
+    Restore(NewRestore),
+    /// Fails the group's operation unless it has switched, and releases a group that waits for its
+    /// first restore.
+    Cancel {
+        group: GroupKey,
+    },
+    /// Accepts that the backups have shrunk.
+    Acknowledge {
+        group: GroupKey,
+    },
+    /// Removes a retired copy.
+    RemoveCopy(CopyKey),
+}
+
+/// A restore to start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewRestore {
+    pub group: GroupKey,
+    /// The name of the target.
+    pub target: String,
+    /// The group that was backed up.
+    pub from: GroupKey,
+    pub backup: Backup,
+    /// The node of the new copies.
+    pub node: NodeId,
+}
+
+/// A decision of the scheduler.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DataStep {
+    /// Starts the backup for a time of the schedule, or with `None` repeats a failed one.
+    BackUp { group: GroupKey, time: Option<WallMs> },
+    /// Ends an operation whose node is lost or whose time is over.
+    Fail { operation: u64, fault: Fault },
+    /// Makes the copies of a restore the primaries, once the group's services have stopped.
+    Switch { operation: u64 },
+    /// Has a retired copy removed that is no longer needed.
+    Expire(CopyKey),
+}
+
+/// A node's report about its own operations and copies.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DataReport {
+    /// The operation has reached `capturing`, `uploading`, `verifying` or `filling`.
+    Phase {
+        operation: u64,
+        phase: DataPhase,
+    },
+    /// The repository of a backup exists, and must never be created again.
+    Opened {
+        operation: u64,
+    },
+    /// A backup is whole. `maintenance` is the outcome of forgetting and pruning after it.
+    BackedUp {
+        operation: u64,
+        backup: Backup,
+        maintenance: Maintenance,
+    },
+    /// The copies of a restore are whole and synced. `anonymous` has the engine's names of the
+    /// anonymous volumes on this node that they replace.
+    Filled {
+        operation: u64,
+        anonymous: Vec<(Part, String)>,
+    },
+    Failed {
+        operation: u64,
+        fault: Fault,
+    },
+    /// The marker of a copy has this role. With [`Role::Removing`], the copy is gone.
+    Marked {
+        copy: CopyKey,
+        role: Role,
+    },
+}
+
+/// The outcome of the work on a repository that follows a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Maintenance {
+    /// The size of the preceding backup, if the new one has less than half of it.
+    pub shrank_from: Option<u64>,
+    /// The weekly prune and check were done.
+    pub is_checked: bool,
+    pub fault: Option<Fault>,
+}

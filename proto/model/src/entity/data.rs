@@ -1,0 +1,228 @@
+//! Data groups, the copies of their volumes, and the targets of their backups.
+
+use super::Slot;
+use crate::{ContentId, DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// Names a data group: the services that local volumes link, with all their data on one node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct GroupKey {
+    pub deployment: DeploymentName,
+    /// The service that has `backup`, or else the first one by name.
+    pub service: ServiceName,
+    /// Replicas with data of their own are separate groups. Those that share it have index 0.
+    pub slot: Slot,
+}
+
+/// Formats as `shop/db`, or `shop/db@1` for a further replica. This is also the path of the group's
+/// repository in a target.
+impl fmt::Display for GroupKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.deployment, self.service)?;
+        match &self.slot {
+            Slot::Index(0) => Ok(()),
+            Slot::Index(index) => write!(f, "@{index}"),
+            Slot::Node(node) => write!(f, "@{node}"),
+        }
+    }
+}
+
+/// One volume or host directory of a data group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Part {
+    pub kind: PartKind,
+    /// A service that mounts it.
+    pub service: ServiceName,
+    /// Its path in the containers of that service.
+    pub target: String,
+}
+
+/// The source of a [`Part`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PartKind {
+    /// A named volume, by its compose key.
+    Volume(String),
+    Anonymous,
+    Folder,
+}
+
+impl Part {
+    /// Returns its directory in a backup: `volumes/data`, or `mounts/db/var%2Flib%2Fmysql`.
+    pub fn directory(&self) -> String {
+        match &self.kind {
+            PartKind::Volume(key) => format!("volumes/{key}"),
+            PartKind::Anonymous | PartKind::Folder => {
+                let name = self.target.trim_matches('/').replace('%', "%25").replace('/', "%2F");
+                format!("mounts/{}/{name}", self.service)
+            }
+        }
+    }
+}
+
+/// The record of a data group that has backups, or was restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupRecord {
+    pub key: GroupKey,
+    /// The data epoch. Each switch to another copy raises it.
+    pub epoch: u64,
+    /// The time from which backups are expected.
+    pub since: WallMs,
+    /// The times of the schedule up to this one have started a backup.
+    pub done_until: WallMs,
+    pub last_backup: Option<Backup>,
+    /// The failures since the last success.
+    pub failures: Option<Failures>,
+    /// The size of the backup before one of less than half of it. No backup is forgotten until a
+    /// user acknowledges this.
+    pub shrank_from: Option<u64>,
+    /// The time at which the repository was last pruned and checked.
+    pub maintained_at: Option<WallMs>,
+    /// The error of the last attempt to forget, prune or check.
+    pub maintenance_fault: Option<Fault>,
+}
+
+/// Consecutive failed backups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failures {
+    pub count: u32,
+    /// The time of the last one.
+    pub at: WallMs,
+    /// The error of the last one.
+    pub fault: Fault,
+}
+
+/// A whole backup of a data group: one snapshot of its repository.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    /// The snapshot's id, 64 hex digits.
+    pub id: String,
+    /// The time of its point.
+    pub time: WallMs,
+    /// Bytes of all its files.
+    pub size: u64,
+    /// Bytes that it added to the repository.
+    pub added: u64,
+    /// The time for which the writers were paused or stopped.
+    pub paused: Option<Millis>,
+    /// False for a snapshot that JACO has not made, and so not read back.
+    pub is_verified: bool,
+    pub contents: Contents,
+}
+
+/// The description of a backup that is stored in its snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Contents {
+    /// As in [`crate::spec::Capture::as_str`], or `dump` without files.
+    pub capture: String,
+    pub revision: u64,
+    /// The image of the group's service, as the manifest names it.
+    pub image: String,
+    /// The digest to which that image was pinned.
+    pub image_digest: String,
+    pub parts: Vec<Part>,
+    /// The name of the file in the directory `dumps`.
+    pub dump: Option<String>,
+}
+
+/// One copy of a volume or host directory. Data that was never restored has no such record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeCopy {
+    pub key: CopyKey,
+    pub group: GroupKey,
+    pub part: Part,
+    pub role: Role,
+    /// The data epoch in which it became the primary.
+    pub epoch: u64,
+    /// The time of the point that filled it, or at which it was retired.
+    pub data_as_of: WallMs,
+    /// The time of the last change of `role`.
+    pub changed_at: WallMs,
+    /// Its node has written the role into the marker beside the data.
+    pub is_marked: bool,
+}
+
+/// Names a copy.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct CopyKey {
+    /// As in [`super::Volume::name`], or an absolute path.
+    pub name: String,
+    pub node: NodeId,
+    /// 0 for the original. Unique among the copies of a name on all nodes.
+    pub number: u32,
+}
+
+impl VolumeCopy {
+    /// Returns its name in the engine, or its path. Docker cannot rename a volume, whereas a
+    /// directory has the plain name while it is the primary.
+    pub fn location(&self) -> String {
+        let CopyKey { name, number, .. } = &self.key;
+        let is_plain = if self.is_folder() { self.role == Role::Primary } else { *number == 0 };
+        if is_plain { name.clone() } else { format!("{name}.c{number}") }
+    }
+
+    /// Returns true for a host directory, also if a named volume binds it.
+    pub fn is_folder(&self) -> bool {
+        self.key.name.starts_with('/')
+    }
+}
+
+/// The use of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// Containers mount it.
+    Primary,
+    /// A restore writes it.
+    Filling,
+    /// A restore has replaced it.
+    Retired,
+    /// Its node must remove it.
+    Removing,
+}
+
+impl Role {
+    /// Returns the serialised name.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Role::Primary => "primary",
+            Role::Filling => "filling",
+            Role::Retired => "retired",
+            Role::Removing => "removing",
+        }
+    }
+}
+
+/// The file beside a copy that states its role, whatever the replicated state says.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Marker {
+    pub role: Role,
+    pub epoch: u64,
+}
+
+impl Marker {
+    /// The file's name, in the directory above a volume's `_data`.
+    pub const FILE: &str = "jaco-copy.json";
+}
+
+/// A place outside the volumes that holds backups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupTarget {
+    pub name: String,
+    /// `s3://…`, `sftp://…` or `dir://NODE/path`, without credentials.
+    pub url: String,
+    /// The password and the credentials in the content store.
+    pub secret: ContentId,
+    /// The pinned key of an SFTP server, as a line of `known_hosts` has it after the host.
+    pub host_key: Option<String>,
+    /// False for credentials that cannot delete: no backup is forgotten.
+    pub prune: bool,
+    /// The lineage epoch in which this cluster became its owner. `None` if it only reads.
+    pub owned_in: Option<u64>,
+    /// The paths of the repositories that were seen in it. None of them is ever created again.
+    pub repositories: BTreeSet<String>,
+    pub created_at: WallMs,
+}
