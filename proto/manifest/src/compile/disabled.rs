@@ -60,6 +60,7 @@ fn reduce_to_run(draft: &mut Draft, spec: &DeploymentSpec) {
     draft.ports.clear();
     draft.routes.clear();
     draft.options.schedules = Default::default();
+    (draft.options.capture, draft.options.backup) = Default::default();
     draft.depends_on.retain(|it| spec.services.contains_key(&it.value.service));
     draft.links.retain(|it| spec.services.contains_key(&it.value.service));
 }

@@ -55,6 +55,8 @@ services:
       - {type: tmpfs, target: /c, tmpfs: {size: 1m}}
       - {type: image, source: any, target: /d, image: {subpath: d}}
     x-jaco: &options
+      backup: {keep: {last: 1}, dump: {command: ls}}
+      capture: {tar: ls}
       cron: [{name: any}]
       job: {history: 1}
       on_node_loss: {action: wait}

@@ -11,16 +11,20 @@
 //! system is accessed only through [`Input::path_kind`] and [`Input::real_path`].
 
 mod admission;
+mod backup;
+mod backup_checks;
 mod binds;
 mod build;
 mod build_inputs;
 mod build_plan;
+mod capture;
 mod cluster;
 #[cfg(test)]
 mod compose_fields_doc;
 mod constraints;
 mod container;
 mod context;
+mod data_groups;
 mod dependency_graph;
 mod depends_on;
 mod deploy;

@@ -10,8 +10,8 @@ use super::service_index::Services;
 use super::service_options::Options;
 use super::top_level::{self, TopLevel};
 use super::{
-    Input, Outcome, dependency_graph, disabled, job, networks, port_checks, project_paths,
-    resolve_mounts, route_checks, schedule, secrets_configs, templates, volumes,
+    Input, Outcome, backup_checks, dependency_graph, disabled, job, networks, port_checks,
+    project_paths, resolve_mounts, route_checks, schedule, secrets_configs, templates, volumes,
 };
 use crate::{Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
@@ -66,7 +66,7 @@ pub(super) fn compile_documents(
     let routes = route_sources(&mut drafts, &mut overlay, &mut extension, input);
     let services = Services::new(&drafts, &input.disabled);
     let volumes = resolve_mounts::volumes(cx, &name, volumes, &services);
-    let declarations = Declarations { networks: &declared, volumes: &volumes };
+    let declarations = Declarations { name: &name, networks: &declared, volumes: &volumes };
     let mut specs = BTreeMap::new();
     for draft in services.iter() {
         let mounts = resolve_mounts::mounts(cx, draft, &services, &volumes);
@@ -90,7 +90,7 @@ pub(super) fn compile_documents(
     let acme_dns = merge_dns_providers(cx, &mut overlay, &mut extension, &objects, &mut secrets);
     port_checks::check(cx, &services, &input.cluster.freed_ports);
     check_names(cx, &name, &services);
-    let spec = DeploymentSpec {
+    let mut spec = DeploymentSpec {
         networks: used_networks(declared, &specs),
         services: specs,
         volumes,
@@ -102,6 +102,7 @@ pub(super) fn compile_documents(
         disabled: BTreeMap::new(),
         name,
     };
+    backup_checks::check(cx, input, &mut spec, &services);
     let RouteSecrets { needed_secrets, needed_configs, .. } = secrets;
     let builds = services.iter().filter_map(|it| Some((it.name.clone(), it.build.clone()?)));
     let privileged = check_admission(cx, input, &spec, &services);

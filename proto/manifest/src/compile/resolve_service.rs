@@ -12,13 +12,14 @@ use jaco_model::spec::{
     RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy, VolumeSpec,
     default_start_limit,
 };
-use jaco_model::{ErrorCode, Millis, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
 use std::collections::BTreeMap;
 
 const DRAIN_TIMEOUT: Millis = Millis::secs(30);
 
-/// The deployment's top-level networks and volumes.
+/// The deployment's name, and its top-level networks and volumes.
 pub(super) struct Declarations<'a> {
+    pub(super) name: &'a DeploymentName,
     pub(super) networks: &'a BTreeMap<String, Spanned<NetworkSpec>>,
     pub(super) volumes: &'a BTreeMap<String, VolumeSpec>,
 }
@@ -56,6 +57,7 @@ pub(super) fn resolve(
     check_orders(cx, draft, &traits);
     check_mac_address(cx, draft, mode);
     check_pinned(cx, draft, &placement, mode);
+    let backup = options.backup.as_ref().map(|it| it.value.resolve(declarations.name, &draft.name));
     ServiceSpec {
         start_limit: options
             .start_limit
@@ -71,6 +73,8 @@ pub(super) fn resolve(
         rebalance: options.rebalance.unwrap_or(!traits.local_volume),
         job: job::spec(draft),
         schedules: options.schedules.resolve(),
+        capture: options.capture.resolve(cx),
+        backup: backup.map(Box::new),
         name: draft.name.clone(),
         mode,
         placement,

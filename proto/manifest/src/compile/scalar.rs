@@ -179,6 +179,15 @@ impl<'n> Item<'n> {
         }
     }
 
+    /// Decodes a command that has no default to fall back on.
+    pub(super) fn non_empty_command(&self, cx: &mut Context) -> Option<Spanned<Vec<String>>> {
+        let words = self.command(cx)?;
+        if words.first().is_none_or(String::is_empty) {
+            return cx.reject(&self.location, Reason::Required, "the command is empty");
+        }
+        Some(self.spanned(words))
+    }
+
     /// Decodes a map or a list of `key=value`. A missing value becomes the empty string.
     pub(super) fn pairs(&self, cx: &mut Context) -> BTreeMap<String, String> {
         if self.is_list() {

@@ -23,7 +23,7 @@ const CONCURRENCIES: [(&str, Concurrency); 3] = [
     ("allow", Concurrency::Allow),
     ("replace", Concurrency::Replace),
 ];
-const UTC: &str = "UTC";
+pub(super) const UTC: &str = "UTC";
 
 /// The keys about schedules from one source. `None` means not set.
 #[derive(Clone, Debug, Default)]
@@ -80,13 +80,9 @@ pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Schedules {
 }
 
 fn schedule(cx: &mut Context, item: &Item<'_>) -> Schedule {
-    let expression = item.text(cx);
-    if let Some(Err(message)) = expression.map(|text| Timetable::parse(text, UTC)) {
-        cx.fail(&item.location, Reason::Format, message);
-    }
     Schedule {
         name: String::new(),
-        expression: expression.unwrap_or_default().trim().to_owned(),
+        expression: expression(cx, item),
         timezone: String::new(),
         concurrency: Concurrency::default(),
         starting_deadline: None,
@@ -97,7 +93,15 @@ fn schedule(cx: &mut Context, item: &Item<'_>) -> Schedule {
     }
 }
 
-fn timezone(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<String>> {
+pub(super) fn expression(cx: &mut Context, item: &Item<'_>) -> String {
+    let text = item.text(cx);
+    if let Some(Err(message)) = text.map(|text| Timetable::parse(text, UTC)) {
+        cx.fail(&item.location, Reason::Format, message);
+    }
+    text.unwrap_or_default().trim().to_owned()
+}
+
+pub(super) fn timezone(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<String>> {
     let name = item.non_blank(cx)?;
     if let Err(message) = Timetable::check_zone(&name) {
         cx.fail(&item.location, Reason::Format, message);

@@ -2,7 +2,7 @@
 
 use super::context::{Context, Fields, Item, Spanned};
 use super::schema::{Schema, closed, honoured, refused};
-use super::{constraints, job, probe, schedule};
+use super::{backup, capture, constraints, job, probe, schedule};
 use crate::Reason;
 use jaco_model::spec::{
     Constraint, NodeLossAction, NodeLossPolicy, PlacementPolicy, Preference, ProbeSpec,
@@ -16,6 +16,8 @@ macro_rules! service_keys {
     ($($own:expr),+) => {
         Schema { synonyms: SYNONYMS, ..closed(&[
             $($own,)+
+            honoured("backup"),
+            honoured("capture"),
             refused("compose_service", "this key does not exist; set name to the compose service"),
             honoured("concurrency"),
             honoured("constraints"),
@@ -23,6 +25,7 @@ macro_rules! service_keys {
             honoured("drain_timeout"),
             honoured("hosts"),
             honoured("job"),
+            honoured("max_pause"),
             honoured("max_per_node"),
             honoured("networks"),
             honoured("on_node_loss"),
@@ -71,6 +74,8 @@ pub(super) struct Options {
     pub(super) rebalance: Option<bool>,
     pub(super) schedules: schedule::Schedules,
     pub(super) job: Option<Spanned<job::Job>>,
+    pub(super) capture: capture::CaptureKeys,
+    pub(super) backup: Option<Spanned<backup::Backup>>,
 }
 
 impl Options {
@@ -94,6 +99,8 @@ impl Options {
             rebalance: self.rebalance.or(lower.rebalance),
             schedules: self.schedules.or(lower.schedules),
             job: self.job.or(lower.job),
+            capture: self.capture.or(lower.capture),
+            backup: self.backup.or(lower.backup),
         }
     }
 }
@@ -127,6 +134,8 @@ pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Options {
         rebalance: fields.boolean(cx, "rebalance"),
         schedules: schedule::decode(cx, fields),
         job: job::decode(cx, fields),
+        capture: capture::decode(cx, fields),
+        backup: backup::decode(cx, fields),
     }
 }
 

@@ -1,0 +1,110 @@
+//! Decodes `capture` and `max_pause`, which say how a point of a data group is made.
+
+use super::context::{Context, Fields, Item, Location, Spanned};
+use super::schema::{Schema, closed, honoured};
+use crate::Reason;
+use jaco_model::Millis;
+use jaco_model::spec::Capture;
+use std::ops::RangeInclusive;
+
+const TAR: Schema = closed(&[honoured("into"), honoured("tar")]);
+const PAUSES: RangeInclusive<Millis> = Millis(1)..=Millis::secs(86_400);
+
+/// The two keys from one source. `None` means not set.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CaptureKeys {
+    method: Option<Spanned<Method>>,
+    max_pause: Option<Spanned<Millis>>,
+}
+
+#[derive(Clone, Debug)]
+enum Method {
+    Pause,
+    Stop,
+    Live,
+    Tar(Tar),
+}
+
+/// The map form of `capture`.
+#[derive(Clone, Debug)]
+pub(super) struct Tar {
+    pub(super) command: Spanned<Vec<String>>,
+    pub(super) into: Spanned<String>,
+}
+
+impl CaptureKeys {
+    /// Fills each unset field from `lower`.
+    pub(super) fn or(self, lower: CaptureKeys) -> CaptureKeys {
+        CaptureKeys {
+            method: self.method.or(lower.method),
+            max_pause: self.max_pause.or(lower.max_pause),
+        }
+    }
+
+    /// Returns the place of `capture`, or else that of `max_pause`.
+    pub(super) fn location(&self) -> Option<&Location> {
+        let method = self.method.as_ref().map(|it| &it.location);
+        method.or(self.max_pause.as_ref().map(|it| &it.location))
+    }
+
+    pub(super) fn tar(&self) -> Option<&Tar> {
+        let Method::Tar(tar) = &self.method.as_ref()?.value else { return None };
+        Some(tar)
+    }
+
+    /// Combines the merged keys. Returns `None` if neither is set.
+    pub(super) fn resolve(&self, cx: &mut Context) -> Option<Capture> {
+        self.location()?;
+        let limit = |default| self.max_pause.as_ref().map_or(default, |it| it.value);
+        let capture = match self.method.as_ref().map(|it| &it.value) {
+            None | Some(Method::Pause) => Capture::Pause { max_pause: limit(Capture::MAX_PAUSE) },
+            Some(Method::Stop) => Capture::Stop { max_pause: limit(Capture::MAX_STOP) },
+            Some(Method::Live) => Capture::Live,
+            Some(Method::Tar(Tar { command, into })) => {
+                Capture::Tar { command: command.value.clone(), into: into.value.clone() }
+            }
+        };
+        if let (Capture::Live | Capture::Tar { .. }, Some(limit)) = (&capture, &self.max_pause) {
+            let method = capture.as_str();
+            let message = format!("capture by {method} pauses nothing; remove max_pause");
+            cx.fail(&limit.location, Reason::Conflict, message);
+        }
+        Some(capture)
+    }
+}
+
+pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> CaptureKeys {
+    let (capture, limit) = (service.get("capture"), service.get("max_pause"));
+    CaptureKeys {
+        method: capture.and_then(|it| Some(it.spanned(method(cx, &it)?))),
+        max_pause: limit.and_then(|it| Some(it.spanned(it.duration_in(cx, PAUSES)?))),
+    }
+}
+
+fn method(cx: &mut Context, item: &Item<'_>) -> Option<Method> {
+    if item.is_map() {
+        return tar(cx, item).map(Method::Tar);
+    }
+    match item.text(cx)? {
+        "pause" => Some(Method::Pause),
+        "stop" => Some(Method::Stop),
+        "live" => Some(Method::Live),
+        "tar" => {
+            let message = "tar needs a command and a mount: {tar: [COMMAND, …], into: PATH}";
+            cx.reject(&item.location, Reason::Required, message)
+        }
+        word => {
+            cx.unknown_value(&item.location, word, &["pause", "stop", "live", "{tar, into}"]);
+            None
+        }
+    }
+}
+
+fn tar(cx: &mut Context, item: &Item<'_>) -> Option<Tar> {
+    let fields = item.map(cx, &TAR);
+    let command = fields.require(cx, "tar").and_then(|it| it.non_empty_command(cx));
+    let into = fields.require(cx, "into")?;
+    // The targets of mounts have no slash at their end either.
+    let into = into.spanned(into.non_blank(cx)?.trim_end_matches('/').to_owned());
+    Some(Tar { command: command?, into })
+}
