@@ -10,33 +10,10 @@ use jaco_model::{InstanceId, WallMs};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
+pub(crate) use jaco_model::spec::holds_data;
+
 /// With the value `true` on a service or a foreign container, the two share data on purpose.
 pub const SHARE_LABEL: &str = "jaco.io/share-data";
-
-/// Parts of the host that containers often mount without `:ro`, although they store nothing there.
-const SYSTEM_PATHS: [&str; 18] = [
-    "/dev",
-    "/etc/group",
-    "/etc/hosts",
-    "/etc/localtime",
-    "/etc/machine-id",
-    "/etc/passwd",
-    "/etc/resolv.conf",
-    "/etc/ssl/certs",
-    "/etc/timezone",
-    "/lib/modules",
-    "/proc",
-    "/run",
-    "/sys",
-    "/tmp/.X11-unix",
-    "/usr/bin",
-    "/usr/lib",
-    "/usr/share/zoneinfo",
-    "/var/run",
-];
-
-/// Directories inside [`SYSTEM_PATHS`] that do hold data.
-const DATA_PATHS: [&str; 2] = ["/dev/shm", "/run/media"];
 
 /// Directories that hold the data of many unrelated programs.
 const TOP_PATHS: [&str; 12] = [
@@ -77,14 +54,6 @@ impl DataMount {
     pub(super) fn holds_data(&self) -> bool {
         holds_data(&self.real)
     }
-}
-
-/// Returns false for a socket or a part of the system.
-pub(crate) fn holds_data(path: &str) -> bool {
-    let is_in = |paths: &[&str]| paths.iter().any(|it| Path::new(path).starts_with(it));
-    !matches!(path, "/" | "/tmp")
-        && !path.ends_with(".sock")
-        && (!is_in(&SYSTEM_PATHS) || is_in(&DATA_PATHS))
 }
 
 /// Returns true for a path that can hold data, and not that of many unrelated programs.

@@ -5,7 +5,7 @@ use crate::fixture::{self, Harness, START};
 use crate::script::{Line, command};
 use jaco_model::command::Command;
 use jaco_model::entity::InstanceState::{Pulling, Running};
-use jaco_model::spec::{NetworkSpec, PortMode, PortSpec, ServiceSpec};
+use jaco_model::spec::{BackupSpec, Capture, NetworkSpec, PortMode, PortSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::State;
 
@@ -174,6 +174,28 @@ fn only_container_settings_change_the_spec_hash() {
         assert_ne!(spec_hash('a', change), plain, "replacing change {i}");
     }
     assert_ne!(spec_hash('b', |_| {}), plain, "the key is part of it");
+}
+
+#[test]
+fn the_settings_of_backups_do_not_change_the_spec_hash() {
+    let request = fixture::apply_request("shop", vec![fixture::service("web", 1)]);
+    let (plain, image) = (&request.spec.services["web"], &request.images["web"]);
+    let backup = BackupSpec {
+        to: "offsite".to_owned(),
+        schedule: "@daily".to_owned(),
+        timezone: "UTC".to_owned(),
+        keep: Default::default(),
+        dump: None,
+        files: true,
+        before: Some(vec!["sync".to_owned()]),
+        after: None,
+        exclude: Vec::new(),
+        timeout: Capture::MAX_STOP,
+    };
+    let (capture, backup) = (Some(Capture::Live), Some(Box::new(backup)));
+    let backed_up = ServiceSpec { capture, backup, ..plain.clone() };
+    let hash = |service| jaco_state::spec_hash("aa", &request.spec, service, image);
+    assert_eq!(hash(&backed_up), hash(plain));
 }
 
 #[test]

@@ -167,8 +167,12 @@ fn pattern(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<String>> {
     let names = || text.split('/').filter(|it| !it.is_empty());
     let message = if text.starts_with('!') {
         "a pattern cannot be negated; list only what to omit"
-    } else if text.contains(['[', ']', '{', '}', '\\']) {
-        "a pattern has only the wildcards *, ** and ?; write ? in place of a bracket or backslash"
+    } else if text.contains(['{', '\\']) {
+        "a pattern has only the wildcards *, **, ? and […]; write ? for a brace or backslash"
+    } else if has_open_bracket(&text) {
+        "a [ is never closed; write [[] for the character"
+    } else if names().any(|it| it.contains("**") && it != "**") {
+        "** must be a whole name, as in a/**/b"
     } else if names().any(|it| matches!(it, "." | "..")) {
         "a pattern cannot have . or .. as a name; write a name, or a path in the container"
     } else if names().all(|it| it.chars().all(|c| c == '*')) {
@@ -177,4 +181,15 @@ fn pattern(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<String>> {
         return Some(item.spanned(text));
     };
     cx.reject(&item.location, Reason::Format, message)
+}
+
+/// Returns true if a set of characters has no end. Its first character may be `]`.
+fn has_open_bracket(mut pattern: &str) -> bool {
+    while let Some((_, set)) = pattern.split_once('[') {
+        let mut characters = set.strip_prefix('!').unwrap_or(set).chars();
+        characters.next();
+        let Some((_, rest)) = characters.as_str().split_once(']') else { return true };
+        pattern = rest;
+    }
+    false
 }

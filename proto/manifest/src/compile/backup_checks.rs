@@ -4,7 +4,7 @@ use super::Input;
 use super::backup::Backup;
 use super::capture::Tar;
 use super::context::{Context, Location, Spanned};
-use super::data_groups::{data_mounts, members, remote_mounts};
+use super::data_groups::{Storage, members, mounts_on};
 use super::service::Draft;
 use super::service_index::Services;
 use crate::Reason;
@@ -61,7 +61,7 @@ struct Group<'a> {
 impl Group<'_> {
     /// Returns the mounts that a backup of files has.
     fn mounts(&self) -> impl Iterator<Item = &Mount> {
-        self.members.iter().flat_map(|it| data_mounts(self.spec, it))
+        self.members.iter().flat_map(|it| mounts_on(self.spec, it, Storage::Local))
     }
 
     /// Returns false if another member has one of the keys. The first by name gets no error.
@@ -106,7 +106,7 @@ impl Group<'_> {
         for pattern in &backup.value.exclude {
             self.check_pattern(cx, pattern);
         }
-        for mount in self.members.iter().flat_map(|it| remote_mounts(self.spec, it)) {
+        for mount in self.members.iter().flat_map(|it| mounts_on(self.spec, it, Storage::Remote)) {
             let message = format!("omits {}: that storage does not belong to a node", mount.target);
             cx.warn(&backup.location, message);
         }
@@ -139,7 +139,7 @@ impl Group<'_> {
     fn check_tar(&self, cx: &mut Context, Tar { into, .. }: &Tar) {
         // A restore puts the tar in place of the whole volume.
         let is_whole = |it: &&Mount| !matches!(it.kind, MountKind::Volume { subpath: Some(_), .. });
-        let mounts = data_mounts(self.spec, self.service).filter(is_whole);
+        let mounts = mounts_on(self.spec, self.service, Storage::Local).filter(is_whole);
         let targets: Vec<&str> = mounts.map(|it| it.target.as_str()).collect();
         if targets.contains(&into.value.as_str()) {
             return;
@@ -156,7 +156,7 @@ impl Group<'_> {
     /// Compares the part of an absolute pattern before its first wildcard with the mounts.
     fn check_pattern(&self, cx: &mut Context, pattern: &Spanned<String>) {
         let whole = Path::new(&pattern.value);
-        let is_literal = |it: &&Path| !it.to_string_lossy().contains(['*', '?']);
+        let is_literal = |it: &&Path| !it.to_string_lossy().contains(['*', '?', '[']);
         let Some(start) = whole.ancestors().find(is_literal).filter(|it| it.has_root()) else {
             return;
         };

@@ -3,8 +3,48 @@
 //! The state has the final word on data groups. These rules link no services that it keeps apart.
 
 use jaco_model::name::normalise_path;
-use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceMode, ServiceSpec, VolumeSpec};
+use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceSpec, VolumeSpec, holds_data};
 use std::path::Path;
+
+/// The place of the files of a mount.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Storage {
+    /// The disks of one node, which backups read.
+    Local,
+    /// Network storage, or a host directory that all nodes share.
+    Remote,
+}
+
+/// Returns the mounts of a service whose data is in `storage`.
+pub(super) fn mounts_on<'a>(
+    spec: &'a DeploymentSpec,
+    service: &'a ServiceSpec,
+    storage: Storage,
+) -> impl Iterator<Item = &'a Mount> {
+    service.container.mounts.iter().filter(move |it| storage_of(spec, service, it) == Some(storage))
+}
+
+/// Returns `None` for a mount without lasting data of the service.
+fn storage_of(spec: &DeploymentSpec, service: &ServiceSpec, mount: &Mount) -> Option<Storage> {
+    let is_local = match &mount.kind {
+        // An undeclared volume has its own error.
+        MountKind::Volume { volume, .. } => match spec.volumes.get(volume) {
+            Some(volume) if is_in_memory(volume) => return None,
+            volume => volume.is_none_or(VolumeSpec::is_node_local),
+        },
+        MountKind::Anonymous => true,
+        MountKind::Bind { .. } => {
+            mount.host_folder().filter(|it| holds_data(&normalise_path(it)))?;
+            service.data_folder().is_some()
+        }
+        MountKind::Tmpfs { .. } | MountKind::Image { .. } => return None,
+    };
+    Some(if is_local { Storage::Local } else { Storage::Remote })
+}
+
+fn is_in_memory(volume: &VolumeSpec) -> bool {
+    volume.driver_opts.get("type").is_some_and(|it| it == "tmpfs")
+}
 
 /// Returns `first` and the services that its data links it to, also through a third one.
 pub(super) fn members<'a>(
@@ -16,9 +56,7 @@ pub(super) fn members<'a>(
     let mut next = 0;
     while let Some(member) = group.get(next).copied() {
         let is_linked = |other: &mut &ServiceSpec| {
-            linking_volumes(spec, member).any(|a| linking_volumes(spec, other).any(|b| a == b))
-                || writes_for(member, other)
-                || writes_for(other, member)
+            mounts_data_of(spec, member, other) || mounts_data_of(spec, other, member)
         };
         group.extend(rest.extract_if(.., is_linked));
         next += 1;
@@ -26,62 +64,24 @@ pub(super) fn members<'a>(
     group
 }
 
-/// Returns the mounts of local volumes, anonymous volumes and the node's own host directories.
-pub(super) fn data_mounts<'a>(
-    spec: &'a DeploymentSpec,
-    service: &'a ServiceSpec,
-) -> impl Iterator<Item = &'a Mount> {
-    service.container.mounts.iter().filter(|mount| match &mount.kind {
+fn mounts_data_of(spec: &DeploymentSpec, user: &ServiceSpec, owner: &ServiceSpec) -> bool {
+    mounts_on(spec, owner, Storage::Local).any(|own| match &own.kind {
         MountKind::Volume { volume, .. } => {
-            spec.volumes.get(volume).is_none_or(VolumeSpec::is_node_local)
+            // A template can give each service a volume of its own.
+            let is_one = spec.volumes.get(volume).is_some_and(|it| !it.name.contains("{{"));
+            is_one && user.mounted_volumes().any(|it| it == volume)
         }
-        MountKind::Anonymous => true,
-        MountKind::Bind { .. } => mount.host_folder().is_some() && service.data_folder().is_some(),
-        MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
-    })
-}
-
-/// Returns the mounts of network storage, and of host directories that all nodes share.
-pub(super) fn remote_mounts<'a>(
-    spec: &'a DeploymentSpec,
-    service: &'a ServiceSpec,
-) -> impl Iterator<Item = &'a Mount> {
-    service.container.mounts.iter().filter(|mount| match &mount.kind {
-        MountKind::Volume { volume, .. } => {
-            spec.volumes.get(volume).is_some_and(|it| !it.is_node_local())
+        MountKind::Bind { source, .. } => {
+            let mut theirs = user.container.mounts.iter().filter_map(Mount::bind_source);
+            theirs.any(|it| contains(source, it) || contains(it, source))
         }
-        MountKind::Bind { .. } => mount.host_folder().is_some() && service.data_folder().is_none(),
         MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
     })
 }
 
-/// Returns the names of the local volumes that all replicas of the service need on their node.
-fn linking_volumes<'a>(
-    spec: &'a DeploymentSpec,
-    service: &'a ServiceSpec,
-) -> impl Iterator<Item = &'a str> {
-    let volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
-    volumes
-        .filter(|it| it.is_node_local() && !it.per_replica && (it.shared || is_single(service)))
-        .map(|it| it.name.as_str())
-}
-
-/// Returns true if `other` mounts a host directory of `writer`, or a path above or below it.
-fn writes_for(writer: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let mut sources = other.container.mounts.iter().filter_map(Mount::bind_source);
-    is_single(writer)
-        && is_single(other)
-        && sources
-            .any(|it| writer.local_folders().any(|own| contains(own, it) || contains(it, own)))
-}
-
 fn contains(outer: &str, inner: &str) -> bool {
     let (outer, inner) = (normalise_path(outer), normalise_path(inner));
-    // A directory such as `/srv` has the data of unrelated programs.
-    let is_narrow = outer == inner || outer.matches('/').count() > 1;
-    is_narrow && !outer.contains("{{") && Path::new(&inner).starts_with(&outer)
-}
-
-fn is_single(service: &ServiceSpec) -> bool {
-    service.mode == ServiceMode::Replicated { replicas: 1 } || service.is_scheduled()
+    // These have the data of unrelated programs.
+    let is_broad = outer.rfind('/') == Some(0) || matches!(&*outer, "/var/lib" | "/var/log");
+    (outer == inner || !is_broad) && !inner.contains("{{") && Path::new(&inner).starts_with(&outer)
 }

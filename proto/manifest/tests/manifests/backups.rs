@@ -61,7 +61,7 @@ fn default_times_are_spread_from_two_to_five() {
 fn every_key_of_backup_reaches_the_spec() {
     let keys = "backup: {to: t, schedule: '@hourly', timezone: Europe/Berlin, timeout: 1h, \
         keep: {hourly: 24, yearly: 2}, dump: {command: pg_dump shop, name: shop.sql, user: pg}, \
-        before: [lock, all], after: unlock all, exclude: ['*.log', /data/tmp, /d*/cache]}";
+        before: [lock, all], after: unlock all, exclude: ['*.log', /data/tmp, '/d[a-z]t?/**/[[]']}";
     let expected = BackupSpec {
         to: "t".to_owned(),
         schedule: "@hourly".to_owned(),
@@ -75,7 +75,7 @@ fn every_key_of_backup_reaches_the_spec() {
         files: true,
         before: Some(words("lock all")),
         after: Some(words("unlock all")),
-        exclude: words("*.log /data/tmp /d*/cache"),
+        exclude: words("*.log /data/tmp /d[a-z]t?/**/[[]"),
         timeout: Millis::secs(3_600),
     };
     assert_eq!(db("data:/data", keys).backup.as_deref(), Some(&expected));
@@ -105,6 +105,18 @@ fn a_service_without_data_has_backups_of_only_its_dump() {
     for (mounts, files) in [("", false), ("nfs:/a", false), ("/a", true), ("/srv/a:/a", true)] {
         assert_eq!(db(mounts, keys).backup.unwrap().files, files, "{mounts}");
     }
+}
+
+#[test]
+fn parts_of_the_system_and_broad_directories_link_no_services() {
+    let keys = "labels: [jaco.io/allow-privileged=true], x-jaco: {backup: {to: t}}";
+    let service = |name: &str, path: &str| {
+        let mounts = format!("'/etc/localtime:/etc/localtime', '{path}:/data'");
+        format!("{name}: {{image: x, volumes: [{mounts}], {keys}}}")
+    };
+    let compose = format!("services: {{{}, {}}}", service("a", "/srv"), service("b", "/srv/b"));
+    let errors = compile_text(&compose, ClusterContext::default()).problems.errors;
+    assert_eq!(errors, []);
 }
 
 #[test]

@@ -46,4 +46,4 @@ pub use route::{
     Sticky, TlsMode, UpstreamProtocol, hidden_wildcard,
 };
 pub use secret::SecretText;
-pub use storage::{BoundPath, Mount, MountKind, VolumeSpec, bound_device};
+pub use storage::{BoundPath, Mount, MountKind, VolumeSpec, bound_device, holds_data};

@@ -4,6 +4,32 @@ use crate::entity::Slot;
 use crate::{Millis, NodeId, NodeName, template};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::path::Path;
+
+/// Parts of the host that containers often mount without `:ro`, although they store nothing there.
+const SYSTEM_PATHS: [&str; 18] = [
+    "/dev",
+    "/etc/group",
+    "/etc/hosts",
+    "/etc/localtime",
+    "/etc/machine-id",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+    "/etc/ssl/certs",
+    "/etc/timezone",
+    "/lib/modules",
+    "/proc",
+    "/run",
+    "/sys",
+    "/tmp/.X11-unix",
+    "/usr/bin",
+    "/usr/lib",
+    "/usr/share/zoneinfo",
+    "/var/run",
+];
+
+/// Directories inside [`SYSTEM_PATHS`] that do hold data.
+const DATA_PATHS: [&str; 2] = ["/dev/shm", "/run/media"];
 
 /// One named volume of a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +104,14 @@ impl VolumeSpec {
 pub fn bound_device<'a>(flags: Option<&str>, device: Option<&'a str>) -> Option<&'a str> {
     let binds = flags?.split(',').any(|flag| matches!(flag.trim(), "bind" | "rbind"));
     device.filter(|device| binds && device.starts_with('/'))
+}
+
+/// Returns false for a socket or a part of the system.
+pub fn holds_data(path: &str) -> bool {
+    let is_in = |paths: &[&str]| paths.iter().any(|it| Path::new(path).starts_with(it));
+    !matches!(path, "/" | "/tmp")
+        && !path.ends_with(".sock")
+        && (!is_in(&SYSTEM_PATHS) || is_in(&DATA_PATHS))
 }
 
 /// One mount of a container.
