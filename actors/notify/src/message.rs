@@ -112,6 +112,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::NodeLost => "Node lost",
         ProblemKind::EngineDown => "Docker down",
         ProblemKind::ServiceDown => "Service down",
+        ProblemKind::RestoreFailed => "Restore failed",
         ProblemKind::RolloutFailed => "Rollout failed",
         ProblemKind::DiskFull => "Disk nearly full",
         ProblemKind::CertificateExpiring => "Certificate expiring",
@@ -119,6 +120,8 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::JobOverdue => "Job overdue",
         ProblemKind::BackupFailed => "Backup failed",
         ProblemKind::BackupOverdue => "Backup overdue",
+        ProblemKind::BackupShrank => "Backup shrank",
+        ProblemKind::BackupMaintenanceFailed => "Backup maintenance failed",
         ProblemKind::ServiceDegraded => "Service degraded",
     }
 }

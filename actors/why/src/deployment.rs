@@ -1,10 +1,10 @@
 //! `jaco why <deployment>`: one link for each service, about its worst replica, one for each
-//! schedule, and those of an auth service that does not answer.
+//! schedule, those of its backups, and those of an auth service that does not answer.
 
 use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
 use crate::replica::{broken_by, in_progress, stopped};
-use crate::{job, route};
+use crate::{backup, job, route};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode};
@@ -48,6 +48,9 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     for service in record.spec.services.values() {
         job::schedule_links(cx, &mut chain, name, service);
     }
+    for group in cx.state.groups_of(name) {
+        backup::links(cx, &mut chain, &group);
+    }
     let (status, running, wanted) = (summary.status.as_str(), summary.running, summary.wanted);
     let done = match summary.services.iter().any(|it| cx.state.is_waived(name, &it.name)) {
         true => "are running, have completed or were left out by a rollback",
@@ -79,6 +82,10 @@ fn auth_links(
 fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) -> Link {
     let slots = cx.state.replicas_of(&(name.clone(), service.name.clone()));
     let replicas: Vec<Assessment<'_>> = slots.map(|replica| assess(cx.state, replica)).collect();
+    let holds = cx.state.restore_holds(name);
+    if let Some(hold) = holds.iter().find(|it| it.group.services.contains(&service.name)) {
+        return backup::restore_link(cx, hold.operation);
+    }
     if let Some(failure) = replicas.iter().find_map(|it| job::failure(cx, it.replica, &it.verdict))
     {
         return Err(failure);

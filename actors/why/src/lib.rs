@@ -22,6 +22,7 @@ mod endpoint;
 mod fixes;
 
 mod address;
+mod backup;
 mod cert;
 mod deployment;
 mod ingress;

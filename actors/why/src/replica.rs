@@ -1,8 +1,8 @@
 //! `jaco why <replica>`: explains the state of a replica, from its manifest to its DNS record.
 //!
-//! manifest → scheduling → node → engine → dependencies → isolation → pull → start → health →
-//! addresses → firewall → bridge → DNS → update → schedules. The replica's [`Verdict`] decides
-//! whether its current stage is in progress or broken.
+//! manifest → restore → scheduling → node → engine → dependencies → isolation → pull → start →
+//! health → addresses → firewall → bridge → DNS → update → schedules. The replica's [`Verdict`]
+//! decides whether its current stage is in progress or broken.
 
 use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::checks::Context;
@@ -10,9 +10,9 @@ use crate::crash_loop::is_crash_looping;
 use crate::endpoint::Endpoint;
 use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
 use crate::fixes::{fix_for, fix_of};
-use crate::job;
 use crate::path::engine_link;
 use crate::subject::Slot;
+use crate::{backup, job};
 use jaco_model::entity::{Desired, Instance, InstanceState, Replica};
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, WallMs};
@@ -42,6 +42,11 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     let Some(replica) = cx.state.replicas.get(&slot.replica) else { return chain.end("") };
     let instance = slot.instance(cx.state);
     manifest(cx, &mut chain, replica, instance);
+    if let Some(restore) = cx.state.restore_holding(&replica.id) {
+        let link = backup::restore_link(cx, restore);
+        chain.add_since("restore", "state", Some(restore.changed_at), link);
+        return chain.end("");
+    }
     let assessed = assess(cx.state, replica);
     let is_current = instance.is_none_or(|it| assessed.instance.is_some_and(|own| own.id == it.id));
     if let Some(link) = job::settled(cx, replica, &assessed.verdict).filter(|_| is_current) {

@@ -45,9 +45,12 @@ impl Hold {
         let (begin, end) = match kind {
             ProblemKind::NodeLost | ProblemKind::RolloutFailed => (5, 10),
             ProblemKind::ServiceDown | ProblemKind::ServiceDegraded => (20, 30),
-            ProblemKind::EngineDown | ProblemKind::JobFailed | ProblemKind::BackupFailed => {
-                (20, 10)
-            }
+            ProblemKind::EngineDown
+            | ProblemKind::RestoreFailed
+            | ProblemKind::JobFailed
+            | ProblemKind::BackupFailed
+            | ProblemKind::BackupShrank
+            | ProblemKind::BackupMaintenanceFailed => (20, 10),
             ProblemKind::NoLeader
             | ProblemKind::DiskFull
             | ProblemKind::CertificateExpiring

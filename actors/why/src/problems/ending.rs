@@ -1,5 +1,6 @@
 //! Decides whether a problem that is no longer listed is over, and words its end.
 
+use super::volumes;
 use crate::endpoint::is_down;
 use crate::rollout::failed_revision;
 use jaco_model::WallMs;
@@ -12,26 +13,17 @@ use jaco_state::{State, Verdict, Wildcards, assess, is_converged, routed_specs};
 /// `None` while the outcome is open: the service is starting, the job or rollout is being repeated.
 pub fn ending(state: &State, problem: &Problem) -> Option<String> {
     let subject = problem.subject.as_str();
-    let outcome = match problem.kind {
-        ProblemKind::NoLeader => "has a leader again",
-        ProblemKind::NodeLost
-        | ProblemKind::EngineDown
-        | ProblemKind::DiskFull
-        | ProblemKind::BackupFailed
-        | ProblemKind::BackupOverdue => of_node(state, problem)?,
-        ProblemKind::CertificateExpiring => of_certificate(state, subject)?,
-        ProblemKind::ServiceDown
-        | ProblemKind::ServiceDegraded
-        | ProblemKind::RolloutFailed
-        | ProblemKind::JobFailed
-        | ProblemKind::JobOverdue => {
-            let deployment = problem.deployment.as_deref().and_then(|it| state.deployments.get(it));
-            match deployment.filter(|it| it.deleting.is_none()) {
-                None => "was deleted",
-                Some(it) if problem.kind == ProblemKind::RolloutFailed => of_rollout(state, it)?,
-                Some(it) => of_service(state, it, problem)?,
-            }
-        }
+    let deployment = problem.deployment.as_deref().and_then(|it| state.deployments.get(it));
+    let deployment = deployment.filter(|it| it.deleting.is_none());
+    let outcome = match (problem.kind, deployment) {
+        (ProblemKind::NoLeader, _) => "has a leader again",
+        (ProblemKind::CertificateExpiring, _) => of_certificate(state, subject)?,
+        // These include the cluster's own backup, which a node takes.
+        _ if problem.deployment.is_none() => of_node(state, problem)?,
+        (_, None) => "was deleted",
+        (ProblemKind::RolloutFailed, Some(it)) => of_rollout(state, it)?,
+        (kind, Some(it)) if volumes::KINDS.contains(&kind) => volumes::outcome(state, it, problem)?,
+        (_, Some(it)) => of_service(state, it, problem)?,
     };
     Some(format!("{subject} {outcome}"))
 }
@@ -41,6 +33,9 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
 pub fn ended_at(state: &State, problem: &Problem) -> Option<WallMs> {
     if problem.kind == ProblemKind::NodeLost {
         return state.nodes.values().find(|it| it.name.as_str() == problem.subject)?.liveness_since;
+    }
+    if volumes::KINDS.contains(&problem.kind) {
+        return None;
     }
     let mut parts = problem.subject.splitn(3, '/');
     let (deployment, service) = (parts.next()?.into(), parts.next()?.into());

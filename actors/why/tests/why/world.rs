@@ -115,6 +115,7 @@ impl World {
                 let words = words.iter().map(|word| (*word).to_owned()).collect();
                 self.overrides.push((id(node), words));
             }
+            ["data", words @ ..] => self.run_data_command(words),
             ["jobs", words @ ..] => self.run_job_command(words),
             _ if self.run_problem_command(&words) => {}
             _ => assert!(self.run_ingress_command(&words), "unknown command: {line}"),
@@ -151,7 +152,7 @@ impl World {
     }
 
     /// Adds the slot `<deployment>-<service>-<index>`.
-    fn add(&mut self, name: &str) -> ReplicaId {
+    pub(crate) fn add(&mut self, name: &str) -> ReplicaId {
         let (rest, index) = name.rsplit_once('-').unwrap();
         let (deployment, service) = rest.split_once('-').unwrap();
         let step = fixtures::add_replica(deployment, service, index.parse().unwrap());
@@ -165,7 +166,7 @@ impl World {
     }
 
     /// Reports the status of a replica's first instance, with addresses from its node's blocks.
-    fn report(&mut self, replica: &str, state: InstanceState, fault: Option<Fault>) {
+    pub(crate) fn report(&mut self, replica: &str, state: InstanceState, fault: Option<Fault>) {
         let id = InstanceId { replica: ReplicaId::from(replica), generation: Generation(1) };
         let instance = self.state.instances[&id].clone();
         let record = self.state.revision(&instance.deployment, instance.revision).unwrap().clone();

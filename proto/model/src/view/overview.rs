@@ -27,6 +27,36 @@ pub struct OverviewDeployment {
     pub status: DeploymentRow,
     /// By name.
     pub services: Vec<OverviewService>,
+    /// Its data groups, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<OverviewGroup>,
+}
+
+/// A data group with the state of its backups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverviewGroup {
+    /// Such as `shop/db`, or `shop/db@1` for a further replica.
+    pub name: String,
+    /// The compose keys of its named volumes, and the paths in the containers of its other data.
+    pub parts: Vec<String>,
+    /// The target of its backups; omitted if the manifest asks for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// The time of the newest backup that this cluster has made. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<String>,
+    /// Bytes of all files of that backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_size: Option<u64>,
+    /// RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_backup: Option<String>,
+    /// `backup` or `restore`, while one is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+    /// The phase of that operation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phase: Option<String>,
 }
 
 /// A service with its replicas.
@@ -75,7 +105,7 @@ pub struct OverviewNode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
     pub kind: ProblemKind,
-    /// A node, a domain, a deployment or `<deployment>/<service>`.
+    /// A node, a domain, a deployment, `<deployment>/<service>` or a data group.
     pub subject: String,
     /// The deployment that it concerns, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -102,6 +132,8 @@ pub enum ProblemKind {
     EngineDown,
     /// No replica of a service serves.
     ServiceDown,
+    /// The first restore of a data group has failed, so its services do not start.
+    RestoreFailed,
     RolloutFailed,
     DiskFull,
     CertificateExpiring,
@@ -109,6 +141,10 @@ pub enum ProblemKind {
     JobOverdue,
     BackupFailed,
     BackupOverdue,
+    /// A backup of a data group has less than half the size of the one before it.
+    BackupShrank,
+    /// The repository of a data group could not be pruned, or has failed its check.
+    BackupMaintenanceFailed,
     /// Some replicas of a service are stuck or failed while others serve. It raises no alert.
     ServiceDegraded,
 }
@@ -121,6 +157,7 @@ impl ProblemKind {
             ProblemKind::NodeLost => "node_lost",
             ProblemKind::EngineDown => "engine_down",
             ProblemKind::ServiceDown => "service_down",
+            ProblemKind::RestoreFailed => "restore_failed",
             ProblemKind::RolloutFailed => "rollout_failed",
             ProblemKind::DiskFull => "disk_full",
             ProblemKind::CertificateExpiring => "certificate_expiring",
@@ -128,6 +165,8 @@ impl ProblemKind {
             ProblemKind::JobOverdue => "job_overdue",
             ProblemKind::BackupFailed => "backup_failed",
             ProblemKind::BackupOverdue => "backup_overdue",
+            ProblemKind::BackupShrank => "backup_shrank",
+            ProblemKind::BackupMaintenanceFailed => "backup_maintenance_failed",
             ProblemKind::ServiceDegraded => "service_degraded",
         }
     }

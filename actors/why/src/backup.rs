@@ -1,0 +1,175 @@
+//! The links about the backups of a data group, and about a restore that keeps its services stopped.
+
+use crate::chain::{BrokenLink, Chain, Link, broken};
+use crate::checks::Context;
+use crate::endpoint::is_down;
+use crate::replica::in_progress;
+use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupRecord, Slot};
+use jaco_model::view::ProblemKind;
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::DataGroup;
+
+/// Adds the last backup of a group that has `backup`, or each problem with its backups.
+pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
+    let Some(spec) = &group.backup else { return };
+    let (key, target) = (&group.key, &spec.to);
+    let findings = findings(cx, group);
+    if findings.is_empty() {
+        let last = cx.state.data_groups.get(key).and_then(|it| it.last_backup.as_ref());
+        let detail = match last {
+            Some(last) => format!("the last backup of {key} to {target} is of {}", last.time),
+            None => format!("{key} has no backup in {target} from this cluster yet"),
+        };
+        chain.add("backups", "state", Ok(detail));
+    }
+    for (_, link) in findings {
+        chain.add("backups", "state", Err(link));
+    }
+}
+
+/// Returns the problems with the backups of a group.
+pub(crate) fn findings(cx: Context<'_>, group: &DataGroup) -> Vec<(ProblemKind, BrokenLink)> {
+    let record = cx.state.data_groups.get(&group.key).filter(|_| group.backup.is_some());
+    let Some(record) = record else { return Vec::new() };
+    let back_up = command(cx, "backup", &group.key);
+    let all = [
+        (ProblemKind::BackupFailed, failed(record, &back_up)),
+        (ProblemKind::BackupOverdue, overdue(cx, group, record, &back_up)),
+        (ProblemKind::BackupShrank, shrank(cx, record, &back_up)),
+        (ProblemKind::BackupMaintenanceFailed, unmaintained(record, &back_up)),
+    ];
+    all.into_iter().filter_map(|(kind, link)| Some((kind, link?))).collect()
+}
+
+fn failed(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
+    let failures = record.failures.as_ref()?;
+    let times = match failures.count {
+        1 => String::new(),
+        count => format!(" {count} times in a row"),
+    };
+    let detail =
+        format!("the backup of {} has failed{times}: {}", record.key, failures.fault.message);
+    let fix = format!("{}; `{back_up}` then tries again", remedy(&failures.fault));
+    Some(BrokenLink::new(failures.fault.code, detail, fix))
+}
+
+fn overdue(
+    cx: Context<'_>,
+    group: &DataGroup,
+    record: &GroupRecord,
+    back_up: &str,
+) -> Option<BrokenLink> {
+    if cx.observed.now < cx.state.backup_overdue_at(group)? {
+        return None;
+    }
+    let (key, schedule) = (&group.key, &group.backup.as_ref()?.schedule);
+    let since = record.last_backup.as_ref().map_or(record.since, |it| it.time);
+    let detail = format!("{key} has had no good backup since {since}; its schedule is {schedule}");
+    let node = group.node.as_ref().and_then(|it| cx.state.nodes.get(it));
+    let fix = match (node.filter(|it| is_down(it)), cx.state.open_operation(key)) {
+        (Some(node), _) => format!(
+            "bring back {}, which has the data, or run `{} --node NODE` to go on from the last backup",
+            node.name,
+            command(cx, "restore", key)
+        ),
+        (None, Some(open)) => format!(
+            "an operation on {} is in the phase {} since {}; `{back_up} --cancel` ends it",
+            cx.host(&open.node),
+            open.phase.as_str(),
+            open.changed_at
+        ),
+        (None, None) => format!("`{back_up}` makes one now, or says why it cannot"),
+    };
+    Some(BrokenLink::new(ProblemKind::BackupOverdue.as_str(), detail, fix))
+}
+
+fn shrank(cx: Context<'_>, record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
+    let (key, before, last) = (&record.key, record.shrank_from?, record.last_backup.as_ref()?.size);
+    let detail = format!(
+        "the backups of {key} have shrunk from {before} bytes to less than half, and the last has \
+         {last}; no backup is forgotten meanwhile"
+    );
+    let fix = format!(
+        "if data was lost, choose a backup with `{}` and restore it; otherwise run `{back_up} \
+         --acknowledge`",
+        command(cx, "backups", key)
+    );
+    Some(BrokenLink::new(ProblemKind::BackupShrank.as_str(), detail, fix))
+}
+
+fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
+    let (key, fault) = (&record.key, record.maintenance_fault.as_ref()?);
+    let detail = format!("the backups of {key} could not be pruned or checked: {}", fault.message);
+    let fix = fault.detail("hint").unwrap_or(
+        "check that the target lets this cluster delete, and run `restic check --read-data` on the \
+         repository",
+    );
+    let fix = format!("{fix}; `{back_up}` then tries again");
+    Some(BrokenLink::new(ProblemKind::BackupMaintenanceFailed.as_str(), detail, fix))
+}
+
+/// Explains a restore that keeps services stopped. The link is never intact.
+pub(crate) fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
+    let (key, target, host) = (&restore.group, &restore.target, cx.host(&restore.node));
+    let again = command(cx, "restore", key);
+    if let Some(fault) = &restore.fault {
+        let detail = format!(
+            "the restore of {key} from {target} has failed, so its services do not start: {}",
+            fault.message
+        );
+        let fix = format!(
+            "{}; `{again} --target {target}` then tries again, and `{again} --cancel` starts the \
+             services without the data",
+            remedy(fault)
+        );
+        return Err(BrokenLink::new(ProblemKind::RestoreFailed.as_str(), detail, fix));
+    }
+    let (doing, cancel) = match restore.phase {
+        DataPhase::Switched => (format!("{host} puts the new copies in place"), None),
+        DataPhase::Stopping => ("its services stop for the switch".to_owned(), Some(again)),
+        _ => (format!("new copies are filled on {host}"), Some(again)),
+    };
+    let detail = format!("{key} is being restored from {target}: {doing}");
+    let cancel = cancel.map(|it| format!("; `{it} --cancel` ends the restore")).unwrap_or_default();
+    if cx.state.nodes.get(&restore.node).is_none_or(|it| is_down(it)) {
+        let fix = format!("bring {host} back{cancel}");
+        return broken(ErrorCode::NodeLost, format!("{detail}, but {host} is down"), fix);
+    }
+    let link = in_progress("restoring", detail, &key.deployment);
+    Err(BrokenLink { fix: link.fix + &cancel, ..link })
+}
+
+/// Returns the advice for the error of a backup or restore. Its own hint takes precedence.
+fn remedy(fault: &Fault) -> &str {
+    fault.detail("hint").unwrap_or(match fault.code {
+        ErrorCode::TargetUnavailable => {
+            "check that the node reaches the target, and may write to it"
+        }
+        ErrorCode::TargetMissing => "put the target's files back, or mount its share again",
+        ErrorCode::TargetNotOwned => {
+            "if no other cluster uses the target, add it again with `--take-over`"
+        }
+        ErrorCode::WrongPassword => "add the target again with its password",
+        ErrorCode::PauseTooLong => {
+            "raise `max_pause`, use `dump` or `capture: {tar: …}`, or keep volumes on XFS or btrfs"
+        }
+        ErrorCode::ForeignWriter => "stop the other container that writes to the data",
+        ErrorCode::NoSpace => "free space on that disk",
+        ErrorCode::NodeLost => "bring the node back",
+        _ => "remove the cause",
+    })
+}
+
+/// Returns the command line of a verb of `jaco volume` for a group.
+fn command(cx: Context<'_>, verb: &str, key: &GroupKey) -> String {
+    let is_one_of_several = || {
+        let groups = cx.state.groups_of(&key.deployment);
+        groups.iter().any(|it| it.key.service == key.service && it.key != *key)
+    };
+    let replica = match &key.slot {
+        Slot::Index(0) if !is_one_of_several() => String::new(),
+        Slot::Index(index) => format!(" --replica {index}"),
+        Slot::Node(node) => format!(" --replica {node}"),
+    };
+    format!("jaco volume {verb} {}/{}{replica}", key.deployment, key.service)
+}

@@ -1,0 +1,75 @@
+//! The problems with the backups and restores of data groups, and their ends.
+
+use super::{Search, conclude};
+use crate::backup;
+use crate::chain::Link;
+use jaco_model::entity::{Deployment, GroupKey};
+use jaco_model::view::{Problem, ProblemKind};
+use jaco_state::State;
+
+/// The kinds of problems that a data group can have.
+pub(super) const KINDS: [ProblemKind; 5] = [
+    ProblemKind::RestoreFailed,
+    ProblemKind::BackupFailed,
+    ProblemKind::BackupOverdue,
+    ProblemKind::BackupShrank,
+    ProblemKind::BackupMaintenanceFailed,
+];
+
+impl Search<'_> {
+    /// Must follow [`Search::deployment`].
+    pub(super) fn data_groups(&mut self, deployment: &Deployment) {
+        let (cx, name) = (self.cx, &deployment.name);
+        for hold in cx.state.restore_holds(name).iter().filter(|it| it.operation.fault.is_some()) {
+            let link = backup::restore_link(cx, hold.operation);
+            self.add_for_group(ProblemKind::RestoreFailed, &hold.group.key, link);
+            // These would only repeat its sentence.
+            for service in &hold.group.services {
+                for kind in [ProblemKind::ServiceDown, ProblemKind::JobOverdue] {
+                    self.found.remove(&(kind, format!("{name}/{service}")));
+                }
+            }
+        }
+        for group in cx.state.groups_of(name) {
+            for (kind, link) in backup::findings(cx, &group) {
+                self.add_for_group(kind, &group.key, Err(link));
+            }
+        }
+    }
+
+    fn add_for_group(&mut self, kind: ProblemKind, group: &GroupKey, link: Link) {
+        let name = &group.deployment;
+        self.add(kind, (&group.to_string(), Some(name)), name.as_str(), conclude("", link));
+    }
+}
+
+/// Words the end of a problem of a data group, or returns `None` while the outcome is open.
+pub(super) fn outcome(
+    state: &State,
+    deployment: &Deployment,
+    problem: &Problem,
+) -> Option<&'static str> {
+    // A paused cluster lists none of these problems, although they last.
+    if state.is_paused() {
+        return None;
+    }
+    let groups = state.groups_of(&deployment.name);
+    let Some(group) = groups.iter().find(|it| it.key.to_string() == problem.subject) else {
+        return Some("is no longer a data group");
+    };
+    let record = state.data_groups.get(&group.key);
+    match problem.kind {
+        ProblemKind::RestoreFailed => {
+            let holds = state.restore_holds(&deployment.name);
+            let is_held = holds.iter().any(|it| it.group.key == group.key);
+            (!is_held).then_some("no longer waits for a restore")
+        }
+        _ if group.backup.is_none() => Some("is no longer backed up"),
+        ProblemKind::BackupOverdue => Some("is no longer late with its backups"),
+        // Only a change of the target ends the others without a backup.
+        _ if record.is_none_or(|it| it.last_backup.is_none()) => Some("has another backup target"),
+        ProblemKind::BackupShrank => Some("has its smaller backups acknowledged"),
+        ProblemKind::BackupMaintenanceFailed => Some("has its backups pruned and checked again"),
+        _ => Some("has a good backup again"),
+    }
+}

@@ -1,0 +1,137 @@
+//! Golden-file commands for the backups and restores of the deployment `vault`.
+
+use crate::world::World;
+use jaco_fixtures as fixtures;
+use jaco_model::command::{
+    ApplyDeployment, Command, DataChange, DataReport, DataStep, Maintenance, NewRestore, Step,
+};
+use jaco_model::entity::{
+    Backup, BackupTarget, Contents, DataPhase, GroupKey, InstanceState, Part, PartKind, Slot,
+};
+use jaco_model::spec::{BackupSpec, Mount, MountKind, Retention, VolumeSpec};
+use jaco_model::{ContentId, ErrorCode, Fault, Millis};
+
+const TARGET: &str = "offsite";
+
+impl World {
+    pub(crate) fn run_data_command(&mut self, words: &[&str]) {
+        match *words {
+            ["target"] => {
+                let target = target(self.state.lineage().epoch);
+                self.change_data(DataChange::StoreTarget(target));
+            }
+            ["apply"] => self.send(Command::Apply(Box::new(vault(true)))),
+            ["apply", "without", "backup"] => self.send(Command::Apply(Box::new(vault(false)))),
+            ["apply", "restoring"] => {
+                let restores = vec![self.restore()];
+                self.send(Command::Apply(Box::new(ApplyDeployment { restores, ..vault(true) })));
+                self.add("vault-db-0");
+            }
+            ["start"] => {
+                self.place("vault-db-0", "n2");
+                self.report("vault-db-0", InstanceState::Running, None);
+            }
+            ["backup"] => self.change_data(DataChange::BackUp { group: group() }),
+            ["restore"] => self.change_data(DataChange::Restore(self.restore())),
+            ["cancel"] => self.change_data(DataChange::Cancel { group: group() }),
+            ["acknowledge"] => self.change_data(DataChange::Acknowledge { group: group() }),
+            _ => self.advance(words),
+        }
+    }
+
+    /// Advances the open operation.
+    fn advance(&mut self, words: &[&str]) {
+        let operation = self.state.open_operation(&group()).unwrap().id;
+        let fault = |code: &str| {
+            let code = ErrorCode::ALL.iter().find(|known| known.as_str() == code);
+            Fault::new(*code.unwrap(), "as its node says")
+        };
+        let report = match *words {
+            ["fails", code] => DataReport::Failed { operation, fault: fault(code) },
+            ["filling"] => DataReport::Phase { operation, phase: DataPhase::Filling },
+            ["filled"] => DataReport::Filled { operation, anonymous: Vec::new() },
+            ["switch"] => {
+                let change = DataStep::Switch { operation };
+                return self.send(fixtures::schedule(vec![Step::Data { change }]));
+            }
+            ["stores", size, ref rest @ ..] => {
+                let mut maintenance = Maintenance { is_checked: true, ..Maintenance::default() };
+                match *rest {
+                    ["after", size] => maintenance.shrank_from = size.parse().ok(),
+                    ["but", code] => maintenance.fault = Some(fault(code)),
+                    _ => {}
+                }
+                let backup = self.backup(size.parse().unwrap());
+                DataReport::BackedUp { operation, backup, maintenance }
+            }
+            _ => panic!("unknown command: data {words:?}"),
+        };
+        self.send(Command::ReportData { node: "n2".into(), report: Box::new(report) });
+    }
+
+    fn change_data(&mut self, change: DataChange) {
+        self.send(Command::ChangeData { change: Box::new(change) });
+    }
+
+    fn restore(&self) -> NewRestore {
+        let (target, backup) = (TARGET.to_owned(), self.backup(1_000));
+        NewRestore { group: group(), target, from: group(), backup, node: "n2".into() }
+    }
+
+    fn backup(&self, size: u64) -> Backup {
+        let kind = PartKind::Volume("data".to_owned());
+        let parts = vec![Part { kind, service: "db".into(), target: "/data".to_owned() }];
+        Backup {
+            id: "ab".repeat(32),
+            time: self.state.cluster_time(),
+            size,
+            added: size,
+            paused: None,
+            is_verified: true,
+            contents: Contents { parts, ..Contents::default() },
+        }
+    }
+}
+
+fn group() -> GroupKey {
+    GroupKey { deployment: "vault".into(), service: "db".into(), slot: Slot::Index(0) }
+}
+
+fn target(epoch: u64) -> BackupTarget {
+    BackupTarget {
+        name: TARGET.to_owned(),
+        url: "s3://backups".to_owned(),
+        secret: ContentId::new("cd".repeat(32)),
+        host_key: None,
+        prune: true,
+        owned_in: Some(epoch),
+        repositories: Default::default(),
+        created_at: Default::default(),
+    }
+}
+
+fn vault(has_backup: bool) -> ApplyDeployment {
+    let mut db = fixtures::service("db", &["_default"]);
+    let kind = MountKind::Volume { volume: "data".to_owned(), no_copy: false, subpath: None };
+    db.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only: false });
+    db.backup = has_backup.then(|| {
+        Box::new(BackupSpec {
+            to: TARGET.to_owned(),
+            schedule: "@hourly".to_owned(),
+            timezone: "UTC".to_owned(),
+            keep: Retention::default(),
+            dump: None,
+            files: true,
+            before: None,
+            after: None,
+            exclude: Vec::new(),
+            timeout: Millis::secs(6 * 3_600),
+        })
+    });
+    let mut spec = fixtures::deployment("vault", &[db]);
+    let (name, driver) = ("jaco_vault_data".to_owned(), "local".to_owned());
+    spec.volumes.insert("data".to_owned(), VolumeSpec { name, driver, ..VolumeSpec::default() });
+    let mut request = fixtures::apply_request(spec);
+    request.images = fixtures::pins(&request.spec, |_| "1");
+    request
+}
