@@ -72,11 +72,35 @@ groups:
           summary: The job {{ $labels.subject }} has failed or is overdue.
           command: jaco why {{ $labels.deployment }}
       - alert: JacoBackupFailed
-        expr: cluster:jaco_alarm:max{code=~"backup_failed|backup_overdue"}
+        expr: cluster:jaco_alarm:max{code=~"backup_failed|backup_overdue",deployment=""}
         labels: {severity: warning}
         annotations:
           summary: The backup on {{ $labels.subject }} has failed or is overdue.
           command: jaco why node {{ $labels.subject }}
+      - alert: JacoVolumeBackupFailed
+        expr: cluster:jaco_alarm:max{code=~"backup_failed|backup_overdue",deployment!=""}
+        labels: {severity: warning}
+        annotations:
+          summary: The backup of {{ $labels.subject }} has failed or is overdue.
+          command: jaco why {{ $labels.deployment }}
+      - alert: JacoVolumeBackupShrank
+        expr: cluster:jaco_alarm:max{code="backup_shrank"}
+        labels: {severity: warning}
+        annotations:
+          summary: A backup of {{ $labels.subject }} has less than half the size of the one before it.
+          command: jaco why {{ $labels.deployment }}
+      - alert: JacoVolumeBackupMaintenanceFailed
+        expr: cluster:jaco_alarm:max{code="backup_maintenance_failed"}
+        labels: {severity: warning}
+        annotations:
+          summary: The backups of {{ $labels.subject }} could not be pruned or checked.
+          command: jaco why {{ $labels.deployment }}
+      - alert: JacoRestoreFailed
+        expr: cluster:jaco_alarm:max{code="restore_failed"}
+        labels: {severity: critical}
+        annotations:
+          summary: The restore of {{ $labels.subject }} has failed, so its services do not start.
+          command: jaco why {{ $labels.deployment }}
       - alert: JacoNodeCondition
         expr: |
           max without (instance) (

@@ -3,7 +3,7 @@
 
 use super::seconds;
 use jaco_model::WallMs;
-use jaco_model::entity::{InstanceState, NodeStatus, RunState, Trigger};
+use jaco_model::entity::{GroupKey, InstanceState, NodeStatus, RunState, Trigger};
 use jaco_state::{ServiceKey, State, assess, deployment_status};
 use metrics::gauge;
 use std::collections::BTreeMap;
@@ -34,6 +34,9 @@ pub(super) fn record(state: &Arc<State>, now: WallMs) {
             gauge!("jaco_replicas_available", &labels).set(service.running);
             record_service(state, &key, &labels[0]);
         }
+        for group in state.groups_of(&deployment.name).iter().filter(|it| it.backup.is_some()) {
+            record_backups(state, &group.key);
+        }
     }
     record_successes(state);
     record_totals(state);
@@ -53,6 +56,21 @@ fn record_service(state: &State, key: &ServiceKey, service: &(&'static str, Stri
     if let Some(rollout) = state.rollouts.get(key) {
         gauge!("jaco_rollout_state", &with("state", rollout.state.as_str())).set(1);
     }
+}
+
+fn record_backups(state: &State, group: &GroupKey) {
+    let labels = [("group", group.to_string())];
+    let record = state.data_groups.get(group);
+    let failures = record.and_then(|it| it.failures.as_ref()).map_or(0, |it| it.count);
+    gauge!("jaco_volume_backup_failures", &labels).set(failures);
+    let last = record.and_then(|it| it.last_backup.as_ref());
+    gauge!("jaco_volume_backup_timestamp_seconds", &labels)
+        .set(last.map_or(0.0, |it| seconds(it.time.0)));
+    let Some(last) = last else { return };
+    gauge!("jaco_volume_backup_size_bytes", &labels).set(last.size as f64);
+    gauge!("jaco_volume_backup_added_bytes", &labels).set(last.added as f64);
+    gauge!("jaco_volume_backup_pause_seconds", &labels)
+        .set(last.paused.map_or(0.0, |it| seconds(it.0)));
 }
 
 fn record_successes(state: &State) {

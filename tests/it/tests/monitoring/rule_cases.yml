@@ -130,6 +130,50 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoBackupFailed",alertstate="firing",severity="warning",code="backup_failed",subject="a"}', value: 1}
+  - name: JacoVolumeBackupFailed
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="backup_overdue",subject="shop/db",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="backup_overdue",subject="shop/db",deployment="shop",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoVolumeBackupFailed",alertstate="firing",severity="warning",code="backup_overdue",subject="shop/db",deployment="shop"}', value: 1}
+  - name: JacoVolumeBackupShrank
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="backup_shrank",subject="shop/db",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="backup_shrank",subject="shop/db",deployment="shop",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoVolumeBackupShrank",alertstate="firing",severity="warning",code="backup_shrank",subject="shop/db",deployment="shop"}', value: 1}
+  - name: JacoVolumeBackupMaintenanceFailed
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="backup_maintenance_failed",subject="shop/db",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="backup_maintenance_failed",subject="shop/db",deployment="shop",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoVolumeBackupMaintenanceFailed",alertstate="firing",severity="warning",code="backup_maintenance_failed",subject="shop/db",deployment="shop"}', value: 1}
+  - name: JacoRestoreFailed
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="restore_failed",subject="shop/db",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="restore_failed",subject="shop/db",deployment="shop",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoRestoreFailed",alertstate="firing",severity="critical",code="restore_failed",subject="shop/db",deployment="shop"}', value: 1}
   - name: JacoNodeCondition
     interval: 1m
     input_series:
