@@ -14,12 +14,12 @@ use crate::{nodes, replicas};
 use actix_web::web::Bytes;
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::GetOverview;
-use jaco_model::entity::{ClusterMeta, Deployment};
+use jaco_model::entity::{ClusterMeta, DataWork, Deployment, PartKind};
 use jaco_model::view::{
-    OverviewDeployment, OverviewNode, OverviewReplica, OverviewService, OverviewView,
+    OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica, OverviewService, OverviewView,
 };
 use jaco_model::{ErrorCode, Fault, NodeId};
-use jaco_state::State;
+use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -185,7 +185,30 @@ fn deployment(state: &State, deployment: &Deployment) -> OverviewDeployment {
             code: row.code,
         });
     }
-    OverviewDeployment { status: deployment_row(state, deployment), services }
+    let data = state.groups_of(&deployment.name).iter().map(|it| group(state, it)).collect();
+    OverviewDeployment { status: deployment_row(state, deployment), services, data }
+}
+
+fn group(state: &State, group: &DataGroup) -> OverviewGroup {
+    let last = state.data_groups.get(&group.key).and_then(|it| it.last_backup.as_ref());
+    let operation = state.open_operation(&group.key);
+    let parts = group.parts.iter().map(|(part, _)| match &part.kind {
+        PartKind::Volume(key) => key.clone(),
+        PartKind::Anonymous | PartKind::Folder => part.target.clone(),
+    });
+    OverviewGroup {
+        name: group.key.to_string(),
+        parts: parts.collect(),
+        target: group.backup.as_ref().map(|it| it.to.clone()),
+        last_backup: last.map(|it| it.time.to_string()),
+        last_size: last.map(|it| it.size),
+        next_backup: state.next_backup(group).map(|it| it.to_string()),
+        operation: operation.map(|it| match it.work {
+            DataWork::Backup(_) => "backup".to_owned(),
+            DataWork::Restore(_) => "restore".to_owned(),
+        }),
+        phase: operation.map(|it| it.phase.as_str().to_owned()),
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 /** @import { OverviewDeployment, OverviewView } from "jaco-api" */
 import { filter, path, to } from "./address.js";
+import { backups } from "./backups.js";
 import { rollout, services } from "./blocks.js";
 import { h } from "./dom.js";
 import { count, shell } from "./format.js";
@@ -18,6 +19,7 @@ export function deploymentView(overview, name) {
   if (!deployment) return noDeployment(name);
   const { status } = deployment;
   const own = overview.problems.filter((it) => it.deployment === name);
+  const backedUp = deployment.data?.find((it) => it.target && !it.name.includes("@"))?.name;
   return [
     deploymentHeading(deployment),
     problems(own),
@@ -27,10 +29,12 @@ export function deploymentView(overview, name) {
       services(deployment, deployment.services, "detailed"),
     ]),
     replicaTable({ deployment: name }, overview),
+    backups(deployment.data ?? []),
     commands({
       "Explain its state": shell`jaco why ${name}`,
       "Set a number of replicas": shell`jaco scale ${name}/${filter("service") || "SERVICE"}=N`,
       "Replace its containers": shell`jaco restart ${name}`,
+      "List its backups": backedUp && shell`jaco volume backups ${backedUp}`,
     }),
   ];
 }

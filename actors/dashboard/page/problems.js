@@ -12,6 +12,15 @@ import { ago, command, glyph, link, loaded, prose, section } from "./parts.js";
 /** More problems than this are folded, so that they leave room for the deployments. */
 const UNFOLDED = 4;
 
+const OUTAGES = [
+  "no_leader",
+  "node_lost",
+  "engine_down",
+  "service_down",
+  "restore_failed",
+  "rollout_failed",
+];
+
 /** @param {Problem} problem */
 export function titleOf({ kind }) {
   if (kind === "engine_down") return "Docker down";
@@ -21,9 +30,8 @@ export function titleOf({ kind }) {
 
 /** @param {Problem[]} problems */
 export function worstTone(problems) {
-  const outages = ["no_leader", "node_lost", "engine_down", "service_down", "rollout_failed"];
   if (problems.length === 0) return "ok";
-  return problems.some(({ kind }) => outages.includes(kind)) ? "bad" : "warn";
+  return problems.some(({ kind }) => OUTAGES.includes(kind)) ? "bad" : "warn";
 }
 
 /** @param {Problem} problem */
@@ -32,7 +40,7 @@ function addressOf({ kind, subject, deployment }) {
   if (!deployment) return to.node(subject);
   if (kind === "rollout_failed") return to.history(deployment);
   if (kind.startsWith("job_")) return to.jobs(deployment);
-  return to.deployment(deployment, subject.split("/")[1]);
+  return to.deployment(deployment, subject.split(/[/@]/)[1]);
 }
 
 /** @param {Problem[]} all */

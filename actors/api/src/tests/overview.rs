@@ -1,13 +1,14 @@
 //! The overview, and the changes between revisions.
 
-use super::{Lines, Server};
+use super::{Lines, Server, volume_backups};
 use crate::backend::Membership;
 use crate::testing::TestDaemon;
-use jaco_endpoints::{Apply, ChangesQuery, GetChanges, GetOverview, OverviewQuery};
+use jaco_endpoints::{Apply, BackUpVolumes, ChangesQuery, GetChanges, GetOverview, OverviewQuery};
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
+use jaco_model::command::DataReport;
 use jaco_model::entity::BackupSchedule;
-use jaco_model::view::{ApplyRequest, DocumentsRequest, OverviewView, ProblemKind};
+use jaco_model::view::{ApplyRequest, DocumentsRequest, OverviewGroup, OverviewView, ProblemKind};
 use std::sync::Arc;
 
 const ONCE: GetOverview = GetOverview { query: OverviewQuery { watch: false } };
@@ -152,4 +153,24 @@ async fn changes_name_every_field_and_show_only_harmless_values() {
     let all = format!("{:?}", reader.call(call(None)).await.unwrap());
     assert!(all.contains("environment.SAME") && !all.contains("hush"), "{all}");
     assert_eq!(reader.refusal(call(Some(9))).await, ErrorCode::RevisionNotFound);
+}
+
+#[actix_web::test]
+async fn each_data_group_has_its_last_backup_and_its_open_operation() {
+    let server = volume_backups::shop().await;
+    let data = async || server.call(ONCE).await.unwrap().deployments.remove(0).data;
+    let back_up = BackUpVolumes { name: "shop".into(), body: volume_backups::group("db") };
+    let operation = server.call(back_up).await.unwrap().id;
+    let [cache, db] = <[_; 2]>::try_from(data().await).unwrap();
+    let (name, parts) = ("shop/cache".to_owned(), vec!["cache".to_owned()]);
+    assert_eq!(cache, OverviewGroup { name, parts, ..Default::default() });
+    assert_eq!((db.target.as_deref(), db.last_backup), (Some("offsite"), None));
+    assert_eq!((db.operation.as_deref(), db.phase.as_deref()), (Some("backup"), Some("waiting")));
+
+    let (backup, maintenance) = (volume_backups::backup("cc44", 1_000), Default::default());
+    let time = backup.time.to_string();
+    volume_backups::report(&server, "a", DataReport::BackedUp { operation, backup, maintenance });
+    let db = data().await.remove(1);
+    assert_eq!((db.last_backup, db.last_size, db.operation), (Some(time), Some(100), None));
+    assert!(db.next_backup.is_some());
 }

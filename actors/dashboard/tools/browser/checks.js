@@ -177,6 +177,15 @@ export async function showsMarkupAsText(markup) {
   }
 }
 
+/**
+ * @param {string} group
+ * @param {string} text A part of its row.
+ */
+export async function showsBackup(group, text) {
+  await tab.show(`#/deployments/${group.split("/")[0]}`, "deployment");
+  await tab.shows(`tr[data-key="${group}"]`, text);
+}
+
 export async function everyViewIsAccessible() {
   await audit(VIEWS.slice(0, 2), OTHER_SCREENS);
   await audit(VIEWS, SCREENS);

@@ -31,6 +31,7 @@ fn the_page_shows_a_changing_cluster_to_its_user_alone() -> Result<()> {
         c.node(0).ok(&["node", "label", "node-2", &format!("note={MARKUP}")])?;
         apply(c, "hostile", &stacks::hostile(), &["--detach"])?;
         browser.call("showsMarkupAsText", json!([MARKUP]))?;
+        browser.call("showsBackup", json!(["shop/db", "not backed up"]))?;
         browser.call("everyViewIsAccessible", json!([]))?;
         browser.call("worksByKeyboard", json!([]))?;
         browser.call("keepsFilters", json!([]))?;

@@ -31,7 +31,7 @@ pub(crate) fn shop(version: &str, delay: &str) -> Value {
     });
     json!({
         "web": web,
-        "db": probe(json!({ "image": "postgres:17", "deploy": on_first })),
+        "db": probe(json!({ "image": "postgres:17", "volumes": ["/data"], "deploy": on_first })),
         "worker": probe(json!({ "image": "shop/worker:2.4.0", "deploy": on_first })),
         "report": probe(report),
     })

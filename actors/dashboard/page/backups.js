@@ -1,0 +1,26 @@
+// The data groups of a deployment, each with its last backup.
+
+/** @import { OverviewGroup } from "jaco-api" */
+import { bytes } from "./format.js";
+import { ago, badge, note, prose, section } from "./parts.js";
+import { table } from "./table.js";
+
+/** @param {OverviewGroup[]} groups */
+export function backups(groups) {
+  if (groups.length === 0) return null;
+  const list = table(groups, (it) => it.name, {
+    Data: (it) => [it.name, note(it.parts.join(", "))],
+    "Last backup": lastBackup,
+    "Next backup": (it) => ago(it.next_backup),
+    Target: (it) => it.target,
+    "In progress": (it) => it.phase && [badge(it.phase, "busy"), note(it.operation)],
+  });
+  return section("Backups", list);
+}
+
+/** @param {OverviewGroup} group */
+function lastBackup({ target, last_backup, last_size }) {
+  const last = last_backup && [ago(last_backup), note(bytes(last_size ?? 0))];
+  if (target) return last || "none yet";
+  return [last, badge("not backed up", "warn"), note(prose("Add `x-jaco: {backup: {to: NAME}}`."))];
+}
