@@ -35,6 +35,7 @@ pub(crate) fn assigned_content<'a>(state: &'a State, me: &NodeId) -> Vec<&'a Con
         .map(|it| &it.content)
         .chain(state.objects.values().map(|it| &it.content))
         .chain(state.credentials.values().map(|it| &it.content))
+        .chain(state.backup_targets.values().map(|it| &it.secret))
         .collect();
     let is_mine = |id: &&ContentId| {
         everywhere.contains(id) || ranking(state, id).into_iter().take(COPIES).any(|it| it == me)
@@ -65,6 +66,7 @@ pub(crate) fn same_assignments(a: &State, b: &State) -> bool {
         && a.objects.ptr_eq(&b.objects)
         && a.images.ptr_eq(&b.images)
         && a.credentials.ptr_eq(&b.credentials)
+        && a.backup_targets.ptr_eq(&b.backup_targets)
 }
 
 /// Returns true if no instance of this node has ended, so that no unpacked file can be unused.

@@ -70,7 +70,9 @@ impl<'a> Pass<'a> {
         let cluster = self.cluster();
         for key in keys() {
             used.extend(
-                state.instances_of_service(&key).filter_map(|it| cluster.index_of(&it.node)),
+                state
+                    .instances_of_service(&key)
+                    .filter_map(|it| cluster.index_of(state.data_node(it))),
             );
         }
         let volumes = group.iter().flat_map(|it| linking_volumes(spec, it));

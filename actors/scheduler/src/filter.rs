@@ -59,6 +59,11 @@ pub(crate) fn check_node(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
     check_schedulable(node).or_else(|| check_constraints(node, spec))
 }
 
+/// Returns the reason why `node` takes no replica of a service, whatever its load and its data.
+pub fn rejection(node: &Node, spec: &ServiceSpec) -> Option<String> {
+    check_node(node, spec).or_else(|| check_engine(node)).map(|reason| reason.text())
+}
+
 /// Rejects every node of a paused cluster.
 pub(crate) fn check_pause(state: &State) -> Option<Reason> {
     state.is_paused().then(|| Reason::new(PAUSED))

@@ -9,11 +9,12 @@
 //! state itself.
 //!
 //! Tested by `tests/golden.rs`, which runs the scripts in `tests/testdata`, and by
-//! `tests/properties.rs`.
+//! `tests/properties.rs` and `tests/data.rs`.
 
 #![forbid(unsafe_code)]
 
 // The core and its interface.
+mod backups;
 mod effect;
 mod input;
 mod scheduler;
@@ -39,6 +40,7 @@ mod handover;
 mod jobs;
 mod node_loss;
 mod rebalance;
+mod restores;
 mod rollout;
 mod rollout_steps;
 mod runs;
@@ -68,6 +70,7 @@ mod preview;
 mod spec_diff;
 
 pub use effect::Effect;
+pub use filter::rejection;
 pub use input::{Dirty, Input};
 pub use preview::{Preview, preview};
 pub use scheduler::{Pass, Scheduler};

@@ -21,7 +21,7 @@ impl<'a> Pass<'a> {
         let (state, deployment, spec) = (self.state, &service.key.0, service.spec);
         for slot in service.slots.iter_mut().filter(|slot| slot.is_empty()) {
             let last = slot.replica.and_then(|it| it.past.last());
-            if last.is_some_and(|it| state.nodes.contains_key(&it.node)) {
+            if last.is_some_and(|it| state.nodes.contains_key(state.data_node(it))) {
                 continue;
             }
             let wait = |tombstone: &Tombstone| {

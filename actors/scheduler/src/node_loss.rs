@@ -85,7 +85,7 @@ impl<'a> Pass<'a> {
     /// Returns the waiting reason of an empty slot whose data is on a drained node.
     fn drained_data_reason(&mut self, service: &Service<'a>, slot: &SlotView<'a>) -> Option<Fault> {
         let last = slot.last_ended().filter(|_| slot.is_empty() && slot.leaving.is_empty())?;
-        let node: &'a Node = self.state.nodes.get(&last.node)?;
+        let node: &'a Node = self.state.nodes.get(self.state.data_node(last))?;
         node.drain?;
         let data = self.data_on(service, slot, node)?;
         let message = format!("its data is on {}, which is drained", node.name);

@@ -1,8 +1,8 @@
 //! A scheduling pass: computes the next steps from one version of the state.
 //!
 //! The pass visits deployments one after another. In each, it handles removed services first, then
-//! the others in dependency order, then the runs. It never waits; later work is returned as a
-//! wake-up time.
+//! the others in dependency order, then the restores and the runs. It never waits; later work is
+//! returned as a wake-up time.
 
 use crate::Settings;
 use crate::allocations::Allocations;
@@ -135,6 +135,7 @@ impl<'a> Pass<'a> {
             self.delete_deployment(deployment);
         } else if let Some(record) = self.state.current(name).map(shared) {
             self.visit_revision(deployment, record);
+            self.reconcile_restores(record);
             self.cancel_drained_jobs(name);
             self.reconcile_runs(deployment);
         }

@@ -43,6 +43,8 @@ pub fn preview(state: &State, preview: &Preview) -> Result<PlanView, Fault> {
     let mut dry_run = DryRun::of(state, &name);
     dry_run.mark_down(&preview.without_nodes);
     dry_run.send(Command::Apply(Box::new(preview.request.clone())))?;
+    // No simulated node performs a restore, so the plan shows what follows it.
+    dry_run.state.data_operations.clear();
     dry_run.run();
     Ok(dry_run.report(state, before))
 }
@@ -214,6 +216,7 @@ impl DryRun {
             uploads: Vec::new(),
             schedules: Vec::new(),
             routes: Vec::new(),
+            without_backup: Vec::new(),
             deployment: self.name.to_string(),
             from_revision: from.0,
             to_revision: to.0,
@@ -257,6 +260,7 @@ impl DryRun {
                 | Step::SettleRevision { .. }
                 | Step::Purge { .. }
                 | Step::Run { .. }
+                | Step::Data { .. }
                 | Step::ReleaseBlock { .. } => {}
             }
         }

@@ -26,7 +26,8 @@ pub(crate) struct Service<'a> {
     pub(crate) wanted: DesiredSpec<'a>,
     /// Slots in order, without those that are being removed.
     pub(crate) slots: Vec<SlotView<'a>>,
-    /// Slots to remove as soon as `max_unavailable` allows. They still occupy their nodes.
+    /// Slots to remove as soon as `max_unavailable` allows, and those that a restore holds. They
+    /// still occupy their nodes.
     pub(crate) surplus: Vec<SlotView<'a>>,
     /// Desired number of slots.
     pub(crate) n_wanted: u32,
@@ -116,12 +117,17 @@ impl<'a> Service<'a> {
                         selector.count(&slot.slot, node);
                     }
                 }
+                let restored = slot.replica.and_then(|it| it.restored_on.as_ref());
+                if let Some(node) = restored {
+                    selector.slot_nodes.remove(&slot.slot);
+                    selector.has_anonymous_volumes |=
+                        !state.restored_anonymous(&slot.id, node).is_empty();
+                }
                 let last = slot.lost.last().copied().or_else(|| slot.last_ended());
-                let last = last.and_then(|last| {
+                let last = restored.or(last.map(|it| &it.node)).and_then(|last| {
                     let service = (&self.key.0, self.spec);
-                    let heir =
-                        || cluster.index_of(lost_data::heir(state, service, slot, &last.node)?);
-                    cluster.index_of(&last.node).or_else(heir)
+                    let heir = || cluster.index_of(lost_data::heir(state, service, slot, last)?);
+                    cluster.index_of(last).or_else(heir)
                 });
                 if let Some(node) = last {
                     selector.record_last_node(&slot.slot, node);
@@ -149,6 +155,9 @@ impl<'a> Pass<'a> {
         if self.state.is_waived(&deployment.name, &spec.name) {
             self.waive_job(&service);
             return self.update_waiting_reasons(&service);
+        }
+        if self.set_held_slots_aside(&mut service) {
+            return;
         }
         self.handle_node_loss(&mut service);
         self.hold_for_lost_paths(&mut service);

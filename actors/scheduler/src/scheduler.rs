@@ -2,12 +2,13 @@
 //!
 //! State changes are debounced for 10 ms, up to 100 ms. A pass starts only after all earlier
 //! proposals have completed and the state has advanced, so that no decision is made twice. Timers
-//! run only while work is pending: an idle cluster neither wakes nor writes. Schedules have a timer
-//! of their own, which starts no pass.
+//! run only while work is pending: an idle cluster neither wakes nor writes. Schedules and backups
+//! have timers of their own, which start no pass.
 //!
 //! Tested by `tests/properties.rs` and `tests/golden.rs`.
 
 use crate::allocations::Allocations;
+use crate::backups::Backups;
 use crate::pass::{Plan, plan};
 use crate::proposal_timer::ProposalTimer;
 use crate::rebalance::Rebalancer;
@@ -62,6 +63,8 @@ pub struct Scheduler {
     contending: BTreeSet<DeploymentName>,
     /// Empty on a follower.
     schedules: Schedules,
+    /// Empty on a follower.
+    backups: Backups,
     block_timer: ProposalTimer,
     /// `None` if the feature level is raised manually.
     level_timer: Option<ProposalTimer>,
@@ -114,6 +117,7 @@ impl Scheduler {
             unsettled: BTreeMap::new(),
             contending: BTreeSet::new(),
             schedules: Schedules::default(),
+            backups: Backups::default(),
             block_timer: block_timer(),
             level_timer: settings.raises_level.then(level_timer),
             last_pass_at: Mono(0),
@@ -131,10 +135,11 @@ impl Scheduler {
         self.untaken_pass.take()
     }
 
-    /// Recomputes the deadlines for schedules, idle blocks and the feature level.
+    /// Recomputes the deadlines for schedules, backups, idle blocks and the feature level.
     fn update_timers(&mut self, now: Now) {
         if self.leader {
             self.schedules.update(&self.state, now);
+            self.backups.update(&self.state, now);
         }
         self.block_timer.update_deadline(&self.state, now);
         if let Some(level_timer) = &mut self.level_timer {
@@ -169,6 +174,7 @@ impl Scheduler {
         self.backoff.reset();
         self.trigger = None;
         self.schedules = Schedules::default();
+        self.backups = Backups::default();
         self.block_timer = block_timer();
         self.update_timers(now);
         if leader {
@@ -193,7 +199,7 @@ impl Scheduler {
         self.trigger_at(now, now.mono.plus(delay));
     }
 
-    /// Runs a pass and records the times of schedules, as far as either is due.
+    /// Runs a pass and proposes the steps of schedules and backups, as far as they are due.
     fn act(&mut self, now: Now) -> Vec<Effect> {
         if self.deadline().is_none_or(|deadline| deadline > now.mono) {
             return Vec::new();
@@ -201,7 +207,8 @@ impl Scheduler {
         let is_pass_due = self.next_pass().is_some_and(|at| at <= now.mono);
         let mut effects = if is_pass_due { self.pass(now) } else { Vec::new() };
         // A command of their own, so that a large rollout leaves room for them.
-        let steps = self.schedules.fire(now, STEPS_MAX);
+        let mut steps = self.schedules.fire(now, STEPS_MAX);
+        steps.extend(self.backups.fire(now, STEPS_MAX.saturating_sub(steps.len())));
         if !steps.is_empty() {
             let command = Command::Schedule { based_on: self.state.applied_index, steps };
             effects.push(self.propose(Proposal::Schedule, command));
@@ -403,8 +410,8 @@ impl Core for Scheduler {
         if !self.leader || !self.in_flight.is_empty() {
             return None;
         }
-        let schedules = self.schedules.deadline().filter(|_| !self.awaits_state());
-        self.next_pass().into_iter().chain(schedules).min()
+        let timers = self.schedules.deadline().into_iter().chain(self.backups.deadline());
+        timers.filter(|_| !self.awaits_state()).chain(self.next_pass()).min()
     }
 
     fn check_invariants(&self) {

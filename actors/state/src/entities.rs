@@ -11,11 +11,12 @@ use crate::{ServiceKey, State};
 use imbl::OrdMap;
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
-    AcmeAccount, AcmeDirectoryState, AcmeOrder, Block, Certificate, ChallengeToken, ClusterEvent,
-    ClusterNetwork, Credential, CredentialKey, Deployment, EventId, Incident, Instance, JoinToken,
-    Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run,
-    ScheduleKey, ScheduleRecord, Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token,
-    Tombstone, Volume,
+    AcmeAccount, AcmeDirectoryState, AcmeOrder, BackupTarget, Block, Certificate, ChallengeToken,
+    ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation, Deployment,
+    EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node, Object,
+    ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
+    ScheduleRecord, Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone, Volume,
+    VolumeCopy,
 };
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId, TokenId,
@@ -96,6 +97,10 @@ entities! {
     Run: 44, "runs", 8, runs[RunId] = |it| it.id.clone();
     ScheduleRecord: 45, "schedules", 8, schedules[ScheduleKey] = |it| it.key.clone();
     Incident: 46, "incidents", 8, incidents[String] = |it| it.id.clone();
+    BackupTarget: 47, "backup_targets", 8, backup_targets[String] = |it| it.name.clone();
+    GroupRecord: 48, "data_groups", 8, data_groups[GroupKey] = |it| it.key.clone();
+    DataOperation: 49, "data_operations", 8, data_operations[u64] = |it| it.id;
+    VolumeCopy: 50, "volume_copies", 8, volume_copies[CopyKey] = |it| it.key.clone();
 }
 
 impl Entity for ScopeRecord {}
@@ -192,6 +197,46 @@ impl Entity for Incident {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.since);
         self.end.iter_mut().for_each(|(at, _)| visit(at));
+    }
+}
+
+impl Entity for BackupTarget {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.created_at);
+    }
+}
+
+impl Entity for GroupRecord {
+    /// Unlike a job, a backup may run twice for one time, so its schedule follows the clock too.
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.since);
+        visit(&mut self.done_until);
+        self.last_backup.iter_mut().for_each(|it| visit(&mut it.time));
+        self.failures.iter_mut().for_each(|it| visit(&mut it.at));
+        self.maintained_at.iter_mut().for_each(visit);
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |it| {
+            let failure = it.failures.iter_mut().map(|it| &mut it.fault);
+            failure.chain(&mut it.maintenance_fault).for_each(forget_text);
+        })
+    }
+}
+
+impl Entity for DataOperation {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.created_at);
+        visit(&mut self.changed_at);
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |it| it.fault.iter_mut().for_each(forget_text))
+    }
+}
+
+impl Entity for VolumeCopy {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.data_as_of);
+        visit(&mut self.changed_at);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Invariant checks of the state, which tests and the simulator run after each step.
 
 mod address;
+mod data;
 mod runs;
 
 use crate::{ServiceKey, State};
@@ -42,6 +43,7 @@ impl State {
         self.instances.values().try_for_each(|instance| self.check_instance(instance))?;
         self.check_deployments()?;
         self.check_runs()?;
+        self.check_data()?;
         self.check_addresses()?;
         self.check_bounds()?;
         ensure(self.sum == self.recomputed_sum(), STATE_HASH, || {

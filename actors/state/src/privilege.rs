@@ -11,6 +11,7 @@
 //!
 //! [`ContainerSpec::privileged_fields`]: jaco_model::spec::ContainerSpec::privileged_fields
 
+mod backup;
 mod data;
 mod difference;
 
@@ -61,6 +62,7 @@ impl State {
                 refused.push(Refusal { service: name.to_string(), change, fields });
             }
         }
+        refused.extend(backup::added_folders(current.map(|it| &*it.spec), new.spec));
         let hint = match refused.iter().all(|it| it.change == difference::IMAGE) {
             true => "`jaco apply --resolve-image changed` keeps the deployed image",
             false => "remove these fields, or leave the service as it is deployed",

@@ -7,11 +7,12 @@ use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
-    AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, Block, Certificate, ChallengeToken,
-    ClusterEvent, ClusterMeta, ClusterNetwork, Credential, CredentialKey, Deployment, EventId,
-    Incident, Instance, JoinToken, Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica,
-    RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope, ScopeRecord, Slot,
-    SlotAddress, StoredImage, Token, Tombstone, Volume,
+    AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, BackupTarget, Block, Certificate,
+    ChallengeToken, ClusterEvent, ClusterMeta, ClusterNetwork, CopyKey, Credential, CredentialKey,
+    DataOperation, Deployment, EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken,
+    Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run,
+    ScheduleKey, ScheduleRecord, Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token,
+    Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{
@@ -97,6 +98,14 @@ pub struct State {
     pub schedules: OrdMap<ScheduleKey, Arc<ScheduleRecord>>,
     /// The incidents that are open, or whose end is not delivered yet, by id.
     pub incidents: OrdMap<String, Arc<Incident>>,
+    /// The places that hold backups of volumes, by name.
+    pub backup_targets: OrdMap<String, Arc<BackupTarget>>,
+    /// The data groups that have backups, or were restored.
+    pub data_groups: OrdMap<GroupKey, Arc<GroupRecord>>,
+    /// The backups and restores in progress and the last few that have ended, by id.
+    pub data_operations: OrdMap<u64, Arc<DataOperation>>,
+    /// The copies that restores have made or replaced.
+    pub volume_copies: OrdMap<CopyKey, Arc<VolumeCopy>>,
     /// Index: runs by service, oldest first.
     pub(crate) runs_by_service: OrdMap<ServiceKey, OrdSet<(u64, RunId)>>,
     /// Index: the runs that have not ended, oldest first.

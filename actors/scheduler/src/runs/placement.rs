@@ -56,7 +56,8 @@ impl<'a> Pass<'a> {
         }
         let mut first_reason = None;
         for slot in self.slots_for_run(selector, asked) {
-            match self.node_for_run(deployment, selector, &slot, asked) {
+            let free = state.check_run_not_held(&record.spec, spec, &slot);
+            match free.and_then(|()| self.node_for_run(deployment, selector, &slot, asked)) {
                 Ok(node) => {
                     let cluster = self.cluster();
                     cluster.place(node, &selector.claims, &ReplicaId::new(run.id.as_str()), &slot);

@@ -2,6 +2,7 @@
 
 #![expect(dead_code, reason = "each test binary uses a part of it")]
 
+pub(crate) mod data;
 pub(crate) mod runs;
 pub(crate) mod specs;
 
@@ -13,7 +14,7 @@ use jaco_model::entity::{
     Platform,
 };
 use jaco_model::spec::{DeploymentSpec, MountKind};
-use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, WallMs, level, name};
+use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, WallMs, level};
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -251,7 +252,7 @@ impl World {
             _ => None,
         });
         keys.map(|key| VolumeReport {
-            name: name::volume_name(&instance.deployment, key),
+            name: record.spec.volumes[key].name_for(&instance.slot),
             deployment: instance.deployment.clone(),
             key: key.clone(),
             driver: "local".to_owned(),
@@ -358,6 +359,7 @@ fn describe_step(world: &World, step: &Step) -> String {
         Step::Purge { deployment } => format!("purge {deployment}"),
         Step::ReleaseBlock { scope, node } => format!("release {scope} on {node}"),
         Step::Run { change } => runs::describe_step(world, change),
+        Step::Data { change } => data::describe_step(world, change),
     }
 }
 

@@ -2,12 +2,12 @@
 
 use jaco_fixtures as fixtures;
 use jaco_model::spec::{
-    Concurrency, Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, FailureAction,
-    FileMount, FileSource, Mount, MountKind, NetworkMode, NodeLossAction, ObjectKind, ObjectRef,
-    PlacementPolicy, PortMode, PortSpec, Preference, RestartCondition, Schedule, ServiceMode,
-    ServiceSpec, UpdateOrder, VolumeSpec,
+    Concurrency, Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, Dump,
+    FailureAction, FileMount, FileSource, Mount, MountKind, NetworkMode, NodeLossAction,
+    ObjectKind, ObjectRef, PlacementPolicy, PortMode, PortSpec, Preference, RestartCondition,
+    Schedule, ServiceMode, ServiceSpec, UpdateOrder,
 };
-use jaco_model::{Millis, NodeName, ServiceName, name};
+use jaco_model::{Millis, NodeName, ServiceName};
 
 /// Builds a deployment without services.
 pub(crate) fn deployment(name: &str) -> DeploymentSpec {
@@ -68,7 +68,26 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "ends" => service.restart.condition = RestartCondition::None,
         "stays" => service.on_node_loss.action = NodeLossAction::Wait,
         "job" => set_job(service, value),
+        "backup" | "dump" | "anonymous" | "per_replica" => {
+            set_data(deployment, service, key, value)
+        }
         _ => set_placement(service, key, value),
+    }
+}
+
+fn set_data(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, value: &str) {
+    match key {
+        "backup" => service.backup = Some(fixtures::data::backup_spec(value)),
+        "dump" => {
+            let dump =
+                Dump { command: vec!["dump".to_owned()], name: "all".to_owned(), user: None };
+            service.backup.as_mut().expect("a backup").dump = Some(dump);
+        }
+        "anonymous" => {
+            let (kind, target) = (MountKind::Anonymous, value.to_owned());
+            service.container.mounts.push(Mount { kind, target, read_only: false });
+        }
+        _ => deployment.volumes.values_mut().for_each(|volume| volume.per_replica = true),
     }
 }
 
@@ -156,11 +175,10 @@ fn port(number: u16, mode: PortMode) -> PortSpec {
 }
 
 fn mount(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str) {
-    let name = name::volume_name(&deployment.name, key);
-    let volume = VolumeSpec { name, driver: "local".to_owned(), ..VolumeSpec::default() };
-    deployment.volumes.insert(key.to_owned(), volume);
-    let kind = MountKind::Volume { volume: key.to_owned(), no_copy: false, subpath: None };
-    service.container.mounts.push(Mount { kind, target: format!("/{key}"), read_only: false });
+    deployment
+        .volumes
+        .insert(key.to_owned(), fixtures::data::volume(deployment.name.as_str(), key));
+    service.container.mounts.push(fixtures::data::mount(key));
     service.update.order = UpdateOrder::StopFirst;
     service.update.max_unavailable = 1;
     service.rollback.order = UpdateOrder::StopFirst;

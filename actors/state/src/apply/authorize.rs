@@ -6,7 +6,7 @@
 use super::Tx;
 use jaco_model::access::Rights;
 use jaco_model::access::TokenScope::{self, Admin, Deploy, DeployOne, Read};
-use jaco_model::command::{Command, ResourceChange, RestartTarget, RunChange};
+use jaco_model::command::{Command, DataChange, ResourceChange, RestartTarget, RunChange};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Identity};
 
 /// Fails with `forbidden` unless `rights` allow everything that `scope` does.
@@ -29,7 +29,11 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         Command::RecordTokenUse => return Ok(()),
         Command::RevokeToken { name, .. } if name == tx.identity => return Ok(()),
 
-        Command::Apply(apply) => DeployOne(apply.spec.name.clone()),
+        Command::Apply(apply) => {
+            let sources = apply.restores.iter().map(|it| &it.from.deployment);
+            return require_deployments(tx, std::iter::once(&apply.spec.name).chain(sources));
+        }
+        Command::ChangeData { change } => return check_data(tx, change),
         Command::Rollback(rollback) => DeployOne(rollback.deployment.clone()),
         Command::Delete { deployment, .. }
         | Command::Scale { deployment, .. }
@@ -56,8 +60,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
             }
             RunChange::RunSchedule { schedule } => DeployOne(schedule.deployment.clone()),
             RunChange::Pause { schedules, .. } => {
-                let mut scopes = schedules.iter().map(|it| DeployOne(it.deployment.clone()));
-                return scopes.try_for_each(|it| require_scope(tx.rights(), tx.identity, &it));
+                return require_deployments(tx, schedules.iter().map(|it| &it.deployment));
             }
         },
 
@@ -92,9 +95,32 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::Witness { .. }
         | Command::ReportNode { .. }
         | Command::ReportExec { .. }
+        | Command::ReportData { .. }
         | Command::Report { .. } => Admin,
     };
     require_scope(tx.rights(), tx.identity, &required)
+}
+
+fn require_deployments<'a>(
+    tx: &Tx<'_>,
+    names: impl IntoIterator<Item = &'a DeploymentName>,
+) -> Result<(), Fault> {
+    let mut scopes = names.into_iter().cloned().map(DeployOne);
+    scopes.try_for_each(|it| require_scope(tx.rights(), tx.identity, &it))
+}
+
+fn check_data(tx: &Tx<'_>, change: &DataChange) -> Result<(), Fault> {
+    match change {
+        DataChange::BackUp { group }
+        | DataChange::Cancel { group }
+        | DataChange::Acknowledge { group } => require_deployments(tx, [&group.deployment]),
+        DataChange::Restore(new) => {
+            require_deployments(tx, [&new.group.deployment, &new.from.deployment])
+        }
+        DataChange::StoreTarget(_)
+        | DataChange::RemoveTarget { .. }
+        | DataChange::RemoveCopy(_) => require_scope(tx.rights(), tx.identity, &Admin),
+    }
 }
 
 fn scope_of_change(change: &ResourceChange) -> TokenScope {

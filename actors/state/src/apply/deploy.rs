@@ -3,7 +3,7 @@
 use super::node::invalid;
 use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
-use super::{Tx, being_deleted, conflicts, jobs, restart, shared_networks, stop, volume};
+use super::{Tx, being_deleted, conflicts, data, jobs, restart, shared_networks, stop, volume};
 use crate::Candidate;
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{AuditType, Deployment, ImagePin, RevisionRecord, RevisionStatus};
@@ -13,6 +13,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
+    if request.restores.is_empty() {
+        return revise(tx, request);
+    }
+    // The groups to restore exist only once the revision does.
+    tx.atomically(|tx| {
+        let reply = revise(tx, request)?;
+        data::start_first(tx, &request.spec.name, &request.restores)?;
+        Ok(reply)
+    })
+}
+
+fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
     let name = &request.spec.name;
     let deployment = validate(tx, request)?;
     super::written_file::replace(tx, &request.spec, request.discard_writes)?;
@@ -86,6 +98,7 @@ fn validate(tx: &Tx<'_>, request: &ApplyDeployment) -> Result<Option<Arc<Deploym
     conflicts::check(tx.state, &request.spec)?;
     shared_networks::check(tx.state, &request.spec)?;
     tx.state.check_auth_services(&request.spec)?;
+    data::groups::check_spec(tx.state, &request.spec)?;
     volume::check_scale_up(tx.state, &request.spec, deployment.as_deref())?;
     Ok(deployment)
 }

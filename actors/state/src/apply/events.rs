@@ -4,9 +4,11 @@
 //! called before it is stored. Events are no part of the state hash, and their texts may change.
 
 mod audited;
+mod data;
 mod replica;
 
 pub(super) use audited::audited;
+pub(super) use data::{backup_not_started, data_operation};
 pub(super) use replica::{instance, instance_ended, waiting};
 
 use super::Tx;

@@ -17,7 +17,7 @@ pub(super) fn record(tx: &mut Tx<'_>, instance: &Instance) {
 /// Returns the records for the tombstone of `node`. Its last instances may have started below
 /// feature level 6, or before another service wrote to the same path on another node.
 pub(super) fn left_on(state: &State, node: &Node) -> Vec<WrittenFolder> {
-    let last = state.last_of_empty_slots().filter(|it| it.node == node.id);
+    let last = state.last_of_empty_slots().filter(|it| *state.data_node(it) == node.id);
     let mut folders: Vec<_> = last.flat_map(|it| written_by(state, it)).collect();
     for folder in &node.folders {
         if !folders.iter().any(|it| it.is_same(folder)) {
@@ -77,7 +77,7 @@ fn written_by(state: &State, instance: &Instance) -> Vec<WrittenFolder> {
     state.folders_on(node, deployment, service, slot, Some(instance))
 }
 
-fn move_to(tx: &mut Tx<'_>, folder: &WrittenFolder, to: &NodeId) {
+pub(super) fn move_to(tx: &mut Tx<'_>, folder: &WrittenFolder, to: &NodeId) {
     let is_outdated = |node: &Node| match node.id == *to {
         true => !node.folders.contains(folder),
         false => node.folders.iter().any(|it| it.is_same(folder)),

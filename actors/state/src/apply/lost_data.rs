@@ -30,6 +30,7 @@ pub(super) fn adopt(
             return Err(fault.with("kind", "volume").with("name", name));
         }
     }
+    super::data::copies::adopt(tx, name, from, to);
     let (from, host) = (host_of(tx.state, from), host_of(tx.state, to));
     tx.audit(
         AuditType::VolumeAdopt,

@@ -1,10 +1,9 @@
 //! [`apply`]: dispatches committed commands to their handlers.
 //!
 //! Applying is total and deterministic: all timestamps, random values and ids come from the
-//! command. A command either takes effect completely or is rejected and changes no entity. There is
-//! no undo, so handlers validate before they write. Scheduler steps and node reports are the
-//! exception: each item is validated separately, and a stale one is skipped with
-//! [`Event::Dropped`].
+//! command. A command either takes effect completely or is rejected and changes no entity, so
+//! handlers validate before they write. Scheduler steps and node reports are the exception: each
+//! item is validated separately, and a stale one is skipped with [`Event::Dropped`].
 //!
 //! Audit fields are part of the state hash, and below feature level 6 so are the messages and details
 //! of stored errors. Changing a text that those levels can produce makes nodes of different versions
@@ -17,6 +16,7 @@ mod authorize;
 mod clock;
 mod cluster;
 mod conflicts;
+mod data;
 mod data_constraints;
 mod deploy;
 mod domains;
@@ -51,6 +51,7 @@ mod written_file;
 
 pub(crate) use acme::UNUSED_KEPT;
 pub use authorize::require_scope;
+pub(crate) use scale::unknown_service;
 
 use crate::State;
 use jaco_model::access::Rights;
@@ -74,6 +75,7 @@ pub struct Applied {
 pub fn apply(state: &mut State, index: u64, envelope: &Envelope) -> Applied {
     let mut tx = Tx::begin(state, index, envelope);
     let result = token::authenticate(&mut tx).and_then(|()| run_once(&mut tx, envelope));
+    data::groups::follow_changes(&mut tx);
     let events = tx.into_events();
     if events.iter().any(|event| matches!(event, Event::NodeChanged(_) | Event::ClusterChanged)) {
         state.update_upgraded_since();
@@ -145,6 +147,8 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::ManageNode { node, action } => node_maintenance::manage(tx, node, action),
         Command::RemoveVolume { name, node } => volume::remove(tx, name, node.as_ref()),
         Command::AdoptVolume { name, from, to } => lost_data::adopt(tx, name, from, to),
+        Command::ChangeData { change } => data::change(tx, change),
+        Command::ReportData { node, report } => Ok(data::report(tx, node, report)),
         Command::ChangeSettings { set, remove } => cluster::change_settings(tx, set, remove),
         Command::ChangeResource { change } => resource::change(tx, change),
         Command::ChangeKeyring { node, change } => keyring::change(tx, node, change),
@@ -230,6 +234,21 @@ impl<'a> Tx<'a> {
         let mut events = self.events;
         events.extend(self.changed.into_iter().map(Event::DeploymentChanged));
         events
+    }
+
+    /// Undoes `change` if it fails. This is for checks that need the result of earlier writes.
+    fn atomically<T>(
+        &mut self,
+        change: impl FnOnce(&mut Self) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        let (state, n_events, changed) =
+            (self.state.clone(), self.events.len(), self.changed.clone());
+        let result = change(self);
+        if result.is_err() {
+            (*self.state, self.changed) = (state, changed);
+            self.events.truncate(n_events);
+        }
+        result
     }
 
     fn mark_changed(&mut self, deployment: &DeploymentName) {

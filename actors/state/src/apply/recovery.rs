@@ -5,8 +5,8 @@ use super::{Tx, address, cluster, membership};
 use crate::host_of;
 use jaco_model::command::{Reply, Rescue, Restore};
 use jaco_model::entity::{
-    AuditType, BackupSchedule, ClusterMeta, Credential, Incident, JoinToken, Leaving, Node, Object,
-    Recovery, StoredImage, Token, Tombstone,
+    AuditType, BackupSchedule, BackupTarget, ClusterMeta, Credential, Incident, JoinToken, Leaving,
+    Node, Object, Recovery, StoredImage, Token, Tombstone,
 };
 use jaco_model::event::Event;
 use jaco_model::{Fault, NodeId, level};
@@ -73,6 +73,7 @@ fn begin_lineage(tx: &mut Tx<'_>, recovery: Recovery) -> Result<(), Fault> {
     tx.state.put_cluster(ClusterMeta { epoch: recovery.lineage.epoch, ..cluster });
     tx.state.put(recovery);
     super::runs::forget_due(tx);
+    super::data::interrupt(tx);
     Ok(())
 }
 
@@ -97,6 +98,9 @@ fn restore_content(tx: &mut Tx<'_>, restore: &Restore) {
     for credential in before.credentials.values().filter(|it| lacks(&it.content)) {
         tx.state.take::<Credential>(&credential.key);
     }
+    for target in before.backup_targets.values().filter(|it| lacks(&it.secret)) {
+        tx.state.take::<BackupTarget>(&target.name);
+    }
     for image in before.images.values().filter(|it| lacks(&it.content)) {
         tx.state.take::<StoredImage>(&image.digest);
     }
@@ -111,6 +115,7 @@ pub(super) fn resume(tx: &mut Tx<'_>) -> Result<Reply, Fault> {
     if cluster.paused {
         tx.state.put_cluster(ClusterMeta { paused: false, ..cluster });
         super::runs::skip_to_now(tx);
+        super::data::groups::follow_resume(tx);
         tx.events.push(Event::ClusterChanged);
         tx.audit(AuditType::ClusterResume, &[]);
     }

@@ -79,7 +79,7 @@ fn check_scalable(service: &ServiceSpec, replicas: u32) -> Result<u32, Fault> {
     Ok(file)
 }
 
-pub(super) fn unknown_service(spec: Option<&DeploymentSpec>, name: &ServiceName) -> Fault {
+pub(crate) fn unknown_service(spec: Option<&DeploymentSpec>, name: &ServiceName) -> Fault {
     let message = format!("there is no service \"{name}\"");
     let fault = Fault::new(ErrorCode::UnknownService, message).with("service", name.as_str());
     let known = spec.into_iter().flat_map(|spec| spec.services.keys());

@@ -5,7 +5,7 @@
 
 use super::report::end_instance;
 use super::revisions::kept_revisions;
-use super::{Tx, address, events, leftovers, next_generation, runs, slot_address, volume};
+use super::{Tx, address, data, events, leftovers, next_generation, runs, slot_address, volume};
 use crate::store::Entity;
 use crate::{Counter, ServiceKey, State, shown_state};
 use jaco_model::command::{Reply, Step};
@@ -58,6 +58,7 @@ fn apply_step(tx: &mut Tx<'_>, step: &Step, free: &mut FreeIndexes) -> Result<()
         Step::Purge { deployment } => purge(tx, deployment),
         Step::ReleaseBlock { scope, node } => address::release(tx, scope, node),
         Step::Run { change } => runs::step(tx, change),
+        Step::Data { change } => data::step(tx, change),
     }
 }
 
@@ -118,6 +119,8 @@ fn add_replica(
             indexes.next();
         }
     }
+    // Only a restore records the node of an anonymous volume.
+    let restored_on = tx.state.anonymous_primaries(id).next().map(|it| it.key.node.clone());
     tx.state.put(Replica {
         id: id.clone(),
         deployment: deployment.clone(),
@@ -127,6 +130,7 @@ fn add_replica(
         restart_nonce: 0,
         waiting: None,
         past: Vec::new(),
+        restored_on,
     });
     tx.mark_changed(deployment);
     Ok(())
@@ -141,7 +145,9 @@ fn place(
 ) -> Result<(), Fault> {
     let replica = tx.state.replicas.get(id).cloned().ok_or_else(|| not_found("replica", id))?;
     tx.live_deployment(&replica.deployment)?;
-    if tx.state.is_stopped(&replica.deployment, &replica.service) {
+    if tx.state.is_stopped(&replica.deployment, &replica.service)
+        || tx.state.restore_holding(id).is_some()
+    {
         return Err(stale(format!("{id} is stopped")));
     }
     if next_generation(replica.generation) != Some(generation) {
@@ -197,7 +203,7 @@ fn place(
     instance.status.leased = tx.state.needs_lease(&instance);
     let mut replica = replica.as_ref().clone();
     replica.generation = generation;
-    replica.waiting = None;
+    (replica.waiting, replica.restored_on) = (None, None);
     tx.mark_changed(&replica.deployment);
     tx.state.put(replica);
     volume::assign_owner(tx, &instance);
@@ -230,13 +236,15 @@ fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
 }
 
 /// Returns true for a running job that the scheduler retires only if it has not seen its container
-/// yet. A stop, a deletion or an expired lease ends any job, and a successor may be withdrawn.
+/// yet. A stop, a restore, a deletion or an expired lease ends any job, and a successor may be
+/// withdrawn.
 fn must_finish(state: &State, job: &Instance) -> bool {
     let precedes =
         |old: &Instance| old.desired == Desired::Run && old.id < job.id && !state.is_finished(old);
     state.is_running_job(job)
         && job.run.is_none()
         && !state.is_stopped(&job.deployment, &job.service)
+        && !state.is_stopped_by_restore(job)
         && state.deployments.get(&job.deployment).is_some_and(|it| it.deleting.is_none())
         && !(job.status.leased && shown_state(state, job) == InstanceState::Lost)
         && !state.instances_of(&job.id.replica).any(|it| precedes(it))

@@ -1,5 +1,6 @@
 //! Named volumes: their nodes, the slots that own their data, and their removal.
 
+use super::data::copies;
 use super::node::invalid;
 use super::{Tx, data_constraints, folders};
 use crate::{State, host_of};
@@ -16,7 +17,10 @@ pub(super) fn report_volume(
 ) -> Result<(), Fault> {
     let key = (report.name.clone(), node.clone());
     let Some(existing) = tx.state.volumes.get(&key) else {
-        if report.present {
+        // A node that was down during a restore may still report the volume that it has replaced.
+        let is_stale = copies::is_replaced(tx.state, &report.name, node)
+            && mounting_slot(tx.state, node, report).is_none();
+        if report.present && !is_stale {
             let mut created = Volume {
                 name: report.name.clone(),
                 node: node.clone(),
@@ -38,7 +42,8 @@ pub(super) fn report_volume(
         return Ok(());
     };
     if existing.deployment == report.deployment && existing.key == report.key {
-        if !report.present {
+        // A restore may have taken the name since the node began to remove the earlier volume.
+        if !report.present && tx.state.primary_copy(&report.name, node).is_none() {
             tx.state.take::<Volume>(&key);
             tx.mark_changed(&report.deployment);
         }
@@ -118,6 +123,7 @@ pub(super) fn release_volumes(tx: &mut Tx<'_>, name: &DeploymentName) {
     if !wanted || tx.state.instances_in(name).next().is_some() {
         return;
     }
+    copies::release_retired(tx, name);
     let of_deployment = tx.state.volumes.values().filter(|volume| volume.deployment == *name);
     let volumes: Vec<Arc<Volume>> = of_deployment.filter(|it| !it.adopted).cloned().collect();
     for volume in volumes {
@@ -128,6 +134,7 @@ pub(super) fn release_volumes(tx: &mut Tx<'_>, name: &DeploymentName) {
 /// Marks a volume for removal by its node, or drops only the record if the volume was adopted or is
 /// missing, or the node was removed.
 pub(super) fn discard(tx: &mut Tx<'_>, volume: &Volume) {
+    copies::follow_volume(tx, volume);
     if tx.state.nodes.contains_key(&volume.node) && !volume.adopted && !tx.state.is_missing(volume)
     {
         tx.state.put(Volume { removing: true, ..volume.clone() });
@@ -189,7 +196,7 @@ pub(super) fn assign_owner(tx: &mut Tx<'_>, instance: &Instance) {
 }
 
 /// Clears the owner of the slot's volumes of the same name on other nodes. A slot owns at most one.
-fn disown_others(tx: &mut Tx<'_>, existing: &Volume) {
+pub(super) fn disown_others(tx: &mut Tx<'_>, existing: &Volume) {
     if existing.slot.is_none() {
         return;
     }
@@ -250,6 +257,9 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     let existing = tx.state.volumes_named(name);
     let existing = existing.filter(|volume| node.is_none_or(|node| volume.node == *node));
     let existing: Vec<Arc<Volume>> = existing.cloned().collect();
+    if existing.iter().any(|it| tx.state.nodes.contains_key(&it.node)) {
+        copies::check_not_restoring(tx.state, name)?;
+    }
     let is_path = node.is_some_and(|node| !folders::give_up(tx, name, node).is_empty());
     if existing.is_empty() && !is_path {
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no volume \"{name}\""));
@@ -276,6 +286,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     }
     if let Some(node) = node.filter(|_| is_path) {
         data_constraints::release(tx, name, node, None);
+        copies::forget(tx, name, node);
     }
     tx.audit(AuditType::VolumeRemove, &[("volume", name.to_owned())]);
     Ok(Reply::Done)

@@ -72,11 +72,11 @@ pub fn folder_holders<'a>(
         let is_sibling = instance.deployment == spec.name;
         let current = if is_sibling { Some(spec) } else { user.current(state) };
         let leaves = current.is_none_or(|it| !user.writes_in(it, &source));
-        let holder = FolderHolder { node: &instance.node, slot: &instance.slot, leaves };
+        let holder = FolderHolder { node: state.data_node(instance), slot: &instance.slot, leaves };
         Some((is_sibling || leaves).then_some(holder))
     };
     let all = state.instances.values().map(AsRef::as_ref).chain(state.last_of_empty_slots());
-    let all = all.filter(|it| state.nodes.contains_key(&it.node));
+    let all = all.filter(|it| state.nodes.contains_key(state.data_node(it)));
     let holders: Vec<_> = all.filter_map(holder).collect();
     if !holders.is_empty() {
         return holders.into_iter().flatten().collect();

@@ -25,6 +25,8 @@ pub(super) fn of(
     let ServiceSpec {
         // Templates put `labels` into the container.
         name, container, probe, ports, labels, placement, schedules,
+        // Compared as a whole below.
+        capture: _, backup: _,
         // These decide only when and how often it runs, as `scale` and `restart` do.
         mode: _, start_limit: _, drain_timeout: _, update: _, rollback: _, restart: _,
         depends_on: _, on_node_loss: _, singleton: _, partition_grace: _, rebalance: _, job: _,
@@ -43,6 +45,7 @@ pub(super) fn of(
     let is_same = (container, probe, ports, labels)
         == (&old.container, &old.probe, &old.ports, &old.labels)
         && schedules.iter().all(runs_as_before)
+        && super::backup::stays_within(service, old)
         && attached.all(|key| networks.get(key) == current.spec.networks.get(key))
         && service.mounted_volumes().all(|key| volumes.get(key) == current.spec.volumes.get(key))
         // Otherwise an absolute path could be renamed to a project path, and then be kept.

@@ -16,7 +16,7 @@
 //! stopped. A job that was interrupted has failed, and one that a rollback has waived has finished.
 
 use super::instances::{down_node_of, is_up_to_date};
-use super::{dependency_met, stopped_fault, wanted_count};
+use super::{RestoreHold, dependency_met, stopped_fault, wanted_count};
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{
@@ -287,7 +287,15 @@ impl<'a> Assessor<'a> {
 
     /// Judges a slot by the reason why the scheduler places no instance.
     fn waiting(self, replica: &Replica) -> Verdict {
-        let reason = replica.waiting.as_ref().map(with_node_reasons);
+        // The stored reason follows the start and the end of a hold only with the next pass.
+        if let Some(hold) = self.state.hold_on(&replica.id) {
+            return match hold.makes_progress() {
+                true => Verdict::Progressing(Some(hold.reason())),
+                false => Verdict::Stuck(hold.reason()),
+            };
+        }
+        let stored = replica.waiting.as_ref().filter(|it| it.detail(RestoreHold::DETAIL).is_none());
+        let reason = stored.map(with_node_reasons);
         reason.map_or(Verdict::Progressing(None), |fault| self.delayed(replica, &fault))
     }
 

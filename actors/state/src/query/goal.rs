@@ -82,6 +82,9 @@ impl Goal<'_> {
                     self.condition == WaitFor::Completed && it.state == InstanceState::Completed;
                 matches!(it.verdict, Verdict::Failed(_)) && !is_goal
             });
+            if let Some(fault) = replicas.iter().find_map(|it| held_by_restore(state, it)) {
+                return Some(fault);
+            }
             if self.awaits_rollout(state, service, &replicas) {
                 is_rolling = true;
                 continue;
@@ -189,6 +192,12 @@ impl Goal<'_> {
 fn held_by_stop(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
     assessed.obstacle()?.detail("stopped")?;
     Some(Fault { code: ErrorCode::Stopped, ..described(state, assessed, "is stuck")? })
+}
+
+/// Returns the error of a replica whose first restore has failed.
+fn held_by_restore(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
+    assessed.obstacle().filter(|it| it.code == ErrorCode::RestoreFailed)?;
+    described(state, assessed, "cannot start")
 }
 
 /// Returns a replica's obstacle, with the replica and its place added.

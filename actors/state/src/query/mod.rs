@@ -5,8 +5,13 @@ mod acme_budget;
 mod acme_rate_limit;
 mod address;
 mod assessment;
+mod backup_times;
 mod certificate_status;
 mod converged;
+mod data_group;
+mod data_operation;
+mod data_parts;
+mod data_users;
 mod dependency;
 mod deployment_status;
 mod eligible;
@@ -37,6 +42,7 @@ mod stopped;
 mod template;
 mod ticket_secret;
 mod visible;
+mod volume_copy;
 mod wildcard;
 mod written_file;
 
@@ -50,8 +56,14 @@ pub(crate) use acme_budget::{CERTIFICATES_WINDOW, ORDERS_WINDOW};
 pub use acme_rate_limit::LimitScope;
 pub(crate) use address::IDLE_KEPT;
 pub use assessment::{Assessment, Verdict, assess, assess_instance};
+pub(crate) use backup_times::retry_at;
 pub use certificate_status::{CertificateAlarm, CertificateStatus, custom_certificate_alarm};
 pub use converged::is_converged;
+pub use data_group::DataGroup;
+pub use data_operation::RestoreHold;
+pub(crate) use data_operation::{command_for, kind_of, restore_of};
+pub use data_parts::{PartSource, linked_services};
+pub(crate) use data_parts::{mounted_by, parts_of, reaches, replica_in, task_of};
 pub use dependency::dependency_met;
 pub use deployment_status::{
     DeploymentStatus, DeploymentStatusSummary, ServiceCount, deployment_status, last_failure,

@@ -36,6 +36,10 @@ impl ReachItem {
         ReachItem { kind, name: name.to_string(), settings: String::new() }
     }
 
+    fn backup_target(name: &str) -> ReachItem {
+        ReachItem::new("backup target", name)
+    }
+
     fn with(self, settings: &dyn fmt::Debug) -> ReachItem {
         ReachItem { settings: format!("{settings:?}"), ..self }
     }
@@ -83,6 +87,24 @@ impl State {
             return Ok(());
         }
         refuse_any(&spec.name, self.added_reach(spec))
+    }
+
+    /// Fails if a caller with `rights` is confined, and would read a backup target that none of the
+    /// deployments names. Another cluster may keep backups under the same names there.
+    pub fn check_target_reach(
+        &self,
+        rights: &Rights,
+        deployments: [&DeploymentName; 2],
+        target: &str,
+    ) -> Result<(), Fault> {
+        let records = deployments.into_iter().filter_map(|name| self.current(name));
+        let mut services = records.flat_map(|it| it.spec.services.values());
+        if rights.deploys_all()
+            || services.any(|it| it.backup.as_ref().is_some_and(|it| it.to == target))
+        {
+            return Ok(());
+        }
+        Err(beyond_reach(deployments[0], &[ReachItem::backup_target(target)]))
     }
 
     /// Like [`State::check_reach`], for a rollback to `target`.

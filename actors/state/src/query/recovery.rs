@@ -68,7 +68,9 @@ impl State {
             let own = files.filter(|it| it.source.external().is_none() || !is_current(&it.content));
             own.map(|file| format!("{} of {}", file.source, record.spec.name))
         });
-        objects.chain(logins).chain(images).chain(files).collect()
+        let targets = self.backup_targets.values().filter(|it| is_meant(&it.secret));
+        let targets = targets.map(|it| format!("password of backup target {}", it.name));
+        objects.chain(logins).chain(targets).chain(images).chain(files).collect()
     }
 
     /// Returns the deployments whose current revision needs content that `is_meant` accepts.

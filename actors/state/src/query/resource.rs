@@ -121,6 +121,7 @@ impl State {
             .chain(self.objects.values().map(|it| &it.content))
             .chain(self.images.values().map(|it| &it.content))
             .chain(self.credentials.values().map(|it| &it.content))
+            .chain(self.backup_targets.values().map(|it| &it.secret))
             .collect()
     }
 

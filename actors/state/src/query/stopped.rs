@@ -56,7 +56,7 @@ impl State {
 
     /// Returns true for a one-shot that has done its work, or is waived. It stays, so that a start
     /// does not repeat it.
-    fn outlasts_stop(&self, instance: &Instance) -> bool {
+    pub(super) fn outlasts_stop(&self, instance: &Instance) -> bool {
         self.is_finished(instance)
             && (assess_instance(self, instance).1 == Verdict::Finished
                 || self.is_waived(&instance.deployment, &instance.service))
@@ -72,7 +72,7 @@ impl State {
             .flat_map(move |service| self.replicas_of(&service))
             .filter(move |replica| self.instances_of(&replica.id).next().is_none())
             .filter_map(|replica| replica.past.last())
-            .filter(move |last| last.node == *node && self.nodes.contains_key(node))
+            .filter(move |last| self.data_node(last) == node && self.nodes.contains_key(node))
     }
 
     /// Returns the last instance of each stopped replica that mounts a volume or written file at

@@ -4,13 +4,13 @@
 
 use crate::store::Entity;
 use crate::{AuditLine, State};
-use jaco_model::DeploymentName;
 use jaco_model::access::Rights;
 use jaco_model::entity::{
-    AcmeOrder, AuditEvent, Block, Certificate, ClusterNetwork, Deployment, Instance, Node, Object,
-    Replica, RevisionRecord, Rollout, Run, ScheduleRecord, Scope, ScopeRecord, SlotAddress,
-    StoredImage, Tombstone, Volume,
+    AcmeOrder, AuditEvent, BackupTarget, Block, Certificate, ClusterNetwork, DataOperation,
+    Deployment, GroupRecord, Instance, Node, Object, Replica, RevisionRecord, Rollout, Run,
+    ScheduleRecord, Scope, ScopeRecord, SlotAddress, StoredImage, Tombstone, Volume, VolumeCopy,
 };
+use jaco_model::{ContentId, DeploymentName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ impl State {
         }
         let mut view = if rights.reads_all() { State::clone(self) } else { self.part_of(rights) };
         view.hide_labels(rights);
+        view.hide_target_secrets();
         Arc::new(view)
     }
 
@@ -49,6 +50,7 @@ impl State {
         view.copy(self, |it: &SlotAddress| is_own(&it.deployment));
         view.copy(self, |it: &Run| is_own(&it.deployment));
         view.copy(self, |it: &ScheduleRecord| is_own(&it.key.deployment));
+        view.copy_backups(self, is_own);
         view.copy_used(self, is_own);
         view.free_blocks = self.free_blocks.clone();
         view
@@ -66,6 +68,33 @@ impl State {
             let mut tombstone = Tombstone::clone(tombstone);
             tombstone.folders.retain(|it| is_own(&it.deployment));
             self.tombstones.insert(*id, Arc::new(tombstone));
+        }
+    }
+
+    /// Adds the backups and copies of the view's deployments. Of the targets that they name, it adds
+    /// neither the place nor the repositories of others.
+    fn copy_backups(&mut self, whole: &State, is_own: impl Fn(&DeploymentName) -> bool) {
+        self.copy(whole, |it: &GroupRecord| is_own(&it.key.deployment));
+        self.copy(whole, |it: &DataOperation| is_own(&it.group.deployment));
+        self.copy(whole, |it: &VolumeCopy| is_own(&it.group.deployment));
+        let current = whole.deployments.keys().filter(|it| is_own(it));
+        let specs = current.filter_map(|name| whole.current(name)).map(|it| &it.spec);
+        let backups = specs.flat_map(|it| it.services.values()).filter_map(|it| it.backup.as_ref());
+        for target in backups.filter_map(|it| whole.backup_targets.get(&it.to)) {
+            let mut target =
+                BackupTarget { url: String::new(), host_key: None, ..BackupTarget::clone(target) };
+            target
+                .repositories
+                .retain(|it| it.split_once('/').is_some_and(|it| is_own(&it.0.into())));
+            self.backup_targets.insert(target.name.clone(), Arc::new(target));
+        }
+    }
+
+    fn hide_target_secrets(&mut self) {
+        for (name, target) in self.backup_targets.clone() {
+            let target =
+                BackupTarget { secret: ContentId::new(""), ..BackupTarget::clone(&target) };
+            self.backup_targets.insert(name, Arc::new(target));
         }
     }
 

@@ -8,7 +8,7 @@ use crate::fixture::{self, Harness};
 use crate::golden::testdata;
 use jaco_model::command::*;
 use jaco_model::entity::*;
-use jaco_model::spec::*;
+use jaco_model::spec::{Maintenance, *};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::{AuditLine, RequestRecord};
 use serde::Serialize;

@@ -6,6 +6,8 @@ mod assessment;
 mod clock;
 mod compatibility;
 mod dashboard;
+mod data;
+mod data_groups;
 mod events;
 mod feature_level;
 mod fixture;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A user's change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "the command boxes it")]
 pub enum DataChange {
     /// Adds a target, or replaces the one with the same name and URL.
     StoreTarget(BackupTarget),
@@ -62,6 +63,7 @@ pub enum DataStep {
 /// A node's report about its own operations and copies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "the command boxes it")]
 pub enum DataReport {
     /// The operation has reached `capturing`, `uploading`, `verifying` or `filling`.
     Phase {

@@ -59,6 +59,8 @@ macro_rules! audit_types {
 audit_types! {
     Apply "apply",
     BackupTaken "backup_taken",
+    BackupTargetAdd "backup_target_add",
+    BackupTargetRemove "backup_target_remove",
     CertificateFailed "certificate_failed",
     CertificateIssued "certificate_issued",
     CertificateRenewed "certificate_renewed",
@@ -117,7 +119,12 @@ audit_types! {
     TokenIssue "token_issue",
     TokenRevoke "token_revoke",
     VolumeAdopt "volume_adopt",
+    VolumeBackup "volume_backup",
+    VolumeBackupAcknowledge "volume_backup_acknowledge",
+    VolumeCancel "volume_cancel",
     VolumeRemove "volume_remove",
+    VolumeRestore "volume_restore",
+    VolumeSwitch "volume_switch",
 
     // Reserved: filters accept these types, but no command writes them.
     AuthDenied "auth_denied",

@@ -24,6 +24,9 @@ pub struct Replica {
     pub waiting: Option<Fault>,
     /// Finished instances, newest last, at most [`Replica::PAST_KEPT`].
     pub past: Vec<Instance>,
+    /// The node on which a restore has put the slot's data since its last placement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_on: Option<NodeId>,
 }
 
 impl Replica {

@@ -75,7 +75,11 @@ impl Walk<'_> {
             job: _,
             // A scheduled command runs with the settings of `container`.
             schedules: _,
+            // So do the commands of a backup.
+            capture: _,
+            backup,
         } = service;
+        self.found.extend(backup.iter().map(|it| ReachItem::backup_target(&it.to)));
         let replicas = format!("{}-{name}", self.spec.name);
         if self.neighbours.has_prefix_of(&replicas) {
             self.found.insert(ReachItem::new("replica name", replicas));

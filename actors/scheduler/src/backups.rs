@@ -1,0 +1,140 @@
+//! Proposes the steps of backups and restores that a time makes due.
+//!
+//! | at | step |
+//! |---|---|
+//! | a time of a group's schedule, or of a retry | start a backup, once the group has no operation |
+//! | the `timeout` of a backup | fail it |
+//! | [`NODE_GRACE`] after an operation's node went down | fail it, unless it has switched |
+//! | [`STOP_LIMIT`] after a restore began to stop the services | fail it |
+//! | the expiry of a retired copy | have it removed |
+//!
+//! Like schedules, these cost no pass and leave their deployments settled.
+//!
+//! Tested by `tests/testdata/70_backups.txt`.
+
+use crate::proposal_timer::timestamp;
+use jaco_kit_core::{Mono, Now};
+use jaco_model::command::{DataStep, Step};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_state::{State, host_of};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Lets hours of work outlast a short partition. A restore that has stopped services gets none.
+const NODE_GRACE: Millis = Millis::secs(30);
+
+/// The time within which the services of a restore must stop.
+const STOP_LIMIT: Millis = Millis::secs(1_800);
+
+/// The longest sleep. Timers are monotonic, while cluster time slews and steps without notice.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Minimum time between two proposals, in case one had no effect.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The coming steps, and the timer for the earliest one.
+#[derive(Debug, Default)]
+pub(crate) struct Backups {
+    /// The state that the steps follow from.
+    state: Arc<State>,
+    /// Sorted by the cluster time at which each is due.
+    steps: Vec<(WallMs, DataStep)>,
+    deadline: Option<Mono>,
+    not_before: Mono,
+}
+
+impl Backups {
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.deadline
+    }
+
+    /// Follows a new state. The reports of instances, which are most changes, cost nothing.
+    pub(crate) fn update(&mut self, state: &Arc<State>, now: Now) {
+        let old = std::mem::replace(&mut self.state, Arc::clone(state));
+        if old.data_groups.ptr_eq(&state.data_groups)
+            && old.data_operations.ptr_eq(&state.data_operations)
+            && old.volume_copies.ptr_eq(&state.volume_copies)
+            && old.deployments.ptr_eq(&state.deployments)
+            && old.replicas.ptr_eq(&state.replicas)
+            && old.volumes.ptr_eq(&state.volumes)
+            && old.nodes.ptr_eq(&state.nodes)
+            && old.is_paused() == state.is_paused()
+        {
+            return;
+        }
+        self.steps = coming_steps(state);
+        self.set_deadline(now);
+    }
+
+    /// Once the deadline has passed, returns at most `limit` steps that are due.
+    pub(crate) fn fire(&mut self, now: Now, limit: usize) -> Vec<Step> {
+        if self.deadline.is_none_or(|deadline| deadline > now.mono) {
+            return Vec::new();
+        }
+        let at = timestamp(&self.state, now);
+        let due = self.steps.iter().take_while(|(due, _)| *due <= at).take(limit);
+        let steps: Vec<_> = due.map(|(_, change)| Step::Data { change: change.clone() }).collect();
+        if !steps.is_empty() {
+            self.not_before = now.mono.plus(RETRY_INTERVAL);
+        }
+        self.set_deadline(now);
+        steps
+    }
+
+    fn set_deadline(&mut self, now: Now) {
+        let at = timestamp(&self.state, now);
+        self.deadline = self.steps.first().map(|(due, _)| {
+            let wait = Duration::from_millis(due.0.saturating_sub(at.0));
+            now.mono.plus(wait.min(CLOCK_CHECK_INTERVAL)).max(self.not_before)
+        });
+    }
+}
+
+fn coming_steps(state: &State) -> Vec<(WallMs, DataStep)> {
+    let names: BTreeSet<_> = state.data_groups.keys().map(|it| &it.deployment).collect();
+    let groups = names.into_iter().flat_map(|name| state.groups_of(name));
+    let idle = groups.filter(|it| state.open_operation(&it.key).is_none());
+    let starts = idle.filter_map(|it| state.next_backup_step(&it));
+    let failures = state.open_operations().filter_map(|it| {
+        let (at, fault) = limit_of(state, it)?;
+        Some((at, DataStep::Fail { operation: it.id, fault }))
+    });
+    let expiries = state
+        .volume_copies
+        .values()
+        .filter(|_| !state.is_paused())
+        .filter_map(|it| Some((state.copy_expires_at(it)?, DataStep::Expire(it.key.clone()))));
+    let mut steps: Vec<_> = starts.chain(failures).chain(expiries).collect();
+    steps.sort_by_key(|(at, _)| *at);
+    steps
+}
+
+/// Returns the time at which an operation fails unless it gets further, and the error.
+fn limit_of(state: &State, operation: &DataOperation) -> Option<(WallMs, Fault)> {
+    let after = |time: WallMs, delay: Millis| WallMs(time.0.saturating_add(delay.0));
+    let (grace, timeout) = match (&operation.work, operation.phase) {
+        (_, DataPhase::Switched) => return None,
+        (_, DataPhase::Stopping) => {
+            let message = format!("the services did not stop within {STOP_LIMIT}");
+            let fault = Fault::new(ErrorCode::RestoreFailed, message);
+            (Millis(0), Some((after(operation.changed_at, STOP_LIMIT), fault)))
+        }
+        // Its duration depends on the size, and a user who waits for it can cancel it.
+        (DataWork::Restore(_), _) => (NODE_GRACE, None),
+        (DataWork::Backup(_), phase) => {
+            let limit = state.group(&operation.group)?.backup?.timeout;
+            let message = format!("it was still {} after {limit}", phase.as_str());
+            let fault = Fault::new(ErrorCode::DeadlineExceeded, message)
+                .with("hint", "`x-jaco.backup.timeout` sets the limit");
+            (NODE_GRACE, Some((after(operation.created_at, limit), fault)))
+        }
+    };
+    let loss = state.nodes.get(&operation.node).and_then(|it| it.down_since()).map(|since| {
+        let host = host_of(state, &operation.node);
+        let fault = Fault::new(ErrorCode::NodeLost, format!("{host} is down")).with("host", host);
+        (after(since, grace), fault)
+    });
+    loss.into_iter().chain(timeout).min_by_key(|(at, _)| *at)
+}

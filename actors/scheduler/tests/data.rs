@@ -1,0 +1,184 @@
+//! Property test of backups and restores among applies, stops, deletions and lost nodes.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod world;
+
+use jaco_model::command::{Command, DataStep, Step};
+use jaco_model::entity::{DataPhase, Desired, NodeStatus, Role};
+use jaco_state::State;
+use proptest::prelude::*;
+use std::time::Duration;
+use world::{World, data, shop, specs};
+
+const HOSTS: [&str; 3] = ["a", "b", "c"];
+
+/// The services of a revision, which `;` separates.
+const REVISIONS: [&str; 6] = [
+    "db volume=data backup=offsite",
+    "db volume=data backup=offsite image=2; web volume=data after=db",
+    "db volume=data volume=logs backup=offsite singleton",
+    "db replicas=2 volume=data per_replica backup=offsite",
+    "db volume=data backup=offsite; migrate job volume=data after=db",
+    "store volume=data",
+];
+
+/// The invariants that the harness breaks, because it writes nodes directly.
+const BYPASSED: [u8; 2] = [6, 14];
+
+#[derive(Clone, Debug)]
+enum Action {
+    Apply(usize),
+    /// A command of [`data::run`].
+    Data(&'static str),
+    Restore(usize),
+    FirstRestore(usize),
+    Fail,
+    Stop(bool),
+    Down(usize, bool),
+    Remove(usize),
+    SimulateNodes,
+    Pass,
+    Wait(u64),
+}
+
+fn any_action() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        2 => (0..REVISIONS.len()).prop_map(Action::Apply),
+        2 => prop::sample::select(vec!["backup db", "cancel db", "delete"]).prop_map(Action::Data),
+        8 => Just(Action::Data("work")),
+        5 => (0..3_usize).prop_map(Action::Restore),
+        1 => (0..3_usize).prop_map(Action::FirstRestore),
+        1 => Just(Action::Fail),
+        1 => any::<bool>().prop_map(Action::Stop),
+        3 => (0..3_usize, any::<bool>()).prop_map(|(node, down)| Action::Down(node, down)),
+        1 => (1..3_usize).prop_map(Action::Remove),
+        8 => Just(Action::SimulateNodes),
+        14 => Just(Action::Pass),
+        2 => prop::sample::select(vec![40, 400, 90_000]).prop_map(Action::Wait),
+    ]
+}
+
+fn revision(index: usize) -> jaco_model::spec::DeploymentSpec {
+    let mut spec = specs::deployment("shop");
+    REVISIONS[index].split("; ").for_each(|it| specs::add(&mut spec, it));
+    spec
+}
+
+/// Performs an action. Many are refused, which must change nothing either.
+fn perform(world: &mut World, action: &Action) {
+    let is_member =
+        |node: usize| world.state.nodes.values().any(|it| it.name.as_str() == HOSTS[node]);
+    let is_open = world.state.open_operations().any(|it| it.group.to_string() == "shop/db");
+    let run = |world: &mut World, text: &str| drop(data::run(world, &revision(0), text));
+    match *action {
+        Action::Apply(index) => drop(world.apply(revision(index))),
+        Action::Data(text) => run(world, text),
+        Action::Restore(node) if is_member(node) => {
+            run(world, &format!("restore db {} data", HOSTS[node]))
+        }
+        Action::FirstRestore(node) if is_member(node) => {
+            run(world, &format!("apply db {} data", HOSTS[node]))
+        }
+        Action::Fail if is_open => run(world, "fail db"),
+        Action::Stop(true) => {
+            drop(world.send(Command::Stop { deployment: shop(), services: [].into() }))
+        }
+        Action::Stop(false) => {
+            drop(world.send(Command::Start { deployment: shop(), services: [].into() }))
+        }
+        Action::Down(node, down) if is_member(node) => world.set_alive(HOSTS[node], !down),
+        Action::Remove(node) if is_member(node) => world.remove_node(HOSTS[node]),
+        Action::SimulateNodes => drop(world.simulate_nodes()),
+        Action::Pass => checked_pass(world),
+        Action::Wait(seconds) => world.advance(Duration::from_secs(seconds)),
+        _ => {}
+    }
+    assert_eq!(world.state.check().err().filter(|it| !BYPASSED.contains(&it.number)), None);
+}
+
+fn checked_pass(world: &mut World) {
+    let before = world.state.clone();
+    for command in world.pass() {
+        let Command::Schedule { steps, .. } = command else { continue };
+        for step in steps {
+            match step {
+                Step::Place { replica, node, .. } => {
+                    assert_eq!(before.restore_holding(&replica), None, "{replica} is held");
+                    check_not_on_retired_data(&before, &replica, &node);
+                }
+                Step::Data { change: DataStep::Switch { operation } } => {
+                    check_stopped(&before, operation)
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Checks that the first instance after a switch is placed with the restored data.
+fn check_not_on_retired_data(
+    state: &State,
+    slot: &jaco_model::ReplicaId,
+    node: &jaco_model::NodeId,
+) {
+    let restored = state.replicas.get(slot).and_then(|it| it.restored_on.as_ref());
+    let has_data = |it: &&jaco_model::NodeId| {
+        let mounted =
+            state.current(&shop()).map(|it| it.spec.volumes["data"].name.clone()).unwrap();
+        state.primary_copy(&mounted, it).is_some() && slot.as_str().ends_with("-0")
+    };
+    if let Some(restored) = restored.filter(has_data) {
+        assert_eq!(node, restored, "{slot} has left its restored data");
+    }
+}
+
+fn check_stopped(state: &State, id: u64) {
+    let operation = &state.data_operations[&id];
+    assert_eq!(operation.phase, DataPhase::Stopping);
+    for instance in state.group_instances(&state.group(&operation.group).unwrap()) {
+        let is_lost =
+            state.nodes.get(&instance.node).is_none_or(|it| it.status == NodeStatus::Down);
+        assert!(is_lost || state.is_finished(instance), "{} may still write", instance.id);
+    }
+}
+
+/// Checks a cluster that has come to rest.
+fn check_settled(state: &State) {
+    assert_eq!(state.open_operations().next(), None);
+    for copy in state.volume_copies.values().filter(|it| state.nodes.contains_key(&it.key.node)) {
+        assert!(copy.is_marked && matches!(copy.role, Role::Primary | Role::Retired), "{copy:?}");
+        let key = (copy.key.name.clone(), copy.key.node.clone());
+        if copy.role == Role::Primary {
+            assert!(state.volumes.contains_key(&key), "{copy:?} belongs to no volume");
+        }
+    }
+    for replica in state.replicas.values() {
+        let runs = state.instances_of(&replica.id).any(|it| it.desired == Desired::Run);
+        let is_stopped = state.is_stopped(&replica.deployment, &replica.service);
+        let has_reason = replica.waiting.is_some() || state.interruption(replica).is_some();
+        assert!(runs || is_stopped || has_reason, "{} stays off", replica.id);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_history_runs_a_service_on_replaced_data(
+        first in 0..REVISIONS.len(),
+        history in prop::collection::vec(any_action(), 1..60),
+    ) {
+        let mut world = World::new(3);
+        perform(&mut world, &Action::Data("target"));
+        world.apply(revision(first)).unwrap();
+        world.converge();
+        history.iter().for_each(|it| perform(&mut world, it));
+        (0..3).for_each(|node| perform(&mut world, &Action::Down(node, false)));
+        world.converge();
+        while data::work(&mut world, false) {
+            world.converge();
+        }
+        check_settled(&world.state);
+    }
+}

@@ -1,0 +1,214 @@
+//! Backups and restores of volumes. This file dispatches the changes, and stores and ends
+//! operations.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `targets` | which targets exist, and who may name one |
+//! | `backups` | the start and the result of a backup |
+//! | `restores` | the start of a restore, and its progress up to the switch |
+//! | `destinations` | which copy each part of a backup fills, and on which node that is allowed |
+//! | `switch` | the change of the primaries, and of the places of the slots |
+//! | `copies` | the removal of copies, also with their volumes and nodes |
+//! | `groups` | the records and operations of groups that another command has changed |
+//! | `reports` | which reports of a node count |
+//!
+//! Tested by `tests/state/data.rs`, and with the scheduler by its scripts `70_backups.txt` to
+//! `73_first_restores.txt` and its `tests/data.rs`.
+
+mod backups;
+pub(super) mod copies;
+mod destinations;
+pub(super) mod groups;
+mod reports;
+mod restores;
+mod switch;
+mod targets;
+
+pub(super) use reports::report;
+pub(super) use restores::start_first;
+
+use super::schedule::stale;
+use super::{Tx, events};
+use crate::query::{DataGroup, command_for, kind_of, restore_of};
+use crate::{State, host_of};
+use jaco_model::command::{DataChange, DataStep, Reply};
+use jaco_model::entity::{AuditType, DataOperation, DataPhase, DataWork, GroupKey, NodeStatus};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId};
+
+/// The number of ended operations that stay for each group.
+const ENDED_KEPT: usize = 3;
+
+/// The age from which an ended operation is dropped, so that those of deleted groups go too.
+const ENDED_AGE: Millis = Millis::secs(7 * 86_400);
+
+pub(super) fn change(tx: &mut Tx<'_>, change: &DataChange) -> Result<Reply, Fault> {
+    let started = |id| Reply::Operation { id };
+    match change {
+        DataChange::StoreTarget(target) => targets::store(tx, target),
+        DataChange::RemoveTarget { name } => targets::remove(tx, name),
+        DataChange::BackUp { group } => backups::start_now(tx, group).map(started),
+        DataChange::Restore(new) => restores::start(tx, new, false).map(started),
+        DataChange::Cancel { group } => cancel(tx, group).map(started),
+        DataChange::Acknowledge { group } => backups::acknowledge(tx, group),
+        DataChange::RemoveCopy(key) => copies::remove(tx, key),
+    }
+}
+
+pub(super) fn step(tx: &mut Tx<'_>, step: &DataStep) -> Result<(), Fault> {
+    match step {
+        DataStep::BackUp { group, time } => backups::start_due(tx, group, *time),
+        DataStep::Fail { operation, fault } => {
+            fail(tx, &unswitched(tx.state, *operation)?, fault.clone());
+            Ok(())
+        }
+        DataStep::Switch { operation } => switch::switch(tx, &unswitched(tx.state, *operation)?),
+        DataStep::Expire(key) => copies::expire(tx, key),
+    }
+}
+
+/// Fails the operations that a rescue or a restore of the cluster has interrupted. Their nodes may
+/// have got further in the entries that are lost.
+pub(super) fn interrupt(tx: &mut Tx<'_>) {
+    let state = tx.state.clone();
+    for operation in state.open_operations().filter(|it| it.phase != DataPhase::Switched) {
+        let message = "the cluster was rescued or restored meanwhile";
+        fail(tx, operation, failure(operation, message));
+    }
+}
+
+/// Fails the operations of a node that is being removed, and drops the copies that go with it.
+pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
+    let state = tx.state.clone();
+    for operation in state.open_operations().filter(|it| it.node == *node) {
+        let host = host_of(&state, node);
+        let fault = Fault::new(ErrorCode::NodeLost, format!("{host} was removed"));
+        fail(tx, operation, fault.with("host", host));
+    }
+    copies::remove_node(tx, node);
+}
+
+fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
+    let found = tx.state.open_operation(key).or(tx.state.holding_restore(key));
+    let Some(operation) = found.cloned() else {
+        let message = format!("no backup or restore of {key} is in progress");
+        return Err(Fault::new(ErrorCode::NotFound, message).with("kind", "operation"));
+    };
+    if operation.phase == DataPhase::Switched {
+        let message = format!("the restore of {key} has already replaced the data");
+        let fault = Fault::new(ErrorCode::Conflict, message).with("operation", "restore");
+        return Err(fault.with("hint", "another restore brings other data back"));
+    }
+    let cause = Fault::new(ErrorCode::RunCanceled, format!("canceled by {}", tx.identity));
+    abandon(tx, &operation, cause);
+    audit(tx, AuditType::VolumeCancel, key, &[("operation", kind_of(&operation).to_owned())]);
+    Ok(operation.id)
+}
+
+/// Returns the group with this key.
+fn find(tx: &Tx<'_>, key: &GroupKey) -> Result<DataGroup, Fault> {
+    tx.live_deployment(&key.deployment)?;
+    tx.state.group(key).ok_or_else(|| {
+        let fault = Fault::new(ErrorCode::NotFound, format!("{key} has no data"));
+        fault.with("kind", "data").with("name", key)
+    })
+}
+
+/// Returns an operation that may still fail.
+fn unswitched(state: &State, id: u64) -> Result<DataOperation, Fault> {
+    let operation = state.data_operations.get(&id).filter(|it| it.phase < DataPhase::Switched);
+    let over = || stale(format!("operation {id} has switched or ended"));
+    operation.map(|it| DataOperation::clone(it)).ok_or_else(over)
+}
+
+/// Fails if the group has an operation.
+fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
+    let Some(open) = state.open_operation(key) else { return Ok(()) };
+    let (kind, host) = (kind_of(open), host_of(state, &open.node));
+    let hint = match open.phase {
+        DataPhase::Switched if is_down(state, &open.node) => {
+            format!("bring {host} back, or run `jaco node remove --force {host}`")
+        }
+        DataPhase::Switched => "wait for its end".to_owned(),
+        _ => format!("wait for its end, or run `{} --cancel`", command_for(kind, key)),
+    };
+    let message = format!("a {kind} of {key} is in progress on {host}");
+    Err(Fault::new(ErrorCode::Conflict, message).with("operation", kind).with("hint", hint))
+}
+
+fn is_down(state: &State, node: &NodeId) -> bool {
+    state.nodes.get(node).is_none_or(|it| it.status == NodeStatus::Down)
+}
+
+/// Stores a new operation and returns its id.
+fn begin(tx: &mut Tx<'_>, group: &GroupKey, target: &str, node: &NodeId, work: DataWork) -> u64 {
+    // Operations are dropped only here, so the newest always stays and no id is used twice.
+    let id = tx.state.data_operations.get_max().map_or(1, |(last, _)| last.saturating_add(1));
+    let operation = DataOperation {
+        id,
+        group: group.clone(),
+        target: target.to_owned(),
+        work,
+        node: node.clone(),
+        phase: DataPhase::Waiting,
+        created_at: tx.now,
+        changed_at: tx.now,
+        fault: None,
+    };
+    store(tx, operation);
+    let mut n_later = 0;
+    for old in tx.state.data_operations.clone().values().rev().filter(|it| it.phase.has_ended()) {
+        n_later += usize::from(old.group == *group);
+        let is_old = old.changed_at.0.saturating_add(ENDED_AGE.0) < tx.now.0
+            || old.group == *group && n_later > ENDED_KEPT;
+        if is_old && tx.state.holding_restore(&old.group).is_none_or(|it| it.id != old.id) {
+            tx.state.take::<DataOperation>(&old.id);
+        }
+    }
+    id
+}
+
+fn advance(tx: &mut Tx<'_>, operation: &DataOperation, phase: DataPhase) {
+    store(tx, DataOperation { phase, changed_at: tx.now, ..operation.clone() });
+}
+
+fn store(tx: &mut Tx<'_>, operation: DataOperation) {
+    events::data_operation(tx, &operation);
+    tx.mark_changed(&operation.group.deployment);
+    tx.state.put(operation);
+}
+
+/// Ends an operation with an error. A backup counts as failed and is repeated.
+fn fail(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
+    if restore_of(operation).is_none() {
+        backups::record_failure(tx, &operation.group, fault.clone());
+    }
+    end_with(tx, operation, fault);
+}
+
+/// Ends an operation that is no longer wanted. It raises no alert and holds nothing.
+fn abandon(tx: &mut Tx<'_>, operation: &DataOperation, cause: Fault) {
+    let mut operation = operation.clone();
+    if let DataWork::Restore(restore) = &mut operation.work {
+        restore.is_first = false;
+    }
+    match operation.phase.has_ended() {
+        true => store(tx, operation),
+        false => end_with(tx, &operation, cause),
+    }
+}
+
+fn end_with(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
+    restores::undo(tx, operation);
+    advance(tx, &DataOperation { fault: Some(fault), ..operation.clone() }, DataPhase::Failed);
+}
+
+/// Builds the general error of an operation's kind.
+fn failure(operation: &DataOperation, message: impl Into<String>) -> Fault {
+    let code = restore_of(operation).map_or(ErrorCode::BackupFailed, |_| ErrorCode::RestoreFailed);
+    Fault::new(code, message)
+}
+
+fn audit(tx: &mut Tx<'_>, kind: AuditType, group: &GroupKey, more: &[(&str, String)]) {
+    let own = [("deployment", group.deployment.to_string()), ("group", group.to_string())];
+    tx.audit(kind, &[&own, more].concat());
+}

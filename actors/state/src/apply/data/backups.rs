@@ -1,0 +1,134 @@
+//! Starts backups, and keeps their results in the records of their groups.
+
+use super::{audit, begin, check_idle, find, is_down, store, targets};
+use crate::apply::schedule::stale;
+use crate::apply::{Tx, events};
+use crate::host_of;
+use crate::query::{DataGroup, command_for, retry_at};
+use jaco_model::command::{Maintenance, Reply};
+use jaco_model::entity::{
+    AuditType, Backup, DataOperation, DataPhase, DataWork, Failures, GroupKey, GroupRecord,
+};
+use jaco_model::{ErrorCode, Fault, WallMs};
+
+pub(super) fn start_now(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
+    let group = find(tx, key)?;
+    if !tx.rights().privileged {
+        tx.state.check_unprivileged_backup(&group)?;
+    }
+    check_idle(tx.state, key)?;
+    let id = start(tx, &group)?;
+    skip_to_now(tx, key);
+    audit(tx, AuditType::VolumeBackup, key, &[]);
+    Ok(id)
+}
+
+/// Starts the backup for a time of the schedule, or a retry. One that cannot start has failed.
+pub(super) fn start_due(
+    tx: &mut Tx<'_>,
+    key: &GroupKey,
+    time: Option<WallMs>,
+) -> Result<(), Fault> {
+    let group = find(tx, key)?;
+    check_idle(tx.state, key)?;
+    let record = tx.state.data_groups.get(key).filter(|_| group.backup.is_some());
+    let due = record.and_then(|record| match time {
+        Some(time) => Some(time).filter(|it| *it > record.done_until),
+        None => retry_at(record),
+    });
+    if due.is_none_or(|it| it > tx.now) {
+        return Err(stale(format!("no backup of {key} is due")));
+    }
+    if let Err(fault) = start(tx, &group) {
+        events::backup_not_started(tx, key, &fault);
+        record_failure(tx, key, fault);
+    }
+    skip_to_now(tx, key);
+    Ok(())
+}
+
+fn start(tx: &mut Tx<'_>, group: &DataGroup) -> Result<u64, Fault> {
+    let (state, key) = (&*tx.state, &group.key);
+    let Some(backup) = &group.backup else {
+        let fault = Fault::new(ErrorCode::NotFound, format!("{key} has no backup target"));
+        let hint = "add `x-jaco: {backup: {to: TARGET}}` to the service, and apply";
+        return Err(fault.with("kind", "backup").with("name", key).with("hint", hint));
+    };
+    targets::check_writable(state, &backup.to)?;
+    let Some(node) = group.node.as_ref().filter(|_| state.holding_restore(key).is_none()) else {
+        let message = format!("{key} has not started yet, so no node has its data");
+        return Err(Fault::new(ErrorCode::BackupFailed, message));
+    };
+    if is_down(state, node) {
+        let host = host_of(state, node);
+        let fate = if state.nodes.contains_key(node) { "is down" } else { "was removed" };
+        let message = format!("the data of {key} is on {host}, which {fate}");
+        let restore = command_for("restore", key);
+        let hint = format!("bring {host} back, or run `{restore} --node HOST`");
+        return Err(Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint));
+    }
+    Ok(begin(tx, key, &backup.to, node, DataWork::Backup(None)))
+}
+
+/// Makes one attempt count for all the times that have come.
+fn skip_to_now(tx: &mut Tx<'_>, key: &GroupKey) {
+    let now = tx.now;
+    update(tx, key, |record| record.done_until = record.done_until.max(now));
+}
+
+/// Records a whole backup. It counts also if its operation has failed meanwhile, because it is in
+/// the repository, and one that has shrunk must suspend forgetting.
+pub(super) fn succeed(
+    tx: &mut Tx<'_>,
+    operation: &DataOperation,
+    backup: &Backup,
+    maintenance: &Maintenance,
+) {
+    let (key, now) = (&operation.group, tx.now);
+    targets::record_repository(tx, &operation.target, key.to_string());
+    let is_open = !operation.phase.has_ended();
+    if is_open {
+        let (work, phase) = (DataWork::Backup(Some(backup.clone())), DataPhase::Succeeded);
+        store(tx, DataOperation { work, phase, changed_at: now, ..operation.clone() });
+    }
+    let target = tx.state.group(key).and_then(|it| it.backup).map(|it| it.to);
+    let last = tx.state.data_groups.get(key).and_then(|it| it.last_backup.as_ref());
+    let is_newest = is_open || last.is_none_or(|last| last.time < backup.time);
+    if !is_newest || target.as_ref() != Some(&operation.target) {
+        return;
+    }
+    update(tx, key, |record| {
+        (record.last_backup, record.failures) = (Some(backup.clone()), None);
+        record.shrank_from = record.shrank_from.max(maintenance.shrank_from);
+        record.maintenance_fault.clone_from(&maintenance.fault);
+        if maintenance.is_checked {
+            record.maintained_at = Some(now);
+        }
+    });
+}
+
+pub(super) fn record_failure(tx: &mut Tx<'_>, key: &GroupKey, fault: Fault) {
+    let at = tx.now;
+    update(tx, key, |record| {
+        let count = record.failures.as_ref().map_or(1, |it| it.count.saturating_add(1));
+        record.failures = Some(Failures { count, at, fault });
+    });
+}
+
+pub(super) fn acknowledge(tx: &mut Tx<'_>, key: &GroupKey) -> Result<Reply, Fault> {
+    find(tx, key)?;
+    if let Some(size) = tx.state.data_groups.get(key).and_then(|it| it.shrank_from) {
+        update(tx, key, |record| record.shrank_from = None);
+        audit(tx, AuditType::VolumeBackupAcknowledge, key, &[("shrank_from", size.to_string())]);
+    }
+    Ok(Reply::Done)
+}
+
+fn update(tx: &mut Tx<'_>, key: &GroupKey, change: impl FnOnce(&mut GroupRecord)) {
+    let Some(record) = tx.state.data_groups.get(key) else { return };
+    let mut record = GroupRecord::clone(record);
+    change(&mut record);
+    if tx.state.put(record) {
+        tx.mark_changed(&key.deployment);
+    }
+}

@@ -1,0 +1,214 @@
+//! The roles of copies, and their removal: by hand, by age, or with their volume or node.
+//!
+//! A host directory is removed only as a retired copy, never with a deployment.
+
+use super::switch;
+use crate::apply::Tx;
+use crate::apply::schedule::stale;
+use crate::query::restore_of;
+use crate::{State, host_of};
+use jaco_model::command::Reply;
+use jaco_model::entity::{AuditType, CopyKey, PartKind, Role, Volume, VolumeCopy};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
+
+pub(super) fn next_number(state: &State, name: &str) -> u32 {
+    state.copies_named(name).map(|it| it.key.number).max().unwrap_or(0).saturating_add(1)
+}
+
+/// Stores a copy with a role that its node has yet to act on.
+pub(super) fn set_role(tx: &mut Tx<'_>, copy: &VolumeCopy, role: Role) {
+    if copy.role != role {
+        tx.state.put(VolumeCopy { role, changed_at: tx.now, is_marked: false, ..copy.clone() });
+        tx.mark_changed(&copy.group.deployment);
+    }
+}
+
+/// Records that a node has acted on the role of a copy.
+pub(super) fn marked(tx: &mut Tx<'_>, key: &CopyKey, role: Role) {
+    let Some(copy) = tx.state.volume_copies.get(key).filter(|it| it.role == role).cloned() else {
+        return;
+    };
+    let is_changed = match role {
+        Role::Removing => tx.state.take::<VolumeCopy>(key).is_some(),
+        _ => tx.state.put(VolumeCopy { is_marked: true, ..VolumeCopy::clone(&copy) }),
+    };
+    if is_changed {
+        tx.mark_changed(&copy.group.deployment);
+        switch::complete(tx);
+    }
+}
+
+pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
+    let CopyKey { name, node, number } = key;
+    let host = host_of(tx.state, node);
+    let Some(copy) = tx.state.volume_copies.get(key).cloned() else {
+        let message = format!("{host} has no copy {number} of \"{name}\"");
+        return Err(Fault::new(ErrorCode::NotFound, message)
+            .with("kind", "copy")
+            .with("name", name));
+    };
+    let is_member = tx.state.nodes.contains_key(node);
+    let obstacle = match (copy.role, tx.state.user_of_copy(&copy)) {
+        (Role::Removing, _) => return Ok(Reply::Done),
+        (Role::Primary, _) => {
+            Some("is the one in use; only a retired copy can be removed".to_owned())
+        }
+        (Role::Filling, _) => Some("is being filled; cancel the restore instead".to_owned()),
+        (Role::Retired, Some(user)) => Some(format!(
+            "is still mounted by a finished container; `jaco restart {}` replaces it",
+            user.id.replica
+        )),
+        // Until then it has the plain name.
+        (Role::Retired, None) if is_member && copy.is_folder() && !copy.is_marked => {
+            Some(format!("has yet to be renamed by {host}"))
+        }
+        (Role::Retired, None) => None,
+    };
+    if let Some(obstacle) = obstacle {
+        let fault = Fault::new(ErrorCode::InUse, format!("copy {number} of \"{name}\" {obstacle}"));
+        return Err(fault.with("kind", "copy").with("name", name));
+    }
+    discard(tx, &copy);
+    Ok(Reply::Done)
+}
+
+pub(super) fn expire(tx: &mut Tx<'_>, key: &CopyKey) -> Result<(), Fault> {
+    let is_due = |it: &VolumeCopy| tx.state.copy_expires_at(it).is_some_and(|at| at <= tx.now);
+    let copy = tx.state.volume_copies.get(key).filter(|it| is_due(it)).cloned();
+    let copy = copy.ok_or_else(|| stale(format!("copy {} of {} stays", key.number, key.name)))?;
+    discard(tx, &copy);
+    Ok(())
+}
+
+fn discard(tx: &mut Tx<'_>, copy: &VolumeCopy) {
+    have_removed(tx, copy);
+    let facts = [
+        ("deployment", copy.group.deployment.to_string()),
+        ("volume", copy.key.name.clone()),
+        ("copy", copy.key.number.to_string()),
+        ("host", host_of(tx.state, &copy.key.node)),
+    ];
+    tx.audit(AuditType::VolumeRemove, &facts);
+}
+
+/// Has the node remove a copy, or drops the record if the node was removed.
+fn have_removed(tx: &mut Tx<'_>, copy: &VolumeCopy) {
+    if tx.state.nodes.contains_key(&copy.key.node) {
+        set_role(tx, copy, Role::Removing);
+    } else {
+        tx.state.take::<VolumeCopy>(&copy.key);
+        tx.mark_changed(&copy.group.deployment);
+    }
+}
+
+fn select(state: &State, is_meant: impl Fn(&VolumeCopy) -> bool) -> Vec<VolumeCopy> {
+    state.volume_copies.values().filter(|it| is_meant(it)).map(|it| VolumeCopy::clone(it)).collect()
+}
+
+/// Rejects the removal of a volume that a restore is about to replace, or has just replaced.
+pub(in crate::apply) fn check_not_restoring(state: &State, name: &str) -> Result<(), Fault> {
+    let mut restores = state.open_operations().filter_map(|it| Some((it, restore_of(it)?)));
+    match restores.find(|(_, it)| it.copies.iter().any(|(_, key)| key.name == name)) {
+        Some((operation, _)) => {
+            let message = format!("a restore of {} uses volume \"{name}\"", operation.group);
+            let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
+            Err(fault.with("name", name).with("by", &operation.group))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Removes the copies on the node of a volume that is about to be discarded.
+pub(in crate::apply) fn follow_volume(tx: &mut Tx<'_>, volume: &Volume) {
+    if !tx.state.nodes.contains_key(&volume.node) {
+        return forget(tx, &volume.name, &volume.node);
+    }
+    let is_missing = tx.state.is_missing(volume);
+    let copies = tx.state.copies_named(&volume.name).filter(|it| it.key.node == volume.node);
+    for copy in copies.cloned().collect::<Vec<_>>() {
+        match copy.role {
+            // Only the record of a missing volume is given up, so its retired copies stay.
+            Role::Primary if is_missing => have_removed(tx, &copy),
+            _ if is_missing || volume.adopted => {}
+            // The node removes the plain name for the volume's own record. A second removal could
+            // hit the next volume of that name.
+            _ if copy.key.number == 0 => _ = tx.state.take::<VolumeCopy>(&copy.key),
+            Role::Primary | Role::Retired => have_removed(tx, &copy),
+            Role::Filling | Role::Removing => {}
+        }
+    }
+    switch::complete(tx);
+}
+
+/// Removes the retired volumes of a deployment that is deleted with its volumes.
+pub(in crate::apply) fn release_retired(tx: &mut Tx<'_>, name: &DeploymentName) {
+    let state = &*tx.state;
+    let retired = select(state, |it| {
+        let is_kept = it.is_folder()
+            || state.is_adopted_original(it)
+            || state.volumes.contains_key(&(it.key.name.clone(), it.key.node.clone()));
+        it.group.deployment == *name && it.role == Role::Retired && !is_kept
+    });
+    retired.iter().for_each(|it| have_removed(tx, it));
+}
+
+/// Removes the anonymous volumes of services that no longer exist, as nodes do with the originals.
+pub(super) fn release_anonymous(tx: &mut Tx<'_>, name: &DeploymentName) {
+    let state = &*tx.state;
+    let unused = select(state, |it| {
+        let (spec, service) = (state.current(name), &it.part.service);
+        it.group.deployment == *name
+            && it.part.kind == PartKind::Anonymous
+            && matches!(it.role, Role::Primary | Role::Retired)
+            && spec.is_none_or(|it| !it.spec.services.contains_key(service))
+            && state.replicas_of(&(name.clone(), service.clone())).next().is_none()
+    });
+    for copy in &unused {
+        match copy.key.number {
+            0 => _ = tx.state.take::<VolumeCopy>(&copy.key),
+            _ => have_removed(tx, copy),
+        }
+    }
+    if !unused.is_empty() {
+        switch::complete(tx);
+    }
+}
+
+/// Drops the copies of a removed node, except those of lost data, which its host may bring back.
+pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
+    let state = &*tx.state;
+    let gone = select(state, |it| {
+        let is_lost = matches!(it.role, Role::Primary | Role::Retired)
+            && it.part.kind != PartKind::Anonymous
+            && state.primary_copy(&it.key.name, node).is_some();
+        it.key.node == *node && !is_lost
+    });
+    gone.iter().for_each(|it| _ = tx.state.take::<VolumeCopy>(&it.key));
+}
+
+/// Passes the copies of lost data on to its host, which has joined again. Any other node has been
+/// given the data under its plain name.
+pub(in crate::apply) fn adopt(tx: &mut Tx<'_>, name: &str, from: &NodeId, to: &NodeId) {
+    let is_same_host = tx.state.returned_node(from).is_some_and(|it| it.id == *to);
+    let copies = select(tx.state, |it| it.key.name == name && it.key.node == *from);
+    forget(tx, name, from);
+    if is_same_host && tx.state.primary_copy(name, to).is_none() {
+        for copy in copies {
+            tx.state.put(VolumeCopy { key: CopyKey { node: to.clone(), ..copy.key }, ..copy });
+        }
+    }
+}
+
+/// Drops the copies of data that is given up on a removed node.
+pub(in crate::apply) fn forget(tx: &mut Tx<'_>, name: &str, node: &NodeId) {
+    for copy in select(tx.state, |it| it.key.name == name && it.key.node == *node) {
+        tx.state.take::<VolumeCopy>(&copy.key);
+    }
+}
+
+/// Returns true if the plain name on a node is data that a restore has replaced, and nothing there
+/// has taken its place.
+pub(in crate::apply) fn is_replaced(state: &State, name: &str, node: &NodeId) -> bool {
+    state.copies_named(name).any(|it| it.key.node == *node)
+        && state.primary_copy(name, node).is_none()
+}

@@ -1,0 +1,176 @@
+//! Keeps the records and operations of data groups in line with their deployments.
+//!
+//! Groups follow from the spec and the slots, which many commands change. So every command ends
+//! with [`follow_changes`], instead of each handler knowing about backups.
+
+use super::{abandon, copies, destinations, fail, restores, targets};
+use crate::State;
+use crate::apply::Tx;
+use crate::apply::node::invalid;
+use crate::query::{DataGroup, command_for, linked_services, restore_of};
+use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupRecord, Slot};
+use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs};
+
+pub(super) fn new_record(key: &GroupKey, now: WallMs) -> GroupRecord {
+    GroupRecord {
+        key: key.clone(),
+        epoch: 0,
+        since: now,
+        done_until: now,
+        last_backup: None,
+        failures: None,
+        shrank_from: None,
+        maintained_at: None,
+        maintenance_fault: None,
+    }
+}
+
+/// Checks the backups of a spec that is about to be applied.
+pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
+    let holds = state.restore_holds(&spec.name);
+    if holds.is_empty() && !has_backup(spec) {
+        return Ok(());
+    }
+    let groups = linked_services(spec);
+    groups.iter().try_for_each(|services| check_backup(state, services))?;
+    // Under another name, a group that waits for its first restore would start empty.
+    let first = holds
+        .iter()
+        .map(|it| it.operation)
+        .filter(|it| restore_of(it).is_some_and(|it| it.is_first));
+    let mut keys = first.map(|it| &it.group);
+    match keys.find(|key| groups.iter().all(|it| it[0].name != key.service)) {
+        Some(key) => {
+            let message =
+                format!("{key} waits for its first restore, and the files no longer have it");
+            let hint = format!("`{} --cancel` gives the restore up", command_for("restore", key));
+            Err(Fault::new(ErrorCode::InUse, message).with("name", key).with("hint", hint))
+        }
+        None => Ok(()),
+    }
+}
+
+fn check_backup(state: &State, services: &[&ServiceSpec]) -> Result<(), Fault> {
+    let Some((first, others)) = services.split_first() else { return Ok(()) };
+    let Some(backup) = &first.backup else { return Ok(()) };
+    targets::find(state, &backup.to).map_err(|fault| {
+        let message = format!("service \"{}\": {}", first.name, fault.message);
+        Fault { message, ..fault }.with("service", &first.name).with("field", "x-jaco.backup.to")
+    })?;
+    // The commands of a backup run in the service that has it.
+    let is_second =
+        |it: &&&ServiceSpec| it.backup.is_some() || matches!(it.capture, Some(Capture::Tar { .. }));
+    let Some(second) = others.iter().find(is_second) else { return Ok(()) };
+    let message = format!(
+        "services \"{}\" and \"{}\" share data, so they have one backup; give only one of them \
+         `backup` and `capture`",
+        first.name, second.name
+    );
+    Err(invalid(message, "x-jaco.backup", "conflict").with("service", &second.name))
+}
+
+fn has_backup(spec: &DeploymentSpec) -> bool {
+    spec.services.values().any(|it| it.backup.is_some())
+}
+
+/// Restarts the schedules that a new revision changes. The revision before it is still current.
+pub(in crate::apply) fn follow_revision(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
+    let Some(before) = tx.state.current(&spec.name).cloned() else { return };
+    for record in records_of(tx.state, &spec.name) {
+        let [old, new] = [&*before.spec, spec]
+            .map(|it| it.services.get(&record.key.service).and_then(|it| it.backup.as_deref()));
+        let times = |it: &BackupSpec| (it.schedule.clone(), it.timezone.clone());
+        if old.map(|it| &it.to) != new.map(|it| &it.to) {
+            tx.state.put(GroupRecord { epoch: record.epoch, ..new_record(&record.key, tx.now) });
+        } else if old.map(times) != new.map(times) {
+            restart_schedule(tx, record);
+        }
+    }
+}
+
+/// Restarts the schedules that have waited for services which are about to be started.
+pub(in crate::apply) fn follow_start(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    is_started: impl Fn(&ServiceName) -> bool,
+) {
+    for record in records_of(tx.state, name).into_iter().filter(|it| is_started(&it.key.service)) {
+        if tx.state.group(&record.key).is_some_and(|it| tx.state.awaits_start(&it)) {
+            restart_schedule(tx, record);
+        }
+    }
+}
+
+/// Restarts all schedules at the end of the cluster's pause.
+pub(in crate::apply) fn follow_resume(tx: &mut Tx<'_>) {
+    for record in tx.state.data_groups.clone().values() {
+        restart_schedule(tx, GroupRecord::clone(record));
+    }
+}
+
+fn restart_schedule(tx: &mut Tx<'_>, record: GroupRecord) {
+    tx.state.put(GroupRecord { since: tx.now, done_until: tx.now, ..record });
+}
+
+/// Updates the records and operations of the deployments that a command has changed.
+pub(in crate::apply) fn follow_changes(tx: &mut Tx<'_>) {
+    for name in tx.changed.clone() {
+        copies::release_anonymous(tx, &name);
+        let state = &*tx.state;
+        let all = state.data_operations.values().filter(|it| it.group.deployment == name);
+        let is_active = |it: &DataOperation| {
+            it.phase < DataPhase::Switched
+                || it.phase == DataPhase::Failed && restore_of(it).is_some_and(|it| it.is_first)
+        };
+        let operations: Vec<_> = all.filter(|it| is_active(it)).cloned().collect();
+        let records = records_of(state, &name);
+        if operations.is_empty()
+            && records.is_empty()
+            && !state.live_spec(&name).is_some_and(has_backup)
+        {
+            continue;
+        }
+        let groups = state.groups_of(&name);
+        sync_records(tx, &groups, &records);
+        for operation in operations {
+            follow_group(tx, &operation, groups.iter().find(|it| it.key == operation.group));
+        }
+    }
+}
+
+fn sync_records(tx: &mut Tx<'_>, groups: &[DataGroup], records: &[GroupRecord]) {
+    for record in records {
+        let group = groups.iter().find(|it| it.key == record.key);
+        if group.is_none_or(|it| it.backup.is_none() && record.epoch == 0) {
+            tx.state.take::<GroupRecord>(&record.key);
+        }
+    }
+    for group in groups.iter().filter(|it| it.backup.is_some()) {
+        if !tx.state.data_groups.contains_key(&group.key) {
+            tx.state.put(new_record(&group.key, tx.now));
+        }
+    }
+}
+
+/// Ends an operation whose group is gone, or has another target or other parts.
+fn follow_group(tx: &mut Tx<'_>, operation: &DataOperation, group: Option<&DataGroup>) {
+    let cause = restores::changed(operation);
+    match (group, restore_of(operation)) {
+        (Some(group), None)
+            if group.backup.as_ref().is_some_and(|it| it.to == operation.target) => {}
+        (None, _) | (_, None) => abandon(tx, operation, cause),
+        (Some(group), Some(_)) => {
+            if !operation.phase.has_ended() && !destinations::still_fit(tx.state, group, operation)
+            {
+                fail(tx, operation, cause);
+            }
+        }
+    }
+}
+
+fn records_of(state: &State, name: &DeploymentName) -> Vec<GroupRecord> {
+    let first = GroupKey { deployment: name.clone(), service: "".into(), slot: Slot::Index(0) };
+    let records = state.data_groups.range(first..).take_while(|(key, _)| key.deployment == *name);
+    records.map(|(_, record)| GroupRecord::clone(record)).collect()
+}

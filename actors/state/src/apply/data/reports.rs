@@ -1,0 +1,77 @@
+//! The reports of nodes about their operations and copies.
+//!
+//! Reports are idempotent: one that repeats or precedes what the state has changes nothing.
+
+use super::{advance, backups, copies, fail, restores, targets};
+use crate::apply::Tx;
+use crate::apply::node::unknown_node;
+use crate::apply::schedule::not_found;
+use crate::query::restore_of;
+use jaco_model::command::{DataReport, Reply};
+use jaco_model::entity::{DataOperation, DataPhase};
+use jaco_model::{ErrorCode, Fault, NodeId};
+
+pub(in crate::apply) fn report(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Reply {
+    if let Err(fault) = record(tx, node, report) {
+        tx.emit_dropped(fault);
+    }
+    Reply::Done
+}
+
+fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fault> {
+    if !tx.state.nodes.contains_key(node) {
+        return Err(unknown_node(node));
+    }
+    let id = match report {
+        DataReport::Marked { copy, role } => {
+            check_sender(node, &copy.node)?;
+            copies::marked(tx, copy, *role);
+            return Ok(());
+        }
+        DataReport::Phase { operation, .. }
+        | DataReport::Opened { operation }
+        | DataReport::BackedUp { operation, .. }
+        | DataReport::Filled { operation, .. }
+        | DataReport::Failed { operation, .. } => operation,
+    };
+    let operation = tx.state.data_operations.get(id).cloned();
+    let operation = operation.ok_or_else(|| not_found("operation", id))?;
+    check_sender(node, &operation.node)?;
+    follow(tx, &operation, report);
+    Ok(())
+}
+
+fn follow(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataReport) {
+    use DataPhase::{Capturing, Filling, Stopping, Succeeded, Switched, Uploading, Verifying};
+    let (is_backup, reached) = (restore_of(operation).is_none(), operation.phase);
+    match report {
+        DataReport::Phase { phase, .. } if *phase > reached => match (is_backup, phase) {
+            (true, Capturing | Uploading | Verifying) | (false, Filling) => {
+                advance(tx, operation, *phase);
+            }
+            _ => {}
+        },
+        // The repository exists, whatever has become of the operation.
+        DataReport::Opened { .. } if is_backup => {
+            targets::record_repository(tx, &operation.target, operation.group.to_string());
+        }
+        DataReport::BackedUp { backup, maintenance, .. } if is_backup && reached != Succeeded => {
+            backups::succeed(tx, operation, backup, maintenance);
+        }
+        DataReport::Filled { anonymous, .. } if !is_backup && reached < Stopping => {
+            restores::filled(tx, operation, anonymous);
+        }
+        DataReport::Failed { fault, .. } if reached < Switched => {
+            fail(tx, operation, fault.clone())
+        }
+        _ => {}
+    }
+}
+
+fn check_sender(sender: &NodeId, owner: &NodeId) -> Result<(), Fault> {
+    if sender == owner {
+        return Ok(());
+    }
+    let message = format!("node {sender} has reported on the data of node {owner}");
+    Err(Fault::new(ErrorCode::Forbidden, message))
+}

@@ -1,0 +1,92 @@
+//! The privileged right for backups and restores, whose agent reads and writes as root.
+
+use super::{Judge, Refusal, refuse};
+use crate::State;
+use crate::query::{DataGroup, PartSource, linked_services, parts_of, task_of};
+use jaco_model::Fault;
+use jaco_model::entity::Slot;
+use jaco_model::spec::{Capture, DeploymentSpec, ServiceSpec};
+use std::collections::BTreeSet;
+
+impl State {
+    /// Rejects a backup of a group with host directories.
+    pub fn check_unprivileged_backup(&self, group: &DataGroup) -> Result<(), Fault> {
+        refuse(of_folders(group, "back up").as_slice(), "wait for its schedule")
+    }
+
+    /// Rejects a restore of host directories, or of data that a privileged service mounts.
+    pub fn check_unprivileged_restore(&self, group: &DataGroup) -> Result<(), Fault> {
+        let change = "restore the data of";
+        let no_volumes = BTreeSet::new();
+        let judge = Judge::new(self, &no_volumes);
+        let spec = self.current(&group.key.deployment).map(|it| &*it.spec);
+        let privileges =
+            spec.into_iter().flat_map(|it| judge.privileges(it, &judge.project_paths(it)));
+        let privileged = privileges
+            .filter(|(name, _)| group.services.contains(name))
+            .map(|(name, fields)| Refusal { service: name.to_string(), change, fields });
+        let refused: Vec<_> = match of_folders(group, change) {
+            Some(refusal) => vec![refusal],
+            None => privileged.collect(),
+        };
+        refuse(&refused, "use the node's socket or SSH")
+    }
+}
+
+fn of_folders(group: &DataGroup, change: &'static str) -> Option<Refusal> {
+    let fields = folder_fields(group.parts.iter().map(|(_, source)| source));
+    (!fields.is_empty()).then(|| Refusal { service: group.key.service.to_string(), change, fields })
+}
+
+fn folder_fields<'a>(sources: impl Iterator<Item = &'a PartSource>) -> BTreeSet<String> {
+    let field = |source: &PartSource| match source {
+        PartSource::Folder(path) => Some(format!("volumes ({path})")),
+        PartSource::Volume { .. } | PartSource::Anonymous(_) => None,
+    };
+    sources.filter_map(field).collect()
+}
+
+/// Returns the backups of `new` that send a host directory to a target which `current` does not
+/// send it to. The directory may be that of another service of the group.
+pub(super) fn added_folders(
+    current: Option<&DeploymentSpec>,
+    new: &DeploymentSpec,
+) -> Vec<Refusal> {
+    let held = current.map(backed_up_folders).unwrap_or_default();
+    let refusal = |(service, target, mut fields): (&ServiceSpec, &str, BTreeSet<String>)| {
+        fields
+            .retain(|field| !held.iter().any(|(_, to, old)| *to == target && old.contains(field)));
+        let service = service.name.to_string();
+        (!fields.is_empty()).then_some(Refusal { service, change: "back up", fields })
+    };
+    backed_up_folders(new).into_iter().filter_map(refusal).collect()
+}
+
+/// Returns the service, the target and the host directories of each backup.
+fn backed_up_folders(spec: &DeploymentSpec) -> Vec<(&ServiceSpec, &str, BTreeSet<String>)> {
+    if spec.services.values().all(|it| it.backup.is_none()) {
+        return Vec::new();
+    }
+    let mut all = Vec::new();
+    for group in linked_services(spec) {
+        let Some(backup) = &group[0].backup else { continue };
+        let parts = group.iter().flat_map(|it| parts_of(spec, task_of(spec, it, &Slot::Index(0))));
+        let sources: Vec<_> = parts.map(|(_, source)| source).collect();
+        all.push((group[0], backup.to.as_str(), folder_fields(sources.iter())));
+    }
+    all
+}
+
+/// Returns true if `new` runs no command for a backup, and names no target, that `old` does not.
+pub(super) fn stays_within(new: &ServiceSpec, old: &ServiceSpec) -> bool {
+    let keeps_tar = !matches!(new.capture, Some(Capture::Tar { .. })) || new.capture == old.capture;
+    let keeps_backup = new.backup.as_ref().is_none_or(|new| {
+        old.backup.as_ref().is_some_and(|old| {
+            new.to == old.to
+                && (new.dump.is_none() || new.dump == old.dump)
+                && (new.before.is_none() || new.before == old.before)
+                && (new.after.is_none() || new.after == old.after)
+        })
+    });
+    keeps_tar && keeps_backup
+}

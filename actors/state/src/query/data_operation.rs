@@ -1,0 +1,169 @@
+//! Backups and restores in progress, and the slots that a restore holds stopped.
+
+use super::data_group::DataGroup;
+use super::{assess_instance, host_of};
+use crate::State;
+use jaco_model::entity::{
+    BackupTarget, DataOperation, DataPhase, DataWork, GroupKey, Instance, InstanceState,
+    NodeStatus, RestoreWork, Slot,
+};
+use jaco_model::spec::{DeploymentSpec, ServiceSpec};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId};
+
+/// A restore that keeps the users of its group's data from running.
+#[derive(Clone, Debug)]
+pub struct RestoreHold<'a> {
+    state: &'a State,
+    pub operation: &'a DataOperation,
+    pub group: DataGroup,
+}
+
+impl State {
+    /// Returns true if this lineage of the cluster may write to the target.
+    pub fn owns_target(&self, target: &BackupTarget) -> bool {
+        self.cluster.as_ref().is_some_and(|it| target.owned_in == Some(it.epoch))
+    }
+
+    pub fn open_operation(&self, key: &GroupKey) -> Option<&DataOperation> {
+        self.open_operations().find(|it| it.group == *key)
+    }
+
+    /// Returns the operations that have not ended, oldest first.
+    pub fn open_operations(&self) -> impl Iterator<Item = &DataOperation> {
+        self.data_operations.values().map(AsRef::as_ref).filter(|it| !it.phase.has_ended())
+    }
+
+    /// Returns the restore that holds a group. A first restore does so even after it has failed.
+    pub(crate) fn holding_restore(&self, key: &GroupKey) -> Option<&DataOperation> {
+        self.data_operations.values().map(AsRef::as_ref).find(|it| it.group == *key && holds(it))
+    }
+
+    /// Returns the holds on the groups of a deployment.
+    pub fn restore_holds(&self, name: &DeploymentName) -> Vec<RestoreHold<'_>> {
+        let all = self.data_operations.values().map(AsRef::as_ref);
+        let holding = all.filter(|it: &&DataOperation| it.group.deployment == *name && holds(it));
+        holding
+            .filter_map(|operation| {
+                Some(RestoreHold { state: self, operation, group: self.group(&operation.group)? })
+            })
+            .collect()
+    }
+
+    /// Returns the restore that keeps a slot stopped.
+    pub fn restore_holding(&self, slot: &ReplicaId) -> Option<&DataOperation> {
+        self.hold_on(slot).map(|it| it.operation)
+    }
+
+    pub(super) fn hold_on(&self, slot: &ReplicaId) -> Option<RestoreHold<'_>> {
+        let replica = self.replicas.get(slot)?;
+        let mut holds = self.restore_holds(&replica.deployment).into_iter().peekable();
+        holds.peek()?;
+        let spec = self.live_spec(&replica.deployment)?;
+        let service = spec.services.get(&replica.service)?;
+        holds.find(|it| it.covers_slot(spec, service, &replica.slot))
+    }
+
+    /// Returns true if a restore waits for the end of an instance, whose service may be gone.
+    pub(crate) fn is_stopped_by_restore(&self, instance: &Instance) -> bool {
+        let holds = self.restore_holds(&instance.deployment);
+        holds.iter().flat_map(RestoreHold::instances).any(|it| it.id == instance.id)
+    }
+
+    /// Fails with the reason to wait if a restore holds data that a run would mount.
+    pub fn check_run_not_held(
+        &self,
+        spec: &DeploymentSpec,
+        service: &ServiceSpec,
+        slot: &Slot,
+    ) -> Result<(), Fault> {
+        let mut holds = self.restore_holds(&spec.name).into_iter();
+        let hold = holds.find(|it| self.uses_group(&it.group, spec, service, slot, None));
+        hold.map_or(Ok(()), |it| Err(it.reason()))
+    }
+}
+
+impl<'a> RestoreHold<'a> {
+    /// The detail of a waiting reason that has the id of the restore.
+    pub(super) const DETAIL: &'static str = "restore";
+
+    /// Returns true if it holds a slot of the current revision, which need not exist yet.
+    pub fn covers_slot(&self, spec: &DeploymentSpec, service: &ServiceSpec, slot: &Slot) -> bool {
+        let home = self.state.home_of(&spec.name, &service.name, slot);
+        self.state.uses_group(&self.group, spec, service, slot, home)
+    }
+
+    /// Returns the instances that must end before the switch. A one-shot that has done its work
+    /// stays.
+    pub fn instances(&self) -> Vec<&'a Instance> {
+        let mut instances = self.state.group_instances(&self.group);
+        instances.retain(|it| !self.state.outlasts_stop(it));
+        instances
+    }
+
+    /// Returns true for an instance whose stop no node can report. The switch ends it.
+    pub fn is_lost(&self, instance: &Instance) -> bool {
+        let node = self.state.nodes.get(&instance.node);
+        instance.node != self.operation.node
+            && (node.is_none_or(|it| it.status == NodeStatus::Down || it.lacks_engine())
+                || assess_instance(self.state, instance).0 == InstanceState::Lost)
+    }
+
+    /// Returns true if the hold ends without a user's action or the return of a node.
+    pub(super) fn makes_progress(&self) -> bool {
+        let node = self.state.nodes.get(&self.operation.node);
+        !self.operation.phase.has_ended() && node.is_some_and(|it| it.status != NodeStatus::Down)
+    }
+
+    /// Returns the waiting reason of the held slots.
+    pub fn reason(&self) -> Fault {
+        let DataOperation { id, group, node, target, fault, .. } = self.operation;
+        let host = host_of(self.state, node);
+        let reason = match fault {
+            Some(cause) => {
+                let message = format!("the restore of its data has failed: {}", cause.message);
+                let restore = command_for("restore", group);
+                let hint = format!(
+                    "`{restore} --target {target}` tries again, and `{restore} --cancel` starts \
+                     without the data"
+                );
+                Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
+            }
+            None => {
+                let down = if self.makes_progress() { "" } else { ", which is down" };
+                let message = format!("its data is being restored on {host}{down}");
+                Fault::new(ErrorCode::VolumeWaiting, message)
+            }
+        };
+        reason.with("host", host).with(RestoreHold::DETAIL, id)
+    }
+}
+
+fn holds(operation: &DataOperation) -> bool {
+    restore_of(operation).is_some_and(|restore| match operation.phase {
+        DataPhase::Stopping | DataPhase::Switched => true,
+        DataPhase::Succeeded => false,
+        _ => restore.is_first,
+    })
+}
+
+pub(crate) fn restore_of(operation: &DataOperation) -> Option<&RestoreWork> {
+    match &operation.work {
+        DataWork::Restore(restore) => Some(restore),
+        DataWork::Backup(_) => None,
+    }
+}
+
+/// Returns `backup` or `restore`.
+pub(crate) fn kind_of(operation: &DataOperation) -> &'static str {
+    restore_of(operation).map_or("backup", |_| "restore")
+}
+
+/// Returns the command line of a verb of `jaco volume` for a group.
+pub(crate) fn command_for(verb: &str, group: &GroupKey) -> String {
+    let replica = match &group.slot {
+        Slot::Index(0) => String::new(),
+        Slot::Index(index) => format!(" --replica {index}"),
+        Slot::Node(host) => format!(" --replica {host}"),
+    };
+    format!("jaco volume {verb} {}/{}{replica}", group.deployment, group.service)
+}

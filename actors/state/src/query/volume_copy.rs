@@ -1,0 +1,81 @@
+//! The copies of volumes and host directories that restores have made or replaced.
+
+use super::data_parts::{PartSource, mounted_by, task_of};
+use crate::State;
+use jaco_model::entity::{CopyKey, Instance, PartKind, Role, VolumeCopy};
+use jaco_model::{Millis, NodeId, ReplicaId, WallMs};
+
+/// The least time for which a retired copy stays.
+const RETIRED_KEPT: Millis = Millis::secs(7 * 86_400);
+
+impl State {
+    /// Returns the copies of a volume or directory, sorted by node and number.
+    pub fn copies_named<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = &'a VolumeCopy> + use<'a> {
+        let name = name.to_owned();
+        let first = CopyKey { name: name.clone(), node: NodeId::new(""), number: 0 };
+        let copies = self.volume_copies.range(first..).map(|(_, copy)| &**copy);
+        copies.take_while(move |copy| copy.key.name == name)
+    }
+
+    /// Returns the copy that containers on a node mount, or `None` if they mount the plain name.
+    pub fn primary_copy(&self, name: &str, node: &NodeId) -> Option<&VolumeCopy> {
+        self.copies_named(name).find(|it| it.key.node == *node && it.role == Role::Primary)
+    }
+
+    /// Returns the restored anonymous volumes that a slot mounts on a node, each at the target of
+    /// its part.
+    pub fn restored_anonymous(&self, slot: &ReplicaId, node: &NodeId) -> Vec<&VolumeCopy> {
+        self.anonymous_primaries(slot).filter(|it| it.key.node == *node).collect()
+    }
+
+    pub(crate) fn anonymous_primaries<'a>(
+        &'a self,
+        slot: &ReplicaId,
+    ) -> impl Iterator<Item = &'a VolumeCopy> + use<'a> {
+        let (prefix, source) = (format!("jaco_{slot}_"), PartSource::Anonymous(slot.clone()));
+        let first = CopyKey { name: prefix.clone(), node: NodeId::new(""), number: 0 };
+        let copies = self.volume_copies.range(first..).map(|(_, copy)| &**copy);
+        copies.take_while(move |it| it.key.name.starts_with(&prefix)).filter(move |it| {
+            (it.role, &it.part.kind) == (Role::Primary, &PartKind::Anonymous)
+                && it.key.name == source.copy_name(&it.part)
+        })
+    }
+
+    /// Returns the time from which a retired copy is removed. It is `None` until a later backup has
+    /// the same part and has not shrunk, and for data that JACO did not create.
+    pub fn copy_expires_at(&self, copy: &VolumeCopy) -> Option<WallMs> {
+        if copy.role != Role::Retired || !copy.is_marked || self.is_adopted_original(copy) {
+            return None;
+        }
+        let slot = Some(&copy.group.slot);
+        let group = self.find_group(&copy.group.deployment, &copy.part.service, slot).ok()?;
+        let record = self.data_groups.get(&group.key).filter(|it| it.shrank_from.is_none())?;
+        let backup = record.last_backup.as_ref().filter(|it| it.time > copy.changed_at)?;
+        let has_part =
+            backup.contents.parts.iter().any(|it| it.directory() == copy.part.directory());
+        (has_part && self.user_of_copy(copy).is_none())
+            .then(|| WallMs(copy.changed_at.0.saturating_add(RETIRED_KEPT.0)))
+    }
+
+    /// Returns true for the original of a volume that was created outside JACO.
+    pub(crate) fn is_adopted_original(&self, copy: &VolumeCopy) -> bool {
+        copy.key.number == 0 && self.volumes_named(&copy.key.name).any(|it| self.is_adopted(it))
+    }
+
+    /// Returns a finished one-shot whose container still mounts a retired volume, which the engine
+    /// therefore cannot remove.
+    pub(crate) fn user_of_copy(&self, copy: &VolumeCopy) -> Option<&Instance> {
+        let mut instances = self.instances_on(&copy.key.node).map(AsRef::as_ref);
+        instances.find(|it: &&Instance| {
+            let mounts = |(spec, service)| {
+                mounted_by(spec, task_of(spec, service, &it.slot)).contains(&copy.key.name)
+            };
+            !copy.is_folder()
+                && it.created_at < copy.changed_at
+                && self.specs_of(it).is_some_and(mounts)
+        })
+    }
+}

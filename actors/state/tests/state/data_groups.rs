@@ -1,0 +1,101 @@
+//! Tests of the data groups that follow from a spec.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
+use crate::data::{World, spec, with};
+use jaco_fixtures::data::{backup_spec, mount};
+use jaco_fixtures::{self as fixtures, bind};
+use jaco_model::entity::Slot;
+use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode};
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::{DataGroup, PartSource};
+
+/// Describes each group as `key: services: sources`.
+fn groups(spec: DeploymentSpec) -> Vec<String> {
+    let mut world = World::new();
+    world.local(fixtures::apply(spec));
+    let describe = |group: DataGroup| {
+        let source = |(_, source): &(_, PartSource)| match source {
+            PartSource::Volume { name, .. } | PartSource::Folder(name) => name.clone(),
+            PartSource::Anonymous(replica) => format!("anonymous of {replica}"),
+        };
+        let services: Vec<_> = group.services.iter().map(ToString::to_string).collect();
+        let sources: Vec<_> = group.parts.iter().map(source).collect();
+        format!("{}: {}: {}", group.key, services.join(" "), sources.join(" "))
+    };
+    world.state().groups_of(&"shop".into()).into_iter().map(describe).collect()
+}
+
+fn scaled(replicas: u32, change: fn(&mut jaco_model::spec::VolumeSpec)) -> DeploymentSpec {
+    let mut spec = spec("shop", &[("db", vec![mount("data")])]);
+    change(spec.volumes.get_mut("data").unwrap());
+    with(spec, "db", |it| it.mode = ServiceMode::Replicated { replicas })
+}
+
+#[test]
+fn data_links_services_also_through_a_third_one() {
+    let reader = Mount { read_only: true, ..bind("/srv/shop/files/public") };
+    let monitor = Mount { read_only: true, ..bind("/") };
+    let spec = spec(
+        "shop",
+        &[
+            ("app", vec![mount("data"), bind("/srv/shop/files"), bind("/srv/shop/files/tmp")]),
+            ("cache", vec![mount("cache")]),
+            ("db", vec![mount("data"), bind("/var/run/docker.sock")]),
+            ("monitor", vec![monitor]),
+            ("proxy", vec![reader]),
+        ],
+    );
+    let spec = with(spec, "db", |it| it.backup = Some(backup_spec("offsite")));
+    let all = [
+        "shop/db: db app proxy: jaco_shop_data /srv/shop/files",
+        "shop/cache: cache: jaco_shop_cache",
+    ];
+    assert_eq!(groups(spec), all);
+}
+
+#[test]
+fn replicas_are_one_group_only_if_they_share_their_data() {
+    let one = ["shop/db: db: jaco_shop_data"];
+    assert_eq!(groups(scaled(0, |_| {})), one);
+    assert_eq!(groups(scaled(2, |it| it.shared = true)), one);
+    let own = ["shop/db: db: jaco_shop_data_0", "shop/db@1: db: jaco_shop_data_1"];
+    assert_eq!(groups(scaled(2, |it| it.per_replica = true)), own);
+}
+
+#[test]
+fn replicas_on_one_node_share_a_plain_volume() {
+    let mut world = World::new();
+    world.local(fixtures::apply(scaled(2, |_| {})));
+    let find = |world: &World, slot: Option<Slot>| -> Result<String, Fault> {
+        Ok(world.state().find_group(&"shop".into(), &"db".into(), slot.as_ref())?.key.to_string())
+    };
+    assert_eq!(find(&world, None).unwrap_err().code, ErrorCode::ValidationFailed);
+    world.start("shop", "db", 0);
+    world.start("shop", "db", 1);
+    assert_eq!(find(&world, None).unwrap(), "shop/db");
+    assert_eq!(find(&world, Some(Slot::Index(1))).unwrap(), "shop/db");
+    assert_eq!(find(&world, Some(Slot::Index(2))).unwrap_err().code, ErrorCode::NotFound);
+    let group = world.state().groups_of(&"shop".into()).remove(0);
+    assert_eq!(world.state().group_instances(&group).len(), 2);
+}
+
+#[test]
+fn only_data_on_the_nodes_disks_is_a_part() {
+    fn set(volume: &mut jaco_model::spec::VolumeSpec, options: &[(&str, &str)]) {
+        volume.driver_opts = options.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
+    }
+    assert!(groups(scaled(1, |it| set(it, &[("type", "nfs")]))).is_empty());
+    assert!(groups(scaled(1, |it| set(it, &[("type", "tmpfs")]))).is_empty());
+    let bound = scaled(1, |it| set(it, &[("o", "bind"), ("device", "/srv/db/")]));
+    assert_eq!(groups(bound), ["shop/db: db: /srv/db"]);
+}
+
+#[test]
+fn a_group_has_one_backup() {
+    let spec = spec("shop", &[("app", vec![mount("data")]), ("db", vec![mount("data")])]);
+    let back_up = |it: &mut jaco_model::spec::ServiceSpec| it.backup = Some(backup_spec("offsite"));
+    let spec = with(with(spec, "app", back_up), "db", back_up);
+    let fault = World::new().0.run(fixtures::apply(spec)).unwrap_err();
+    assert_eq!((fault.code, fault.detail("service")), (ErrorCode::ValidationFailed, Some("db")));
+}
