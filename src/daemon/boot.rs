@@ -113,7 +113,7 @@ pub(crate) fn start(
     let disk = Persister::spawn(store, mailboxes.raft.sender())?;
     let engine = start_engine(options, &cluster, &mailboxes.runtime);
 
-    let table = super::calls::table(options.requests, &engine, options.content, channels);
+    let table = super::calls::table(options.requests, &node, &engine, options.content, channels);
     let handlers = Arc::new(table);
     channels.rpc.set_own(node.clone(), handlers.clone());
 
@@ -189,6 +189,7 @@ fn start_engine(
     let config = EngineConfig {
         docker_host: options.host.config.docker_host.clone(),
         files: options.host.config.data_dir.join("files"),
+        run_dir: options.host.config.run_dir().to_owned(),
         content: Some(Arc::new(options.content.clone())),
         images: Some(options.content.images.clone()),
     };

@@ -2,7 +2,7 @@
 
 use crate::content::Content;
 use crate::hub::{DigestChannels, Hub, HubHandle, StatusChannels};
-use jaco_inspect::{CollectFacts, MeasureUsage, ReadLogs, TakeInventory};
+use jaco_inspect::{CollectFacts, MeasureUsage, ReadLogs, TakeInventory, VolumeNames};
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
 use jaco_model::{Fault, NodeId};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 pub(crate) fn table(
     hub: &HubHandle,
+    me: &NodeId,
     engine: &DriverHandle,
     content: &Content,
     channels: &StatusChannels,
@@ -30,7 +31,11 @@ pub(crate) fn table(
     table.on_hub(async |hub, _, DescribeLog {}| hub.describe_log().await);
 
     let mut handlers = table.handlers;
-    handlers.call(engine.clone(), |driver, _, it: TakeInventory| it.serve(driver.engine()));
+    let host = (engine.clone(), channels.state.subscribe(), me.clone());
+    handlers.call(host, |(driver, states, me), _, it: TakeInventory| async move {
+        let state = states.borrow().clone();
+        it.serve(driver.engine(), VolumeNames { state: &state, node: &me }).await
+    });
     handlers.stream(engine.clone(), |driver, _, it: ReadLogs, _| it.serve(driver));
     handlers.call((), |(), _, it: MeasureUsage| it.serve());
     handlers.call(channels.notify.subscribe(), |own, _, it: DigestChannels| it.serve(own));
@@ -39,6 +44,7 @@ pub(crate) fn table(
     channels.sessions.register(&mut handlers, engine, &content.images, progress);
     content.store.register(&mut handlers);
     content.images.register(&mut handlers);
+    content.volumes.register(&mut handlers);
     handlers
 }
 

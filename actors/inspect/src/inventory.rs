@@ -1,5 +1,6 @@
 //! Checks which volumes, paths and networks exist on a node, before an apply or a growth of the pool.
 
+use crate::VolumeNames;
 use futures_util::future::{join_all, try_join};
 use jaco_model::entity::Ipam;
 use jaco_model::{ErrorCode, Fault};
@@ -81,8 +82,12 @@ impl Call for TakeInventory {
 }
 
 impl TakeInventory {
-    /// Takes the inventory of this host.
-    pub async fn serve(self, connected: Option<Engine>) -> Result<Inventory, Fault> {
+    /// Takes the inventory of this host. The primary copy of a volume appears under the volume's name.
+    pub async fn serve(
+        self,
+        connected: Option<Engine>,
+        names: VolumeNames<'_>,
+    ) -> Result<Inventory, Fault> {
         let TakeInventory(request) = self;
         let mut found = Inventory::default();
         let engine = || connected.as_ref().ok_or_else(engine_unavailable);
@@ -96,7 +101,8 @@ impl TakeInventory {
                 jaco_netmesh_core::conflict(new.pool, &in_use).map(InUse::to_string);
         }
         for name in request.volumes {
-            let in_use = engine()?.is_volume_in_use(&name).await.map_err(docker_error)?;
+            let Some(location) = names.in_engine(&name) else { continue };
+            let in_use = engine()?.is_volume_in_use(&location).await.map_err(docker_error)?;
             found.volumes.extend(in_use.map(|in_use| (name, in_use)));
         }
         if request.lists_privileged_volumes {
@@ -104,7 +110,8 @@ impl TakeInventory {
                 engine()?.privileged_volumes().await.map_err(docker_error)?;
         }
         if !request.compose_keys.is_empty() {
-            let listed = engine()?.foreign_volumes().await.map_err(docker_error)?;
+            let mut listed = engine()?.foreign_volumes().await.map_err(docker_error)?;
+            listed.retain(|it| names.in_engine(&it.name).is_some());
             found
                 .compose_volumes
                 .extend(listed.iter().filter_map(|it| of_compose(it, &request.compose_keys)));
@@ -117,14 +124,30 @@ impl TakeInventory {
             }
         }
         if let Some(cluster_id) = request.writers_beside {
-            let writers = engine()?.writers(&cluster_id, None);
-            let real_paths = engine()?.real_paths(request.sources);
-            let (writers, real_paths) =
-                try_join(writers, real_paths).await.map_err(docker_error)?;
+            let listed = list_writers(engine()?, &cluster_id, request.sources, names);
+            let (writers, real_paths) = listed.await.map_err(docker_error)?;
             (found.writers, found.real_paths) = (writers, Some(real_paths));
         }
         Ok(found)
     }
+}
+
+/// Returns the writers, and the real path of each source.
+async fn list_writers(
+    engine: &Engine,
+    cluster_id: &str,
+    sources: BTreeSet<String>,
+    names: VolumeNames<'_>,
+) -> Result<(Vec<Writer>, BTreeMap<String, String>), EngineFault> {
+    let locate = |name: String| (names.in_engine(&name).unwrap_or_else(|| name.clone()), name);
+    let sources: Vec<_> = sources.into_iter().map(locate).collect();
+    let real = engine.real_paths(sources.iter().map(|(location, _)| location.clone()).collect());
+    let (mut writers, real) = try_join(engine.writers(cluster_id, None), real).await?;
+    for mount in writers.iter_mut().flat_map(|it| &mut it.mounts) {
+        mount.source = names.in_specs(&mount.source);
+    }
+    let real = sources.into_iter().filter_map(|(at, name)| Some((name, real.get(&at)?.clone())));
+    Ok((writers, real.collect()))
 }
 
 /// Matches a volume with a compose key, by compose's labels or else by the name `<project>_<key>`.
@@ -151,7 +174,8 @@ mod tests {
     #[tokio::test]
     async fn a_request_of_0_5_is_answered_in_its_format() {
         let request = TakeInventory::decode(br#"{"volumes":[],"paths":["/"]}"#.to_vec()).unwrap();
-        let reply = String::from_utf8(request.serve(None).await.unwrap().encode()).unwrap();
+        let names = VolumeNames { state: &Default::default(), node: &"n1".into() };
+        let reply = String::from_utf8(request.serve(None, names).await.unwrap().encode()).unwrap();
         assert!(reply.starts_with(r#"{"volumes":{},"paths":{"/":true},"#), "{reply}");
         assert_eq!(TakeInventory::METHOD.number(), 14);
     }

@@ -10,6 +10,7 @@ mod logs;
 mod returned_data;
 mod runs;
 mod stats;
+mod volume_names;
 mod why;
 
 pub use facts::FactSources;
@@ -21,4 +22,5 @@ pub use logs::{
 pub use returned_data::take_back_data;
 pub use runs::{await_start, serve_runs};
 pub use stats::{MeasureUsage, Usages};
+pub use volume_names::VolumeNames;
 pub use why::{CollectFacts, why};

@@ -29,7 +29,11 @@ const UPGRADE: &str = "HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrad
 
 /// The output of a process.
 #[derive(Debug)]
-pub(crate) struct Output(BufReader<Source>);
+pub(crate) struct Output {
+    reader: BufReader<Source>,
+    /// [`Output::read`] has failed, or found the end within a frame.
+    pub(crate) is_cut: bool,
+}
 
 impl Engine {
     /// Starts a command, and returns its streams.
@@ -71,11 +75,11 @@ impl Engine {
         let attach = async {
             let (reader, mut writer) = UnixStream::connect(self.socket()).await?.into_split();
             writer.write_all(request.as_bytes()).await?;
-            let (Output(mut reader), mut head) = (Output::new(reader), String::new());
-            let mut text = (&mut reader).take(TEXT_MAX);
+            let (mut output, mut head) = (Output::new(reader), String::new());
+            let mut text = (&mut output.reader).take(TEXT_MAX);
             while !head.ends_with("\r\n\r\n") && text.read_line(&mut head).await? > 0 {}
             if head.split(' ').nth(1) == Some(status) {
-                return Ok((Output(reader), writer));
+                return Ok((output, writer));
             }
             let mut body = String::new();
             text.read_line(&mut body).await?;
@@ -96,17 +100,18 @@ impl Engine {
 
 impl Output {
     fn new(socket: OwnedReadHalf) -> Output {
-        Output(BufReader::with_capacity(JOINED_MAX, Source { ahead: BytesMut::new(), socket }))
+        let source = Source { ahead: BytesMut::new(), socket };
+        Output { reader: BufReader::with_capacity(JOINED_MAX, source), is_cut: false }
     }
 
     /// Completes when there is output, or its end. Cancel safe.
     pub(crate) async fn ready(&mut self) {
-        let _ = self.0.fill_buf().await;
+        let _ = self.reader.fill_buf().await;
     }
 
     /// Takes output from the engine for later reads, up to its end or [`AHEAD_MAX`]. Cancel safe.
     pub(crate) async fn read_ahead(&mut self) {
-        let Source { ahead, socket } = self.0.get_mut();
+        let Source { ahead, socket } = self.reader.get_mut();
         while ahead.len() < AHEAD_MAX {
             ahead.reserve(JOINED_MAX);
             if !matches!(socket.read_buf(ahead).await, Ok(1..)) {
@@ -117,28 +122,38 @@ impl Output {
 
     /// Returns the next bytes of output without headers. `None` is the end, or a failure.
     pub(crate) async fn read_raw(&mut self) -> Option<Vec<u8>> {
-        let bytes = self.0.fill_buf().await.ok()?.to_vec();
-        self.0.consume(bytes.len());
+        let bytes = self.reader.fill_buf().await.ok()?.to_vec();
+        self.reader.consume(bytes.len());
         Some(bytes).filter(|it| !it.is_empty())
     }
 
     /// Returns the exit code in the response of [`Engine::await_exit`].
     pub(crate) async fn read_exit_code(&mut self) -> Option<i64> {
         let mut body = String::new();
-        (&mut self.0).take(TEXT_MAX).read_line(&mut body).await.ok()?;
+        (&mut self.reader).take(TEXT_MAX).read_line(&mut body).await.ok()?;
         serde_json::from_str::<serde_json::Value>(&body).ok()?["StatusCode"].as_i64()
     }
 
     /// Returns bytes, and whether they are from standard error. `None` is the end, or a failure.
     pub(crate) async fn read(&mut self) -> Option<(bool, Vec<u8>)> {
+        if self.reader.fill_buf().await.inspect_err(|_| self.is_cut = true).ok()?.is_empty() {
+            return None;
+        }
+        let frames = self.read_frames().await;
+        self.is_cut |= frames.is_none();
+        frames
+    }
+
+    async fn read_frames(&mut self) -> Option<(bool, Vec<u8>)> {
         let (mut header, mut bytes) = ([0; HEADER], Vec::new());
         loop {
-            self.0.read_exact(&mut header).await.ok()?;
+            self.reader.read_exact(&mut header).await.ok()?;
             let [stream, _, _, _, length @ ..] = header;
             let length = Some(u32::from_be_bytes(length) as usize).filter(|it| *it <= FRAME_MAX)?;
-            bytes.reserve(length.max(self.0.buffer().len()));
-            let read = (&mut self.0).take(length as u64).read_to_end(&mut bytes).await.ok()?;
-            let next = self.0.buffer().first();
+            bytes.reserve(length.max(self.reader.buffer().len()));
+            let read = (&mut self.reader).take(length as u64).read_to_end(&mut bytes).await.ok()?;
+            self.is_cut |= read < length;
+            let next = self.reader.buffer().first();
             if read < length || next != Some(&stream) || bytes.len() >= JOINED_MAX {
                 return Some((stream == 2, bytes));
             }
@@ -197,5 +212,19 @@ mod tests {
             received.extend(bytes);
         }
         assert!(received == sent, "{} of {} bytes", received.len(), sent.len());
+        assert!(!output.is_cut);
+    }
+
+    #[tokio::test]
+    async fn an_end_within_a_frame_is_a_cut() {
+        for sent in [&[1, 0, 0][..], &[1, 0, 0, 0, 0, 0, 0, 2, b'x']] {
+            let (socket, mut engine) = UnixStream::pair().unwrap();
+            let (reader, _writer) = socket.into_split();
+            let mut output = Output::new(reader);
+            engine.write_all(sent).await.unwrap();
+            engine.shutdown().await.unwrap();
+            while output.read().await.is_some() {}
+            assert!(output.is_cut, "{sent:?}");
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::attached_run::Clients;
 use crate::confinement::Confinement;
+use crate::copies::require_primary_mounts;
 use crate::create::{CreateRequest, ImageDefaults, create_request, whole_seconds};
 use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
@@ -89,6 +90,8 @@ impl Engine {
             .map_err(|error| rejected(error.to_string()))?;
         self.bind_files(&mut request, plan, files).await?;
         self.require_volumes(&plan.required_volumes).await?;
+        let named = plan.mounts.iter().filter_map(|it| it.volume.as_ref());
+        self.require_primaries(named.chain(&request.anonymous_volumes).cloned().collect()).await?;
         self.update_devices(&plan.device_volumes).await?;
         let (id, warnings) = match self.post_create(&request).await {
             Ok(created) => created,
@@ -164,7 +167,8 @@ impl Engine {
         deliver: &Deliver,
     ) -> Result<(), EngineFault> {
         files.remove(&stop_deadline_file(container)).await;
-        let found = self.inspect_container(container).await.unwrap_or_default();
+        let found = self.inspect_container(container).await.map_err(|error| start_fault(&error))?;
+        require_primary_mounts(found.mounts.as_deref().unwrap_or_default()).await?;
         if let Some(config) = found.config.filter(|it| it.stdin_once == Some(true)) {
             let name = found.name.as_deref().unwrap_or_default().trim_start_matches('/');
             let has_terminal = config.tty == Some(true);
@@ -182,8 +186,7 @@ impl Engine {
 
     pub(crate) async fn request_start(&self, container: &str) -> Result<(), EngineFault> {
         let started = self.command_client().start_container(container, None).await;
-        let op = |error: &ClientError| status(error).map_or(EngineFault::CONNECT, |_| "start");
-        started.map_err(|error| fault(op(&error), &error))
+        started.map_err(|error| start_fault(&error))
     }
 
     /// Sends the stop signal, and kills the process after `grace`. The engine does both, so the
@@ -292,8 +295,8 @@ impl Engine {
     /// Resolves a name conflict. Returns the id of the existing container if it matches the plan
     /// and never ran, which happens when the response to a create was lost.
     ///
-    /// If a previous daemon created it with other addresses, it is removed and `None` is returned,
-    /// because those addresses are no longer reserved.
+    /// If a previous daemon created it with other addresses or copies, it is removed and `None` is
+    /// returned, because those addresses are no longer reserved.
     async fn adopt(
         &self,
         name: &str,
@@ -311,7 +314,7 @@ impl Engine {
         if !is_same || !facts.never_started {
             return Err(fault("create", &conflict));
         }
-        if facts.has_addresses_of(plan) {
+        if facts.has_addresses_of(plan) && facts.volumes.is_superset(&plan.volumes()) {
             return Ok(Some(facts.id));
         }
         let options = RemoveContainerOptionsBuilder::new().v(true).build();
@@ -336,6 +339,10 @@ impl Engine {
             Ok(()) => Ok(()),
         }
     }
+}
+
+fn start_fault(error: &ClientError) -> EngineFault {
+    fault(status(error).map_or(EngineFault::CONNECT, |_| "start"), error)
 }
 
 /// The name of the file that holds the deadline of a stop in progress.

@@ -4,7 +4,9 @@ use crate::attached_run::Clients;
 use crate::engine::Engine;
 use crate::error::last_512;
 use crate::files::{Content, Files};
+use crate::hold::Holds;
 use crate::image::{ImageSources, PullTable, WantedImage};
+use crate::lease_watchdog::Watchdog;
 use crate::logs::{LogQuery, LogStream};
 use crate::meters::{self, Request};
 use crate::probe::probe;
@@ -31,6 +33,8 @@ pub struct EngineConfig {
     /// Directory for files that are mounted into containers, created on demand. The engine must see
     /// it under the same path.
     pub files: PathBuf,
+    /// The directory of the [`Watchdog`], which ends the holds of a dead daemon.
+    pub run_dir: PathBuf,
     /// The source of project files, configs and secrets.
     pub content: Option<Arc<dyn Content>>,
     /// The source of credentials, and of images from other nodes.
@@ -68,6 +72,8 @@ impl DriverHandle {
         let (current, engine) = tokio::sync::watch::channel(None);
         let cluster_id = cluster_id.as_str().to_owned();
         let socket = PathBuf::from(config.docker_host.trim_start_matches("unix://"));
+        let watchdog = Watchdog::new(&config.run_dir, &config.docker_host);
+        let holds = Holds::start(cluster_id.clone(), watchdog, deliver.clone());
         let (host, cluster, events) = (config.docker_host, cluster_id.clone(), deliver.clone());
         let watch = runtime.spawn(task::restarting(Branch::Node, "engine-watch", move || {
             watch(host.clone(), cluster.clone(), current.clone(), events.clone())
@@ -81,6 +87,7 @@ impl DriverHandle {
             cut_inputs: files.noted_inputs(),
             files,
             clients: Clients::default(),
+            holds,
             deliver,
         };
         DriverHandle { inner: Arc::new(inner), runtime, _watch: watch }
@@ -95,6 +102,10 @@ impl DriverHandle {
 
     /// Like [`DriverHandle::run`], and shows the result to `observer` before it is delivered.
     pub fn run_observed(&self, effect: Effect, observer: Option<Observer>) {
+        // Not in a task, because notices must keep their order.
+        if let Effect::NotifyHolder { hold, notice } = effect {
+            return self.inner.holds.notify(hold, notice);
+        }
         let inner = self.inner.clone();
         self.runtime.spawn(task::operation(async move {
             let request = Request::of(&effect);
@@ -126,6 +137,14 @@ impl DriverHandle {
     /// Removes the saved logs of all runs but those of these instances.
     pub async fn retain_run_logs(&self, kept: BTreeSet<InstanceId>) {
         self.saved_logs().retain_runs(kept).await;
+    }
+
+    pub(crate) fn holds(&self) -> &Arc<Holds> {
+        &self.inner.holds
+    }
+
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.runtime
     }
 
     pub(crate) fn saved_logs(&self) -> SavedLogs {
@@ -164,6 +183,7 @@ struct Inner {
     cut_inputs: Vec<InstanceId>,
     files: Files,
     clients: Clients,
+    holds: Arc<Holds>,
     deliver: Deliver,
 }
 
@@ -171,12 +191,15 @@ impl Inner {
     #[expect(clippy::too_many_lines, reason = "one short arm for each effect")]
     async fn execute(&self, effect: Effect) -> Option<Input> {
         Some(match effect {
-            Effect::LocalAddresses(_) | Effect::SetKillList(_) => return None,
+            Effect::LocalAddresses(_) | Effect::SetKillList(_) | Effect::NotifyHolder { .. } => {
+                return None;
+            }
             Effect::RenewLease { op } => Input::LeaseRenewed { op, is_current: false },
             Effect::Propose { op, .. } => Input::Proposed { op, result: Err(misrouted()) },
             Effect::Observe { op } => {
                 // Not at the driver's start, because a mailbox without a core drops its inputs.
                 self.cut_inputs.iter().for_each(|id| (self.deliver)(Input::InputCut(id.clone())));
+                self.holds.remind_core();
                 let request = async { self.engine("observe")?.observe(&self.cluster_id).await };
                 Input::Observed { op, result: request.await }
             }

@@ -9,6 +9,7 @@ use jaco_model::spec::{Probe, ProbeCheck};
 use jaco_model::{Generation, InstanceId, Millis, ReplicaId, WallMs};
 use jaco_runtime_core::{ContainerFacts, Health, Label};
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 /// The engine's default for the `retries` of a healthcheck.
 const DEFAULT_RETRIES: u32 = 3;
@@ -39,6 +40,7 @@ pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFa
         id: response.id.unwrap_or_default(),
         instance: instance(&labels),
         has_anonymous_volumes: labels.contains_key(Label::AnonymousVolumes.key()),
+        volumes: Arc::new(response.mounts.into_iter().flatten().filter_map(|it| it.name).collect()),
         slow_healthcheck,
         healthcheck_limit,
         spec_hash: labels.get(Label::SpecHash.key()).cloned().unwrap_or_default(),
@@ -163,6 +165,7 @@ mod tests {
                 "Health": {"Status": "unhealthy", "FailingStreak": 3,
                     "Log": [{"ExitCode": 1, "Output": "old"}, {"ExitCode": 1, "Output": "new\n"}]}
             },
+            "Mounts": [{"Type": "volume", "Name": "db.c1"}, {"Type": "bind", "Source": "/srv"}],
             "Config": {"Labels": {
                 "jaco.replica_id": "shop-web-0", "jaco.generation": "3", "jaco.spec_hash": "h"
             }},
@@ -177,6 +180,7 @@ mod tests {
         let facts = container_facts(response);
         let expected = ContainerFacts {
             has_anonymous_volumes: false,
+            volumes: Arc::new(["db.c1".to_owned()].into()),
             id: "abc".to_owned(),
             instance: "shop-web-0.g3".parse().ok(),
             spec_hash: "h".to_owned(),

@@ -1,10 +1,13 @@
-//! The lease watchdog: a process that kills singletons whose lease has expired.
+//! The lease watchdog: a process that kills singletons whose lease has expired, and ends holds
+//! whose deadline has passed.
 //!
-//! The daemon stops them first. The watchdog covers a daemon that is dead or frozen and an engine
+//! The daemon does both first. The watchdog covers a daemon that is dead or frozen and an engine
 //! that hangs, so it needs neither: it reads deadlines from a file and finds a container's
-//! processes by their cgroup. It runs only while the file exists.
+//! processes by their cgroup. Only holds need the engine; see `hold/note.rs`. It runs only while
+//! there are deadlines.
 
 use crate::engine::Engine;
+use crate::hold::Notes;
 use crate::processes;
 use jaco_kit::Clock;
 use jaco_model::Millis;
@@ -12,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -21,6 +25,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// Milliseconds that an expired container stays watched: a hung engine may still start it.
 const WATCH_EXPIRED_MS: u64 = 600_000;
+
+/// Not `leases.lock`: a watchdog of an earlier release may hold that one, and it ends no holds.
+const LOCK_FILE: &str = "watchdog.lock";
 
 /// Container ids, each with its deadline by [`Clock::since_boot`].
 type KillList = BTreeMap<String, u64>;
@@ -58,15 +65,12 @@ impl Watchdog {
 
     /// Starts the watchdog process if there are deadlines and it is not running.
     pub fn resume(&self) -> io::Result<()> {
-        if !self.list_path().try_exists()? {
+        if !self.list_path().try_exists()? && self.notes().all().is_empty() {
             return Ok(());
         }
         let mut options = File::options();
-        let lock = options
-            .append(true)
-            .create(true)
-            .mode(0o600)
-            .open(self.directory.join("leases.lock"))?;
+        let lock =
+            options.append(true).create(true).mode(0o600).open(self.directory.join(LOCK_FILE))?;
         if lock.try_lock().is_ok() {
             // The child inherits the lock as its stdin, and holds it for as long as it lives.
             let mut command = tokio::process::Command::new("/proc/self/exe");
@@ -78,18 +82,34 @@ impl Watchdog {
 
     /// Runs the watchdog until nothing is left to watch.
     pub async fn run(&self) {
-        loop {
-            let bytes = fs::read(self.list_path()).unwrap_or_default();
-            let list: KillList = serde_json::from_slice(&bytes).unwrap_or_default();
+        tokio::select! {
+            () = self.kill_expired() => {}
+            never = self.end_overdue_holds() => match never {},
+        }
+    }
+
+    async fn kill_expired(&self) {
+        while self.has_work() || self.stays() {
             let now = Clock::since_boot();
-            if list.values().all(|deadline| now.saturating_sub(*deadline) > WATCH_EXPIRED_MS) {
-                return;
-            }
-            for (container, _) in list.iter().filter(|(_, deadline)| **deadline <= now) {
+            for (container, _) in self.kill_list().iter().filter(|(_, at)| **at <= now) {
                 self.kill(container).await;
             }
             tokio::time::sleep(CHECK_EVERY).await;
         }
+    }
+
+    fn has_work(&self) -> bool {
+        let is_watched = |at: &u64| Clock::since_boot().saturating_sub(*at) <= WATCH_EXPIRED_MS;
+        self.kill_list().values().any(is_watched) || !self.notes().all().is_empty()
+    }
+
+    /// Gives up the lock, and takes it again if there is new work. The daemon may just have written
+    /// a deadline and found the lock taken.
+    fn stays(&self) -> bool {
+        let Ok(lock) = io::stdin().as_fd().try_clone_to_owned().map(File::from) else {
+            return false;
+        };
+        lock.unlock().is_ok() && self.has_work() && lock.try_lock().is_ok()
     }
 
     async fn kill(&self, container: &str) {
@@ -102,6 +122,22 @@ impl Watchdog {
             // A failure is tried again at the next check.
             let _ = engine.stop(container, Millis(0)).await;
         }
+    }
+
+    pub(crate) fn has_lease_expired(&self, container: &str) -> bool {
+        self.kill_list().get(container).is_some_and(|deadline| *deadline <= Clock::since_boot())
+    }
+
+    pub(crate) fn notes(&self) -> Notes {
+        Notes(self.directory.join("holds"))
+    }
+
+    pub(crate) fn docker_host(&self) -> &str {
+        &self.docker_host
+    }
+
+    fn kill_list(&self) -> KillList {
+        serde_json::from_slice(&fs::read(self.list_path()).unwrap_or_default()).unwrap_or_default()
     }
 
     fn list_path(&self) -> PathBuf {

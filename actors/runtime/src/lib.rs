@@ -10,9 +10,11 @@ mod archives;
 mod attach;
 mod attached_run;
 mod background_exec;
+mod command_output;
 mod confinement;
 mod connections;
 mod container;
+mod copies;
 mod create;
 mod debug_container;
 mod driver;
@@ -20,6 +22,7 @@ mod engine;
 mod error;
 mod exec;
 mod files;
+mod hold;
 mod host_paths;
 mod image;
 mod inspect;
@@ -39,24 +42,30 @@ mod run_log;
 mod runs;
 mod saved_logs;
 mod usage;
+mod volume_agent;
 mod watch;
 mod writers;
 
 pub use archives::{PathEntry, Storage};
+pub use command_output::CommandOutput;
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use debug_container::DebugContainer;
 pub use driver::{DriverHandle, EngineConfig, Observer, engine_unavailable};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use files::Content;
+pub use hold::Hold;
 pub use host_paths::{PathContent, path_content};
 pub use image::{
     Archive, ArchiveReader, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage,
     WantedImage, check_archive, check_layers, pin_of,
 };
-pub use jaco_runtime_core::{EngineFault, PullFault, PullReason};
+pub use jaco_runtime_core::{EngineFault, HoldKind, PullFault, PullReason, volume_location};
 pub use lease_watchdog::Watchdog;
 pub use load_sampler::LoadSampler;
 pub use locks::CopyLock;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
 pub use usage::{Cgroup, Counters};
+pub use volume_agent::{
+    AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, VolumeLayout,
+};

@@ -116,7 +116,7 @@ impl Engine {
         Ok(())
     }
 
-    async fn create_volume(&self, plan: &VolumePlan) -> Result<(), EngineFault> {
+    pub(crate) async fn create_volume(&self, plan: &VolumePlan) -> Result<(), EngineFault> {
         let request = VolumeCreateRequest {
             name: Some(plan.name.clone()),
             driver: Some(plan.driver.clone()),
@@ -175,7 +175,7 @@ impl Engine {
     }
 
     /// Removes a volume and its data.
-    pub(crate) async fn remove_volume(&self, name: &str) -> Result<(), EngineFault> {
+    pub async fn remove_volume(&self, name: &str) -> Result<(), EngineFault> {
         let removed = self.command_client().remove_volume(name, None::<RemoveVolumeOptions>).await;
         ignore_not_found("remove volume", removed)
     }

@@ -206,6 +206,11 @@ impl Process {
         }
     }
 
+    /// Returns true if the end that [`Process::read`] has found was a failure.
+    pub(crate) async fn is_output_cut(&self) -> bool {
+        self.output.lock().await.is_cut
+    }
+
     /// Stores the rest of the output once the command has ended. A caller must poll this whenever it
     /// does not read: 2 s after the end, the engine drops what is left in the command's pipes and
     /// reports a normal end. Cancel safe.

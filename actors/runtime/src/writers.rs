@@ -4,6 +4,7 @@ use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
 use crate::host_paths::real_path;
 use crate::inspect::{instance, parse_rfc3339_ms};
+use crate::volume_agent::is_agent;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as Status, MountPoint, Volume};
 use bollard::query_parameters::{ListContainersOptionsBuilder, ListVolumesOptionsBuilder};
 use futures_util::future::join_all;
@@ -14,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 impl Engine {
     /// Returns the running foreign containers and all containers of this cluster that have writable
     /// mounts. The container `own` is always included. It and the foreign ones have their times.
+    /// Volume agents are left out.
     pub async fn writers(
         &self,
         cluster_id: &str,
@@ -83,6 +85,9 @@ impl Engine {
 
 fn writer(summary: ContainerSummary, cluster_id: &str) -> Option<Writer> {
     let labels = summary.labels.unwrap_or_default();
+    if is_agent(&labels) {
+        return None;
+    }
     let is_ours = labels.get(Label::ClusterId.key()).is_some_and(|id| id == cluster_id);
     let instance = instance(&labels).filter(|_| is_ours);
     let can_write = match summary.state? {

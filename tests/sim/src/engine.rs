@@ -125,6 +125,7 @@ impl Engine {
             instance: Some(plan.instance.clone()),
             spec_hash: hash,
             never_started: true,
+            volumes: plan.volumes(),
             fixed_addresses: networks
                 .iter()
                 .filter_map(|(name, address)| Some((name.clone(), (*address)?.to_string())))

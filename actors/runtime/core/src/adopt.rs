@@ -90,6 +90,9 @@ impl Task {
             let resumed = before == InstanceState::Draining;
             let stop = if resumed { GracefulStop::resumed } else { GracefulStop::new };
             self.phase = Phase::Stopping(stop(AfterStop::Retire, cx.now.mono));
+        } else if cx.holds.has_stopped(facts) {
+            self.update_container(facts);
+            self.phase = Phase::Stopping(GracefulStop::resumed(AfterStop::Hold, cx.now.mono));
         } else if facts.running {
             self.adopt_running(facts, Some(before), cx);
         } else if facts.never_started {

@@ -7,6 +7,7 @@ mod reconcile;
 use crate::address_allocator::AddressAllocator;
 use crate::bridge::BridgeConfig;
 use crate::engine_outage::OutageMonitor;
+use crate::hold::{Holds, Surroundings};
 use crate::lease::Lease;
 use crate::lifecycle::Context;
 use crate::networks_volumes::Resources;
@@ -16,7 +17,9 @@ use crate::orphans::Orphans;
 use crate::report::Reporter;
 use crate::shared_namespaces::NamespaceHosts;
 use crate::task::{Phase, Task};
-use crate::{Effect, EngineEvent, Host, Input, Settings, garbage_collect, restart_budget};
+use crate::{
+    Effect, EngineEvent, EngineFault, Host, Input, Settings, garbage_collect, restart_budget,
+};
 use jaco_kit_core::{Core, Mono, Now, OpId, Restart};
 use jaco_model::command::VolumeReport;
 use jaco_model::entity::NodeStatus;
@@ -73,6 +76,7 @@ pub struct RuntimeCore {
     /// The container addresses that were last published; `None` if a predecessor did that.
     local_addresses: Option<BTreeMap<InstanceId, BTreeMap<String, String>>>,
     lease: Lease,
+    holds: Holds,
     /// The watchdog's list as it was set last.
     kill_list: Option<BTreeMap<String, Mono>>,
 }
@@ -104,6 +108,7 @@ impl RuntimeCore {
             volumes: BTreeMap::new(),
             local_addresses: Some(BTreeMap::new()),
             lease: Lease::default(),
+            holds: Holds::default(),
             kill_list: None,
         }
     }
@@ -123,6 +128,9 @@ impl RuntimeCore {
             Input::Client { instance, is_waiting: true } => _ = self.clients.insert(instance),
             Input::Client { instance, is_waiting: false } => _ = self.clients.remove(&instance),
             Input::InputCut(instance) => _ = self.cut_inputs.insert(instance),
+            Input::Hold { hold, request } => {
+                self.holds.request(hold, request, &mut self.tasks, now)
+            }
             Input::Mtu(mtu) => self.mtu = mtu,
             Input::EngineUp(facts) => {
                 // Events may have been missed before this connection.
@@ -167,17 +175,21 @@ impl RuntimeCore {
             Input::Counted { op, result } => {
                 self.complete(now, op, |task, cx| task.counted(op, &result, cx));
             }
-            Input::Finished { op, result } => match self.ops.complete(op) {
-                Some(Subject::Network(name)) => {
-                    self.resources.network_finished(&name, op, result);
-                }
-                Some(Subject::Volume(name)) => self.resources.volume_finished(&name, op, result),
-                Some(Subject::Orphan(id)) => {
-                    self.needs_gc |= self.orphans.finished(now.mono, &id, op, &result);
-                }
-                Some(subject) => self.deliver(now, &subject, |t, cx| t.finished(op, result, cx)),
-                None => {}
-            },
+            Input::Finished { op, result } => self.finished(now, op, result),
+        }
+    }
+
+    fn finished(&mut self, now: Now, op: OpId, result: Result<(), EngineFault>) {
+        match self.ops.complete(op) {
+            Some(Subject::Network(name)) => {
+                self.resources.network_finished(&name, op, result);
+            }
+            Some(Subject::Volume(name)) => self.resources.volume_finished(&name, op, result),
+            Some(Subject::Orphan(id)) => {
+                self.needs_gc |= self.orphans.finished(now.mono, &id, op, &result);
+            }
+            Some(subject) => self.deliver(now, &subject, |t, cx| t.finished(op, result, cx)),
+            None => {}
         }
     }
 
@@ -244,6 +256,7 @@ impl RuntimeCore {
             resources: &mut self.resources,
             addresses: &mut self.addresses,
             lease: self.lease,
+            holds: &self.holds,
             attached: BTreeSet::new(),
             active: BTreeSet::new(),
             orphan_names: BTreeSet::new(),
@@ -307,6 +320,9 @@ impl RuntimeCore {
             // The watchdog must have a container on its list before the container starts.
             effects.extend(self.update_kill_list());
         }
+        let (lease, is_engine_observed) = (self.lease, self.node.is_engine_observed());
+        let around = Surroundings { now: now.mono, lease, ops: &self.ops, is_engine_observed };
+        effects.extend(self.holds.advance(&mut self.tasks, around));
         self.timers_handled_at = Some(now.mono);
         effects.append(&mut self.ops.take());
         effects
@@ -385,24 +401,6 @@ impl RuntimeCore {
             Some(cause) if cause.code == ErrorCode::IsolationUnavailable => cause.clone(),
             Some(cause) => fault.with("reason", &cause.message),
         })
-    }
-
-    /// Removes unused networks and volumes.
-    fn collect_garbage(&mut self, state: &State) {
-        if self.may_be_stale || !std::mem::take(&mut self.needs_gc) || !self.orphans.is_empty() {
-            return;
-        }
-        let needed = garbage_collect::needed_networks(
-            &self.tasks,
-            state,
-            &self.host.node,
-            &self.resources.planned_networks(),
-        );
-        self.resources.remove_unused_networks(&needed, &mut self.ops);
-        self.resources.remove_unused_anonymous(state, &mut self.ops);
-        for name in garbage_collect::unwanted_volumes(&self.tasks, state, &self.host.node) {
-            self.resources.remove_volume(&name, &mut self.ops);
-        }
     }
 
     fn report(&mut self, now: Now, state: &State) {

@@ -1,5 +1,6 @@
 //! Effects of the runtime core, and the plans for containers, networks and volumes.
 
+use crate::HoldNotice;
 use ipnet::Ipv4Net;
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::Command;
@@ -31,6 +32,8 @@ pub enum Effect {
     /// Replace the watchdog's list of containers and the times to kill them, which holds even if
     /// the daemon and the engine are down. There is no response.
     SetKillList(BTreeMap<String, Mono>),
+    /// Tell the driver about the hold with this number. There is no response.
+    NotifyHolder { hold: u64, notice: HoldNotice },
     /// List this cluster's containers, networks and volumes.
     Observe {
         /// Answered by `Observed`.
@@ -174,7 +177,9 @@ impl Effect {
     /// The id that the response will carry, or `None` if there is no response.
     pub fn op(&self) -> Option<OpId> {
         match self {
-            Effect::LocalAddresses(_) | Effect::SetKillList(_) => None,
+            Effect::LocalAddresses(_) | Effect::SetKillList(_) | Effect::NotifyHolder { .. } => {
+                None
+            }
             Effect::Propose { op, .. }
             | Effect::RenewLease { op }
             | Effect::Observe { op }
@@ -280,11 +285,18 @@ pub struct ContainerPlan {
     pub publish: Vec<PortSpec>,
 }
 
+impl ContainerPlan {
+    /// The engine's names of its named and restored volumes.
+    pub fn volumes(&self) -> Arc<BTreeSet<String>> {
+        Arc::new(self.mounts.iter().filter_map(|it| it.volume.clone()).collect())
+    }
+}
+
 /// A mount and the engine's name of the volume behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMount {
     pub mount: Mount,
-    /// The engine's volume name, for named volumes.
+    /// The engine's volume name, for named volumes and restored anonymous ones.
     pub volume: Option<String>,
 }
 

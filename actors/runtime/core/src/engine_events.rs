@@ -38,14 +38,15 @@ impl Task {
         result: Result<(String, Vec<String>), EngineFault>,
         cx: &mut Context<'_>,
     ) {
-        if !matches!(self.phase, Phase::Creating { op: of } if of == op) {
-            return;
-        }
+        let mounted = match &self.phase {
+            Phase::Creating { op: of, volumes } if *of == op => volumes.clone(),
+            _ => return,
+        };
         self.phase = match result {
             Ok((id, volumes)) => {
                 self.has_anonymous_volumes = !volumes.is_empty();
                 cx.resources.add_anonymous(&self.service_key(), volumes);
-                self.container = Some(Container { id, ..Container::default() });
+                self.container = Some(Container { id, volumes: mounted, ..Container::default() });
                 self.retries.start_failures = 0;
                 self.clear_fault(&[
                     ErrorCode::DockerError,
@@ -63,6 +64,7 @@ impl Task {
             Err(fault) => {
                 // A network or volume may have been removed by hand.
                 cx.resources.invalidate(self.resource_names().iter());
+                let fault = self.with_volume_name(fault, cx.state);
                 self.create_failed(&fault, cx.now)
             }
         };
@@ -97,7 +99,7 @@ impl Task {
         self.retries.engine_backoff.reset();
         (self.is_signalled, self.is_end_unknown) = (false, false);
         self.retries.start_failures = 0;
-        self.clear_fault(&[ErrorCode::DockerError]);
+        self.clear_fault(&[ErrorCode::DockerError, ErrorCode::VolumeWaiting]);
         self.checks = Checks::start(&self.service, cx.now.mono, None);
         let Some(container) = self.container.as_mut() else { return Phase::Idle };
         container.running = true;
@@ -127,6 +129,11 @@ impl Task {
         if fault.is_address_conflict() && !self.reserved_addresses.is_empty() {
             // Addresses are fixed at creation, so changing them takes a new container.
             self.give_up_addresses(cx);
+            return Phase::stop(AfterStop::Recreate, cx.now);
+        }
+        if fault.op == EngineFault::NOT_PRIMARY {
+            // A create is repeated until the primary is there, and uses up no attempt.
+            self.fault = Some(engine_fault(fault));
             return Phase::stop(AfterStop::Recreate, cx.now);
         }
         if fault.op == EngineFault::CONNECT && self.is_job {

@@ -1,5 +1,6 @@
 //! Finds the networks and volumes that can be removed, and volume changes that need a report.
 
+use crate::copies::volume_location;
 use crate::networks_volumes::Resources;
 use crate::task::{Phase, Task};
 use jaco_model::command::VolumeReport;
@@ -38,7 +39,8 @@ pub(crate) fn mark_stale_networks(
     }
 }
 
-/// Volumes that are marked for removal and that no local container uses.
+/// Engine names of the volumes that are marked for removal and that no local container uses. Of a
+/// volume with copies, that is only the primary.
 pub(crate) fn unwanted_volumes(
     tasks: &BTreeMap<InstanceId, Task>,
     state: &State,
@@ -49,7 +51,8 @@ pub(crate) fn unwanted_volumes(
         return Vec::new();
     }
     let used: BTreeSet<String> = present(tasks).flat_map(Task::resource_names).collect();
-    removing.into_keys().filter(|name| !used.contains(name)).collect()
+    let unused = removing.into_keys().filter(|name| !used.contains(name));
+    unused.filter_map(|name| volume_location(state, &name, node)).collect()
 }
 
 /// Volumes whose creation or removal on this node is not in the state yet.
@@ -61,11 +64,16 @@ pub(crate) fn unreported_volumes(
 ) -> BTreeMap<String, VolumeReport> {
     let mut reports: BTreeMap<String, VolumeReport> = removing(state, node)
         .into_iter()
-        .filter(|(name, _)| resources.lacks_volume(name))
+        .filter(|(name, _)| {
+            volume_location(state, name, node).is_none_or(|it| resources.lacks_volume(&it))
+        })
         .collect();
     for task in present(tasks).filter(|task| task.listed) {
         // A container proves that its volumes exist, even those that an observation does not list.
-        let exists = |it: &VolumeReport| task.container.is_some() || resources.has_volume(&it.name);
+        let exists = |it: &VolumeReport| {
+            volume_location(state, &it.name, node)
+                .is_some_and(|name| task.container.is_some() || resources.has_volume(&name))
+        };
         let user = task.data_user();
         let created = user.unrecorded_volumes(state, node).filter(exists);
         reports.extend(created.map(|it| (it.name.clone(), it)));

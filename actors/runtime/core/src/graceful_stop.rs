@@ -45,6 +45,8 @@ pub(crate) struct GracefulStop {
 pub(crate) enum AfterStop {
     /// The same container starts again after this long.
     Restart(Duration),
+    /// The same container starts again after a hold, which is no restart.
+    Hold,
     /// The container is replaced by a new one of the same generation.
     Recreate,
     /// The instance failed permanently. The container is kept for inspection.
@@ -177,7 +179,7 @@ impl Task {
                 self.container.iter_mut().for_each(|container| container.running = false);
                 Step::Stopped
             }
-            Step::Stopped if matches!(stop.after, AfterStop::Restart(_) | AfterStop::End) => {
+            Step::Stopped if !matches!(stop.after, AfterStop::Recreate | AfterStop::Retire) => {
                 return Some(self.after_stop(stop, cx));
             }
             Step::Stopped => Step::Remove {
@@ -374,7 +376,7 @@ impl Task {
             (Step::Stop { op: of }, Ok(())) if of == op => {
                 self.retries.engine_backoff.reset();
                 match stop.after {
-                    AfterStop::Restart(_) => {
+                    AfterStop::Restart(_) | AfterStop::Hold => {
                         Step::AwaitExitEvent { until: cx.now.mono.plus(EXIT_EVENT_TIMEOUT) }
                     }
                     AfterStop::Recreate | AfterStop::End | AfterStop::Retire => {
@@ -405,7 +407,8 @@ impl Task {
         match stop.after {
             AfterStop::Retire => Phase::Gone,
             AfterStop::End => Phase::Ended { completed: false },
-            AfterStop::Recreate => Phase::Idle,
+            AfterStop::Hold if self.container.is_some() => Phase::Created,
+            AfterStop::Hold | AfterStop::Recreate => Phase::Idle,
             AfterStop::Restart(wait) if wait.is_zero() => self.start_again(),
             AfterStop::Restart(wait) => {
                 let until = stop.began.plus(wait);

@@ -38,6 +38,18 @@ pub(crate) struct Checks {
     pause: Pause,
     /// The container is paused, whether or not it has checks.
     is_paused: bool,
+    hold: Hold,
+}
+
+/// The effect of a hold for a backup on Docker's healthcheck.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Hold {
+    #[default]
+    None,
+    /// Neither the pause nor a failure counts.
+    Held,
+    /// No check has passed since. One failure may be that of a check which the pause has cut.
+    Released,
 }
 
 /// The state of `docker pause`.
@@ -154,6 +166,14 @@ impl Checks {
 
     /// Records Docker's health status and, if available, the check's output and failing streak.
     pub(crate) fn set_docker_health(&mut self, health: Health, details: Option<(&str, u32)>) {
+        match (self.hold, health) {
+            (Hold::Held, Health::Unhealthy) => return,
+            (Hold::Released, Health::Unhealthy) if details.is_none_or(|(_, streak)| streak < 2) => {
+                return;
+            }
+            (Hold::Released, Health::Healthy) => self.hold = Hold::None,
+            _ => {}
+        }
         let is_undecided = self.health == Health::Starting || self.health == Health::None;
         self.health = match health {
             Health::Suspended if is_undecided && !self.passed_early => Health::Starting,
@@ -172,7 +192,22 @@ impl Checks {
         self.streak = streak;
     }
 
+    /// Suspends the checks for a hold, and drops the results of the probes in flight.
+    pub(crate) fn hold(&mut self) {
+        self.hold = Hold::Held;
+        self.probes.iter_mut().chain(&mut self.early).for_each(|run| run.op = None);
+    }
+
+    pub(crate) fn release(&mut self) {
+        if self.hold == Hold::Held {
+            self.hold = Hold::Released;
+        }
+    }
+
     pub(crate) fn set_paused(&mut self, is_paused: bool, now: Mono) {
+        if is_paused && self.hold == Hold::Held {
+            return;
+        }
         let has_checks = self.health != Health::None || !self.probes.is_empty();
         self.is_paused = is_paused;
         if !is_paused {

@@ -1,6 +1,6 @@
 //! Inputs of the runtime core, and the data that the engine reports.
 
-use crate::{Condition, ContainerPlan, Writer};
+use crate::{Condition, ContainerPlan, HoldRequest, Writer};
 use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::entity::{Capacity, InstanceStatus, MeshFacts, Platform};
 use jaco_model::spec::Probe;
@@ -42,6 +42,11 @@ pub enum Input {
     },
     /// The input of an attached run was closed before its client had ended it.
     InputCut(InstanceId),
+    /// A step of the hold with this number.
+    Hold {
+        hold: u64,
+        request: HoldRequest,
+    },
     /// A proposal was applied or rejected, or its result is unknown.
     Proposed {
         op: OpId,
@@ -144,6 +149,7 @@ impl Queued for Input {
             Input::Event { .. }
             | Input::Client { .. }
             | Input::InputCut(_)
+            | Input::Hold { .. }
             | Input::Proposed { .. }
             | Input::LeaseRenewed { .. }
             | Input::Observed { .. }
@@ -290,6 +296,8 @@ pub struct ContainerFacts {
     pub paused: bool,
     /// The container mounts anonymous volumes of its replica.
     pub has_anonymous_volumes: bool,
+    /// The engine's names of the volumes that it mounts.
+    pub volumes: Arc<BTreeSet<String>>,
     pub never_started: bool,
     /// Exit code of the last run.
     pub exit_code: Option<i64>,
@@ -344,6 +352,9 @@ pub struct EngineFault {
 impl EngineFault {
     /// The `op` for a required volume that does not exist. The `reason` is the volume's name.
     pub const MISSING_VOLUME: &str = "find volume";
+
+    /// The `op` for a volume whose marker forbids its use. The `reason` is a message for users.
+    pub const NOT_PRIMARY: &str = "marker";
 }
 
 impl EngineFault {

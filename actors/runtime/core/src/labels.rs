@@ -30,6 +30,8 @@ pub enum Label {
     BridgeRevision,
     /// The compose key of a named volume.
     Volume,
+    /// The name of the volume that a restore has made this one a copy of.
+    CopyOf,
 }
 
 impl Label {
@@ -50,6 +52,7 @@ impl Label {
             Label::Subnet => "jaco.subnet",
             Label::BridgeRevision => "jaco.bridge_rev",
             Label::Volume => "jaco.volume",
+            Label::CopyOf => "jaco.copy_of",
         }
     }
 

@@ -17,6 +17,9 @@ use std::net::Ipv4Addr;
 
 impl Task {
     pub(crate) fn while_preparing(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
+        if self.awaits_copy(cx) || cx.holds.delays_start(self, cx.state) {
+            return None;
+        }
         let found = self.ensure_resources(cx);
         let failed = found.iter().find_map(|availability| match availability {
             Availability::Failed(fault) => Some(fault.clone()),
@@ -48,11 +51,12 @@ impl Task {
             &self.service,
             ContainerExtras { shared, addresses, name_server },
         );
+        let volumes = plan.volumes();
         let op = cx.ops.issue(Subject::Launch(self.id().clone()), |op| Effect::Create {
             op,
             plan: Box::new(plan),
         });
-        Some(Phase::Creating { op })
+        Some(Phase::Creating { op, volumes })
     }
 
     /// Ensures that the instance's networks and volumes exist.
@@ -131,6 +135,12 @@ impl Task {
         cx.isolation_fault.is_some()
     }
 
+    /// Returns true if this node has no usable copy of its data, and sets its fault. The next create
+    /// or start clears the fault.
+    fn awaits_copy(&mut self, cx: &Context<'_>) -> bool {
+        self.copy_fault(cx.state).map(|fault| self.fault = Some(fault)).is_some()
+    }
+
     /// Returns true if its start has to wait for the lease.
     fn awaits_lease(&mut self, cx: &Context<'_>) -> bool {
         self.clear_fault(&[ErrorCode::QuorumLost]);
@@ -149,7 +159,8 @@ impl Task {
     pub(crate) fn while_created(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
         // A check that has just passed hands its start permit on.
         let owns_data = self.data_check.take_passed();
-        if cx.namespaces.host_status(self) == HostStatus::Replaced {
+        if cx.namespaces.host_status(self) == HostStatus::Replaced || self.has_stale_copy(cx.state)
+        {
             return Some(Phase::stop(AfterStop::Recreate, cx.now));
         }
         // Ids sort by replica, then generation, so a predecessor comes directly before this one.
@@ -158,6 +169,8 @@ impl Task {
             || self.record.is_stop_first(&self.service.name))
             && older.next_back().is_some_and(|other| other.replica == self.id().replica);
         if self.is_staged
+            || cx.holds.delays_start(self, cx.state)
+            || self.awaits_copy(cx)
             || self.awaits_firewall(cx)
             || self.awaits_lease(cx)
             || self.awaits_record(cx)

@@ -12,6 +12,7 @@
 mod address_allocator;
 mod adopt;
 mod bridge;
+mod copies;
 mod core;
 mod data_guard;
 mod effect;
@@ -21,6 +22,7 @@ mod failing_check;
 mod garbage_collect;
 mod graceful_stop;
 mod health;
+mod hold;
 mod input;
 mod job;
 mod labels;
@@ -43,9 +45,11 @@ mod task;
 mod template;
 
 pub use crate::core::RuntimeCore;
+pub use copies::{copy_at, copy_plan, volume_location};
 pub use effect::{
     BridgePlan, ContainerPlan, Effect, Endpoint, NetworkPlan, PlannedMount, VolumePlan,
 };
+pub use hold::{HeldRuns, HoldKind, HoldNotice, HoldRequest};
 pub use input::{
     Connections, ContainerFacts, EngineEvent, EngineFacts, EngineFault, ExecOutcome, Health, Input,
     Observation, ObservedNetwork, ObservedVolume, Processes, PullFault, PullReason,

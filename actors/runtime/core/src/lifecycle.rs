@@ -2,8 +2,10 @@
 
 use crate::address_allocator::AddressAllocator;
 use crate::bridge::BridgeConfig;
+use crate::copies::not_primary_fault;
 use crate::graceful_stop::AfterStop;
 use crate::health::HealthStatus;
+use crate::hold::Holds;
 use crate::lease::Lease;
 use crate::networks_volumes::Resources;
 use crate::operations::{Operations, Subject};
@@ -46,6 +48,7 @@ pub(crate) struct Context<'a> {
     /// Set while the firewall is not ready. No container is created or started until it is.
     pub(crate) isolation_fault: Option<Fault>,
     pub(crate) lease: Lease,
+    pub(crate) holds: &'a Holds,
     /// The instances of this node that run, or are meant to.
     pub(crate) active: BTreeSet<InstanceId>,
     /// Container names that orphans still hold.
@@ -57,6 +60,9 @@ pub(crate) struct Context<'a> {
 impl Task {
     /// Takes at most one step. Returns true if the phase changed.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> bool {
+        if cx.holds.freezes(self) {
+            return false;
+        }
         let next =
             if self.is_wanted() { self.advance_wanted(cx) } else { self.advance_retired(cx) };
         match next {
@@ -396,6 +402,9 @@ impl Task {
 pub(crate) fn engine_fault(fault: &EngineFault) -> Fault {
     if fault.op == EngineFault::MISSING_VOLUME {
         return missing_volume_fault(&fault.reason);
+    }
+    if fault.op == EngineFault::NOT_PRIMARY {
+        return not_primary_fault(&fault.reason);
     }
     let code = if fault.reason.contains("address pool") {
         ErrorCode::SubnetPoolExhausted

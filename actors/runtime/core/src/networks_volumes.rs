@@ -1,10 +1,12 @@
 //! Tracks this node's networks and volumes: creates them on first use, and replaces outdated
 //! networks.
 
+use crate::copies::copy_at;
 use crate::operations::{Operations, Subject};
 use crate::{Effect, EngineFault, Label, NetworkPlan, ObservedNetwork, ObservedVolume, VolumePlan};
 use ipnet::Ipv4Net;
 use jaco_kit_core::OpId;
+use jaco_model::NodeId;
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,6 +82,7 @@ impl Resources {
             // Anonymous volumes are labelled with a service instead of a compose key.
             if let (Some(deployment), Some(service), None) =
                 (label(Label::Deployment), label(Label::Service), label(Label::Volume))
+                && label(Label::CopyOf).is_none()
             {
                 self.anonymous.insert(volume.name.clone(), (deployment.into(), service.into()));
             }
@@ -194,7 +197,13 @@ impl Resources {
     }
 
     /// Removes the anonymous volumes of services that no longer exist. Scaling down keeps them.
-    pub(crate) fn remove_unused_anonymous(&mut self, state: &State, ops: &mut Operations) {
+    /// Copies are removed only when their own records say so.
+    pub(crate) fn remove_unused_anonymous(
+        &mut self,
+        state: &State,
+        node: &NodeId,
+        ops: &mut Operations,
+    ) {
         let is_declared = |(name, service): &ServiceKey| {
             state.current(name).is_some_and(|it| it.spec.services.contains_key(service))
         };
@@ -202,7 +211,9 @@ impl Resources {
             .anonymous
             .extract_if(.., |_, key| !is_declared(key) && state.replicas_of(key).next().is_none())
             .collect();
-        gone.iter().for_each(|(name, _)| self.remove_volume(name, ops));
+        for (name, _) in gone.iter().filter(|(name, _)| copy_at(state, name, node).is_none()) {
+            self.remove_volume(name, ops);
+        }
     }
 
     pub(crate) fn has_volume(&self, name: &str) -> bool {

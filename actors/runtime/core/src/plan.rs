@@ -1,9 +1,10 @@
 //! Builds the container, network and volume plans of an instance, with all engine names resolved.
 
 use crate::bridge::BridgeConfig;
+use crate::copies::{mount_anonymous, restored_anonymous, volume_location};
 use crate::resolv_conf::resolv_conf;
 use crate::{ContainerPlan, Endpoint, Label, NetworkPlan, PlannedMount, VolumePlan};
-use jaco_model::entity::{Instance, RevisionRecord, Slot};
+use jaco_model::entity::{Instance, RevisionRecord, Slot, VolumeCopy};
 use jaco_model::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountKind, NetworkAttachment, NetworkMode, PortMode,
     PortSpec, ServiceSpec, VolumeSpec,
@@ -51,6 +52,12 @@ pub(crate) fn container(
             && it.driver == "local"
             && it.driver_opts.contains_key("device")
     };
+    let mut mounts =
+        planned_mounts(state, instance, &record.spec, &state.task(instance, service).with_mounts());
+    let restored = restored_anonymous(state, instance, service);
+    mount_anonymous(&mut mounts, &restored);
+    let device_volumes = named.iter().filter(is_replaceable).cloned().collect();
+    let required = named.into_iter().filter(|it| it.holds_data).map(|it| it.name);
     ContainerPlan {
         instance: instance.id.clone(),
         image: instance.image.exact_name(),
@@ -61,13 +68,9 @@ pub(crate) fn container(
         is_attached: instance.run.as_ref().is_some_and(|run| run.attached),
         service: instance.service.clone(),
         labels: container_labels(cluster, state, instance, spec),
-        mounts: planned_mounts(
-            instance,
-            &record.spec,
-            &state.task(instance, service).with_mounts(),
-        ),
-        device_volumes: named.iter().filter(is_replaceable).cloned().collect(),
-        required_volumes: named.into_iter().filter(|it| it.holds_data).map(|it| it.name).collect(),
+        mounts,
+        device_volumes,
+        required_volumes: required.chain(restored.into_values()).collect(),
         endpoints,
         network_of: shared.network,
         ipc_of: shared.ipc,
@@ -126,8 +129,10 @@ pub(crate) fn volumes(
         let VolumeSpec { external, driver, driver_opts, mut labels, .. } =
             state.task(instance, service).volume(&wanted).into_owned();
         labels.extend(own_labels(cluster, &instance.deployment, Label::Volume, key));
-        let holds_data = state.expects_data(instance, &wanted);
         let name = volume_name(instance, spec, key);
+        let copy = state.primary_copy(&name, &instance.node);
+        let holds_data = copy.is_some() || state.expects_data(instance, &wanted);
+        let name = copy.map_or(name, VolumeCopy::location);
         VolumePlan { name, external, holds_data, driver, driver_opts, labels }
     };
     service.mounted_volumes().collect::<BTreeSet<_>>().into_iter().map(plan).collect()
@@ -193,18 +198,20 @@ fn container_labels(
 }
 
 fn planned_mounts(
+    state: &State,
     instance: &Instance,
     spec: &DeploymentSpec,
     container: &ContainerSpec,
 ) -> Vec<PlannedMount> {
+    let locate = |name: String| volume_location(state, &name, &instance.node).unwrap_or(name);
     let plan = |mount: &Mount| PlannedMount {
         mount: mount.clone(),
-        volume: mounted_volume(instance, spec, mount),
+        volume: mounted_volume(instance, spec, mount).map(locate),
     };
     container.mounts.iter().map(plan).collect()
 }
 
-/// The engine's name of the named volume behind a mount.
+/// The spec's name of the named volume behind a mount.
 pub(crate) fn mounted_volume(
     instance: &Instance,
     spec: &DeploymentSpec,

@@ -40,7 +40,7 @@ use std::time::Duration;
 ///
 /// A retired instance moves to `Stopping`, or to `Gone` if it has no container. In `Unseen`,
 /// `Creating` and `Starting` it first waits for the engine's response. A job passes through
-/// `Verifying` at once; see `job.rs`.
+/// `Verifying` at once; see `job.rs`. A backup can delay each transition; see `hold.rs`.
 #[derive(Clone, Debug)]
 pub(crate) enum Phase {
     /// The engine has not been observed since it came up.
@@ -64,6 +64,8 @@ pub(crate) enum Phase {
     Preparing,
     Creating {
         op: OpId,
+        /// The engine's names of the volumes in the plan.
+        volumes: Arc<BTreeSet<String>>,
     },
     /// The container is waiting to be started.
     Created,
@@ -173,6 +175,8 @@ pub(crate) struct Container {
     pub(crate) finished_at: Option<WallMs>,
     /// Address by compose key of the network.
     pub(crate) addresses: BTreeMap<String, String>,
+    /// The engine's names of the volumes that it mounts.
+    pub(crate) volumes: Arc<BTreeSet<String>>,
 }
 
 /// One instance on this node.
@@ -317,7 +321,7 @@ impl Task {
         self.instance.in_place > self.in_place_done
     }
 
-    /// The engine's names of its networks and volumes.
+    /// The engine's names of its networks, and the spec's names of its volumes.
     pub(crate) fn resource_names(&self) -> Vec<String> {
         let container = &self.service.container;
         let networks = plan::network_names(&self.record.spec, container);
@@ -363,6 +367,7 @@ impl Task {
             started_at_ms: facts.started_at_ms,
             finished_at: facts.finished_at_ms.filter(|_| !facts.running).map(WallMs),
             addresses,
+            volumes: facts.volumes.clone(),
         });
         if facts.running || self.is_job {
             self.started_at = facts.started_at_ms.map(WallMs).or(self.started_at);

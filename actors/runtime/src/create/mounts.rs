@@ -47,7 +47,8 @@ pub(super) fn mounts(t: &mut Translation, planned: &[PlannedMount]) -> Result<Mo
                 });
             }
             MountKind::Anonymous => {
-                mounts.mounts.push(EngineMount { typ: Some(MountType::VOLUME), ..plain });
+                let source = planned.volume.clone();
+                mounts.mounts.push(EngineMount { typ: Some(MountType::VOLUME), source, ..plain });
             }
             MountKind::Bind { .. } => bind(t, &mut mounts, mount, plain),
             MountKind::Tmpfs { size, mode, options } if !options.is_empty() => {
@@ -83,15 +84,17 @@ pub(super) fn mounts(t: &mut Translation, planned: &[PlannedMount]) -> Result<Mo
 }
 
 /// Names the anonymous volumes of the file and the image after replica and target, so that the next
-/// container finds them. Returns the names.
+/// container finds them. Returns the names, with those of restored ones.
 pub(super) fn name_anonymous(
     host: &mut HostConfig,
     plan: &ContainerPlan,
     spec: &ContainerSpec,
     image: &ImageDefaults,
 ) -> Vec<String> {
+    let restored = plan.mounts.iter().filter(|it| it.mount.kind == MountKind::Anonymous);
+    let restored = restored.filter_map(|it| it.volume.clone());
     if !plan.keeps_anonymous_volumes {
-        return Vec::new();
+        return restored.collect();
     }
     let targets =
         plan.mounts.iter().map(|it| &it.mount.target).chain(spec.files.iter().map(|it| &it.target));
@@ -123,7 +126,7 @@ pub(super) fn name_anonymous(
         mount.volume_options.get_or_insert_default().labels = Some(labels.clone());
         mount.source.insert(format!("jaco_{}_{}", plan.instance.replica, &digest[..12])).clone()
     };
-    anonymous.map(name).collect()
+    anonymous.map(name).chain(restored).collect()
 }
 
 /// Adds a bind mount. Only the short form supports SELinux labels and, before API 1.42, creates

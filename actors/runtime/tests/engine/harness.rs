@@ -38,8 +38,8 @@ impl Harness {
         host.import_probe(&probe_binary().unwrap(), IMAGE).unwrap();
         let (sender, inputs) = unbounded_channel();
         let files = host.run_dir().join("files");
-        let config =
-            EngineConfig { content: None, images: None, docker_host: host.docker_host(), files };
+        let (docker_host, run_dir) = (host.docker_host(), host.run_dir().to_owned());
+        let config = EngineConfig { content: None, images: None, docker_host, files, run_dir };
         let driver = DriverHandle::spawn(config, &ClusterId::new(CLUSTER), move |input| {
             // The receiver is dropped first when a test ends.
             let _gone = sender.send(input);
@@ -129,7 +129,11 @@ impl Harness {
         }
     }
 
-    async fn wait<T>(&mut self, what: &str, mut pick: impl FnMut(&Input) -> Option<T>) -> T {
+    pub(crate) async fn wait<T>(
+        &mut self,
+        what: &str,
+        mut pick: impl FnMut(&Input) -> Option<T>,
+    ) -> T {
         if let Some(found) = self.early.iter().position(|input| pick(input).is_some()) {
             let input = self.early.remove(found);
             return pick(&input).unwrap();
@@ -168,6 +172,7 @@ fn op_of(input: &Input) -> Option<OpId> {
         | Input::Isolation(_)
         | Input::Client { .. }
         | Input::InputCut(_)
+        | Input::Hold { .. }
         | Input::Mtu(_)
         | Input::DiskSampled { .. }
         | Input::Condition(..)

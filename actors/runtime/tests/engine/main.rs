@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test helper fails by panicking")]
 
 mod harness;
+mod hold;
 mod host_paths;
 mod image;
 mod incomplete_image;

@@ -36,6 +36,7 @@ impl Prober {
             images: None,
             docker_host: "unix:///nonexistent".to_owned(),
             files: "/nonexistent".into(),
+            run_dir: "/nonexistent".into(),
         };
         let driver = DriverHandle::spawn(config, &ClusterId::new(CLUSTER), move |input| {
             let _gone = sender.send(input);

@@ -1,9 +1,10 @@
-//! Reconciles the tasks with a new state or a new observation of the engine.
+//! Reconciles the tasks with a new state or a new observation of the engine, and removes what is
+//! left over.
 
 use super::RuntimeCore;
 use crate::restart_policy::RestartState;
 use crate::task::{Phase, Task};
-use crate::{ContainerFacts, Observation, Processes};
+use crate::{ContainerFacts, Observation, Processes, garbage_collect};
 use jaco_kit_core::{Now, OpId};
 use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
@@ -109,6 +110,24 @@ impl RuntimeCore {
         let orphans = orphans.iter().filter(listed).copied();
         self.orphans.add(orphans, &self.settings, self.seed);
         self.needs_gc = true;
+    }
+
+    /// Removes unused networks and volumes.
+    pub(super) fn collect_garbage(&mut self, state: &State) {
+        if self.may_be_stale || !std::mem::take(&mut self.needs_gc) || !self.orphans.is_empty() {
+            return;
+        }
+        let needed = garbage_collect::needed_networks(
+            &self.tasks,
+            state,
+            &self.host.node,
+            &self.resources.planned_networks(),
+        );
+        self.resources.remove_unused_networks(&needed, &mut self.ops);
+        self.resources.remove_unused_anonymous(state, &self.host.node, &mut self.ops);
+        for name in garbage_collect::unwanted_volumes(&self.tasks, state, &self.host.node) {
+            self.resources.remove_volume(&name, &mut self.ops);
+        }
     }
 
     /// Updates the tasks from the kernel's process table while the engine is down.

@@ -119,6 +119,7 @@ impl FakeEngine {
             Some(DataMount { real: source.clone(), source, target })
         };
         container.mounts = plan.mounts.iter().filter_map(mount).collect();
+        container.facts.volumes = plan.volumes();
         container.has_check = service.container.healthcheck.is_some();
 
         if service.name.as_str() == "slow" {
@@ -129,7 +130,10 @@ impl FakeEngine {
         let is_kept = |it: &&PlannedMount| {
             plan.keeps_anonymous_volumes && it.mount.kind == MountKind::Anonymous
         };
-        let name = |it: &PlannedMount| format!("{}{}", plan.instance.replica, it.mount.target);
+        let name = |it: &PlannedMount| {
+            let own = || format!("{}{}", plan.instance.replica, it.mount.target);
+            it.volume.clone().unwrap_or_else(own)
+        };
         let anonymous: Vec<_> = plan.mounts.iter().filter(is_kept).map(name).collect();
         container.facts.has_anonymous_volumes = !anonymous.is_empty();
         Ok((id, anonymous))

@@ -1,8 +1,8 @@
 //! Golden scripts: `tests/testdata/*.txt` holds commands, `----`, and the core's effects.
 //! `UPDATE_GOLDEN=1` rewrites the outputs. Every operation takes 10 ms.
 
-use crate::fixture;
 use crate::world::World;
+use crate::{backups, fixture};
 use jaco_fixtures::golden;
 use jaco_kit_core::Core;
 use jaco_model::command::{Command, NewRun, RestartTarget, RunChange, RunStep, Step};
@@ -199,6 +199,8 @@ impl Script {
             ("start", [service, options @ ..]) => self.start_run(service, options),
             ("client", [id, word]) => world
                 .deliver(Input::Client { instance: instance(id), is_waiting: *word == "waits" }),
+            ("hold", words) => backups::hold(world, words),
+            ("copy", words) => backups::copy(world, words),
             ("cut", [id]) => world.deliver(Input::InputCut(instance(id))),
             ("cancel", [id]) => {
                 let run = world.state.run_of(&world.state.instances[&instance(id)]);
@@ -342,6 +344,11 @@ impl Script {
                 if let Some(event) = world.engine.set_health(&container, health) {
                     world.emit_event(&container, event);
                 }
+            }
+            ("streak", [count], Some(container)) => {
+                let found = world.engine.containers.get_mut(&container).expect("it is there");
+                found.facts.health = Health::Unhealthy;
+                found.facts.failing_streak = count.parse().expect("a number");
             }
             ("ours", [hash], _) => {
                 let id = world.engine.add(&instance(id), hash, true);

@@ -25,6 +25,7 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
                 };
             format!("seated{}", addresses.iter().map(format_entry).collect::<String>())
         }
+        Effect::NotifyHolder { notice, .. } => format!("hold: {notice:?}"),
         Effect::Propose { command, .. } => return command_lines(now, command),
         Effect::Pull { instance, image, .. } => format!("pull {instance} {}", image.reference),
         Effect::EnsureNetwork { plan, .. } => format!("ensure network {}", plan.name),
@@ -56,10 +57,17 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
     vec![stamped(now, &text)]
 }
 
-/// Formats the addresses and `resolv.conf` of a plan.
+/// Formats the addresses, the copies and the `resolv.conf` of a plan.
 fn placed(plan: &ContainerPlan) -> String {
     let addresses = plan.endpoints.iter().filter_map(|endpoint| endpoint.address);
     let mut text: String = addresses.map(|address| format!(" at {address}")).collect();
+    for planned in &plan.mounts {
+        let copy = planned.volume.as_ref().filter(|name| name.contains(".c"));
+        if let Some(name) = copy {
+            assert!(plan.required_volumes.contains(name), "{name} could be created empty");
+            text.push_str(&format!(" with {name}:{}", planned.mount.target));
+        }
+    }
     if let Some(file) = &plan.resolv_conf {
         text.push_str(&format!(" resolv.conf {file:?}"));
     }

@@ -361,8 +361,9 @@ impl World {
         let (mut event, mut is_late) = (None, false);
         let (op, result) = match effect {
             Effect::Start { op, container, .. } => {
-                let mut failures = [("start", "no such file"), ("connect", "refused")].into_iter();
-                let error = failures.find(|(op, _)| self.fails(op));
+                let failures =
+                    [("start", "no such file"), ("connect", "refused"), ("marker", "old")];
+                let error = failures.into_iter().find(|(op, _)| self.fails(op));
                 let error = error.map(|(op, reason)| retryable_error(op, reason));
                 let started = match error {
                     Some(fault) => Err(fault),

@@ -1,0 +1,170 @@
+//! Maps the volumes of a spec to their copies in the engine, once a restore has made some.
+//!
+//! The state, the reports and the spec hash keep the name of the spec. Only plans have a copy's.
+//!
+//! Tested by `tests/testdata/45_copies.txt`.
+
+use crate::task::Task;
+use crate::{EngineFault, Label, PlannedMount, VolumePlan};
+use jaco_model::entity::{CopyKey, Instance, PartKind, Role, VolumeCopy};
+use jaco_model::spec::{Mount, MountKind, ServiceSpec, VolumeSpec};
+use jaco_model::template;
+use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_state::State;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// Returns the engine's name of the volume that has the data of `name` on `node`. Returns `None` if
+/// the node has only a replaced original.
+pub fn volume_location(state: &State, name: &str, node: &NodeId) -> Option<String> {
+    if let Some(primary) = state.primary_copy(name, node) {
+        return Some(primary.location());
+    }
+    let original = CopyKey { name: name.to_owned(), node: node.clone(), number: 0 };
+    (!state.volume_copies.contains_key(&original)).then_some(original.name)
+}
+
+/// Returns the copy that a volume of the engine is.
+pub fn copy_at<'a>(state: &'a State, location: &str, node: &NodeId) -> Option<&'a VolumeCopy> {
+    let mut copies = state.volume_copies.values().map(AsRef::as_ref);
+    copies.find(|copy: &&VolumeCopy| copy.key.node == *node && copy.location() == location)
+}
+
+/// Plans the volume of a copy as the current revision would create the original. Returns `None` for
+/// a host directory, and if that revision lacks the volume.
+pub fn copy_plan(state: &State, copy: &VolumeCopy) -> Option<VolumePlan> {
+    let (deployment, part) = (&copy.group.deployment, &copy.part);
+    let (wanted, owner) = match &part.kind {
+        _ if copy.is_folder() => return None,
+        PartKind::Folder => return None,
+        PartKind::Anonymous => {
+            let wanted = VolumeSpec { driver: "local".to_owned(), ..VolumeSpec::default() };
+            (wanted, Label::Service.entry(&part.service))
+        }
+        PartKind::Volume(key) => {
+            let spec = &state.current(deployment)?.spec;
+            let task = template::Task {
+                deployment,
+                service: spec.services.get(&part.service)?,
+                slot: &copy.group.slot,
+                node: state.nodes.get(&copy.key.node).map(AsRef::as_ref),
+                instance: None,
+            };
+            (task.volume(spec.volumes.get(key)?).into_owned(), Label::Volume.entry(key))
+        }
+    };
+    let VolumeSpec { driver, driver_opts, mut labels, .. } = wanted;
+    labels.extend([
+        Label::ClusterId.entry(&state.cluster.as_ref()?.cluster_id),
+        Label::Deployment.entry(deployment),
+        Label::CopyOf.entry(&copy.key.name),
+        owner,
+    ]);
+    let name = copy.location();
+    Some(VolumePlan { name, external: false, holds_data: false, driver, driver_opts, labels })
+}
+
+/// Returns the slot's restored anonymous volumes by their paths, but none at a path where the
+/// service now mounts something else.
+pub(crate) fn restored_anonymous(
+    state: &State,
+    instance: &Instance,
+    service: &ServiceSpec,
+) -> BTreeMap<String, String> {
+    let restored = state.restored_anonymous(&instance.id.replica, &instance.node);
+    if restored.is_empty() {
+        return BTreeMap::new();
+    }
+    let container = state.task(instance, service).with_mounts();
+    let others = container.mounts.iter().filter(|it| it.kind != MountKind::Anonymous);
+    let taken = others.map(|it| &it.target).chain(container.files.iter().map(|it| &it.target));
+    let taken: Vec<&Path> = taken.map(Path::new).collect();
+    let free = restored.into_iter().filter(|it| !taken.contains(&Path::new(&it.part.target)));
+    free.map(|it| (it.part.target.clone(), it.location())).collect()
+}
+
+/// Adds restored anonymous volumes to a container's mounts. Those of the image have no mount yet.
+pub(crate) fn mount_anonymous(mounts: &mut Vec<PlannedMount>, restored: &BTreeMap<String, String>) {
+    for (target, name) in restored {
+        let volume = Some(name.clone());
+        match mounts.iter_mut().find(|it| Path::new(&it.mount.target) == Path::new(target)) {
+            Some(planned) => planned.volume = volume,
+            None => {
+                let (kind, target) = (MountKind::Anonymous, target.clone());
+                mounts
+                    .push(PlannedMount { mount: Mount { kind, target, read_only: false }, volume });
+            }
+        }
+    }
+}
+
+/// Returns the fault of a container that would mount a copy which is not the primary.
+pub(crate) fn not_primary_fault(reason: &str) -> Fault {
+    let hint = "see `jaco volume ls`; `jaco volume restore` fills a new copy from a backup";
+    Fault::new(ErrorCode::VolumeWaiting, reason).with("hint", hint)
+}
+
+impl Task {
+    /// Returns the reason why its data must not be mounted on this node now.
+    pub(crate) fn copy_fault(&self, state: &State) -> Option<Fault> {
+        if state.volume_copies.is_empty() {
+            return None;
+        }
+        let node = &self.instance.node;
+        let is_replaced = |name: &String| volume_location(state, name, node).is_none();
+        if let Some(name) = self.volume_names().find(is_replaced) {
+            let reason = format!("a restore has replaced this node's copy of volume {name}");
+            let hint = format!(
+                "`jaco volume restore` fills a new copy; to start empty, remove the old data with \
+                 `jaco volume rm {name} --copy 0`"
+            );
+            return Some(Fault::new(ErrorCode::VolumeWaiting, reason).with("hint", hint));
+        }
+        // A directory has its new content only once the node has renamed it.
+        let unfinished = state.volume_copies.values().find(|copy| {
+            (copy.key.node == *node && copy.role == Role::Primary && !copy.is_marked)
+                && copy.group.deployment == self.instance.deployment
+                && self.uses(copy)
+        })?;
+        let message = format!("waiting for the restore of {} to finish", unfinished.key.name);
+        Some(Fault::new(ErrorCode::VolumeWaiting, message))
+    }
+
+    /// Returns true if its container mounts other copies than a new one would.
+    pub(crate) fn has_stale_copy(&self, state: &State) -> bool {
+        let Some(container) = &self.container else { return false };
+        let node = &self.instance.node;
+        let named = self.volume_names().filter_map(|name| state.primary_copy(&name, node));
+        let anonymous = restored_anonymous(state, &self.instance, &self.service).into_values();
+        let mut wanted = named.map(VolumeCopy::location).chain(anonymous);
+        let is_replaced =
+            |name: &String| copy_at(state, name, node).is_some_and(|it| it.role != Role::Primary);
+        wanted.any(|name| !container.volumes.contains(&name))
+            || container.volumes.iter().any(is_replaced)
+    }
+
+    /// Gives a missing copy the name by which users and the state refer to its volume.
+    pub(crate) fn with_volume_name(&self, mut fault: EngineFault, state: &State) -> EngineFault {
+        if fault.op == EngineFault::MISSING_VOLUME
+            && let Some(copy) = copy_at(state, &fault.reason, &self.instance.node)
+        {
+            fault.reason.clone_from(&copy.key.name);
+        }
+        fault
+    }
+
+    fn uses(&self, copy: &VolumeCopy) -> bool {
+        let is_own_part =
+            copy.part.service == self.instance.service && copy.group.slot == self.instance.slot;
+        is_own_part
+            || self.volume_names().any(|name| name == copy.key.name)
+            || self.data_user().mounts().iter().any(|it| it.source == copy.key.name)
+    }
+
+    fn volume_names(&self) -> impl Iterator<Item = String> {
+        let volumes = self.service.mounted_volumes();
+        volumes.filter_map(|key| {
+            Some(self.record.spec.volumes.get(key)?.name_for(&self.instance.slot))
+        })
+    }
+}

@@ -1,0 +1,56 @@
+//! The commands of golden scripts for holds and for copies of volumes.
+
+use crate::fixture::{DEPLOYMENT, NODE};
+use crate::world::World;
+use jaco_model::entity::{CopyKey, GroupKey, Part, PartKind, Role, Slot, VolumeCopy};
+use jaco_model::{NodeId, ReplicaId, WallMs};
+use jaco_runtime_core::{HoldKind, HoldRequest, Input};
+use std::sync::Arc;
+
+/// Acts as the driver of the one hold, whose data is the volume `pg`.
+pub(crate) fn hold(world: &mut World, words: &[&str]) {
+    let request = match words {
+        ["reserve", kind, replicas @ ..] => HoldRequest::Reserve {
+            kind: if *kind == "stop" { HoldKind::Stop } else { HoldKind::Pause },
+            replicas: replicas.iter().map(|it| ReplicaId::from(*it)).collect(),
+            sources: vec!["jaco_shop_pg".to_owned()],
+        },
+        ["stop"] => HoldRequest::Stop,
+        ["release"] => HoldRequest::Release,
+        ["recover", container] => {
+            let started_at_ms = world.engine.containers[*container].facts.started_at_ms;
+            HoldRequest::Recover([((*container).to_owned(), started_at_ms)].into())
+        }
+        other => panic!("unknown hold command {other:?}"),
+    };
+    world.deliver(Input::Hold { hold: 1, request });
+}
+
+/// Records a copy: `NAME NUMBER ROLE`, then `unmarked` or the target of an anonymous volume.
+pub(crate) fn copy(world: &mut World, words: &[&str]) {
+    let [name, number, role, rest @ ..] = words else { panic!("too few words: {words:?}") };
+    let number = number.parse().expect("a number");
+    let key = CopyKey { name: (*name).to_owned(), node: NodeId::from(NODE), number };
+    let roles = [Role::Primary, Role::Filling, Role::Retired, Role::Removing];
+    let (kind, target) = match rest {
+        [target] if target.starts_with('/') => (PartKind::Anonymous, *target),
+        _ => (PartKind::Volume("pg".to_owned()), "/data"),
+    };
+    let copy = VolumeCopy {
+        key: key.clone(),
+        group: GroupKey {
+            deployment: DEPLOYMENT.into(),
+            service: "db".into(),
+            slot: Slot::Index(0),
+        },
+        part: Part { kind, service: "db".into(), target: target.to_owned() },
+        role: roles.into_iter().find(|it| it.as_str() == *role).expect("a role"),
+        epoch: 1,
+        data_as_of: WallMs(0),
+        changed_at: WallMs(0),
+        is_marked: rest != ["unmarked"],
+    };
+    world.engine.volumes.entry(copy.location()).or_default();
+    world.state.volume_copies.insert(key, Arc::new(copy));
+    world.deliver(Input::StateChanged(Arc::new(world.state.clone())));
+}

@@ -1,0 +1,113 @@
+//! A command in a replica whose standard output is data: a dump, a tar, or a hook of a backup.
+
+use crate::driver::{DriverHandle, engine_unavailable};
+use crate::error::last_512;
+use crate::process::{NotStarted, Process, ProcessSpec};
+use bytes::Bytes;
+use jaco_kit::task;
+use jaco_model::entity::Instance;
+use jaco_model::{ErrorCode, Fault};
+use tokio::sync::mpsc;
+
+/// Chunks that wait for the reader, each of about 128 KiB.
+const QUEUED_MAX: usize = 4;
+/// Standard error that is kept while the command runs.
+const STDERR_MAX: usize = 4096;
+
+type Item = Result<Option<Bytes>, Fault>;
+
+/// The output of a running command. Dropping it kills the command.
+#[derive(Debug)]
+pub struct CommandOutput {
+    items: mpsc::Receiver<Item>,
+    end: Option<Item>,
+    _task: task::AbortOnDrop,
+}
+
+impl CommandOutput {
+    /// Returns the next bytes of standard output, never empty ones. The command waits while they are
+    /// not taken. `None` follows only the whole output and exit code 0. Cancel safe.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
+        if let Some(end) = &self.end {
+            return end.clone();
+        }
+        let lost = || Err(Fault::new(ErrorCode::Internal, "the output of a command was lost"));
+        match self.items.recv().await.unwrap_or_else(lost) {
+            Ok(Some(bytes)) => Ok(Some(bytes)),
+            end => self.end.insert(end).clone(),
+        }
+    }
+}
+
+impl DriverHandle {
+    /// Runs a command in the instance's running container, without input.
+    pub async fn run_for_output(
+        &self,
+        instance: &Instance,
+        command: &[String],
+        user: Option<&str>,
+    ) -> Result<CommandOutput, Fault> {
+        // Arguments may contain a password, so faults name only the program.
+        let program = command.first().map_or("", String::as_str);
+        let subject = format!("`{program}` in {}", instance.id.replica);
+        let not_started = |reason: &str| failed(format!("cannot run {subject}: {reason}"));
+        let engine = self.engine().ok_or_else(engine_unavailable)?;
+        let found = engine.inspect(&instance.id.to_string()).await;
+        let found = found.map_err(|it| not_started(&it.reason))?;
+        let found = found.filter(|it| it.running && it.instance.as_ref() == Some(&instance.id));
+        let container = found.ok_or_else(|| not_started("its container is not running"))?.id;
+        engine.until_unlocked(&container).await;
+        let (command, user) = (command.to_vec(), user.map(str::to_owned));
+        let spec = ProcessSpec { command, user, ..ProcessSpec::default() };
+        let process = engine.start_process(&container, spec).await.map_err(|it| match it {
+            NotStarted::Missing => not_started("the program does not exist in its image"),
+            NotStarted::NotExecutable => not_started("the program is not executable"),
+            NotStarted::Engine(fault) => not_started(&fault.reason),
+        })?;
+        let (sender, items) = mpsc::channel(QUEUED_MAX);
+        // A task of its own, because the engine drops the last output unless it is taken in time.
+        let pump = tokio::spawn(task::connection(async move {
+            let end = pass_output(&process, &sender).await;
+            let end =
+                end.map_err(|it| Fault { message: format!("{subject} {}", it.message), ..it });
+            // Nobody needs the end once the reader is gone.
+            let _ = sender.send(end.map(|()| None)).await;
+        }));
+        Ok(CommandOutput { items, end: None, _task: task::AbortOnDrop::of(&pump) })
+    }
+}
+
+/// Passes on standard output. The message of a fault lacks its subject.
+async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(), Fault> {
+    process.end_input().await;
+    let mut stderr = Vec::new();
+    while let Some((is_stderr, bytes)) = process.read().await {
+        if is_stderr {
+            stderr.extend(bytes);
+            stderr.drain(..stderr.len().saturating_sub(STDERR_MAX));
+        } else if !bytes.is_empty() {
+            tokio::select! {
+                biased;
+                sent = sender.send(Ok(Some(bytes.into()))) => {
+                    sent.map_err(|_| failed("has lost its reader".to_owned()))?;
+                }
+                never = process.keep_output() => match never {},
+            }
+        }
+    }
+    let code = process.exit_code().await;
+    match code.map_err(|it| failed(format!("has no result: {}", it.reason)))? {
+        0 if process.is_output_cut().await => Err(failed("has lost a part of its output".into())),
+        0 => Ok(()),
+        code => {
+            // On one line, and without escape sequences for a terminal.
+            let text = last_512(&String::from_utf8_lossy(&stderr)).replace(char::is_control, " ");
+            let separator = if text.is_empty() { "" } else { ": " };
+            Err(failed(format!("exited with code {code}{separator}{text}")).with("exit_code", code))
+        }
+    }
+}
+
+fn failed(message: String) -> Fault {
+    Fault::new(ErrorCode::BackupFailed, message)
+}

@@ -1,0 +1,123 @@
+//! The volumes of copies: their creation, and the check of their markers before they are mounted.
+//!
+//! A marker outranks the state, which an old cluster backup or a long absence may have set back.
+
+use crate::engine::Engine;
+use crate::error::{fault, is_not_found};
+use bollard::models::MountPoint;
+use jaco_model::entity::{Marker, Role, VolumeCopy};
+use jaco_model::{ErrorCode, Fault};
+use jaco_runtime_core::{EngineFault, copy_plan};
+use jaco_state::State;
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
+
+impl Engine {
+    /// Creates the empty volume of a copy, with the labels, the driver and the options that the
+    /// current revision gives the original.
+    ///
+    /// # Errors
+    /// Fails if the name is taken: the volume may have data that the state does not record.
+    pub async fn create_copy(&self, state: &State, copy: &VolumeCopy) -> Result<(), Fault> {
+        let name = copy.location();
+        let failed = |reason: &str| {
+            Fault::new(ErrorCode::RestoreFailed, format!("cannot create volume {name}: {reason}"))
+        };
+        let plan = copy_plan(state, copy);
+        let plan = plan.ok_or_else(|| failed("the deployment no longer has such a volume"))?;
+        if plan.driver_opts.contains_key("device") {
+            let hint = "write the backup to a file with `--output`, and unpack it on the device";
+            return Err(failed("it would share the device of the volume in use").with("hint", hint));
+        }
+        match self.query_client().inspect_volume(&name).await {
+            Ok(_) => {
+                let hint =
+                    format!("if its data is not needed, run `docker volume rm {name}` there");
+                Err(failed("it exists on its node").with("hint", hint))
+            }
+            Err(error) if is_not_found(&error) => {
+                self.create_volume(&plan).await.map_err(|it| failed(&it.reason))
+            }
+            Err(error) => Err(failed(&fault("inspect volume", &error).reason)),
+        }
+    }
+
+    /// Fails if one of the volumes has a marker that is not `primary`.
+    pub async fn require_primaries(&self, names: BTreeSet<String>) -> Result<(), EngineFault> {
+        for name in &names {
+            match self.query_client().inspect_volume(name).await {
+                Ok(found) => require_primary(name, &found.mountpoint).await?,
+                Err(error) if is_not_found(&error) => {}
+                Err(error) => return Err(fault("inspect volume", &error)),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Like [`Engine::require_primaries`], for the mounts of a container.
+pub(crate) async fn require_primary_mounts(mounts: &[MountPoint]) -> Result<(), EngineFault> {
+    for mount in mounts {
+        if let (Some(name), Some(directory)) = (&mount.name, &mount.source) {
+            require_primary(name, directory).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn require_primary(name: &str, directory: &str) -> Result<(), EngineFault> {
+    let reason = match marked_role(directory).await {
+        Ok(None | Some(Role::Primary)) => return Ok(()),
+        Ok(Some(role)) => format!(
+            "volume {name} is marked as a {} copy, so it does not have the current data",
+            role.as_str()
+        ),
+        Err(error) => format!("cannot read the role of volume {name}: {error}"),
+    };
+    Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true })
+}
+
+/// Reads the marker beside the directory of a volume.
+async fn marked_role(directory: &str) -> Result<Option<Role>, String> {
+    let directory = Path::new(directory);
+    if !directory.ends_with("_data") {
+        return Ok(None);
+    }
+    let file = directory.with_file_name(Marker::FILE);
+    let marker = match tokio::fs::read(&file).await {
+        Ok(bytes) => serde_json::from_slice::<Marker>(&bytes).map_err(|it| it.to_string()),
+        // An original has no marker, and a daemon without its capabilities still runs services.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+            return Ok(None);
+        }
+        Err(error) => Err(error.to_string()),
+    };
+    marker.map(|it| Some(it.role)).map_err(|error| format!("{}: {error}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_an_unmarked_or_primary_volume_may_be_mounted() {
+        let volume = tempfile::tempdir().unwrap();
+        let data = volume.path().join("_data").display().to_string();
+        require_primary("db", &data).await.unwrap();
+        for (marker, refusal) in [
+            (r#"{"role":"primary","epoch":1}"#, None),
+            (r#"{"role":"retired","epoch":1}"#, Some("marked as a retired copy")),
+            (r#"{"role":"filling","epoch":0}"#, Some("marked as a filling copy")),
+            (r#"{"role":"of a later release","epoch":1}"#, Some("cannot read the role")),
+            ("", Some("cannot read the role")),
+        ] {
+            std::fs::write(volume.path().join(Marker::FILE), marker).unwrap();
+            match (require_primary("db", &data).await, refusal) {
+                (Ok(()), None) => {}
+                (Err(fault), Some(text)) => assert!(fault.reason.contains(text), "{fault:?}"),
+                other => panic!("{marker}: {other:?}"),
+            }
+        }
+    }
+}
