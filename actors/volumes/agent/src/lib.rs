@@ -1,1 +1,22 @@
 //! The volume agent: points of volumes, and restic repositories.
+//!
+//! It is the only process of a container without a network, a log or a writable root, and performs
+//! one task for its daemon.
+
+#![deny(unsafe_code)]
+
+mod backend;
+mod backup;
+mod change;
+mod daemon;
+mod entry;
+mod export;
+mod list;
+mod point;
+mod repository;
+mod restore;
+mod retention;
+mod serve;
+mod snapshot;
+
+pub use entry::{perform, run};

@@ -1,0 +1,122 @@
+//! Marks, renames and removes copies. Each change is on the disk before the next one begins.
+
+use jaco_agent_protocol::CopyAction;
+use jaco_model::entity::Marker;
+use jaco_model::{ErrorCode, Fault};
+use rustix::fs::{AtFlags, Dir, Mode, OFlags, openat, unlinkat};
+use rustix::io::Errno;
+use std::ffi::{CStr, CString};
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+pub(crate) fn run(actions: &[CopyAction]) -> Result<(), Fault> {
+    for (index, action) in actions.iter().enumerate() {
+        let (verb, path, done) = match action {
+            CopyAction::Mark { file, marker } => ("write", file, mark(file, marker)),
+            CopyAction::Rename { from, to } => {
+                ("rename", from, rename(from, to, &actions[index..]))
+            }
+            CopyAction::Remove(path) => ("remove", path, remove(path)),
+        };
+        done.map_err(|error| {
+            let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+            let code = if is_full { ErrorCode::NoSpace } else { ErrorCode::StorageFailed };
+            Fault::new(code, format!("cannot {verb} {path:?}: {error}"))
+        })?;
+    }
+    Ok(())
+}
+
+fn mark(file: &Path, marker: &Marker) -> io::Result<()> {
+    let for_all = |path: &Path| fs::set_permissions(path, Permissions::from_mode(0o644));
+    jaco_kit::write_atomic_with(file, &serde_json::to_vec(marker)?, for_all)
+}
+
+fn rename(from: &Path, to: &Path, later: &[CopyAction]) -> io::Result<()> {
+    if is_present(from)? && !is_present(to)? && !is_replaced(from, later)? {
+        fs::rename(from, to)?;
+    }
+    // An earlier agent may have ended between its rename and its sync.
+    sync_parent(from).and_then(|()| sync_parent(to))
+}
+
+/// Returns true if a later action has already moved another copy to `path`. Repeating the task would
+/// otherwise move that copy away, if there was nothing to move away the first time.
+fn is_replaced(path: &Path, later: &[CopyAction]) -> io::Result<bool> {
+    let source = later.iter().find_map(|action| match action {
+        CopyAction::Rename { from, to } if to == path => Some(from),
+        _ => None,
+    });
+    source.map_or(Ok(false), |source| Ok(!is_present(source)?))
+}
+
+fn is_present(path: &Path) -> io::Result<bool> {
+    Ok(unless_absent(path.symlink_metadata())?.is_some())
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    open_parent(path)?.map_or(Ok(()), |parent| parent.sync_all())
+}
+
+fn open_parent(path: &Path) -> io::Result<Option<File>> {
+    unless_absent(File::open(path.parent().ok_or(ErrorKind::InvalidInput)?))
+}
+
+fn unless_absent<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// A directory, and the names in it that are still to be removed.
+struct Level {
+    directory: OwnedFd,
+    names: Vec<CString>,
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    let name = CString::new(path.file_name().ok_or(ErrorKind::InvalidInput)?.as_bytes())?;
+    let Some(parent) = open_parent(path)? else { return Ok(()) };
+    let mut levels = vec![Level { directory: parent.try_clone()?.into(), names: vec![name] }];
+    while let Some(level) = levels.last_mut() {
+        let Some(name) = level.names.last() else {
+            levels.pop();
+            continue;
+        };
+        match remove_or_open(level.directory.as_fd(), name)? {
+            Some(inner) => levels.push(inner),
+            None => drop(level.names.pop()),
+        }
+    }
+    parent.sync_all()
+}
+
+/// Removes an entry, or opens it if it is a directory that is not empty.
+fn remove_or_open(parent: BorrowedFd<'_>, name: &CStr) -> io::Result<Option<Level>> {
+    let removed = match unlinkat(parent, name, AtFlags::empty()) {
+        Err(Errno::ISDIR) => unlinkat(parent, name, AtFlags::REMOVEDIR),
+        other => other,
+    };
+    match removed {
+        Ok(()) | Err(Errno::NOENT) => return Ok(None),
+        Err(Errno::NOTEMPTY | Errno::EXIST) => {}
+        // Linux checks this before the contents. Device numbers would not reveal a bind mount.
+        Err(Errno::BUSY) => return Err(io::Error::other(format!("unmount {name:?} first"))),
+        Err(error) => return Err(error.into()),
+    }
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let directory = openat(parent, name, flags, Mode::empty())?;
+    let names = Dir::read_from(&directory)?.map(|entry| Ok(entry?.file_name().to_owned()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.retain(|name| ![c".", c".."].contains(&name.as_c_str()));
+    // A file system that hides entries would otherwise make this an endless loop.
+    if names.is_empty() {
+        return Err(Errno::NOTEMPTY.into());
+    }
+    Ok(Some(Level { directory, names }))
+}

@@ -1,0 +1,80 @@
+//! The agent's connections to its daemon.
+
+use jaco_agent_protocol::{Answer, Lengths, Reply, Request, encode};
+use jaco_model::{ErrorCode, Fault};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// A pool of connections. Calls from several threads do not wait for each other.
+#[derive(Clone, Debug)]
+pub(crate) struct Daemon {
+    socket: PathBuf,
+    idle: Arc<Mutex<Vec<Connection>>>,
+}
+
+impl Daemon {
+    pub(crate) fn at(socket: &Path) -> Daemon {
+        Daemon { socket: socket.to_owned(), idle: Arc::default() }
+    }
+
+    /// Sends a request with the pieces of its payload, and returns the answer with its payload.
+    pub(crate) fn call(
+        &self,
+        request: &Request,
+        payload: &[&[u8]],
+    ) -> Result<(Answer, Vec<u8>), Fault> {
+        let idle = self.idle().pop();
+        let connection = idle.map_or_else(|| self.connect(), Ok)?;
+        connection.send(request, payload)?;
+        let (reply, payload) = connection.receive::<Reply>()?;
+        self.idle().push(connection);
+        Ok((reply?, payload))
+    }
+
+    /// Opens a connection outside the pool.
+    pub(crate) fn connect(&self) -> Result<Connection, Fault> {
+        UnixStream::connect(&self.socket).map(Connection).map_err(lost)
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One connection. It is useless after an error.
+#[derive(Debug)]
+pub(crate) struct Connection(UnixStream);
+
+impl Connection {
+    pub(crate) fn send(&self, message: &impl Serialize, payload: &[&[u8]]) -> Result<(), Fault> {
+        let start = encode(message, payload.iter().map(|it| it.len()).sum()).map_err(lost)?;
+        let mut pieces = std::iter::once(start.as_slice()).chain(payload.iter().copied());
+        pieces.try_for_each(|piece| (&self.0).write_all(piece)).map_err(lost)
+    }
+
+    /// Waits for a frame, and returns its message and its payload.
+    pub(crate) fn receive<T: DeserializeOwned>(&self) -> Result<(T, Vec<u8>), Fault> {
+        let mut start = [0; 8];
+        (&self.0).read_exact(&mut start).map_err(lost)?;
+        let lengths = Lengths::decode(start).map_err(lost)?;
+        let (message, payload) = (self.read(lengths.message)?, self.read(lengths.payload)?);
+        // The parser's error could quote the password.
+        let message = serde_json::from_slice(&message)
+            .map_err(|_| lost(io::Error::other("a message is not valid")))?;
+        Ok((message, payload))
+    }
+
+    fn read(&self, length: usize) -> Result<Vec<u8>, Fault> {
+        let mut bytes = vec![0; length];
+        (&self.0).read_exact(&mut bytes).map_err(lost)?;
+        Ok(bytes)
+    }
+}
+
+fn lost(error: io::Error) -> Fault {
+    Fault::new(ErrorCode::Internal, format!("the volume agent cannot reach its daemon: {error}"))
+}

@@ -1,0 +1,101 @@
+//! The life of an agent: it fetches its task, performs it on another thread, and sends the result.
+//!
+//! Meanwhile the first thread waits on the first connection. So the agent ends as soon as its daemon
+//! does, whatever the task is blocked on.
+
+use crate::daemon::{Connection, Daemon};
+use crate::{backup, change, export, list, restore, serve};
+use jaco_agent_protocol::{Answer, Outcome, Reply, Request, Task};
+use jaco_kit::Branch;
+use jaco_model::{ErrorCode, Fault};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Runs the agent as a process. It succeeds if the daemon has the task's result, good or bad.
+pub fn run(socket: &Path) -> ExitCode {
+    // Each level of a deep directory takes a descriptor.
+    let limit = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    let ended = Agent::connect(socket).and_then(|agent| {
+        // The other threads of rustic_core could wait forever for one that has panicked.
+        let reporter = Arc::clone(&agent);
+        std::panic::set_hook(Box::new(move |panic| {
+            reporter.finish(Err(defect(&panic.to_string().replace('\n', " "))));
+        }));
+        agent.work()
+    });
+    if ended.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Like [`run`], inside another program.
+///
+/// # Errors
+/// Fails if the daemon has not received the result. The task may then still be running.
+pub fn perform(socket: &Path) -> Result<(), Fault> {
+    Agent::connect(socket)?.work()
+}
+
+struct Agent {
+    daemon: Daemon,
+    first: Connection,
+    has_finished: AtomicBool,
+}
+
+impl Agent {
+    fn connect(socket: &Path) -> Result<Arc<Agent>, Fault> {
+        let daemon = Daemon::at(socket);
+        let first = daemon.connect()?;
+        Ok(Arc::new(Agent { daemon, first, has_finished: AtomicBool::new(false) }))
+    }
+
+    fn work(self: Arc<Self>) -> Result<(), Fault> {
+        self.first.send(&Request::Task, &[])?;
+        let Answer::Task(task) = self.first.receive::<Reply>()?.0? else {
+            return Err(defect("it has received no task"));
+        };
+        let is_server = matches!(*task, Task::Serve { .. });
+        let agent = Arc::clone(&self);
+        let started = jaco_kit::task::thread(Branch::Root, "task", move || {
+            let result = jaco_kit::task::catch(|| dispatch(&agent.daemon, *task));
+            agent.finish(result.unwrap_or_else(|panic| Err(defect(&panic))));
+        });
+        if let Err(error) = started {
+            self.finish(Err(defect(&format!("it cannot start a thread: {error}"))));
+        }
+        match self.first.receive::<Reply>() {
+            Err(_) if is_server => Ok(()),
+            reply => reply?.0.map(drop),
+        }
+    }
+
+    /// Sends the result, unless another thread has sent one.
+    fn finish(&self, result: Result<Outcome, Fault>) {
+        if !self.has_finished.swap(true, Ordering::SeqCst) {
+            // If the connection is broken, the first thread ends the agent.
+            let _ = self.first.send(&Request::Finish(Box::new(result)), &[]);
+        }
+    }
+}
+
+fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
+    let done = |()| Outcome::Done;
+    match task {
+        Task::BackUp(task) => backup::run(daemon, task),
+        Task::List(repository) => list::run(daemon, &repository).map(Outcome::Listed),
+        Task::Restore(task) => restore::run(daemon, &task).map(done),
+        Task::Export { repository, backup, is_dump } => {
+            export::run(daemon, &repository, &backup, is_dump).map(done)
+        }
+        Task::Change(actions) => change::run(&actions).map(done),
+        Task::Serve { directory, connections } => {
+            serve::run(daemon, &directory, connections).map(done)
+        }
+    }
+}
+
+fn defect(cause: &str) -> Fault {
+    Fault::new(ErrorCode::Internal, format!("the volume agent has failed: {cause}"))
+}

@@ -1,0 +1,62 @@
+//! Refuses to fill a disk beyond 90 %, because the services on it go on writing.
+
+use super::{Destination, failed};
+use crate::snapshot::{Identity, Snapshot, Step, Walk};
+use jaco_model::{ErrorCode, Fault};
+use rustic_core::repofile::Node;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+/// The unit in which common file systems allocate.
+const BLOCK: u64 = 4096;
+
+/// Checks before the first write that each file system has room for all its parts.
+pub(super) fn check_all(snapshot: &Snapshot, destinations: &[Destination]) -> Result<(), Fault> {
+    let mut by_device = BTreeMap::new();
+    for Destination { name, node, root } in destinations {
+        let device = root.metadata().map_err(failed("examine", Path::new(name)))?.dev();
+        let bytes = by_device.entry(device).or_insert(0);
+        *bytes += size_below(snapshot, node)?;
+        check(root, *bytes, Path::new(name))?;
+    }
+    Ok(())
+}
+
+/// Returns the bytes on a disk, without holes and further links.
+fn size_below(snapshot: &Snapshot, directory: &Node) -> Result<u64, Fault> {
+    let (mut bytes, mut seen) = (0, BTreeSet::new());
+    for step in Walk::below(snapshot, directory)? {
+        match step? {
+            Step::Enter(..) => bytes += BLOCK,
+            Step::Leaf(_, node) if node.is_file() => {
+                if Identity::of(&node).is_none_or(|it| seen.insert(it)) {
+                    let pieces = snapshot.pieces(&node)?.into_iter().filter(|it| !it.is_hole);
+                    bytes += pieces.map(|it| it.length).sum::<u64>().next_multiple_of(BLOCK);
+                }
+            }
+            Step::Leaf(..) | Step::Leave(..) => {}
+        }
+    }
+    Ok(bytes)
+}
+
+/// Checks that the file system of `file` has room for `bytes` more.
+pub(super) fn check(file: &File, bytes: u64, shown: &Path) -> Result<(), Fault> {
+    let disk = rustix::fs::fstatvfs(file).map_err(failed("examine the disk of", shown))?;
+    // As in `df`, the blocks that are reserved for root do not count.
+    let usable = disk.f_blocks.saturating_sub(disk.f_bfree) + disk.f_bavail;
+    let room = disk.f_bavail.saturating_sub(usable / 10).saturating_mul(disk.f_frsize);
+    // Some file systems, such as those of FUSE, report no size.
+    if bytes <= room || usable == 0 {
+        return Ok(());
+    }
+    let message = format!(
+        "the restore of {shown:?} needs {} MiB, and its disk is 90 % full after {} MiB",
+        bytes.div_ceil(1 << 20),
+        room >> 20,
+    );
+    let hint = "make room, or choose another node with `--node`";
+    Err(Fault::new(ErrorCode::NoSpace, message).with("hint", hint))
+}

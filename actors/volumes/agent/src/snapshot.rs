@@ -1,0 +1,226 @@
+//! Reads one backup for a restore or an export: its tree, and the data of its files.
+
+mod packs;
+mod walk;
+
+use crate::backend::locked;
+use crate::daemon::Daemon;
+use crate::repository::{self, fault};
+use bytes::Bytes;
+use jaco_model::entity::Contents;
+use jaco_model::{ErrorCode, Fault};
+use packs::{Packs, Span};
+use rustic_core::repofile::{BlobType, Node, NodeType, PackId, SnapshotId};
+use rustic_core::{Credentials, DataId, IndexedFullStatus, Repository};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::{Arc, Mutex};
+
+pub(crate) use walk::{Identity, Step, Walk, permissions};
+
+/// Requests in flight, and so threads that decode. Each needs about twice [`SPAN_MAX`] of memory.
+const READERS: usize = 5;
+
+/// The most bytes of a request, unless one blob has more.
+const SPAN_MAX: u32 = 8 << 20;
+
+/// Reading this many needless bytes between two blobs is quicker than another request.
+const GAP_MAX: u32 = 256 << 10;
+
+/// Only a blob that is compressed by this factor is tested for being all zeros.
+const HOLE_RATIO: u32 = 1_000;
+
+/// An opened backup.
+pub(crate) struct Snapshot {
+    repository: Repository<IndexedFullStatus>,
+    packs: Arc<Packs>,
+    pub(crate) root: Node,
+    pub(crate) contents: Contents,
+    /// The results of the tests for zeros.
+    holes: Mutex<BTreeMap<DataId, bool>>,
+}
+
+/// One blob of a file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Piece {
+    /// Its position in the file.
+    pub(crate) offset: u64,
+    pub(crate) length: u64,
+    /// It has only zeros.
+    pub(crate) is_hole: bool,
+    id: DataId,
+    span: Span,
+}
+
+impl Snapshot {
+    pub(crate) fn open(
+        daemon: &Daemon,
+        repository: &jaco_agent_protocol::Repository,
+        id: &str,
+    ) -> Result<Snapshot, Fault> {
+        let absent = || Fault::new(ErrorCode::NotFound, format!("the target has no backup {id}"));
+        let opened = repository::open(daemon, repository)?.ok_or_else(absent)?;
+        let mut ids = opened.list::<SnapshotId>().map_err(fault)?;
+        if !ids.any(|it| it.to_hex().as_str() == id) {
+            return Err(absent());
+        }
+        let file = opened.get_snapshot_from_str(id, |_| true).map_err(fault)?;
+        // rustic_core decodes only what it has read itself, so it gets a backend that reads ahead.
+        let packs = Arc::new(Packs::of(daemon));
+        let repository = repository::closed(packs.clone())
+            .and_then(|it| it.open(&Credentials::Masterkey(opened.key())))
+            .and_then(Repository::to_indexed)
+            .map_err(fault)?;
+        let root = Node { node_type: NodeType::Dir, subtree: Some(file.tree), ..Node::default() };
+        let contents = repository::describe(&file).contents;
+        Ok(Snapshot { repository, packs, root, contents, holes: Mutex::default() })
+    }
+
+    /// Returns the entry at a path with `/` between its names.
+    pub(crate) fn find(&self, path: &str) -> Result<Node, Fault> {
+        path.split('/').try_fold(self.root.clone(), |directory, name| {
+            let found = self.entries(&directory)?.into_iter().find(|it| *it.name() == *name);
+            found
+                .ok_or_else(|| Fault::new(ErrorCode::NotFound, format!("the backup has no {path}")))
+        })
+    }
+
+    fn entries(&self, directory: &Node) -> Result<Vec<Node>, Fault> {
+        let Some(tree) = directory.subtree.filter(|_| directory.is_dir()) else {
+            return Err(invalid(format_args!("{:?} is not a directory", directory.name())));
+        };
+        Ok(self.repository.get_tree(&tree).map_err(fault)?.nodes)
+    }
+
+    /// Returns the blobs of a file in order, without reading them.
+    pub(crate) fn pieces(&self, file: &Node) -> Result<Vec<Piece>, Fault> {
+        let (mut pieces, mut offset) = (Vec::new(), 0);
+        for &id in file.content.iter().flatten() {
+            let entry = self.repository.get_index_entry(&id).map_err(|_| {
+                invalid(format_args!("the repository lacks data of {:?}", file.name()))
+            })?;
+            let (stored, length) = (entry.location, u64::from(entry.data_length()));
+            let span = Span { pack: entry.pack, offset: stored.offset, length: stored.length };
+            let is_hole =
+                span.length <= entry.data_length() / HOLE_RATIO && self.is_hole(id, length);
+            pieces.push(Piece { offset, length, is_hole, id, span });
+            offset += length;
+        }
+        if offset != file.meta.size {
+            let (name, size) = (file.name(), file.meta.size);
+            return Err(invalid(format_args!("it has {offset} of the {size} bytes of {name:?}")));
+        }
+        Ok(pieces)
+    }
+
+    /// The id of a blob is its hash, so this reads nothing.
+    fn is_hole(&self, id: DataId, length: u64) -> bool {
+        let mut holes = locked(&self.holes);
+        *holes.entry(id).or_insert_with(|| id.blob_matches_reader(length, &mut std::io::repeat(0)))
+    }
+
+    /// Reads and verifies pieces, and passes each to `deliver`: from several threads, in any order.
+    /// Neighbours in a pack share a request, and a blob that is wanted twice is read once.
+    pub(crate) fn read<T: Sync>(
+        &self,
+        mut wanted: Vec<(Piece, T)>,
+        deliver: impl Fn(&Piece, &T, &Bytes) -> Result<(), Fault> + Sync,
+    ) -> Result<(), Fault> {
+        wanted.sort_by_key(|(piece, _)| piece.span);
+        let requests = coalesce(&wanted);
+        let readers = requests.len().min(READERS);
+        let queue = Mutex::new(requests.into_iter());
+        let next = || locked(&queue).next();
+        let read_all = || {
+            let mut requests = std::iter::from_fn(next);
+            let read =
+                requests.try_for_each(|(span, wanted)| self.read_span(span, wanted, &deliver));
+            // After an error, the other readers stop too.
+            locked(&queue).by_ref().for_each(drop);
+            read
+        };
+        std::thread::scope(|scope| {
+            let readers = Vec::from_iter((0..readers).map(|_| scope.spawn(read_all)));
+            let mut ended = readers.into_iter().map(|reader| reader.join());
+            ended.try_for_each(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        })
+    }
+
+    fn read_span<T>(
+        &self,
+        span: Span,
+        wanted: &[(Piece, T)],
+        deliver: &impl Fn(&Piece, &T, &Bytes) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let _held = self.packs.hold(span).map_err(fault)?;
+        for uses in wanted.chunk_by(|(a, _), (b, _)| a.id == b.id) {
+            let bytes = self.decode(&uses[0].0)?;
+            uses.iter().try_for_each(|(piece, user)| deliver(piece, user, &bytes))?;
+        }
+        Ok(())
+    }
+
+    fn decode(&self, Piece { id, length, span, .. }: &Piece) -> Result<Bytes, Fault> {
+        let is_sound = |bytes: &Bytes| {
+            bytes.len() as u64 == *length && id.blob_matches_reader(*length, &mut bytes.as_ref())
+        };
+        let bytes = self.repository.cat_blob(BlobType::Data, id.to_hex().as_str());
+        bytes.ok().filter(is_sound).ok_or_else(|| damaged(span.pack))
+    }
+}
+
+/// Divides sorted pieces into requests.
+fn coalesce<T>(mut wanted: &[(Piece, T)]) -> Vec<(Span, &[(Piece, T)])> {
+    let mut requests = Vec::new();
+    while let Some((first, _)) = wanted.first() {
+        let mut span = first.span;
+        let joins = |(Piece { span: next, .. }, _): &&(Piece, T)| {
+            let is_near =
+                next.pack == span.pack && next.offset <= span.end().saturating_add(GAP_MAX);
+            let joins = is_near && next.end() - span.offset <= SPAN_MAX.max(span.length);
+            if joins {
+                span.length = span.length.max(next.end() - span.offset);
+            }
+            joins
+        };
+        let (joined, rest) = wanted.split_at(wanted.iter().take_while(joins).count());
+        requests.push((span, joined));
+        wanted = rest;
+    }
+    requests
+}
+
+fn damaged(pack: PackId) -> Fault {
+    invalid(format_args!("the pack {} is damaged", pack.to_hex().as_str()))
+}
+
+fn invalid(cause: impl Display) -> Fault {
+    Fault::new(ErrorCode::BackupInvalid, format!("the backup is not usable: {cause}"))
+        .with("hint", "choose another backup with `--at`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustic_core::Id;
+
+    #[test]
+    fn only_near_blobs_of_one_pack_share_a_request() {
+        let span = |pack, offset, length| Span { pack: Id::new([pack; 32]).into(), offset, length };
+        let far = 200 + 2 * GAP_MAX + 1;
+        let spans = [
+            span(1, 0, 100),
+            span(1, 0, 100),
+            span(1, 100 + GAP_MAX, 100),
+            span(1, far, 100),
+            span(1, far + 100, SPAN_MAX + 1),
+            span(2, 0, 100),
+        ];
+        let piece =
+            |span| Piece { offset: 0, length: 1, is_hole: false, id: DataId::default(), span };
+        let wanted = spans.map(|span| (piece(span), ()));
+        let requests = Vec::from_iter(coalesce(&wanted).iter().map(|(span, it)| (*span, it.len())));
+        let joined = span(1, 0, 200 + GAP_MAX);
+        assert_eq!(requests, [(joined, 3), (spans[3], 1), (spans[4], 1), (spans[5], 1)]);
+    }
+}

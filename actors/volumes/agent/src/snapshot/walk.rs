@@ -1,0 +1,96 @@
+//! Visits the entries of a backup depth first. It rejects names that would leave their directory.
+
+use super::{Snapshot, invalid};
+use jaco_model::Fault;
+use rustic_core::repofile::Node;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+
+/// The bits for setuid, setgid and sticky in a mode of Go, which restic stores, and in one of Unix.
+const SPECIAL_BITS: [(u32, u32); 3] = [(1 << 23, 0o4000), (1 << 22, 0o2000), (1 << 20, 0o1000)];
+
+/// The entries below a directory, with paths relative to it.
+pub(crate) struct Walk<'a> {
+    snapshot: &'a Snapshot,
+    path: PathBuf,
+    /// The entered directories with their remaining entries.
+    levels: Vec<(Node, std::vec::IntoIter<Node>)>,
+}
+
+/// An event of a [`Walk`].
+pub(crate) enum Step {
+    /// A directory, before its entries.
+    Enter(PathBuf, Node),
+    /// Anything but a directory.
+    Leaf(PathBuf, Node),
+    /// A directory, after its entries. The last one is that of the walk itself.
+    Leave(PathBuf, Node),
+}
+
+impl<'a> Walk<'a> {
+    pub(crate) fn below(snapshot: &'a Snapshot, directory: &Node) -> Result<Walk<'a>, Fault> {
+        let levels = vec![(directory.clone(), snapshot.entries(directory)?.into_iter())];
+        Ok(Walk { snapshot, path: PathBuf::new(), levels })
+    }
+
+    fn visit(&mut self, node: Node) -> Result<Step, Fault> {
+        let name = node.name();
+        let bytes = name.as_bytes();
+        if matches!(bytes, b"" | b"." | b"..") || bytes.contains(&b'/') || bytes.contains(&0) {
+            return Err(invalid(format_args!("it has an entry called {name:?}")));
+        }
+        let path = self.path.join(name);
+        if !node.is_dir() {
+            return Ok(Step::Leaf(path, node));
+        }
+        self.levels.push((node.clone(), self.snapshot.entries(&node)?.into_iter()));
+        self.path.clone_from(&path);
+        Ok(Step::Enter(path, node))
+    }
+}
+
+impl Iterator for Walk<'_> {
+    type Item = Result<Step, Fault>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if let Some(node) = self.levels.last_mut()?.1.next() {
+            return Some(self.visit(node));
+        }
+        let step = Step::Leave(self.path.clone(), self.levels.pop()?.0);
+        self.path.pop();
+        Some(Ok(step))
+    }
+}
+
+/// The identity that the hard links of one file share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Identity {
+    device: u64,
+    inode: u64,
+    /// With `capture: live`, two files may have had the same inode one after the other.
+    content: [u8; 32],
+}
+
+impl Identity {
+    /// Returns `None` for an entry with only one name.
+    pub(crate) fn of(node: &Node) -> Option<Identity> {
+        (node.meta.links > 1 && node.meta.inode != 0).then(|| {
+            let mut content = blake3::Hasher::new();
+            content.update(node.node_type.to_string().as_bytes());
+            for id in node.content.iter().flatten() {
+                content.update(id.to_hex().as_bytes());
+            }
+            let content = content.finalize().into();
+            Identity { device: node.meta.device_id, inode: node.meta.inode, content }
+        })
+    }
+}
+
+/// Returns the twelve permission bits of an entry.
+pub(crate) fn permissions(node: &Node) -> u32 {
+    // restic omits a mode of 0, and rustic_core the mode of a directory that it has made up.
+    let is_made_up = node.is_dir() && node.meta.mtime.is_none();
+    let mode = node.meta.mode.unwrap_or(if is_made_up { 0o755 } else { 0 });
+    let special = SPECIAL_BITS.iter().filter(|(go, _)| mode & go != 0);
+    special.fold(mode & 0o777, |all, (_, unix)| all | unix)
+}

@@ -1,0 +1,51 @@
+//! Markers, renames and removals of copies.
+
+use crate::daemon::TestDaemon;
+use crate::trees::{Mount, create_varied};
+use jaco_agent_protocol::{CopyAction, Task};
+use jaco_model::entity::{Marker, Role};
+use std::fs;
+use std::os::unix::fs::symlink;
+
+#[test]
+fn a_repeated_switch_changes_nothing_more() {
+    for has_old in [true, false] {
+        let daemon = TestDaemon::new();
+        let create = |name: &str| fs::create_dir_all(daemon.path(name)).unwrap();
+        let exists = |name| daemon.path(name).is_dir();
+        create("data.c1/new");
+        if has_old {
+            create("data/old");
+        }
+        let rename = |from, to| CopyAction::Rename { from: daemon.path(from), to: daemon.path(to) };
+        let marker = Marker { role: Role::Primary, epoch: 2 };
+        for _ in 0..2 {
+            let mark = CopyAction::Mark { file: daemon.path("marker"), marker: marker.clone() };
+            let switch = vec![rename("data", "data.c0"), rename("data.c1", "data"), mark];
+            daemon.run(Task::Change(switch)).unwrap();
+            assert_eq!(["data/new", "data.c0/old", "data.c1"].map(exists), [true, has_old, false]);
+            let written = fs::read(daemon.path("marker")).unwrap();
+            assert_eq!(serde_json::from_slice::<Marker>(&written).unwrap(), marker);
+        }
+    }
+}
+
+#[test]
+fn a_removal_follows_no_link_and_enters_no_mount() {
+    let daemon = TestDaemon::new();
+    let (copy, other) = (daemon.path("copy"), daemon.path("other"));
+    create_varied(&copy).unwrap();
+    fs::create_dir_all(other.join("kept")).unwrap();
+    symlink(&other, copy.join("link")).unwrap();
+    let remove = || daemon.run(Task::Change(vec![CopyAction::Remove(copy.clone())]));
+
+    // A bind mount has the device number of its surroundings.
+    let mount = Mount::at(&copy.join("shared/mounted"), &["--bind", other.to_str().unwrap()]);
+    let fault = remove().unwrap_err();
+    assert!(fault.message.contains("unmount \"mounted\""), "{fault}");
+    drop(mount);
+    for _ in 0..2 {
+        remove().unwrap();
+        assert!(!copy.try_exists().unwrap() && other.join("kept").is_dir());
+    }
+}

@@ -1,0 +1,53 @@
+//! The end of an agent, and the serving of a directory.
+
+use crate::daemon::{TestDaemon, receive, repository, send};
+use jaco_agent_protocol::{Answer, Reply, Request, StoreRequest, Task};
+use jaco_model::Fault;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::thread::{self, JoinHandle};
+
+/// Starts an agent, and returns its first connection once it has the task.
+fn start(
+    daemon: &TestDaemon,
+    task: Task,
+) -> (JoinHandle<Result<(), Fault>>, UnixListener, UnixStream) {
+    let (socket, listener) = daemon.listen();
+    let agent = thread::spawn(move || jaco_agent::perform(&socket));
+    let (first, _) = listener.accept().expect("the agent connects");
+    assert!(matches!(receive(&first), Some((Request::Task, _))));
+    send(&first, &Reply::Ok(Answer::Task(Box::new(task))), &[]);
+    (agent, listener, first)
+}
+
+#[test]
+fn an_agent_ends_with_its_first_connection_even_while_it_waits_on_another() {
+    let daemon = TestDaemon::new();
+    let (agent, listener, first) = start(&daemon, Task::List(repository(false)));
+    let (second, _) = listener.accept().unwrap();
+    assert!(matches!(receive(&second), Some((Request::Store(_), _))));
+    drop(first);
+    agent.join().unwrap().unwrap_err();
+}
+
+#[test]
+fn a_directory_is_served_on_each_connection_also_after_a_fault() {
+    let daemon = TestDaemon::new();
+    let task = Task::Serve { directory: daemon.repository(), connections: 2 };
+    let (agent, listener, first) = start(&daemon, task);
+    let [a, b] = [(); 2].map(|()| listener.accept().unwrap().0);
+    assert!([&a, &b].iter().all(|it| matches!(receive(it), Some((Request::Serve, _)))));
+    let call = |stream, request: StoreRequest, payload: &[u8]| {
+        send(stream, &request, payload);
+        let (reply, payload) = receive::<Reply>(stream).unwrap();
+        reply.map(|_| payload)
+    };
+    call(&b, StoreRequest::Write { path: "../beside".into() }, b"text").unwrap_err();
+    call(&b, StoreRequest::Write { path: "a/b".into() }, b"text").unwrap();
+    let read = StoreRequest::Read { path: "a/b".into(), range: Some((1, 2)) };
+    assert_eq!(call(&a, read, &[]).unwrap(), b"ex");
+    drop(first);
+    agent.join().unwrap().unwrap();
+
+    let absent = Task::Serve { directory: daemon.path("absent"), connections: 1 };
+    daemon.run(absent).unwrap_err();
+}

@@ -1,0 +1,12 @@
+//! The agent's tasks, against a daemon that serves a directory.
+
+#![forbid(unsafe_code)]
+
+mod backup;
+mod change;
+mod daemon;
+mod entry;
+mod export;
+mod forged;
+mod restore;
+mod trees;

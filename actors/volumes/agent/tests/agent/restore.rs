@@ -1,0 +1,169 @@
+//! Restores, also on bad days.
+
+use crate::daemon::{TestDaemon, repository};
+use crate::forged::forge;
+use crate::trees::{Mount, back_up, create_varied, describe, noise, part};
+use jaco_agent_protocol::{Answer, Request, RestoreTask, StoreRequest, Task};
+use jaco_model::{ErrorCode, Fault};
+use rustic_core::repofile::NodeType;
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+/// Returns the restore of volumes into `new/<key>`.
+fn task(daemon: &TestDaemon, backup: &str, keys: &[&str]) -> Task {
+    let places = keys.iter().map(|key| (part(key), daemon.path("new").join(key))).collect();
+    Task::Restore(RestoreTask { repository: repository(true), backup: backup.to_owned(), places })
+}
+
+/// Backs up the volume `data` with this many files of that size.
+fn with_files(count: usize, size: usize) -> (TestDaemon, String) {
+    let daemon = TestDaemon::new();
+    fs::create_dir(daemon.path("data")).expect("the directory is new");
+    for number in 0..count {
+        fs::write(daemon.path(&format!("data/{number}")), noise(number, size)).expect("room");
+    }
+    let backup = back_up(&daemon, &["data"]);
+    (daemon, backup)
+}
+
+fn reads_data(request: &Request) -> bool {
+    matches!(request, Request::Store(StoreRequest::Read { range: Some(_), .. }))
+}
+
+#[test]
+fn every_kind_of_file_returns_with_its_metadata() {
+    let daemon = TestDaemon::new();
+    create_varied(&daemon.path("data")).unwrap();
+    fs::create_dir(daemon.path("empty")).unwrap();
+    let backup = back_up(&daemon, &["data", "empty"]);
+    // Nothing of the new parent is inherited: this ACL gives the user 5 all rights.
+    let entries = [(1_u8, 0xff_u8), (2, 5), (4, 0xff), (0x10, 0xff), (0x20, 0xff)];
+    let entries = entries.map(|(tag, id)| [tag, 0, 7, 0, id, 0, 0, 0]);
+    let (acl, flags) =
+        ([&[2, 0, 0, 0], entries.as_flattened()].concat(), rustix::fs::XattrFlags::CREATE);
+    fs::create_dir(daemon.path("new")).unwrap();
+    rustix::fs::setxattr(daemon.path("new"), "system.posix_acl_default", &acl, flags).unwrap();
+
+    daemon.run(task(&daemon, &backup, &["data", "empty"])).unwrap();
+    for key in ["data", "empty"] {
+        let restored = describe(&daemon.path("new").join(key)).unwrap();
+        assert_eq!(restored, describe(&daemon.path(key)).unwrap());
+    }
+    let blocks = |path| daemon.path(path).metadata().unwrap().blocks();
+    assert!(blocks("new/data/sparse") <= blocks("data/sparse"));
+}
+
+#[test]
+fn many_files_take_few_requests() {
+    let (daemon, backup) = with_files(600, 100);
+    let mut requests = 0;
+    let count = |request: &Request, _: &[u8]| {
+        requests += usize::from(reads_data(request));
+        None
+    };
+    daemon.run_with(task(&daemon, &backup, &["data"]), count).unwrap();
+    assert_eq!(
+        describe(&daemon.path("new/data")).unwrap(),
+        describe(&daemon.path("data")).unwrap()
+    );
+    assert!((1..=4).contains(&requests), "{requests}");
+}
+
+#[test]
+fn a_disk_is_not_filled_beyond_90_percent_and_a_failed_write_is_fatal() {
+    let (daemon, backup) = with_files(1, 950 << 10);
+    let small = Mount::at(&daemon.path("new"), &["-t", "tmpfs", "-o", "size=1m", "disk"]);
+    let fault = daemon.run(task(&daemon, &backup, &["data"])).unwrap_err();
+    assert!(fault.code == ErrorCode::NoSpace && fault.message.contains("90 %"), "{fault}");
+    assert_eq!(fs::read_dir(daemon.path("new/data")).unwrap().count(), 0);
+    drop(small);
+
+    let _disk = Mount::at(&daemon.path("new"), &["-t", "tmpfs", "-o", "size=2m", "disk"]);
+    let fill = |request: &Request, _: &[u8]| {
+        if reads_data(request) {
+            let _ = fs::write(daemon.path("new/other"), vec![1; 1_500 << 10]);
+        }
+        None
+    };
+    let fault = daemon.run_with(task(&daemon, &backup, &["data"]), fill).unwrap_err();
+    assert_eq!(fault.code, ErrorCode::NoSpace);
+    assert!(fault.message.starts_with("cannot write \"volumes/data/0\""), "{fault}");
+}
+
+#[test]
+fn an_attribute_or_owner_that_cannot_be_set_is_fatal() {
+    let daemon = TestDaemon::new();
+    create_varied(&daemon.path("data")).unwrap();
+    let backup = back_up(&daemon, &["data"]);
+    let fails_to = |verb: &str| {
+        let fault = daemon.run(task(&daemon, &backup, &["data"])).unwrap_err();
+        assert!(fault.code == ErrorCode::RestoreFailed && fault.message.contains(verb), "{fault}");
+    };
+    let without_attributes = Mount::at(&daemon.path("new"), &["-t", "ramfs", "disk"]);
+    fails_to("set the attribute");
+    drop(without_attributes);
+
+    // The agent's threads inherit the capabilities of this one.
+    let mut sets = capabilities(None).unwrap();
+    sets.effective -= CapabilitySet::CHOWN;
+    set_capabilities(None, sets).unwrap();
+    fails_to("set the owner");
+}
+
+#[test]
+fn damaged_data_and_a_lost_target_are_fatal() {
+    let (daemon, backup) = with_files(3, 100);
+    let damage = |request: &Request, _: &[u8]| {
+        let Request::Store(StoreRequest::Read { path, range: Some((offset, length)) }) = request
+        else {
+            return None;
+        };
+        let mut pack = fs::read(daemon.repository().join(path)).unwrap();
+        pack[*offset as usize + 20] ^= 1;
+        Some(Ok((Answer::Done, pack[*offset as usize..][..*length as usize].to_vec())))
+    };
+    let fault = daemon.run_with(task(&daemon, &backup, &["data"]), damage).unwrap_err();
+    assert!(fault.code == ErrorCode::BackupInvalid && fault.message.contains("pack"), "{fault}");
+
+    fs::remove_dir_all(daemon.path("new")).unwrap();
+    let away = Fault::new(ErrorCode::TargetUnavailable, "away");
+    let fail = |request: &Request, _: &[u8]| reads_data(request).then(|| Err(away.clone()));
+    assert_eq!(daemon.run_with(task(&daemon, &backup, &["data"]), fail).unwrap_err(), away);
+}
+
+#[test]
+fn only_what_exists_is_restored_and_only_into_an_empty_directory() {
+    let (daemon, backup) = with_files(1, 100);
+    let code = |backup: &str, key| daemon.run(task(&daemon, backup, &[key])).unwrap_err().code;
+    assert_eq!(code(&"0".repeat(64), "data"), ErrorCode::NotFound);
+    assert_eq!(code(&backup, "other"), ErrorCode::NotFound);
+
+    fs::create_dir_all(daemon.path("new/data/in use")).unwrap();
+    let before = describe(&daemon.path("new")).unwrap();
+    assert_eq!(code(&backup, "data"), ErrorCode::RestoreFailed);
+    assert_eq!(describe(&daemon.path("new")).unwrap(), before);
+}
+
+#[test]
+fn no_name_or_link_of_a_backup_leads_out_of_the_directory() {
+    let (daemon, _) = with_files(0, 0);
+    let outside = daemon.path("outside");
+    fs::create_dir(&outside).unwrap();
+    let (before, absolute) = (describe(&outside).unwrap(), format!("{}/a", outside.display()));
+    let (file, link) = (|| NodeType::File, NodeType::from_link);
+    let (name, twice) = (ErrorCode::BackupInvalid, ErrorCode::RestoreFailed);
+    for (entries, code) in [
+        (vec![("a", "../../outside/a", file())], name),
+        (vec![("a", r"..\x2f..\x2foutside\x2fa", file())], name),
+        (vec![("a", absolute.as_str(), file())], name),
+        (vec![("a", "..", file())], name),
+        (vec![("a", "a", link(&outside)), ("a/b", "b", file())], twice),
+        (vec![("a", "a", link(&outside.join("a"))), ("b", "a", file())], twice),
+    ] {
+        let backup = forge(&daemon, &entries);
+        let fault = daemon.run(task(&daemon, &backup, &["data"])).unwrap_err();
+        assert_eq!((fault.code, &describe(&outside).unwrap()), (code, &before), "{fault}");
+        fs::remove_dir_all(daemon.path("new")).unwrap();
+    }
+}
