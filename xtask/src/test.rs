@@ -8,6 +8,7 @@ use anyhow::{Context, Result, anyhow};
 use argh::FromArgs;
 use jaco_lab::{
     Artifact, Release, build_binary, build_jaco_and_tests, ensure_test_tools, ensure_tools,
+    probe_binary,
 };
 
 use crate::phases::Phases;
@@ -20,6 +21,12 @@ pub(crate) struct Test {
     /// run the tests with other Docker Engine releases instead; downloads them on first use
     #[argh(switch)]
     engines: bool,
+    /// check backups of databases under load instead; the variable POINTS sets their number (50)
+    #[argh(switch)]
+    points: bool,
+    /// run the tests with a real S3 server instead; installs SeaweedFS with micromamba
+    #[argh(switch)]
+    s3: bool,
     /// run only the compatibility tests with earlier releases
     #[argh(switch)]
     releases: bool,
@@ -38,13 +45,29 @@ pub(crate) struct Test {
 /// Cargo arguments for the tests that need other Docker Engine releases.
 const ENGINES: [&str; 6] = ["--package", "jaco-it", "--features", "engines", "--test", "engines"];
 
+/// Cargo arguments for the backups of databases. With the whole workspace selected, the dependencies
+/// have the features with which they are already compiled.
+const POINTS: [&str; 5] = ["--workspace", "--features", "jaco-it/points", "--test", "points"];
+
+/// Cargo arguments for the tests that need an S3 server, which their manifests leave out of other runs.
+/// A selection of packages would change the features of dependencies, and rebuild them.
+const S3: [&str; 5] = ["--workspace", "--test", "s3", "--test", "remote_targets"];
+
 /// Every compatibility test has this word in its name or module path.
 const RELEASES: &str = "release";
 
 impl Test {
     /// Returns the options that select all tests.
     pub(crate) fn all() -> Self {
-        Self { engines: false, releases: false, api: false, filters: Vec::new(), kernel: false }
+        Self {
+            engines: false,
+            points: false,
+            s3: false,
+            releases: false,
+            api: false,
+            filters: Vec::new(),
+            kernel: false,
+        }
     }
 
     pub(crate) fn run(self) -> Result<ExitCode> {
@@ -64,25 +87,32 @@ impl Test {
         if self.api {
             return crate::api::test().map(|()| ExitCode::SUCCESS);
         }
+        if self.points {
+            return points();
+        }
         if self.releases {
             self.filters.push(RELEASES.to_owned());
         }
         let env = compiler.map(|compiler| ("RUSTC_WORKSPACE_WRAPPER", compiler));
         let (probe, jaco) = install_and_build(env.as_slice())?;
         phases.end("install tools and build");
-        if self.filters.is_empty() && !self.engines {
+        if self.filters.is_empty() && !self.engines && !self.s3 {
             crate::client::test(env.as_slice())?;
             // Puts the full form back in the place that both share. Nothing is compiled.
             build_jaco_and_tests(env.as_slice())?;
             phases.end("client form");
         }
         let has_nextest = has_nextest()?;
-        let tests: &[&str] = if self.engines { &ENGINES } else { &["--workspace"] };
+        let tests: &[&str] = match self {
+            Self { engines: true, .. } => &ENGINES,
+            Self { s3: true, .. } => &S3,
+            _ => &["--workspace"],
+        };
         let mut runner = runner(has_nextest, tests, &self.filters)?;
         runner.envs(env).env("JACO_TEST_PROBE", probe).env("JACO_TEST_BIN", jaco);
         // Docker starts thousands of short Go processes, which need not collect their garbage.
         runner.env("GOGC", "800");
-        if self.filters.is_empty() || self.releases {
+        if self.filters.is_empty() && !self.s3 || self.releases {
             println!("==> prepare the earlier releases");
             Release::ALL.into_iter().try_for_each(|release| release.binary().map(drop))?;
             phases.end("earlier releases");
@@ -93,6 +123,17 @@ impl Test {
         println!("==> test");
         Ok(exit_code(runner.status().context("cannot start the test runner")?))
     }
+}
+
+/// Runs without nextest, which would hide the progress and limit the time.
+fn points() -> Result<ExitCode> {
+    ensure_tools()?;
+    let given = std::env::var_os("JACO_TEST_BIN");
+    let jaco =
+        given.map_or_else(|| build_jaco_and_tests(&[]), |it| Ok(std::path::absolute(it)?))?;
+    let mut runner = runner(false, &POINTS, &["--nocapture".to_owned()])?;
+    runner.env("JACO_TEST_PROBE", probe_binary()?).env("JACO_TEST_BIN", jaco);
+    Ok(exit_code(runner.status().context("cannot start the test runner")?))
 }
 
 /// Returns the paths of the probe and of `jaco`. The build needs none of the tools, so it runs

@@ -58,7 +58,34 @@ impl ImageFiles {
         Ok(image)
     }
 
-    fn add_program(&mut self, package: &str, name: &str) -> Result<Program> {
+    /// Adds PostgreSQL and a shell. Returns the directory of PostgreSQL's programs in the image.
+    pub fn add_postgres(&mut self) -> Result<String> {
+        for (package, names) in [
+            ("postgresql", "initdb psql pg_amcheck pg_basebackup pg_dump pg_isready"),
+            ("coreutils", "cat chown sleep stat"),
+            ("util-linux", "setpriv"),
+        ] {
+            names.split(' ').try_for_each(|name| self.add_program(package, name).map(drop))?;
+        }
+        self.add(Path::new("bin/sh"), Path::new("/bin/dash"))?;
+        // <root>/usr/lib/postgresql/<version>/bin/postgres
+        let server = self.add_program("postgresql", "postgres")?;
+        let above = |steps| server.path().ancestors().nth(steps).context("PostgreSQL's directory");
+        let (root, version) = (above(6)?, above(2)?.strip_prefix(above(3)?)?.display());
+        let lib = format!("usr/lib/postgresql/{version}");
+        for path in [
+            format!("usr/share/postgresql/{version}"),
+            format!("{lib}/lib/amcheck.so"),
+            format!("{lib}/lib/plpgsql.so"),
+            format!("{lib}/lib/dict_snowball.so"),
+        ] {
+            self.add(Path::new(&path), &root.join(&path))?;
+        }
+        Ok(format!("/{lib}/bin"))
+    }
+
+    /// Adds the program `name` of a package, with its libraries.
+    pub fn add_program(&mut self, package: &str, name: &str) -> Result<Program> {
         let program = Program::fetch(package, name)?;
         program.files()?.iter().try_for_each(|(inside, source)| self.add(inside, source))?;
         Ok(program)
@@ -94,30 +121,11 @@ impl Lab {
     /// Imports PostgreSQL as `postgres:15` on every host.
     pub fn import_postgres(&self) -> Result<()> {
         let mut postgres = ImageFiles::default();
-        for (package, names) in [
-            ("postgresql", "initdb psql pg_dump pg_isready"),
-            ("coreutils", "cat chown sleep stat"),
-            ("util-linux", "setpriv"),
-        ] {
-            names.split(' ').try_for_each(|name| postgres.add_program(package, name).map(drop))?;
-        }
-        postgres.add(Path::new("bin/sh"), Path::new("/bin/dash"))?;
-        // <root>/usr/lib/postgresql/<version>/bin/postgres
-        let server = postgres.add_program("postgresql", "postgres")?;
-        let above = |steps| server.path().ancestors().nth(steps).context("PostgreSQL's directory");
-        let (root, version) = (above(6)?, above(2)?.strip_prefix(above(3)?)?.display());
-        let lib = format!("usr/lib/postgresql/{version}");
-        for path in [
-            format!("usr/share/postgresql/{version}"),
-            format!("{lib}/lib/plpgsql.so"),
-            format!("{lib}/lib/dict_snowball.so"),
-        ] {
-            postgres.add(Path::new(&path), &root.join(&path))?;
-        }
+        let programs = postgres.add_postgres()?;
         let config = json!({
             "Entrypoint": ["sh", "/entrypoint"],
             "Cmd": ["postgres"],
-            "Env": [format!("PATH=/{lib}/bin:/usr/bin:/bin"), "PGDATA=/var/lib/postgresql/data"],
+            "Env": [format!("PATH={programs}:/usr/bin:/bin"), "PGDATA=/var/lib/postgresql/data"],
             "Volumes": { "/var/lib/postgresql/data": {} },
             "StopSignal": "SIGINT",
         });
