@@ -24,6 +24,7 @@ mod raft;
 mod reporter;
 mod scheduling;
 mod single_node;
+mod volumes;
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -64,6 +65,7 @@ enum Suite {
     Raft(raft::Raft),
     Recovery(raft::recovery::Recovery),
     Scheduling(scheduling::Scheduling),
+    Volumes(volumes::Volumes),
 }
 
 fn main() -> ExitCode {
@@ -83,6 +85,7 @@ fn main() -> ExitCode {
         Suite::Raft(suite) => suite.run(write),
         Suite::Recovery(suite) => suite.run(write),
         Suite::Scheduling(suite) => suite.run(write),
+        Suite::Volumes(suite) => suite.run(write),
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");

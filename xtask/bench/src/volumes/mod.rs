@@ -1,0 +1,137 @@
+//! `cargo xtask bench volumes`: backups and restores of a volume, beside Debian's restic.
+
+mod files;
+mod restic;
+mod testbed;
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, ensure};
+use argh::FromArgs;
+use serde_json::Value;
+
+use crate::measure::ms;
+use crate::{Figure, Goal, PartSpec, Reporter, given_or_release, on_lab, parse_part};
+use restic::Restic;
+use testbed::{Testbed, mount_xfs};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Ext4,
+    Xfs,
+}
+
+const PARTS: [PartSpec<Part>; 2] = [
+    (
+        "ext4",
+        Part::Ext4,
+        "Each GB of a volume is 30 files of 32 MB and 1,000 of 40 kB, about half of which is \
+         compressible. The volume, both repositories and both restores are on one disk, and the \
+         files are in the page cache. Each figure is one run of a whole command. JACO's backup \
+         includes the start of its agents and the reading back of the new packs, and its restore \
+         the switch and the restart of the service. restic's restore is followed by a sync, as \
+         JACO's is. For the pause, the service changes a quarter of the large files five times a \
+         second. Memory is the highest peak resident size of any agent.",
+    ),
+    (
+        "xfs",
+        Part::Xfs,
+        "The files of the part `ext4` are on XFS with reflinks, on a loop device. The service \
+         changes a quarter of the large files five times a second during one backup.",
+    ),
+];
+
+/// Measure backups and restores of a volume, and the pause of its service.
+#[derive(Debug, FromArgs)]
+#[argh(subcommand, name = "volumes")]
+pub(crate) struct Volumes {
+    /// use 10 GB instead of 1 GB; needs 35 GB of disk
+    #[argh(switch)]
+    large: bool,
+    /// run only this part: ext4 or xfs
+    #[argh(option, from_str_fn(part))]
+    part: Vec<Part>,
+    /// also write the figures to this file
+    #[argh(option)]
+    json: Option<PathBuf>,
+    /// a jaco binary to measure instead of a fresh release
+    #[argh(option)]
+    jaco: Option<PathBuf>,
+}
+
+fn part(text: &str) -> Result<Part, String> {
+    parse_part(&PARTS, text)
+}
+
+impl Volumes {
+    pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
+        let (suite, gigabytes) =
+            if self.large { ("volumes, 10 GB", 10) } else { ("volumes, 1 GB", 1) };
+        let jaco = std::path::absolute(given_or_release(self.jaco)?)?;
+        Reporter::new(suite, self.json, write)?.measure(&PARTS, &self.part, |part, reporter| {
+            on_lab("bench-volumes", Some(jaco.clone()), 1, |binary, hosts| {
+                let host = hosts.first().context("no host")?;
+                if part == Part::Xfs && !mount_xfs(host, 2 * gigabytes + 1)? {
+                    eprintln!("xfs: left out, because this kernel cannot mount it");
+                    return Ok(());
+                }
+                let testbed = Testbed::start(binary, host, gigabytes)?;
+                match part {
+                    Part::Ext4 => on_ext4(&testbed, reporter),
+                    Part::Xfs => on_xfs(&testbed, reporter),
+                }
+            })
+        })?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn on_ext4(testbed: &Testbed, reporter: &mut Reporter) -> Result<()> {
+    let scratch = testbed.host.data_dir().join("restic");
+    let (restic, volume) = (Restic::init(&scratch)?, testbed.volume()?);
+    let against = |name: &'static str, value: f64, unit, peer: f64, ratio| Figure {
+        peer: Some(("restic", peer)),
+        ..Figure::new(name, value, unit, Goal::RatioAtMost(ratio))
+    };
+    let mut backup_mib: f64 = 0.0;
+    for name in ["first backup", "unchanged backup"] {
+        let (peer, ours) = (restic.back_up(&volume)?, testbed.back_up()?);
+        reporter.record(&against(name, ours.time.as_secs_f64(), "s", peer.as_secs_f64(), 1.2))?;
+        backup_mib = backup_mib.max(ours.agent_mib);
+    }
+    let megabytes = |path: PathBuf| files::size_below(&path).map(|bytes| bytes as f64 / 1e6);
+    let (ours, peer) = (megabytes(testbed.target())?, megabytes(restic.repository())?);
+    reporter.record(&against("repository", ours, "MB", peer, 1.1))?;
+    let peer_restore = restic.restore()?;
+    fs::remove_dir_all(scratch)?;
+
+    let busy = testbed.back_up_busy()?;
+    let read = files::plain_read(&volume)?;
+    let pause = Figure::new("pause", paused_ms(&busy.view)?, "ms", Goal::RatioAtMost(1.5));
+    reporter
+        .record(&Figure { peer: Some(("plain read of the touched files", ms(read))), ..pause })?;
+    reporter.record(&memory("agent's memory, backup", backup_mib.max(busy.agent_mib)))?;
+
+    let restore = testbed.restore()?;
+    let restored = testbed.volume()?;
+    let is_whole = files::size_below(&restored)? == files::size_below(&volume)?;
+    ensure!(restored != volume && is_whole, "the service has no whole new copy");
+    let seconds = restore.time.as_secs_f64();
+    reporter.record(&against("restore", seconds, "s", peer_restore.as_secs_f64(), 1.2))?;
+    reporter.record(&memory("agent's memory, restore", restore.agent_mib))
+}
+
+fn on_xfs(testbed: &Testbed, reporter: &mut Reporter) -> Result<()> {
+    let paused = paused_ms(&testbed.back_up_busy()?.view)?;
+    reporter.record(&Figure::new("pause with reflinks", paused, "ms", Goal::AtMost(500.0)))
+}
+
+fn memory(name: &'static str, mib: f64) -> Figure {
+    Figure::new(name, mib, "MiB", Goal::AtMost(256.0))
+}
+
+fn paused_ms(operation: &Value) -> Result<f64> {
+    operation["backup"]["paused_ms"].as_f64().with_context(|| format!("no pause in {operation}"))
+}
