@@ -23,6 +23,7 @@ impl Engine {
         let found = self.observe(cluster_id).await?;
         let ends = found.containers.iter().map(|container| self.force_remove(&container.id));
         let mut outcomes = futures_util::future::join_all(ends).await;
+        outcomes.push(self.purge_agents().await);
         for network in &found.networks {
             outcomes.push(self.remove_network(&network.name).await);
         }

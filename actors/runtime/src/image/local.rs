@@ -165,7 +165,7 @@ impl Engine {
     }
 
     /// The tags and digests that the engine has of a repository.
-    pub(super) async fn names_in(&self, repository: &str) -> Vec<String> {
+    pub(crate) async fn names_in(&self, repository: &str) -> Vec<String> {
         let options = ListImagesOptionsBuilder::new()
             .filters(&HashMap::from([("reference", vec![repository])]))
             .build();

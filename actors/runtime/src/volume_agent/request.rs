@@ -1,0 +1,131 @@
+//! The settings of an agent's container, which has the least rights that its task needs.
+
+use super::AGENT_LABEL;
+use super::image::PROGRAM;
+use super::storage::INVENTED_LABEL;
+use bollard::models::{
+    ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType, MountVolumeOptions,
+};
+
+/// A quarter of a container's default.
+const CPU_SHARES: i64 = 256;
+/// A fifth of a container's default.
+const IO_WEIGHT: u16 = 100;
+/// A host that runs out of memory kills the agent before a service.
+const OOM_SCORE_ADJUSTMENT: i64 = 800;
+
+/// One agent to start.
+#[derive(Clone, Debug)]
+pub struct AgentPlan {
+    /// The name of the container.
+    pub name: String,
+    /// Tells the agents of this process from those that an earlier one has left.
+    pub owner: String,
+    /// The arguments of `jacod`.
+    pub arguments: Vec<String>,
+    pub mounts: Vec<AgentMount>,
+    /// It may write the files of other users, and set their owners and modes.
+    pub may_write: bool,
+}
+
+impl AgentPlan {
+    /// The memory limit in bytes. It includes the page cache, which keeps a pause short.
+    pub const MEMORY_MAX: u64 = 2 << 30;
+}
+
+/// A mount of an agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AgentMount {
+    pub source: AgentSource,
+    pub target: String,
+    pub is_writable: bool,
+}
+
+/// The source of a mount. If it is missing, the start fails.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AgentSource {
+    Path(String),
+    Volume(String),
+}
+
+/// `is_remapped` is true for an engine with `userns-remap`.
+pub(super) fn body(
+    plan: &AgentPlan,
+    image: &str,
+    is_remapped: bool,
+    has_weights: bool,
+) -> ContainerCreateBody {
+    let texts = |texts: &[&str]| Some(texts.iter().map(|it| (*it).to_owned()).collect());
+    let capabilities: &[&str] = match (plan.may_write, is_remapped) {
+        (true, _) => &["DAC_READ_SEARCH", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETFCAP"],
+        // The directory of the work files then belongs to the remapped root.
+        (false, true) => &["DAC_READ_SEARCH", "DAC_OVERRIDE"],
+        (false, false) => &["DAC_READ_SEARCH"],
+    };
+    let host = HostConfig {
+        mounts: Some(plan.mounts.iter().map(mount).collect()),
+        network_mode: Some("none".to_owned()),
+        log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
+        readonly_rootfs: Some(true),
+        security_opt: texts(&["no-new-privileges", "label=disable"]),
+        userns_mode: Some("host".to_owned()),
+        cap_drop: texts(&["ALL"]),
+        cap_add: texts(capabilities),
+        memory: Some(AgentPlan::MEMORY_MAX.cast_signed()),
+        oom_score_adj: Some(OOM_SCORE_ADJUSTMENT),
+        cpu_shares: has_weights.then_some(CPU_SHARES),
+        blkio_weight: has_weights.then_some(IO_WEIGHT),
+        ..HostConfig::default()
+    };
+    ContainerCreateBody {
+        image: Some(image.to_owned()),
+        entrypoint: texts(&[PROGRAM]),
+        cmd: Some(plan.arguments.clone()),
+        // Otherwise rustic searches for the time zone at each time that it formats.
+        env: texts(&["TZ=UTC0"]),
+        // As the first process it would ignore SIGTERM, and delay the stop of the engine.
+        stop_signal: Some("SIGKILL".to_owned()),
+        labels: Some([(AGENT_LABEL.to_owned(), plan.owner.clone())].into()),
+        host_config: Some(host),
+        ..ContainerCreateBody::default()
+    }
+}
+
+/// Unlike the short form, this form of a bind never creates its source.
+fn mount(mount: &AgentMount) -> Mount {
+    let (kind, source, volume_options) = match &mount.source {
+        AgentSource::Path(path) => (MountType::BIND, path, None),
+        AgentSource::Volume(name) => {
+            let labels = Some([(INVENTED_LABEL.to_owned(), String::new())].into());
+            let options = MountVolumeOptions { no_copy: Some(true), labels, ..Default::default() };
+            (MountType::VOLUME, name, Some(options))
+        }
+    };
+    Mount {
+        typ: Some(kind),
+        source: Some(source.clone()),
+        target: Some(mount.target.clone()),
+        read_only: Some(!mount.is_writable),
+        volume_options,
+        ..Mount::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_agent_that_writes_can_change_owners() {
+        let capabilities = |may_write, is_remapped| {
+            let (name, owner) = (String::new(), String::new());
+            let plan = AgentPlan { name, owner, arguments: vec![], mounts: vec![], may_write };
+            let host = body(&plan, "image", is_remapped, true).host_config.unwrap();
+            assert_eq!((host.cap_drop.unwrap(), host.binds), (vec!["ALL".to_owned()], None));
+            host.cap_add.unwrap().join(" ")
+        };
+        assert_eq!(capabilities(false, false), "DAC_READ_SEARCH");
+        assert_eq!(capabilities(false, true), "DAC_READ_SEARCH DAC_OVERRIDE");
+        assert!(capabilities(true, false).contains("CHOWN"));
+    }
+}

@@ -1,0 +1,117 @@
+//! The places of volumes as an agent mounts them, and the volumes for its work files.
+
+use super::{AgentPlan, AgentSource, refusal};
+use crate::engine::Engine;
+use crate::error::{fault, is_not_found};
+use crate::host_paths::real_path;
+use bollard::models::{Volume, VolumeCreateRequest};
+use bollard::query_parameters::ListVolumesOptionsBuilder;
+use jaco_model::entity::ImagePin;
+use jaco_runtime_core::EngineFault;
+use std::collections::{BTreeSet, HashMap};
+
+/// The engine sets the labels of a mount only on a volume that it creates for that mount.
+pub(super) const INVENTED_LABEL: &str = "jaco.invented";
+/// The label of a work volume. Its value is the data group.
+const WORK_LABEL: &str = "jaco.work_of";
+
+/// The place of a volume's files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VolumeLayout {
+    /// They are in [`VolumeLayout::FILES`] below this directory, which goes with the volume.
+    Below(String),
+    /// Only a mount of the volume reaches them, as with a device or another driver.
+    Mounted,
+}
+
+impl VolumeLayout {
+    pub const FILES: &str = "_data";
+}
+
+impl Engine {
+    /// Returns `None` if the volume does not exist.
+    pub async fn volume_layout(&self, name: &str) -> Result<Option<VolumeLayout>, EngineFault> {
+        let Some(volume) = self.find_volume(name).await? else { return Ok(None) };
+        let is_plain = volume.driver == "local" && !volume.options.contains_key("device");
+        let above = volume.mountpoint.strip_suffix(VolumeLayout::FILES);
+        let Some(above) = above.and_then(|it| it.strip_suffix('/')).filter(|_| is_plain) else {
+            return Ok(Some(VolumeLayout::Mounted));
+        };
+        // Some users replace `_data` with a link to another disk, and the agent follows no link.
+        let expected = real_path(above.to_owned()).await;
+        let expected = expected.map(|it| format!("{it}/{}", VolumeLayout::FILES));
+        Ok(Some(match real_path(volume.mountpoint.clone()).await == expected {
+            true => VolumeLayout::Below(above.to_owned()),
+            false => VolumeLayout::Mounted,
+        }))
+    }
+
+    /// Returns the paths at which an image declares volumes, or `None` if the engine lacks it.
+    pub async fn image_volumes(
+        &self,
+        image: &ImagePin,
+    ) -> Result<Option<BTreeSet<String>>, EngineFault> {
+        let found = self.inspect_pinned(&image.exact_name()).await;
+        let failed = |reason| EngineFault { op: "inspect image", reason, retry: true };
+        Ok(found.map_err(|it| failed(it.message))?.map(|(_, image)| {
+            let paths = image["Config"]["Volumes"].as_object().into_iter().flatten();
+            let paths = paths.map(|(path, _)| path.trim_end_matches('/').to_owned());
+            paths.filter(|path| path.starts_with('/')).collect()
+        }))
+    }
+
+    /// Creates the volume for the work files of a data group unless it exists. Returns its name.
+    pub async fn ensure_work_volume(&self, group: &str) -> Result<String, EngineFault> {
+        let name = format!("jaco-work-{}", &blake3::hash(group.as_bytes()).to_hex()[..16]);
+        let request = VolumeCreateRequest {
+            name: Some(name.clone()),
+            labels: Some([(WORK_LABEL.to_owned(), group.to_owned())].into()),
+            ..VolumeCreateRequest::default()
+        };
+        let created = self.command_client().create_volume(request).await;
+        created.map(|_| name).map_err(|error| fault("create volume", &error))
+    }
+
+    /// Removes the work volumes of the data groups that need none.
+    pub async fn retain_work_volumes(
+        &self,
+        is_needed: impl Fn(&str) -> bool,
+    ) -> Result<(), EngineFault> {
+        let filters = HashMap::from([("label", vec![WORK_LABEL])]);
+        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
+        let listed = self.query_client().list_volumes(Some(options)).await;
+        let listed = listed.map_err(|error| fault("list volumes", &error))?;
+        for volume in listed.volumes.unwrap_or_default() {
+            let is_unused = volume.labels.get(WORK_LABEL).is_some_and(|group| !is_needed(group));
+            if is_unused && volume.name.starts_with("jaco-work-") {
+                self.remove_volume(&volume.name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Undoes the creation of an agent for which the engine has created a missing volume. A backup
+    /// of that volume would be empty, and a service would start on it.
+    pub(super) async fn reject_invented_volumes(
+        &self,
+        plan: &AgentPlan,
+    ) -> Result<(), EngineFault> {
+        for mount in &plan.mounts {
+            let AgentSource::Volume(name) = &mount.source else { continue };
+            let found = self.find_volume(name).await?;
+            if found.is_some_and(|it| it.labels.contains_key(INVENTED_LABEL)) {
+                self.remove_agent(&plan.name).await?;
+                self.remove_volume(name).await?;
+                return Err(refusal(format!("volume {name} has just been removed")));
+            }
+        }
+        Ok(())
+    }
+
+    async fn find_volume(&self, name: &str) -> Result<Option<Volume>, EngineFault> {
+        match self.query_client().inspect_volume(name).await {
+            Err(error) if is_not_found(&error) => Ok(None),
+            found => found.map(Some).map_err(|error| fault("inspect volume", &error)),
+        }
+    }
+}
