@@ -19,15 +19,18 @@ use jaco_kit::{Clock, Supervisor};
 use jaco_membership::Host;
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{BackupSchedule, ClusterMeta, Instance};
+use jaco_model::entity::{Backup, BackupSchedule, BackupTarget, ClusterMeta, GroupKey, Instance};
+use jaco_model::spec::SecretText;
 use jaco_model::view::{
-    BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView, JoinView,
-    ProjectFiles, RecoverRequest, RecoveryView, SettingsView, VersionView, WhyQuestion, WhyView,
+    AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
+    JoinView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
+    UploadedBackupView, VersionView, WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_sessions::Work;
 use jaco_state::State;
+use jaco_volumes::Volumes;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +69,7 @@ pub(crate) const REQUESTS_MAX: usize = 1_024;
 /// Returns the API's handle of the cluster.
 pub(crate) fn cluster(
     ClusterHandle { requests, channels, .. }: ClusterHandle,
-    Content { store, images, backups }: Content,
+    Content { store, images, backups, volumes }: Content,
     host: &Host,
     file: Option<PathBuf>,
 ) -> Cluster {
@@ -99,6 +102,7 @@ pub(crate) fn cluster(
             channels,
             images,
             backups,
+            volumes,
             clock,
             resolvers,
             file,
@@ -112,6 +116,7 @@ struct DaemonBackend {
     channels: StatusChannels,
     images: Arc<Images>,
     backups: Arc<Backups>,
+    volumes: Volumes,
     clock: Clock,
     /// The DNS resolvers that ACME orders use.
     resolvers: Resolvers,
@@ -163,8 +168,44 @@ impl Backend for DaemonBackend {
         Box::pin(async move { backups.take(&request).await })
     }
 
+    fn upload_backup(
+        &self,
+        request: UploadBackupRequest,
+    ) -> BoxFuture<Result<UploadedBackupView, Fault>> {
+        let backups = self.backups.clone();
+        Box::pin(async move { backups.upload(request).await })
+    }
+
     fn backup_schedule(&self) -> Option<BackupSchedule> {
         self.backups.schedule()
+    }
+
+    fn open_target(
+        &self,
+        request: AddTargetRequest,
+        new_password: SecretText,
+        nodes: Vec<NodeId>,
+    ) -> BoxFuture<Result<(BackupTarget, bool), Fault>> {
+        Box::pin(self.volumes.clone().open_target(request, new_password, nodes))
+    }
+
+    fn list_backups(
+        &self,
+        target: &str,
+        group: &GroupKey,
+    ) -> BoxFuture<Result<Vec<Backup>, Fault>> {
+        Box::pin(self.volumes.clone().list_backups(target.to_owned(), group.clone()))
+    }
+
+    fn export_backup(
+        &self,
+        target: &str,
+        group: &GroupKey,
+        backup: &str,
+        is_dump: bool,
+    ) -> BoxFuture<Result<ByteStream, Fault>> {
+        let (target, backup) = (target.to_owned(), backup.to_owned());
+        Box::pin(self.volumes.clone().export_backup(target, group.clone(), backup, is_dump))
     }
 
     fn join_token(

@@ -6,14 +6,15 @@ use futures_util::future::BoxFuture;
 use jaco_backup::{Backups, Source};
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;
-use jaco_kit::{Branch, task};
+use jaco_kit::{Branch, Clock, task};
 use jaco_membership::{Host, system_envelope};
 use jaco_model::command::Command;
 use jaco_model::spec::{FileMount, IdShift};
-use jaco_model::{DeploymentName, Fault, NodeId};
+use jaco_model::{DeploymentName, Fault, NodeId, WallMs};
 use jaco_peers::rpc::Rpc;
 use jaco_runtime::DriverHandle;
 use jaco_state::State;
+use jaco_volumes::Volumes;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -28,9 +29,10 @@ pub(crate) struct Content {
     pub(crate) store: Arc<Store>,
     pub(crate) images: Arc<Images>,
     pub(crate) backups: Arc<Backups>,
+    pub(crate) volumes: Volumes,
 }
 
-/// Creates the stores, and spawns their maintenance and the schedule of backups.
+/// Creates the stores, and spawns their maintenance and the backups of the cluster and of volumes.
 pub(crate) fn start(
     host: &Host,
     cluster: &ClusterHandle,
@@ -43,15 +45,19 @@ pub(crate) fn start(
         let store = background.clone();
         async move { store.run().await }
     }));
-    let images = Arc::new(Images::new(cluster.clone(), store.clone(), engine));
+    let images = Arc::new(Images::new(cluster.clone(), store.clone(), engine.clone()));
+    let volumes = Volumes::new(cluster.clone(), store.clone(), engine, &config.data_dir);
+    let background = volumes.clone();
+    actix::spawn(task::restarting(Branch::Node, "volumes", move || background.clone().run()));
+    let (member, targets) = (cluster.clone(), Arc::new(volumes.clone()));
     let backups =
-        Arc::new(Backups::new(host.clone(), cluster.clone(), store.clone(), images.clone()));
+        Arc::new(Backups::new(host.clone(), member, store.clone(), images.clone(), targets));
     let background = backups.clone();
     actix::spawn(task::restarting(Branch::Node, "backups", move || {
         let backups = background.clone();
         async move { backups.run().await }
     }));
-    Content { store, images, backups }
+    Content { store, images, backups, volumes }
 }
 
 /// Gives a task access to the state, to proposals and to other nodes.
@@ -60,6 +66,7 @@ pub(crate) struct ClusterHandle {
     pub(crate) channels: StatusChannels,
     pub(crate) requests: mpsc::Sender<Request>,
     pub(crate) hub: HubHandle,
+    pub(crate) clock: Clock,
 }
 
 impl Cluster for ClusterHandle {
@@ -87,6 +94,12 @@ impl Cluster for ClusterHandle {
 impl jaco_backup::Member for ClusterHandle {
     fn source(&self) -> BoxFuture<'static, Result<Source, Fault>> {
         self.hub.run(async |hub| Ok(hub.backup_source().await))
+    }
+}
+
+impl jaco_volumes::Member for ClusterHandle {
+    fn now(&self) -> WallMs {
+        self.channels.cluster_time(self.clock).unwrap_or_else(|| WallMs(self.clock.wall().0))
     }
 }
 

@@ -74,6 +74,11 @@ pub fn main(args: &[String]) -> ExitCode {
             actix::System::new().block_on(Watchdog::new(Path::new(directory), docker_host).run());
             ExitCode::SUCCESS
         }
+        // This one runs in a container, without a configuration.
+        [word, socket] if word == jaco_agent_protocol::VERB => {
+            hardening::protect_memory();
+            jaco_agent::run(Path::new(socket))
+        }
         _ => {
             eprint_line("Usage: jacod [--config PATH]");
             ExitCode::from(2)

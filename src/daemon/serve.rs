@@ -125,8 +125,9 @@ async fn serve(
     let engine = Arc::new(OnceLock::new());
     let (version, opens_ports) = (jaco_version::VERSION, options.opens_ports);
     let host = Host { config, version, opens_ports, clock: supervisor.clock() };
-    let hub = peer_requests.clone();
-    let cluster = ClusterHandle { channels: channels.clone(), requests: requests.clone(), hub };
+    let (hub, clock) = (peer_requests.clone(), host.clock);
+    let cluster =
+        ClusterHandle { channels: channels.clone(), requests: requests.clone(), hub, clock };
     let content = super::content::start(&host, &cluster, engine.clone());
     let handle = cluster.clone();
     let take_back = move || jaco_inspect::take_back_data(handle.clone());

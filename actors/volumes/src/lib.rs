@@ -1,1 +1,32 @@
 //! Backups and restores of the volumes on a node.
+//!
+//! ```text
+//! follow, plan             the choice of the next work from the state
+//! backup, restore, copies  that work, and `report` for its results
+//! recover                  the leftovers of a daemon that was killed
+//! reading, add_target      the requests of the API
+//! agent                    the container that touches the files
+//! target, directory        the files of a backup target
+//! ```
+
+#![forbid(unsafe_code)]
+
+mod add_target;
+mod agent;
+mod backup;
+mod copies;
+mod directory;
+mod follow;
+mod notes;
+mod plan;
+mod reading;
+mod recover;
+mod report;
+mod restore;
+#[cfg(test)]
+mod samples;
+mod target;
+mod volumes;
+mod worker;
+
+pub use volumes::{Member, Volumes};

@@ -130,6 +130,10 @@ numbers! {
         Attach = 23,
         /// Get the digests of the peer's alert channels.
         Channels = 24,
+        /// Write, read and delete a file in a backup target.
+        ProbeTarget = 25,
+        /// Use the files of a backup target that is a directory on the peer (a stream).
+        ServeDirectory = 26,
     }
 }
 

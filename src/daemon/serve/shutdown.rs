@@ -27,7 +27,8 @@ impl Daemon {
         let within = Duration::from_millis(self.host.config.ingress.stop_timeout);
         let member = self.member().filter(|_| code == 0);
         let ingress = member.map(|member| member.hub.ingress_handles());
-        tokio::join!(self.hand_over(code), self.drain(ingress.as_ref(), within));
+        let volumes = self.content.volumes.close();
+        tokio::join!(self.hand_over(code), self.drain(ingress.as_ref(), within), volumes);
         self.channels.sessions.close().await;
         self.supervisor.shutting_down();
         self.stop_dashboard();

@@ -1,0 +1,139 @@
+//! The work of `jaco volume target add` before its record is proposed.
+//!
+//! The owner object is written last. It fixes the password, which a failure would leave untold.
+
+use crate::target::owner;
+use crate::volumes::Volumes;
+use futures_util::future::try_join_all;
+use jaco_model::entity::BackupTarget;
+use jaco_model::spec::SecretText;
+use jaco_model::view::AddTargetRequest;
+use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_peers::rpc::{Call, Method};
+use jaco_state::host_of;
+use jaco_targets::{Login, Secrets, Store, check_owner, claim, probe};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Makes a node try a target that is not recorded yet.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct ProbeTarget {
+    target: BackupTarget,
+}
+
+impl Call for ProbeTarget {
+    const METHOD: Method = Method::ProbeTarget;
+    const TIMEOUT: Duration = Duration::from_secs(180);
+    type Reply = ();
+}
+
+impl ProbeTarget {
+    pub(crate) async fn serve(self, volumes: Volumes) -> Result<(), Fault> {
+        let (worker, target) = (volumes.worker.clone(), self.target);
+        let probed = worker.run(async move {
+            let Secrets { login, .. } = volumes.secrets(&target.secret).await?;
+            let (store, _) =
+                volumes.connect(&target.url, &login, target.host_key.as_deref()).await?;
+            try_out(&*store, &target).await
+        });
+        probed.await
+    }
+}
+
+impl Volumes {
+    /// Checks or writes the owner of a target, probes it from this node and from `nodes`, and stores
+    /// its secrets. Returns the record to propose, and true if the target has `new_password`.
+    pub async fn open_target(
+        self,
+        request: AddTargetRequest,
+        new_password: SecretText,
+        nodes: Vec<NodeId>,
+    ) -> Result<(BackupTarget, bool), Fault> {
+        let worker = self.worker.clone();
+        worker.run(async move { self.add_target(request, new_password, nodes).await }).await
+    }
+
+    async fn add_target(
+        &self,
+        request: AddTargetRequest,
+        new_password: SecretText,
+        nodes: Vec<NodeId>,
+    ) -> Result<(BackupTarget, bool), Fault> {
+        let state = self.state();
+        let (us, old) =
+            (owner(&state)?, state.backup_targets.get(&request.name).map(AsRef::as_ref));
+        let (secrets, is_password_new) = self.choose_secrets(&request, new_password, old).await?;
+        let pinned = request.host_key.as_deref().or(old.and_then(|it| it.host_key.as_deref()));
+        let (store, host_key) = self.connect(&request.url, &secrets.login, pinned).await?;
+        let claim = |take_over| claim(&*store, &us, &secrets.password, is_password_new, take_over);
+        let repositories = old.map(|it| it.repositories.clone()).unwrap_or_default();
+        // A target that has had backups is not made anew in the place of a share that is not mounted.
+        let may_be_new =
+            !request.take_over && (repositories.is_empty() || request.password.is_some());
+        let (is_owned, must_claim) = match check_owner(&*store, None).await {
+            Ok(()) => claim(false).await.map(|it| (it, !it && request.take_over))?,
+            Err(fault) if fault.code == ErrorCode::TargetMissing && may_be_new => (false, true),
+            Err(fault) => return Err(fault),
+        };
+        let json = serde_json::to_vec(&secrets).expect("secrets are only text");
+        let target = BackupTarget {
+            name: request.name.clone(),
+            url: request.url.clone(),
+            secret: self.content.add(json).await?,
+            host_key,
+            prune: request.prune,
+            owned_in: (is_owned || must_claim).then_some(us.epoch),
+            repositories,
+            created_at: old.map_or_else(|| self.cluster.now(), |it| it.created_at),
+        };
+        try_out(&*store, &target).await?;
+        self.content.replicate(&target.secret).await?;
+        let others = nodes.iter().filter(|node| Some(*node) != self.cluster.me().as_ref());
+        try_join_all(Vec::from_iter(others.map(|node| self.probe_from(node, &target)))).await?;
+        if must_claim && !claim(request.take_over).await? {
+            return Err(Fault::new(
+                ErrorCode::TargetNotOwned,
+                "another cluster has just claimed it",
+            ));
+        }
+        Ok((target, is_password_new))
+    }
+
+    /// Returns the secrets, and true if the password is new. A target that is added again keeps
+    /// those that the request lacks.
+    async fn choose_secrets(
+        &self,
+        request: &AddTargetRequest,
+        new_password: SecretText,
+        old: Option<&BackupTarget>,
+    ) -> Result<(Secrets, bool), Fault> {
+        let kept = match old {
+            Some(old) if request.password.is_none() => Some(self.secrets(&old.secret).await?),
+            // The request may be the repair of secrets that are lost.
+            Some(old) if request.login == Login::None => self.secrets(&old.secret).await.ok(),
+            _ => None,
+        };
+        let (kept_password, kept_login) = kept.map(|it| (it.password, it.login)).unzip();
+        let given_login = Some(request.login.clone()).filter(|it| *it != Login::None);
+        let password = request.password.clone().or(kept_password);
+        let (is_new, login) = (password.is_none(), given_login.or(kept_login).unwrap_or_default());
+        Ok((Secrets { password: password.unwrap_or(new_password), login }, is_new))
+    }
+
+    async fn probe_from(&self, node: &NodeId, target: &BackupTarget) -> Result<(), Fault> {
+        let probed = self.cluster.rpc().call(node, ProbeTarget { target: target.clone() }).await;
+        probed.map_err(|fault| {
+            let host = host_of(&self.state(), node);
+            let message = format!("the probe from {host} has failed: {}", fault.message);
+            Fault { message, ..fault }.with("host", host)
+        })
+    }
+}
+
+/// Tries what the cluster will do with a target. It writes nothing into that of another cluster.
+async fn try_out(store: &dyn Store, target: &BackupTarget) -> Result<(), Fault> {
+    match target.owned_in {
+        Some(_) => probe(store, target.prune).await,
+        None => check_owner(store, None).await,
+    }
+}

@@ -1,0 +1,267 @@
+//! Runs one task in an agent, and answers the agent's requests.
+
+mod connection;
+mod mounts;
+mod socket;
+
+pub(crate) use connection::Connection;
+pub(crate) use mounts::Mounts;
+pub(crate) use socket::Sockets;
+
+use crate::volumes::{Volumes, engine_fault};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use jaco_agent_protocol::{Answer, Outcome, Reply, Request, StoreRequest, Task, VERB};
+use jaco_model::{ErrorCode, Fault};
+use jaco_runtime::{AgentContainer, AgentEnd, AgentPlan};
+use jaco_targets::Store;
+use socket::Socket;
+use std::io;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+/// The path of the socket in the container.
+const SOCKET: &str = "/agent.sock";
+/// The time in which a started agent must ask for its task.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time in which the engine must tell why an agent has ended.
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The bytes of the files that one agent moves to and from its target at a time.
+const BYTES_IN_FLIGHT: u32 = 64 << 20;
+/// The least share of those that a request takes, which limits their number to 16.
+const REQUEST_BYTES_MIN: u32 = BYTES_IN_FLIGHT / 16;
+
+/// The answers to the requests that only some tasks make.
+pub(crate) trait Session: Sync {
+    fn answer(
+        &self,
+        request: Request,
+        payload: Bytes,
+    ) -> impl Future<Output = Result<(Answer, Bytes), Fault>> + Send;
+}
+
+impl Session for () {
+    async fn answer(&self, request: Request, _: Bytes) -> Result<(Answer, Bytes), Fault> {
+        Err(unexpected(&request))
+    }
+}
+
+/// An agent that has its task. Dropping it ends the agent and removes its container.
+#[derive(Debug)]
+pub(crate) struct Agent {
+    /// Carries only the task and its result, and closes when the agent dies.
+    first: Connection,
+    socket: Socket,
+    container: AgentContainer,
+    /// The code of the error if the agent dies.
+    failure: ErrorCode,
+}
+
+impl Agent {
+    pub(crate) async fn start(
+        volumes: &Volumes,
+        mut mounts: Mounts,
+        task: Task,
+    ) -> Result<Agent, Fault> {
+        let (failure, may_write) = match task {
+            Task::BackUp(_) => (ErrorCode::BackupFailed, false),
+            Task::List(_) | Task::Export { .. } => (ErrorCode::RestoreFailed, false),
+            Task::Restore(_) | Task::Change(_) => (ErrorCode::RestoreFailed, true),
+            Task::Serve { .. } => (ErrorCode::TargetUnavailable, true),
+        };
+        let (engine, socket) = (volumes.engine().await?, volumes.sockets.listen()?);
+        mounts.socket(socket.path(), SOCKET);
+        let plan = AgentPlan {
+            name: socket.name().to_owned(),
+            owner: volumes.sockets.owner().to_owned(),
+            arguments: vec![VERB.to_owned(), SOCKET.to_owned()],
+            mounts: mounts.into_list(),
+            may_write,
+        };
+        let mut container = engine.start_agent(plan).await.map_err(engine_fault)?;
+        let greeted = tokio::select! {
+            greeted = timeout(CONNECT_TIMEOUT, hand_over(&socket, task)) => greeted,
+            end = container.ended() => return Err(death(failure, Some(end))),
+        };
+        match greeted {
+            Ok(Ok(first)) => Ok(Agent { first, socket, container, failure }),
+            _ => Err(death(failure, timeout(EXPLAIN_TIMEOUT, container.ended()).await.ok())),
+        }
+    }
+
+    /// Answers the requests of the task until it ends. `store` has the task's repository.
+    pub(crate) async fn run(
+        self,
+        store: Option<&dyn Store>,
+        session: &impl Session,
+    ) -> Result<Outcome, Fault> {
+        let room = &Semaphore::new(BYTES_IN_FLIGHT as usize);
+        self.run_with(|socket| async move {
+            let mut open = FuturesUnordered::new();
+            loop {
+                tokio::select! {
+                    accepted = socket.accept() => open.push(serve(accepted?, store, room, session)),
+                    // The first connection tells whether the agent has died.
+                    Some(_) = open.next() => {}
+                }
+            }
+        })
+        .await
+    }
+
+    /// Runs `work` on the further connections until it or the task ends.
+    pub(crate) async fn run_with<F: Future<Output = Result<Outcome, Fault>>>(
+        self,
+        work: impl FnOnce(Socket) -> F,
+    ) -> Result<Outcome, Fault> {
+        let Agent { mut first, socket, mut container, failure } = self;
+        let result = tokio::select! {
+            biased;
+            last = first.receive() => match last {
+                Ok((Request::Finish(result), _)) => Some(*result),
+                _ => None,
+            },
+            result = work(socket) => Some(result),
+        };
+        let result = match result {
+            Some(result) => result,
+            None => Err(death(failure, timeout(EXPLAIN_TIMEOUT, container.ended()).await.ok())),
+        };
+        // The agent exits once this connection closes.
+        drop(first);
+        container.remove().await;
+        result
+    }
+}
+
+async fn hand_over(socket: &Socket, task: Task) -> io::Result<Connection> {
+    let mut first = socket.accept().await.map_err(io::Error::other)?;
+    first.receive::<Request>().await?;
+    first.send(&Reply::Ok(Answer::Task(Box::new(task))), &[]).await?;
+    Ok(first)
+}
+
+/// Answers the requests of one connection until it closes.
+async fn serve(
+    mut connection: Connection,
+    store: Option<&dyn Store>,
+    room: &Semaphore,
+    session: &impl Session,
+) -> io::Result<()> {
+    loop {
+        let (request, length) = connection.receive_message::<Request>().await?;
+        // The payload waits in the agent until there is room for it.
+        let _room = room.acquire_many(weight(&request, length)).await;
+        let payload = connection.receive_payload(length).await?;
+        let reply = match (request, store) {
+            (Request::Store(request), Some(store)) => store.call(request, payload).await,
+            (request, _) => session.answer(request, payload).await,
+        };
+        let (reply, payload) = split(reply);
+        connection.send(&reply, &payload).await?;
+    }
+}
+
+/// Returns a request's share of [`BYTES_IN_FLIGHT`]. Only those for the target have one, so that the
+/// end of a pause never waits for the network.
+fn weight(request: &Request, payload: usize) -> u32 {
+    let bytes = match request {
+        Request::Store(StoreRequest::Read { range: Some((_, length)), .. }) => *length,
+        Request::Store(_) => payload as u64,
+        _ => return 0,
+    };
+    u32::try_from(bytes).unwrap_or(u32::MAX).clamp(REQUEST_BYTES_MIN, BYTES_IN_FLIGHT)
+}
+
+/// Returns the message and the payload of a reply's frame.
+pub(crate) fn split(reply: Result<(Answer, Bytes), Fault>) -> (Reply, Bytes) {
+    match reply {
+        Ok((answer, payload)) => (Ok(answer), payload),
+        Err(fault) => (Err(fault), Bytes::new()),
+    }
+}
+
+pub(crate) fn unexpected(message: &impl std::fmt::Debug) -> Fault {
+    Fault::new(ErrorCode::Internal, format!("the volume agent has sent {message:?} out of turn"))
+}
+
+/// Describes an agent that has ended without a result.
+fn death(code: ErrorCode, end: Option<AgentEnd>) -> Fault {
+    let fault = |cause: &str| Fault::new(code, format!("the volume agent {cause}"));
+    match end {
+        Some(AgentEnd::OutOfMemory) => fault("ran out of memory").with(
+            "hint",
+            format!(
+                "it may use {} MiB; free memory on the node, or use `backup.exclude` if the data \
+                 has millions of files",
+                AgentPlan::MEMORY_MAX >> 20
+            ),
+        ),
+        Some(AgentEnd::Exited { code: code @ 129.., printed }) if printed.is_empty() => {
+            fault(&format!("was killed by signal {}", code - 128))
+        }
+        Some(AgentEnd::Exited { code, printed }) => {
+            fault(format!("exited with code {code}: {printed}").trim_end_matches([':', ' ']))
+        }
+        Some(AgentEnd::Removed) => fault("was removed while it ran"),
+        None => fault("does not answer, and the Docker Engine reports no cause"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::future::{BoxFuture, pending};
+
+    /// A target that never answers.
+    struct Away;
+
+    impl Store for Away {
+        fn call(&self, _: StoreRequest, _: Bytes) -> BoxFuture<'_, Result<(Answer, Bytes), Fault>> {
+            Box::pin(pending())
+        }
+    }
+
+    struct Obliging;
+
+    impl Session for Obliging {
+        async fn answer(&self, _: Request, _: Bytes) -> Result<(Answer, Bytes), Fault> {
+            Ok((Answer::Done, Bytes::new()))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_pause_ends_while_the_target_has_all_the_room() {
+        let room = Semaphore::new(BYTES_IN_FLIGHT as usize);
+        let [(mut reader, first), (mut pauser, second)] = [(); 2].map(|()| Connection::pair());
+        let agent = async {
+            let read = StoreRequest::Read { path: "pack".into(), range: Some((0, u64::MAX)) };
+            reader.send(&Request::Store(read), &[]).await.unwrap();
+            while room.available_permits() > 0 {
+                tokio::task::yield_now().await;
+            }
+            pauser.send(&Request::Resume, &[]).await.unwrap();
+            pauser.receive::<Reply>().await.unwrap().0
+        };
+        tokio::select! {
+            reply = agent => assert!(matches!(reply, Ok(Answer::Done))),
+            _ = serve(first, Some(&Away), &room, &Obliging) => panic!("the connection has closed"),
+            _ = serve(second, Some(&Away), &room, &Obliging) => panic!("the connection has closed"),
+        }
+    }
+
+    #[test]
+    fn the_deaths_of_an_agent_are_told_apart() {
+        let exited = |code, printed: &str| AgentEnd::Exited { code, printed: printed.to_owned() };
+        for (end, expected) in [
+            (AgentEnd::OutOfMemory, "the volume agent ran out of memory"),
+            (exited(137, ""), "the volume agent was killed by signal 9"),
+            (exited(1, ""), "the volume agent exited with code 1"),
+            (exited(127, "no libc"), "the volume agent exited with code 127: no libc"),
+        ] {
+            assert_eq!(death(ErrorCode::BackupFailed, Some(end)).message, expected);
+        }
+    }
+}

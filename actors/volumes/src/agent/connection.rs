@@ -1,0 +1,50 @@
+//! The frames on one connection of an agent.
+
+use bytes::Bytes;
+use jaco_agent_protocol::{Lengths, encode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::io;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+
+/// One connection. It is useless after an error or a cancelled call.
+#[derive(Debug)]
+pub(crate) struct Connection(pub(super) UnixStream);
+
+impl Connection {
+    #[cfg(test)]
+    pub(crate) fn pair() -> (Connection, Connection) {
+        let (one, other) = UnixStream::pair().unwrap();
+        (Connection(one), Connection(other))
+    }
+
+    pub(crate) async fn send(
+        &mut self,
+        message: &(impl Serialize + Sync),
+        payload: &[u8],
+    ) -> io::Result<()> {
+        self.0.write_all(&encode(message, payload.len())?).await?;
+        self.0.write_all(payload).await
+    }
+
+    pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<(T, Bytes)> {
+        let (message, length) = self.receive_message().await?;
+        Ok((message, self.receive_payload(length).await?))
+    }
+
+    /// Returns the next message, and the length of the payload that must be received after it.
+    pub(super) async fn receive_message<T: DeserializeOwned>(&mut self) -> io::Result<(T, usize)> {
+        let mut start = [0; 8];
+        self.0.read_exact(&mut start).await?;
+        let lengths = Lengths::decode(start)?;
+        let message = self.receive_payload(lengths.message).await?;
+        Ok((serde_json::from_slice(&message)?, lengths.payload))
+    }
+
+    pub(super) async fn receive_payload(&mut self, length: usize) -> io::Result<Bytes> {
+        let mut bytes = vec![0; length];
+        self.0.read_exact(&mut bytes).await?;
+        Ok(bytes.into())
+    }
+}

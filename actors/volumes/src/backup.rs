@@ -1,0 +1,171 @@
+//! Performs one backup: the checks, the hooks, and the task of its agent.
+
+mod hooks;
+mod parts;
+mod session;
+
+pub(crate) use hooks::pay_owed_hooks;
+
+use crate::agent::{Agent, Mounts, unexpected};
+use crate::target;
+use crate::volumes::Volumes;
+use jaco_agent_protocol::{BackUpTask, Outcome, Task};
+use jaco_model::command::DataReport;
+use jaco_model::entity::{Contents, DataOperation, DataPhase, GroupRecord, Part};
+use jaco_model::spec::{BackupSpec, Retention};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_state::{DataGroup, State};
+use session::BackupSession;
+
+/// The time between two checks of a repository.
+const CHECK_EVERY: Millis = Millis::secs(7 * 86_400);
+
+/// Returns the report of a whole backup. `stop` ends it early, with its fault.
+pub(crate) async fn run(
+    volumes: &Volumes,
+    operation: &DataOperation,
+    stop: impl Future<Output = Fault>,
+) -> Result<DataReport, Fault> {
+    let group = volumes.state().group(&operation.group);
+    let Some((spec, group)) = group.and_then(|it| Some((it.backup.clone()?, it))) else {
+        let message = format!("{} was changed or removed meanwhile", operation.group);
+        return Err(Fault::new(ErrorCode::BackupFailed, message));
+    };
+    // Dropping the backup ends its agent, its hold and its commands.
+    let result = tokio::select! {
+        biased;
+        result = back_up(volumes, operation, &group, &spec) => result,
+        fault = stop => Err(fault),
+        () = tokio::time::sleep(spec.timeout.std()) => Err(too_slow(spec.timeout)),
+    };
+    match (result, hooks::after(volumes, &group.key).await) {
+        (Err(fault), Err(hook)) => Err(fault.with("after", hook.message)),
+        (result, _) => result,
+    }
+}
+
+async fn back_up(
+    volumes: &Volumes,
+    operation: &DataOperation,
+    group: &DataGroup,
+    spec: &BackupSpec,
+) -> Result<DataReport, Fault> {
+    let (id, name) = (operation.id, group.key.to_string());
+    volumes.report(DataReport::Phase { operation: id, phase: DataPhase::Capturing }).await?;
+    let (store, repository) = volumes.open_repository(&operation.target, &name, true).await?;
+    let (engine, state) = (volumes.engine().await?, volumes.state());
+    let parts = match spec.files {
+        true => parts::find(&engine, &state, group, &operation.node).await?,
+        false => Vec::new(),
+    };
+    let mut mounts = Mounts::default();
+    let places = parts::mount(&engine, &name, &parts, &mut mounts).await?;
+    hooks::before(volumes, &group.key, spec).await?;
+
+    let (now, record) =
+        (volumes.cluster.now(), state.data_groups.get(&group.key).map(AsRef::as_ref));
+    let sources = parts.iter().map(|it| it.source.clone()).collect();
+    let session = BackupSession::new(volumes, id, group, sources, repository.must_exist, now);
+    let task = BackUpTask {
+        repository,
+        group: name,
+        places,
+        capture: group.capture.clone(),
+        exclude: spec.exclude.clone(),
+        contents: contents(&state, group, spec, parts.into_iter().map(|it| it.part).collect()),
+        now,
+        timezone: spec.timezone.clone(),
+        keep: retention(spec.keep, target::find(&state, &operation.target)?.prune, record),
+        is_check_due: record.is_some_and(|it| is_check_due(it, now)),
+    };
+    let agent = Agent::start(volumes, mounts, Task::BackUp(task)).await?;
+    let outcome = tokio::select! {
+        outcome = agent.run(Some(&*store), &session) => outcome?,
+        never = session.report_phases() => match never {},
+    };
+    let Outcome::BackedUp(backup, mut maintenance) = outcome else {
+        return Err(unexpected(&outcome));
+    };
+    maintenance.shrank_from = maintenance.shrank_from.max(shrank_from(record, backup.size));
+    Ok(DataReport::BackedUp { operation: id, backup, maintenance })
+}
+
+fn contents(state: &State, group: &DataGroup, spec: &BackupSpec, parts: Vec<Part>) -> Contents {
+    let revision = state.current(&group.key.deployment);
+    let pin =
+        revision.and_then(|it| it.images.get(&group.key.service)).cloned().unwrap_or_default();
+    Contents {
+        capture: if spec.files { group.capture.as_str() } else { "dump" }.to_owned(),
+        revision: revision.map_or(0, |it| it.number.0),
+        image: pin.reference,
+        image_digest: pin.digest,
+        parts,
+        dump: spec.dump.as_ref().map(|it| it.name.clone()),
+    }
+}
+
+/// Returns the backups to keep, or `None` if none may be forgotten.
+///
+/// A failed attempt may have stored a backup that has shrunk, without a report. The agent would take
+/// that for the normal size, so the next backup forgets nothing, and [`shrank_from`] judges it.
+fn retention(keep: Retention, may_delete: bool, record: Option<&GroupRecord>) -> Option<Retention> {
+    let is_sound = record.is_some_and(|it| it.shrank_from.is_none() && it.failures.is_none());
+    (may_delete && is_sound).then_some(keep)
+}
+
+/// Returns the size of the last recorded backup if `size` is less than half of it.
+fn shrank_from(record: Option<&GroupRecord>, size: u64) -> Option<u64> {
+    Some(record?.last_backup.as_ref()?.size).filter(|last| size.saturating_mul(2) < *last)
+}
+
+fn is_check_due(record: &GroupRecord, now: WallMs) -> bool {
+    now.0.saturating_sub(record.maintained_at.unwrap_or(record.since).0) >= CHECK_EVERY.0
+}
+
+fn too_slow(timeout: Millis) -> Fault {
+    Fault::new(ErrorCode::BackupFailed, format!("the backup has taken longer than {timeout}"))
+        .with("hint", "check the target and the hooks, or raise `backup.timeout`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+    use jaco_model::entity::Failures;
+
+    fn record() -> GroupRecord {
+        GroupRecord {
+            key: samples::group("db"),
+            epoch: 0,
+            since: WallMs(1_000),
+            done_until: WallMs(0),
+            last_backup: Some(samples::backup(100)),
+            failures: None,
+            shrank_from: None,
+            maintained_at: None,
+            maintenance_fault: None,
+        }
+    }
+
+    #[test]
+    fn nothing_is_forgotten_while_the_size_is_in_doubt() {
+        let forgets =
+            |may_delete, it| retention(Retention::default(), may_delete, Some(&it)).is_some();
+        let failures = Some(Failures { count: 1, at: WallMs(0), fault: too_slow(Millis(1)) });
+        assert!(forgets(true, record()));
+        assert!(!forgets(false, record()));
+        assert!(!forgets(true, GroupRecord { shrank_from: Some(300), ..record() }));
+        assert!(!forgets(true, GroupRecord { failures, ..record() }));
+        assert_eq!([49, 50].map(|size| shrank_from(Some(&record()), size)), [Some(100), None]);
+    }
+
+    #[test]
+    fn a_repository_is_checked_a_week_after_its_start_or_its_last_check() {
+        let week = CHECK_EVERY.0;
+        let checked = GroupRecord { maintained_at: Some(WallMs(week)), ..record() };
+        let due = |it: &GroupRecord| {
+            [week, week + 1_000, 2 * week].map(|at| is_check_due(it, WallMs(at)))
+        };
+        assert_eq!((due(&record()), due(&checked)), ([false, true, true], [false, false, true]));
+    }
+}

@@ -1,0 +1,105 @@
+//! The hooks of a backup, and the replica in which commands run.
+//!
+//! An `after` hook is written down before anything else runs, so that it also follows a crash.
+
+use crate::volumes::{Volumes, engine_fault};
+use jaco_model::entity::{Desired, GroupKey, Instance, InstanceState};
+use jaco_model::spec::BackupSpec;
+use jaco_model::{ErrorCode, Fault, ServiceName};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// The limit of an `after` hook, which also runs once the backup's own time is over.
+const AFTER_TIMEOUT: Duration = Duration::from_secs(600);
+/// The wait for a container that was paused or stopped to run again.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The content of a note: a group and its `after` hook.
+type Owed = (GroupKey, Vec<String>);
+
+/// Runs the `before` hook. From then on the `after` hook is owed. A stopped service runs neither.
+pub(super) async fn before(
+    volumes: &Volumes,
+    key: &GroupKey,
+    spec: &BackupSpec,
+) -> Result<(), Fault> {
+    let Some(instance) = replica(volumes, key, &key.service) else { return Ok(()) };
+    if let Some(command) = &spec.after {
+        let note = serde_json::to_vec(&(key, command)).expect("a hook is only text");
+        volumes.owed_hooks.write(&key.to_string(), note).await?;
+    }
+    let Some(command) = &spec.before else { return Ok(()) };
+    run(volumes, &instance, command).await.map_err(|it| failed("before", it))
+}
+
+/// Runs the group's `after` hook if it is owed. One that has failed is not owed any more.
+pub(super) async fn after(volumes: &Volumes, key: &GroupKey) -> Result<(), Fault> {
+    let Some((_, command)) = owed(volumes).await.into_iter().find(|(of, _)| of == key) else {
+        return Ok(());
+    };
+    let ran = async {
+        // After a timeout, the error of the hook tells that the container does not run.
+        let _ = timeout(RESUME_TIMEOUT, until_running(volumes, key)).await;
+        let Some(instance) = replica(volumes, key, &key.service) else { return Ok(()) };
+        let late = || Fault::new(ErrorCode::HookFailed, "it has not ended within 10 minutes");
+        timeout(AFTER_TIMEOUT, run(volumes, &instance, &command)).await.map_err(|_| late())?
+    };
+    let ran = ran.await.map_err(|it| failed("after", it));
+    ran.and(volumes.owed_hooks.remove(&key.to_string()).await)
+}
+
+/// Runs the `after` hooks that an earlier daemon has not run.
+pub(crate) async fn pay_owed_hooks(volumes: &Volumes) {
+    for (group, _) in owed(volumes).await {
+        if let Err(fault) = after(volumes, &group).await {
+            tracing::warn!(%group, %fault, "the hook of an interrupted backup has failed");
+        }
+    }
+}
+
+/// Returns the instance of a service that should run on the group's data on this node.
+pub(super) fn replica(
+    volumes: &Volumes,
+    key: &GroupKey,
+    service: &ServiceName,
+) -> Option<Instance> {
+    let (state, me) = (volumes.state(), volumes.cluster.me()?);
+    let mut instances = state.group_instances(&state.group(key)?);
+    instances.retain(|it| {
+        (&it.service, &it.node, it.desired) == (service, &me, Desired::Run)
+            && it.run.is_none()
+            && it.status.state != InstanceState::Completed
+    });
+    let rank =
+        |it: &&Instance| (it.status.state.has_process(), it.slot == key.slot, it.id.generation);
+    instances.into_iter().max_by_key(rank).cloned()
+}
+
+async fn owed(volumes: &Volumes) -> Vec<Owed> {
+    let notes = volumes.owed_hooks.all().await;
+    notes.iter().filter_map(|note| serde_json::from_slice(note).ok()).collect()
+}
+
+async fn until_running(volumes: &Volumes, key: &GroupKey) {
+    while let Some(instance) = replica(volumes, key, &key.service) {
+        let status = async {
+            let engine = volumes.engine().await?;
+            engine.container_state(&instance.id.to_string()).await.map_err(engine_fault)
+        };
+        if status.await.is_ok_and(|it| it.as_deref() == Some("running")) {
+            return;
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
+async fn run(volumes: &Volumes, instance: &Instance, command: &[String]) -> Result<(), Fault> {
+    let mut output = volumes.driver()?.run_for_output(instance, command, None).await?;
+    while output.next().await?.is_some() {}
+    Ok(())
+}
+
+fn failed(hook: &str, cause: Fault) -> Fault {
+    let message = format!("`backup.{hook}` has failed: {}", cause.message);
+    Fault { code: ErrorCode::HookFailed, message, ..cause }
+}

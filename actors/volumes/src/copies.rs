@@ -1,0 +1,127 @@
+//! Gives copies their roles on the disk, and removes them. Each step can be repeated after a crash.
+//!
+//! A volume has its role in a marker. A host directory has it in its name.
+
+mod folder;
+
+pub(crate) use folder::{Folder, look_up};
+
+use crate::agent::{Agent, Mounts};
+use crate::volumes::{Volumes, engine_fault};
+use jaco_agent_protocol::{CopyAction, Task};
+use jaco_model::command::DataReport;
+use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
+use jaco_model::{ErrorCode, Fault};
+use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout};
+use std::collections::BTreeSet;
+
+/// Acts on the new roles of this node's copies of a volume or directory, and reports them.
+pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
+    let (engine, state, me) = (volumes.engine().await?, volumes.state(), volumes.cluster.me());
+    let mut copies = Vec::from_iter(state.copies_named(name).filter(|it| {
+        Some(&it.key.node) == me.as_ref() && matches!(it.role, Role::Primary | Role::Retired)
+    }));
+    let primary = copies.iter().find(|it| it.role == Role::Primary).copied();
+    copies.retain(|it| !it.is_marked);
+    // The report of the primary starts the service, so it comes last.
+    copies.sort_by_key(|it| it.role == Role::Primary);
+    for copy in &copies {
+        match copy.role {
+            Role::Retired if needs_note(copy) => note_as_own(volumes, &copy.key).await?,
+            _ => volumes.own_copies.remove(&note_key(&copy.key)).await?,
+        }
+    }
+    match name.starts_with('/') {
+        true => rename(volumes, &engine, name, primary, &copies).await?,
+        false => write_markers(volumes, &engine, &copies).await?,
+    }
+    for copy in copies {
+        volumes.report(DataReport::Marked { copy: copy.key.clone(), role: copy.role }).await?;
+    }
+    Ok(())
+}
+
+/// Writes the markers of volumes. A missing one has none, and the runtime reports it.
+pub(crate) async fn write_markers(
+    volumes: &Volumes,
+    engine: &Engine,
+    copies: &[&VolumeCopy],
+) -> Result<(), Fault> {
+    let (mut mounts, mut actions) = (Mounts::default(), Vec::new());
+    for copy in copies.iter().filter(|it| !it.is_folder()) {
+        let layout = engine.volume_layout(&copy.location()).await.map_err(engine_fault)?;
+        if let Some(VolumeLayout::Below(above)) = layout {
+            let file = mounts.writable(AgentSource::Path(above)).join(Marker::FILE);
+            let marker = Marker { role: copy.role, epoch: copy.epoch };
+            actions.push(CopyAction::Mark { file, marker });
+        }
+    }
+    change(volumes, mounts, actions).await
+}
+
+async fn rename(
+    volumes: &Volumes,
+    engine: &Engine,
+    name: &str,
+    primary: Option<&VolumeCopy>,
+    unmarked: &[&VolumeCopy],
+) -> Result<(), Fault> {
+    let folder = Folder::find(engine, name).await?;
+    let mut present = BTreeSet::new();
+    for number in unmarked.iter().map(|it| it.key.number) {
+        if look_up(engine, &folder.numbered(number)).await? != PathContent::Missing {
+            present.insert(number);
+        }
+    }
+    let mut mounts = Mounts::default();
+    let actions = folder.mount(engine, &mut mounts).await?.renames(primary, unmarked, &present);
+    change(volumes, mounts, actions).await?;
+    // The agent skips a rename onto a directory that someone has created meanwhile.
+    let Some(new) = primary.filter(|it| !it.is_marked) else { return Ok(()) };
+    let left = folder.numbered(new.key.number);
+    match look_up(engine, &left).await? {
+        PathContent::Missing => Ok(()),
+        _ => Err(Fault::new(ErrorCode::RestoreFailed, format!("cannot rename {left} to {name}"))),
+    }
+}
+
+/// Removes a copy, and reports that it is gone.
+pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault> {
+    let (engine, note) = (volumes.engine().await?, note_key(key));
+    let copy = volumes.state().volume_copies.get(key).cloned();
+    let Some(copy) = copy.filter(|it| it.role == Role::Removing) else { return Ok(()) };
+    let is_own = !needs_note(&copy) || volumes.own_copies.has(&note).await?;
+    if is_own && copy.is_folder() {
+        let (folder, mut mounts) = (Folder::find(&engine, &key.name).await?, Mounts::default());
+        if look_up(&engine, &folder.numbered(key.number)).await? != PathContent::Missing {
+            let path = folder.mount(&engine, &mut mounts).await?.numbered(key.number);
+            change(volumes, mounts, vec![CopyAction::Remove(path.into())]).await?;
+        }
+    } else if is_own {
+        engine.remove_volume(&copy.location()).await.map_err(engine_fault)?;
+    }
+    volumes.own_copies.remove(&note).await?;
+    volumes.report(DataReport::Marked { copy: key.clone(), role: Role::Removing }).await
+}
+
+/// Writes down that this node creates a copy, which it may therefore remove.
+pub(crate) async fn note_as_own(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault> {
+    volumes.own_copies.write(&note_key(key), Vec::new()).await
+}
+
+/// Returns true for a copy whose record does not prove that JACO has made what has its name. A
+/// restore fails if that name is taken, perhaps by current data that an older state lacks.
+fn needs_note(copy: &VolumeCopy) -> bool {
+    copy.epoch == 0 && copy.key.number > 0
+}
+
+fn note_key(key: &CopyKey) -> String {
+    format!("{}.c{}", key.name, key.number)
+}
+
+async fn change(volumes: &Volumes, mounts: Mounts, actions: Vec<CopyAction>) -> Result<(), Fault> {
+    if actions.is_empty() {
+        return Ok(());
+    }
+    Agent::start(volumes, mounts, Task::Change(actions)).await?.run(None, &()).await.map(drop)
+}

@@ -1,0 +1,161 @@
+//! The copies of a host directory. They are beside it, and the primary has the plain name.
+
+use crate::agent::Mounts;
+use crate::volumes::engine_fault;
+use jaco_agent_protocol::CopyAction;
+use jaco_model::entity::{CopyKey, Role, VolumeCopy};
+use jaco_model::{ErrorCode, Fault};
+use jaco_runtime::{AgentSource, Engine, PathContent, path_content};
+use jaco_state::State;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The plain path of a host directory, on the host or in an agent. It need not exist.
+#[derive(Debug)]
+pub(crate) struct Folder(String);
+
+impl Folder {
+    /// Follows links, so that a copy is on the disk of the data and a link to it stays valid.
+    pub(crate) async fn find(engine: &Engine, path: &str) -> Result<Folder, Fault> {
+        let mut real = engine.real_paths([path.to_owned()].into()).await.map_err(engine_fault)?;
+        real.remove(path).map(Folder).ok_or_else(|| refusal(format!("{path} is no directory")))
+    }
+
+    pub(crate) fn numbered(&self, number: u32) -> String {
+        format!("{}.c{number}", self.0)
+    }
+
+    /// Fails if the renames after the switch would fail, because nothing can be undone by then.
+    pub(crate) async fn check_replaceable(
+        &self,
+        engine: &Engine,
+        state: &State,
+        new: &CopyKey,
+    ) -> Result<(), Fault> {
+        let table = tokio::fs::read_to_string("/proc/self/mountinfo").await.unwrap_or_default();
+        if let Some(point) = mount_within(&table, &self.0) {
+            let hint = "write the backup to a file with `--output`, and unpack it there";
+            let message =
+                format!("{} cannot be replaced, because {point} is a mount point", self.0);
+            return Err(refusal(message).with("hint", hint));
+        }
+        // The switch gives the directory in use one of these numbers.
+        let current = state.primary_copy(&new.name, &new.node).map_or(0, |it| it.key.number);
+        for number in [current, new.number, new.number + 1, new.number + 2] {
+            let record = state.volume_copies.get(&CopyKey { number, ..new.clone() });
+            let path = self.numbered(number);
+            if record.is_none_or(|it| matches!(it.role, Role::Primary | Role::Filling))
+                && look_up(engine, &path).await? != PathContent::Missing
+            {
+                let fault = refusal(format!("the restore needs the name {path}, which is taken"));
+                return Err(fault.with("hint", "move or remove it, and try again"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Mounts the nearest existing directory above this one, and returns this one in the container.
+    pub(crate) async fn mount(
+        &self,
+        engine: &Engine,
+        mounts: &mut Mounts,
+    ) -> Result<Folder, Fault> {
+        for above in Path::new(&self.0).ancestors().skip(1).filter_map(Path::to_str) {
+            if look_up(engine, above).await? != PathContent::Missing {
+                let inside = mounts.writable(AgentSource::Path(above.to_owned()));
+                let rest = self.0[above.len()..].trim_start_matches('/');
+                return Ok(Folder(inside.join(rest).display().to_string()));
+            }
+        }
+        Err(refusal(format!("{} has no directory above it", self.0)))
+    }
+
+    /// Returns the renames that give the `unmarked` copies their names. `present` has the numbers of
+    /// those that have a numbered name now.
+    pub(super) fn renames(
+        &self,
+        primary: Option<&VolumeCopy>,
+        unmarked: &[&VolumeCopy],
+        present: &BTreeSet<u32>,
+    ) -> Vec<CopyAction> {
+        let rename = |from: &str, to: &str| CopyAction::Rename { from: from.into(), to: to.into() };
+        // Of several, the newest one that has no numbered name is the one with the plain name.
+        let retired = unmarked.iter().filter(|it| it.role == Role::Retired).map(|it| it.key.number);
+        let aside = retired.filter(|it| !present.contains(it)).max().map(|it| self.numbered(it));
+        match primary.map(|it| it.key.number) {
+            None => Vec::from_iter(aside.map(|aside| rename(&self.0, &aside))),
+            Some(new) if present.contains(&new) => {
+                let aside = aside.unwrap_or_else(|| format!("{}.replaced-by-c{new}", self.0));
+                vec![rename(&self.0, &aside), rename(&self.numbered(new), &self.0)]
+            }
+            // The plain name is the primary's already.
+            Some(_) => Vec::new(),
+        }
+    }
+}
+
+/// Returns the content of a host path.
+pub(crate) async fn look_up(engine: &Engine, path: &str) -> Result<PathContent, Fault> {
+    let late = || Fault::new(ErrorCode::DockerError, format!("the lookup of {path} has no answer"));
+    path_content(Some(engine), path).await.ok_or_else(late)
+}
+
+/// Returns a mount point of `/proc/self/mountinfo` that is `path` or below it.
+fn mount_within(table: &str, path: &str) -> Option<String> {
+    let points = table.lines().filter_map(|line| line.split(' ').nth(4));
+    let mut points = points.map(|it| it.replace(r"\040", " ").replace(r"\134", r"\"));
+    points.find(|point| Path::new(point).starts_with(path))
+}
+
+fn refusal(message: String) -> Fault {
+    Fault::new(ErrorCode::RestoreFailed, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::copy;
+
+    /// Plans for copies that are all unmarked.
+    fn renames(primary: Option<u32>, retired: &[u32], present: &[u32]) -> String {
+        let primary = primary.map(|number| copy("/d", number, Role::Primary));
+        let retired = Vec::from_iter(retired.iter().map(|it| copy("/d", *it, Role::Retired)));
+        let unmarked = Vec::from_iter(retired.iter().chain(&primary));
+        let present = present.iter().copied().collect();
+        let actions = Folder("d".to_owned()).renames(primary.as_ref(), &unmarked, &present);
+        let show = |action: &CopyAction| match action {
+            CopyAction::Rename { from, to } => format!("{}>{}", from.display(), to.display()),
+            other => panic!("{other:?}"),
+        };
+        Vec::from_iter(actions.iter().map(show)).join(" ")
+    }
+
+    #[test]
+    fn a_switch_goes_on_from_any_point_and_never_moves_the_new_data_away() {
+        assert_eq!(renames(Some(1), &[0], &[1]), "d>d.c0 d.c1>d");
+        assert!(renames(Some(1), &[0], &[0, 1]).ends_with(" d.c1>d"));
+        assert_eq!(renames(Some(1), &[0], &[0]), "");
+        assert_eq!(renames(Some(1), &[0], &[]), "", "there was no original");
+    }
+
+    #[test]
+    fn a_directory_without_a_record_is_kept() {
+        assert_eq!(renames(Some(3), &[], &[3]), "d>d.replaced-by-c3 d.c3>d");
+    }
+
+    #[test]
+    fn a_node_that_returns_retires_the_copy_that_has_the_plain_name() {
+        assert_eq!(renames(None, &[0], &[]), "d>d.c0");
+        assert_eq!(renames(None, &[0], &[0]), "");
+        assert_eq!(renames(None, &[0, 1], &[1]), "d>d.c0", "it has missed its own switch");
+        assert_eq!(renames(None, &[0, 1], &[]), "d>d.c1");
+    }
+
+    #[test]
+    fn mounts_at_and_below_a_directory_are_found() {
+        let table = "1 0 8:1 / / rw - ext4 a rw\n2 1 8:2 / /srv/my\\040db/wal rw - xfs b rw\n";
+        let found = ["/srv/my db/wal", "/srv/my db", "/srv/my", "/srv/my db/wal/x"]
+            .map(|path| mount_within(table, path).is_some());
+        assert_eq!(found, [true, true, false, false]);
+    }
+}

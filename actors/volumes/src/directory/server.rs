@@ -1,0 +1,86 @@
+//! Passes the requests of a stream to an agent that has the directory mounted.
+
+use super::{ServeDirectory, pieces, unavailable};
+use crate::agent::{Agent, Connection, Mounts};
+use crate::volumes::Volumes;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt};
+use jaco_agent_protocol::{Outcome, Reply, Request, StoreRequest, Task};
+use jaco_model::{ErrorCode, Fault};
+use jaco_peers::rpc::{Items, Raw};
+use jaco_runtime::{PathContent, path_content};
+use std::io;
+use tokio::sync::{Mutex, mpsc};
+
+/// The requests that the agent serves at a time.
+const CONNECTIONS: usize = 4;
+
+impl ServeDirectory {
+    pub(crate) fn serve(self, volumes: Volumes, input: Items<Raw>) -> Items<Raw> {
+        volumes.worker.clone().stream(|output| async move {
+            let agent = start(&volumes, self.path).await?;
+            let served = agent.run_with(|socket| async move {
+                let mut connections = Vec::new();
+                while connections.len() < CONNECTIONS {
+                    let mut connection = socket.accept().await?;
+                    connection.receive::<Request>().await.map_err(lost)?;
+                    connections.push(connection);
+                }
+                relay(connections, input, output).await.map(|()| Outcome::Done)
+            });
+            served.await.map(drop)
+        })
+    }
+}
+
+async fn start(volumes: &Volumes, path: String) -> Result<Agent, Fault> {
+    let (engine, host) = (volumes.engine().await?, volumes.host());
+    match path_content(Some(&engine), &path).await {
+        Some(PathContent::Missing) => {
+            let fault = Fault::new(ErrorCode::TargetMissing, format!("{host} has no {path}"));
+            return Err(fault.with("hint", "mount its share, or create it if the target is new"));
+        }
+        // The engine would hang as well, with the container half made.
+        None => return Err(unavailable(&format!("{path} on {host} does not answer"))),
+        Some(PathContent::EmptyDirectory | PathContent::Present) => {}
+    }
+    let mut mounts = Mounts::default();
+    let directory = mounts.in_place(path);
+    Agent::start(volumes, mounts, Task::Serve { directory, connections: CONNECTIONS }).await
+}
+
+/// Spreads the requests over the connections, and sends the replies in the order of the requests.
+pub(super) async fn relay(
+    connections: Vec<Connection>,
+    input: Items<Raw>,
+    output: mpsc::Sender<Raw>,
+) -> Result<(), Fault> {
+    let connections = &Vec::from_iter(connections.into_iter().map(Mutex::new));
+    let calls = pieces::join(input).enumerate();
+    let calls = calls.map(|(index, frame)| call(&connections[index % connections.len()], frame));
+    let mut replies = calls.buffered(connections.len()).boxed();
+    while let Some((reply, payload)) = replies.try_next().await? {
+        let mut pieces = pieces::cut(&reply, payload);
+        while let Some(piece) = pieces.try_next().await? {
+            if output.send(piece).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn call(
+    connection: &Mutex<Connection>,
+    frame: Result<(StoreRequest, Bytes), Fault>,
+) -> Result<(Reply, Bytes), Fault> {
+    let (request, payload) = frame?;
+    let mut connection = connection.lock().await;
+    connection.send(&request, &payload).await.map_err(lost)?;
+    drop(payload);
+    connection.receive().await.map_err(lost)
+}
+
+fn lost(error: io::Error) -> Fault {
+    unavailable(&format!("its volume agent has ended: {error}"))
+}

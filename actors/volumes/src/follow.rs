@@ -1,0 +1,120 @@
+//! Follows the state, and starts the work that it has for this node.
+
+use crate::plan::{Work, is_performed, next_work};
+use crate::volumes::Volumes;
+use crate::{backup, copies, recover, restore};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use jaco_model::command::DataReport;
+use jaco_model::entity::{DataOperation, DataPhase, DataWork};
+use jaco_model::{ErrorCode, Fault};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The longest wait before a change of copies is tried again.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+
+impl Volumes {
+    /// Runs for the life of the daemon. While there is no work, only a new state wakes it.
+    pub async fn run(self) {
+        let (mut states, mut jobs) = (self.cluster.states(), FuturesUnordered::new());
+        let mut running = BTreeSet::from([Work::Recover]);
+        let mut unstarted = vec![Work::Recover];
+        loop {
+            let state = states.borrow_and_update().clone();
+            let me = self.cluster.me().filter(|_| !*self.is_closing.borrow());
+            if let Some(me) = &me {
+                unstarted.extend(next_work(&state, me, &running));
+                for work in unstarted.drain(..) {
+                    running.insert(work.clone());
+                    jobs.push(self.perform(work));
+                }
+            }
+            // The node may become a member after its first state.
+            let is_joining = me.is_none() && state.cluster.is_some();
+            drop(state);
+            tokio::select! {
+                changed = states.changed() => if changed.is_err() { return },
+                Some(work) = jobs.next() => drop(running.take(&work)),
+                () = sleep(Duration::from_millis(500)), if is_joining => {}
+            }
+        }
+    }
+
+    /// Returns the work once the state shows its result, so that it is not chosen again.
+    async fn perform(&self, work: Work) -> Work {
+        match &work {
+            Work::Recover => repeat(&work, || recover::run(self)).await,
+            Work::Mark(name) => repeat(&work, || copies::mark(self, name)).await,
+            Work::Remove(key) => repeat(&work, || copies::remove(self, key)).await,
+            Work::Operate(id, _) | Work::Abandon(id) => {
+                let operation = self.state().data_operations.get(id).cloned();
+                let Some(operation) = operation else { return work };
+                let result = match work {
+                    Work::Abandon(_) => Err(self.interrupted(&operation, "was restarted")),
+                    _ => self.worker.run(self.clone().operate(operation.clone())).await,
+                };
+                self.conclude(&operation, result).await;
+            }
+        }
+        work
+    }
+
+    async fn operate(self, operation: Arc<DataOperation>) -> Result<DataReport, Fault> {
+        let (id, mut closing) = (operation.id, self.is_closing.subscribe());
+        let is_wanted =
+            |it: &Arc<DataOperation>| it.phase == DataPhase::Waiting || is_performed(it.phase);
+        let stop = async {
+            tokio::select! {
+                () = self.until(|state| !state.data_operations.get(&id).is_some_and(is_wanted)) => {
+                    Fault::new(ErrorCode::RunCanceled, "the cluster has ended the operation")
+                }
+                () = async { drop(closing.wait_for(|it| *it).await) } => {
+                    self.interrupted(&operation, "was stopped")
+                }
+            }
+        };
+        match &operation.work {
+            DataWork::Backup(_) => backup::run(&self, &operation, stop).await,
+            DataWork::Restore(work) => tokio::select! {
+                result = restore::fill(&self, &operation, work) => result,
+                fault = stop => Err(fault),
+            },
+        }
+    }
+
+    async fn conclude(&self, operation: &DataOperation, result: Result<DataReport, Fault>) {
+        let report = result.unwrap_or_else(|fault| {
+            let (id, group) = (operation.id, &operation.group);
+            tracing::warn!(id, %group, %fault, "an operation on volumes has failed");
+            DataReport::Failed { operation: id, fault }
+        });
+        if let Err(fault) = self.report(report).await {
+            tracing::warn!(id = operation.id, %fault, "cannot report an operation on volumes");
+            // The operation is chosen again.
+            sleep(Duration::from_secs(5)).await;
+        }
+    }
+
+    fn interrupted(&self, operation: &DataOperation, cause: &str) -> Fault {
+        let (code, kind) = match operation.work {
+            DataWork::Backup(_) => (ErrorCode::BackupFailed, "backup"),
+            DataWork::Restore(_) => (ErrorCode::RestoreFailed, "restore"),
+        };
+        Fault::new(code, format!("the daemon on {} {cause} during the {kind}", self.host()))
+    }
+}
+
+/// Repeats work that cannot be given up until it succeeds. Each attempt reads the state anew.
+async fn repeat<F: Future<Output = Result<(), Fault>>>(work: &Work, attempt: impl Fn() -> F) {
+    let (mut delay, mut last) = (Duration::from_secs(1), None);
+    while let Err(fault) = attempt().await {
+        if last.as_ref() != Some(&fault) {
+            tracing::warn!(?work, %fault, "work on volumes has failed, and is tried again");
+        }
+        sleep(delay).await;
+        (delay, last) = (RETRY_DELAY_MAX.min(delay * 2), Some(fault));
+    }
+}

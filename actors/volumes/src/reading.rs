@@ -1,0 +1,75 @@
+//! Lists and exports the backups in a target. Any node can, because no volume is involved.
+
+use crate::agent::{Agent, Mounts, Session, unexpected};
+use crate::volumes::Volumes;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use jaco_agent_protocol::{Answer, Outcome, Request, Task};
+use jaco_model::entity::{Backup, GroupKey};
+use jaco_model::{ErrorCode, Fault};
+use jaco_peers::rpc::Items;
+use std::time::Duration;
+use tokio::sync::{SemaphorePermit, mpsc};
+
+/// The lists and exports that a node serves at a time.
+pub(crate) const READERS_MAX: usize = 6;
+/// The time for which a further one waits.
+const ADMIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Volumes {
+    /// Returns the backups of a group, oldest first.
+    pub async fn list_backups(self, target: String, group: GroupKey) -> Result<Vec<Backup>, Fault> {
+        let worker = self.worker.clone();
+        let listed = worker.run(async move {
+            let _reader = self.admit_reader().await?;
+            let (store, repository) =
+                self.open_repository(&target, &group.to_string(), false).await?;
+            let agent = Agent::start(&self, Mounts::default(), Task::List(repository)).await?;
+            match agent.run(Some(&*store), &()).await? {
+                Outcome::Listed(backups) => Ok(backups),
+                other => Err(unexpected(&other)),
+            }
+        });
+        listed.await
+    }
+
+    /// Returns a backup as a tar, or only its dump. A failure after the first bytes ends the stream.
+    pub async fn export_backup(
+        self,
+        target: String,
+        group: GroupKey,
+        backup: String,
+        is_dump: bool,
+    ) -> Result<Items<Vec<u8>>, Fault> {
+        let mut output = self.worker.clone().stream(|output| async move {
+            let _reader = self.admit_reader().await?;
+            let (store, repository) =
+                self.open_repository(&target, &group.to_string(), false).await?;
+            let task = Task::Export { repository, backup, is_dump };
+            let agent = Agent::start(&self, Mounts::default(), task).await?;
+            agent.run(Some(&*store), &Export(output)).await.map(drop)
+        });
+        let first = output.try_next().await?;
+        Ok(stream::iter(first.map(Ok)).chain(output).boxed())
+    }
+
+    /// Waits until this node runs few enough agents for requests, each of which takes memory.
+    async fn admit_reader(&self) -> Result<SemaphorePermit<'_>, Fault> {
+        let permit = tokio::time::timeout(ADMIT_TIMEOUT, self.readers.acquire()).await;
+        permit.ok().and_then(Result::ok).ok_or_else(|| {
+            let message = format!("{} reads {READERS_MAX} backups already", self.host());
+            Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 5)
+        })
+    }
+}
+
+struct Export(mpsc::Sender<Vec<u8>>);
+
+impl Session for Export {
+    async fn answer(&self, request: Request, payload: Bytes) -> Result<(Answer, Bytes), Fault> {
+        let Request::Output = request else { return Err(unexpected(&request)) };
+        let sent = self.0.send(payload.into()).await;
+        sent.map_err(|_| Fault::new(ErrorCode::Canceled, "the client has left"))?;
+        Ok((Answer::Done, Bytes::new()))
+    }
+}

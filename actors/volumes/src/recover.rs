@@ -1,0 +1,27 @@
+//! Cleans up after a daemon that was killed: its agents, and the `after` hooks that it owed.
+
+use crate::backup::pay_owed_hooks;
+use crate::volumes::{Volumes, engine_fault};
+use jaco_model::Fault;
+use std::collections::BTreeSet;
+
+pub(crate) async fn run(volumes: &Volumes) -> Result<(), Fault> {
+    if !volumes.directory.is_dir() {
+        return Ok(());
+    }
+    let engine = volumes.engine().await?;
+    let removed = engine.remove_other_agents(Some(volumes.sockets.owner())).await;
+    volumes.sockets.remove_others();
+    pay_owed_hooks(volumes).await;
+    let needed = BTreeSet::from_iter(volumes.state().data_groups.keys().map(ToString::to_string));
+    let pruned = engine.retain_work_volumes(|group| needed.contains(group)).await;
+    match removed.and(pruned) {
+        Err(_) if volumes.driver()?.engine().is_none() => Err(jaco_runtime::engine_unavailable()),
+        // A container that the engine cannot remove must not hold up all backups.
+        Err(fault) => {
+            tracing::warn!(fault = %engine_fault(fault), "cannot clean up after a volume agent");
+            Ok(())
+        }
+        Ok(()) => Ok(()),
+    }
+}

@@ -1,0 +1,52 @@
+//! Sends reports until the state has them.
+
+use crate::volumes::Volumes;
+use jaco_model::command::{Command, DataReport};
+use jaco_model::entity::{DataPhase, Role};
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::State;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The wait for this node's state after the leader has applied a report.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Volumes {
+    /// Returns once this node's state shows the report. It outlasts any time without a leader.
+    pub(crate) async fn report(&self, report: DataReport) -> Result<(), Fault> {
+        loop {
+            let node = self.cluster.me().ok_or_else(|| {
+                Fault::new(ErrorCode::NodeFenced, "this node is no longer a member")
+            })?;
+            let command = Command::ReportData { node, report: Box::new(report.clone()) };
+            match self.cluster.propose(command).await {
+                Ok(()) => break,
+                Err(fault) if fault.code.is_retryable() => sleep(RETRY_DELAY).await,
+                Err(fault) => return Err(fault),
+            }
+        }
+        // After a timeout the work is chosen again, which is safe.
+        let _ = timeout(APPLY_TIMEOUT, self.until(|state| is_shown(state, &report))).await;
+        Ok(())
+    }
+}
+
+/// Returns true if the state is past the point at which the report changes it.
+fn is_shown(state: &State, report: &DataReport) -> bool {
+    let has_reached =
+        |id: &u64, phase| state.data_operations.get(id).is_none_or(|it| it.phase >= phase);
+    match report {
+        DataReport::Phase { operation, phase } => has_reached(operation, *phase),
+        // Nothing on this node reads it before the next operation.
+        DataReport::Opened { .. } => true,
+        DataReport::Filled { operation, .. } => has_reached(operation, DataPhase::Stopping),
+        DataReport::BackedUp { operation, .. } | DataReport::Failed { operation, .. } => {
+            has_reached(operation, DataPhase::Switched)
+        }
+        DataReport::Marked { copy, role } => state
+            .volume_copies
+            .get(copy)
+            .is_none_or(|it| it.role != *role || it.is_marked && *role != Role::Removing),
+    }
+}

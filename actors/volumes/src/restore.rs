@@ -1,0 +1,90 @@
+//! Creates the copies of a restore and fills them. Nothing that is in use is written.
+//!
+//! After a failure the state has the copies removed. `copies.rs` does that, and acts on the switch.
+
+use crate::agent::{Agent, Mounts};
+use crate::copies::{self, Folder};
+use crate::volumes::{Volumes, engine_fault};
+use jaco_agent_protocol::{RestoreTask, Task};
+use jaco_model::command::DataReport;
+use jaco_model::entity::{DataOperation, DataPhase, Part, PartKind, RestoreWork, VolumeCopy};
+use jaco_model::{ErrorCode, Fault};
+use jaco_runtime::{AgentSource, Engine, VolumeLayout};
+use jaco_state::State;
+use std::path::PathBuf;
+
+/// Returns the report of copies that are whole and synced.
+pub(crate) async fn fill(
+    volumes: &Volumes,
+    operation: &DataOperation,
+    work: &RestoreWork,
+) -> Result<DataReport, Fault> {
+    let id = operation.id;
+    volumes.report(DataReport::Phase { operation: id, phase: DataPhase::Filling }).await?;
+    let (store, repository) =
+        volumes.open_repository(&operation.target, &work.repository, false).await?;
+    let (engine, state) = (volumes.engine().await?, volumes.state());
+    let (mut mounts, mut places, mut copies) = (Mounts::default(), Vec::new(), Vec::new());
+    for (saved, key) in &work.copies {
+        let copy = state.volume_copies.get(key).ok_or_else(|| {
+            Fault::new(ErrorCode::RestoreFailed, format!("{} was removed meanwhile", key.name))
+        })?;
+        let directory = match copy.is_folder() {
+            true => prepare_folder(volumes, &engine, &state, copy, &mut mounts).await?,
+            false => prepare_volume(volumes, &engine, &state, copy, &mut mounts).await?,
+        };
+        places.push((saved.clone(), directory));
+        copies.push(&**copy);
+    }
+    copies::write_markers(volumes, &engine, &copies).await?;
+    let task = RestoreTask { repository, backup: work.backup.id.clone(), places };
+    Agent::start(volumes, mounts, Task::Restore(task)).await?.run(Some(&*store), &()).await?;
+    Ok(DataReport::Filled { operation: id, anonymous: replaced(&engine, &copies).await? })
+}
+
+async fn prepare_volume(
+    volumes: &Volumes,
+    engine: &Engine,
+    state: &State,
+    copy: &VolumeCopy,
+    mounts: &mut Mounts,
+) -> Result<PathBuf, Fault> {
+    let name = copy.location();
+    // A name that is taken fails the creation, and must not count as this node's own.
+    if engine.volume_layout(&name).await.map_err(engine_fault)?.is_none() {
+        copies::note_as_own(volumes, &copy.key).await?;
+    }
+    engine.create_copy(state, copy).await?;
+    Ok(match engine.volume_layout(&name).await.map_err(engine_fault)? {
+        Some(VolumeLayout::Below(above)) => {
+            mounts.writable(AgentSource::Path(above)).join(VolumeLayout::FILES)
+        }
+        _ => mounts.writable(AgentSource::Volume(name)),
+    })
+}
+
+async fn prepare_folder(
+    volumes: &Volumes,
+    engine: &Engine,
+    state: &State,
+    copy: &VolumeCopy,
+    mounts: &mut Mounts,
+) -> Result<PathBuf, Fault> {
+    let folder = Folder::find(engine, &copy.key.name).await?;
+    folder.check_replaceable(engine, state, &copy.key).await?;
+    copies::note_as_own(volumes, &copy.key).await?;
+    Ok(folder.mount(engine, mounts).await?.numbered(copy.key.number).into())
+}
+
+/// Returns the anonymous volumes on this node that the copies replace.
+async fn replaced(engine: &Engine, copies: &[&VolumeCopy]) -> Result<Vec<(Part, String)>, Fault> {
+    let mut found = Vec::new();
+    for VolumeCopy { key, part, .. } in copies {
+        if part.kind == PartKind::Anonymous
+            && engine.volume_layout(&key.name).await.map_err(engine_fault)?.is_some()
+        {
+            found.push((part.clone(), key.name.clone()));
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,108 @@
+//! Opens the targets that the state records, and the repositories in them.
+
+use crate::directory::DirectoryStore;
+use crate::volumes::Volumes;
+use futures_util::future::BoxFuture;
+use jaco_agent_protocol::Repository;
+use jaco_model::entity::BackupTarget;
+use jaco_model::spec::OBJECT_MAX;
+use jaco_model::{ContentId, ErrorCode, Fault};
+use jaco_state::State;
+use jaco_targets::{Location, Login, Owner, Secrets, Store, Targets, below, check_owner};
+use std::sync::Arc;
+
+impl Targets for Volumes {
+    fn open(
+        &self,
+        name: &str,
+        to_write: bool,
+    ) -> BoxFuture<'static, Result<Arc<dyn Store>, Fault>> {
+        let (volumes, worker, name) = (self.clone(), self.worker.clone(), name.to_owned());
+        let open = async move {
+            let target = find(&volumes.state(), &name)?;
+            Ok(volumes.open_root(&target, to_write).await?.0)
+        };
+        Box::pin(async move { worker.run(open).await })
+    }
+}
+
+impl Volumes {
+    /// Returns the files of the repository at `path`, and what its agent needs to open it.
+    pub(crate) async fn open_repository(
+        &self,
+        target: &str,
+        path: &str,
+        to_write: bool,
+    ) -> Result<(Arc<dyn Store>, Repository), Fault> {
+        let target = find(&self.state(), target)?;
+        let (root, Secrets { password, .. }) = self.open_root(&target, to_write).await?;
+        let must_exist = target.repositories.contains(path);
+        Ok((below(root, path), Repository { password, must_exist }))
+    }
+
+    async fn open_root(
+        &self,
+        target: &BackupTarget,
+        to_write: bool,
+    ) -> Result<(Arc<dyn Store>, Secrets), Fault> {
+        let secrets = self.secrets(&target.secret).await?;
+        let (root, _) =
+            self.connect(&target.url, &secrets.login, target.host_key.as_deref()).await?;
+        let us = owner(&self.state())?;
+        check_owner(&*root, to_write.then_some(&us)).await?;
+        Ok((root, secrets))
+    }
+
+    pub(crate) async fn secrets(&self, id: &ContentId) -> Result<Secrets, Fault> {
+        let hint = "repeat `jaco volume target add` with --password-file and the credentials";
+        let unreadable = |fault: Fault| {
+            let message = format!("cannot read the secrets of the target: {}", fault.message);
+            Fault { message, ..fault }.with("hint", hint)
+        };
+        let json = self.content.read(id.clone(), OBJECT_MAX).await;
+        // The parser's error could quote a secret.
+        serde_json::from_slice(&json.map_err(|error| unreadable(error.into()))?)
+            .map_err(|_| unreadable(Fault::new(ErrorCode::VersionSkew, "their form is unknown")))
+    }
+
+    /// Like [`jaco_targets::connect`], also for a directory.
+    pub(crate) async fn connect(
+        &self,
+        url: &str,
+        login: &Login,
+        host_key: Option<&str>,
+    ) -> Result<(Arc<dyn Store>, Option<String>), Fault> {
+        let location = url.parse()?;
+        let Location::Directory { node, path } = &location else {
+            return jaco_targets::connect(&location, login, host_key).await;
+        };
+        if *login != Login::None || host_key.is_some() {
+            let message = "a dir:// target takes no credentials and no host key";
+            return Err(Fault::new(ErrorCode::ValidationFailed, message));
+        }
+        let state = self.state();
+        let found = state.nodes.values().find(|it| it.name.as_str() == node);
+        let found = found.ok_or_else(|| {
+            Fault::new(ErrorCode::UnknownHost, format!("the target's node {node} is no member"))
+                .suggesting(node, state.nodes.values().map(|it| it.name.as_str()))
+        })?;
+        let path = path.display().to_string();
+        Ok((Arc::new(DirectoryStore::open(self.cluster.rpc(), &found.id, path)), None))
+    }
+}
+
+pub(crate) fn find(state: &State, name: &str) -> Result<Arc<BackupTarget>, Fault> {
+    state.backup_targets.get(name).cloned().ok_or_else(|| {
+        Fault::new(ErrorCode::NotFound, format!("there is no backup target {name}"))
+            .with("hint", "add it with `jaco volume target add`")
+    })
+}
+
+/// Returns this cluster as the owner of a target.
+pub(crate) fn owner(state: &State) -> Result<Owner, Fault> {
+    let cluster = state.cluster.as_ref().ok_or_else(|| {
+        Fault::new(ErrorCode::ClusterUninitialized, "this node is not in a cluster yet")
+    })?;
+    let lineage = state.lineage().id;
+    Ok(Owner { cluster: cluster.cluster_id.to_string(), epoch: cluster.epoch, lineage })
+}

@@ -1,0 +1,130 @@
+//! [`Volumes`], and the part of the daemon that it needs.
+
+use crate::add_target::ProbeTarget;
+use crate::agent::Sockets;
+use crate::directory::ServeDirectory;
+use crate::notes::Notes;
+use crate::reading::READERS_MAX;
+use crate::worker::Worker;
+use jaco_content::Cluster;
+use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_peers::rpc::Handlers;
+use jaco_runtime::{DriverHandle, Engine, EngineFault, engine_unavailable};
+use jaco_state::{State, host_of};
+use std::fmt;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+
+/// The wait for the engine, which may start after the daemon.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time in which the backups of a daemon that stops can end their pauses and run their hooks.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The daemon as a member of its cluster.
+pub trait Member: Cluster {
+    /// Returns cluster time.
+    fn now(&self) -> WallMs;
+}
+
+/// The backups and restores of this node, and its access to the targets. Clones share everything.
+#[derive(Clone)]
+pub struct Volumes {
+    pub(crate) cluster: Arc<dyn Member>,
+    pub(crate) content: Arc<jaco_content::Store>,
+    driver: Arc<OnceLock<DriverHandle>>,
+    pub(crate) worker: Worker,
+    /// Has the sockets and the notes. It is absent on a node that has never run an agent.
+    pub(crate) directory: Arc<Path>,
+    pub(crate) sockets: Arc<Sockets>,
+    pub(crate) readers: Arc<Semaphore>,
+    /// The `after` hooks that are owed, by group.
+    pub(crate) owed_hooks: Notes,
+    /// The copies that this node has made and that were never the primary.
+    pub(crate) own_copies: Notes,
+    /// True once the daemon stops. Each operation holds a receiver.
+    pub(crate) is_closing: watch::Sender<bool>,
+}
+
+impl Volumes {
+    /// Starts nothing, and writes nothing below `data_dir` before the first use.
+    pub fn new(
+        cluster: impl Member,
+        content: Arc<jaco_content::Store>,
+        driver: Arc<OnceLock<DriverHandle>>,
+        data_dir: &Path,
+    ) -> Volumes {
+        let directory = data_dir.join("agents");
+        Volumes {
+            cluster: Arc::new(cluster),
+            content,
+            driver,
+            worker: Worker::default(),
+            sockets: Arc::new(Sockets::new(directory.join("sockets"))),
+            readers: Arc::new(Semaphore::new(READERS_MAX)),
+            owed_hooks: Notes(directory.join("owed-hooks")),
+            own_copies: Notes(directory.join("own-copies")),
+            directory: directory.into(),
+            is_closing: watch::Sender::new(false),
+        }
+    }
+
+    /// Adds the handlers of the calls about targets.
+    pub fn register(&self, handlers: &mut Handlers) {
+        handlers.call(self.clone(), |volumes, _, it: ProbeTarget| it.serve(volumes));
+        handlers
+            .stream(self.clone(), |volumes, _, it: ServeDirectory, input| it.serve(volumes, input));
+    }
+
+    /// Ends the running operations, so that no service stays paused until its deadline.
+    pub async fn close(&self) {
+        self.is_closing.send_replace(true);
+        if timeout(CLOSE_TIMEOUT, self.is_closing.closed()).await.is_err() {
+            tracing::warn!("a backup of volumes has not ended in time");
+        }
+    }
+
+    pub(crate) fn state(&self) -> Arc<State> {
+        self.cluster.states().borrow().clone()
+    }
+
+    /// Waits for a state that satisfies `condition`.
+    pub(crate) async fn until(&self, condition: impl Fn(&State) -> bool) {
+        if self.cluster.states().wait_for(|state| condition(state)).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Returns the name of this node for messages.
+    pub(crate) fn host(&self) -> String {
+        self.cluster.me().map_or_else(|| "this node".to_owned(), |me| host_of(&self.state(), &me))
+    }
+
+    pub(crate) fn driver(&self) -> Result<&DriverHandle, Fault> {
+        self.driver.get().ok_or_else(engine_unavailable)
+    }
+
+    pub(crate) async fn engine(&self) -> Result<Engine, Fault> {
+        let connected = async {
+            loop {
+                match self.driver.get().and_then(DriverHandle::engine) {
+                    Some(engine) => return engine,
+                    None => sleep(Duration::from_millis(250)).await,
+                }
+            }
+        };
+        timeout(ENGINE_TIMEOUT, connected).await.map_err(|_| engine_unavailable())
+    }
+}
+
+impl fmt::Debug for Volumes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Volumes").field("sockets", &self.sockets).finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn engine_fault(EngineFault { op, reason, .. }: EngineFault) -> Fault {
+    Fault::new(ErrorCode::DockerError, format!("{op}: {reason}")).with("op", op)
+}
