@@ -132,6 +132,12 @@ impl Lab {
         self.record.number()
     }
 
+    /// The machine's address on the bridge, at which the hosts reach its servers.
+    #[must_use]
+    pub fn address(&self) -> std::net::Ipv4Addr {
+        self.layout().bridge_address()
+    }
+
     /// All hosts, `node-1` first.
     #[must_use]
     pub fn hosts(&self) -> &[Host] {

@@ -52,6 +52,16 @@ impl Server {
             5000,
         )
     }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.0.id()
+    }
+}
+
+impl From<Child> for Server {
+    fn from(process: Child) -> Server {
+        Server(process)
+    }
 }
 
 impl Drop for Server {

@@ -97,14 +97,20 @@ impl Host {
 }
 
 fn configuration(sshd: &Program) -> String {
-    let mut text = format!(
+    format!(
         "HostKey {HOST_KEY}\n\
          PidFile {PID_FILE}\n\
          Subsystem sftp internal-sftp\n\
          AuthorizedKeysFile /etc/ssh/authorized_keys/%u\n\
-         AuthenticationMethods publickey\n"
-    );
-    // From OpenSSH 9.8, sshd consists of several programs, which it expects to be installed.
+         AuthenticationMethods publickey\n{}",
+        helper_programs(sshd)
+    )
+}
+
+/// Returns the lines that locate the parts of sshd. From OpenSSH 9.8, it consists of several programs,
+/// which it expects to be installed.
+pub(crate) fn helper_programs(sshd: &Program) -> String {
+    let mut text = String::new();
     for (key, name) in [("SshdSessionPath", "sshd-session"), ("SshdAuthPath", "sshd-auth")] {
         let program = sshd.plug_ins("openssh").join(name);
         if program.is_file() {

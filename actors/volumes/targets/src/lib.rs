@@ -1,1 +1,29 @@
 //! The files of a backup target: a directory, S3 or SFTP.
+//!
+//! ```text
+//! location             the URL of a target
+//! store                the operations that all kinds have, and the rules for paths
+//! directory, s3, sftp  the three kinds
+//! trouble              their failures, and the retries
+//! owner, probe         the cluster that may write, the password, and the test of a new target
+//! ```
+//!
+//! A file has the same path in the target as in a request, so `restic` opens the repositories.
+
+#![forbid(unsafe_code)]
+
+mod directory;
+mod location;
+mod owner;
+mod probe;
+mod s3;
+mod sftp;
+mod store;
+mod trouble;
+
+pub use directory::Directory;
+pub use jaco_model::view::TargetLogin as Login;
+pub use location::{Location, S3Location, SftpLocation};
+pub use owner::{Owner, Secrets, check_owner, claim, is_generated, new_password};
+pub use probe::probe;
+pub use store::{Store, Targets, below, connect};

@@ -1,0 +1,226 @@
+//! [`S3`]: a target in a bucket. Each request goes to a presigned URL (Signature Version 4).
+//!
+//! Such a URL is a credential, so no error has it, nor any free text of the server, which may
+//! quote it.
+
+mod refusal;
+
+use crate::store::{check, join};
+use crate::trouble::{Kind, Trouble, extent, retrying};
+use crate::{Login, S3Location, Store};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt, Full};
+use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, RANGE, USER_AGENT};
+use hyper::http::request::Builder;
+use hyper::{Request, Response, StatusCode, Uri};
+use jaco_agent_protocol::{Answer, Entry, StoreRequest};
+use jaco_https::{CLIENT_NAME, HttpsClient};
+use jaco_kit::{error_chain, task};
+use jaco_model::{ErrorCode, Fault};
+use md5::{Digest, Md5};
+use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
+use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
+use std::time::Duration;
+
+/// The server may be silent for this long.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The progress of an upload is not visible, so it gets the time that it needs at this rate.
+const UPLOAD_BYTES_PER_SECOND: u64 = 32 << 10;
+
+/// The life of a signature, which also covers a clock that is behind.
+const SIGNED_FOR: Duration = Duration::from_secs(60 * 60);
+
+const CONTENT_MD5: &str = "content-md5";
+
+/// A bucket and a pool of connections to its server.
+pub(crate) struct S3 {
+    location: S3Location,
+    bucket: Bucket,
+    credentials: Credentials,
+    client: HttpsClient,
+}
+
+impl S3 {
+    pub(crate) async fn new(location: &S3Location, login: &Login) -> Result<S3, Fault> {
+        let Login::S3 { access_key, secret_key } = login else {
+            let message = "an s3:// target needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+            return Err(Fault::new(ErrorCode::ValidationFailed, message));
+        };
+        let failed = |cause: String| Kind::Other.because(cause).fault(location, None);
+        let bucket = bucket(location).ok_or_else(|| failed("its host is not valid".into()))?;
+        let url = bucket.base_url().as_str().parse::<Uri>().map_err(|it| failed(it.to_string()))?;
+        let client = task::blocking(move || jaco_https::client_for(&url, None)).await;
+        let credentials = Credentials::new(access_key, secret_key.reveal());
+        Ok(S3 { location: location.clone(), bucket, credentials, client: client.map_err(failed)? })
+    }
+
+    async fn perform(
+        &self,
+        request: &StoreRequest,
+        payload: Bytes,
+    ) -> Result<(Answer, Bytes), Trouble> {
+        let key = |path: &str| join(&self.location.prefix, path);
+        let answer = match request {
+            StoreRequest::Read { path, range } => {
+                let key = key(path);
+                return retrying(|| self.get(&key, *range)).await;
+            }
+            StoreRequest::Write { path } => {
+                let (key, bytes) = (key(path), payload.clone());
+                let md5 = task::blocking(move || BASE64_STANDARD.encode(Md5::digest(&bytes))).await;
+                retrying(|| self.put(&key, &md5, payload.clone())).await.map(|()| Answer::Done)?
+            }
+            StoreRequest::List { directory } => Answer::Entries(self.list(&key(directory)).await?),
+            StoreRequest::Remove { path } => {
+                let key = key(path);
+                retrying(|| self.delete(&key)).await.map(|()| Answer::Done)?
+            }
+        };
+        Ok((answer, Bytes::new()))
+    }
+
+    async fn get(&self, key: &str, range: Option<(u64, u64)>) -> Result<(Answer, Bytes), Trouble> {
+        let url = self.bucket.get_object(Some(&self.credentials), key).sign(SIGNED_FOR);
+        let mut request = Request::get(url.as_str());
+        if let Some((offset, length)) = range {
+            request = request.header(RANGE, format!("bytes={offset}-{}", offset + length - 1));
+        }
+        let response = self.send(request, Bytes::new()).await?;
+        if refusal::is_absent(&response) {
+            return Ok((Answer::Missing, Bytes::new()));
+        }
+        refusal::check(&response)?;
+        let Some((offset, length)) = range else { return Ok((Answer::Done, response.into_body())) };
+        // A server may ignore the range, and send the whole file.
+        let start = match response.status() {
+            StatusCode::PARTIAL_CONTENT => range_start(&response),
+            _ => Some(0),
+        };
+        let skipped = start.and_then(|start| offset.checked_sub(start));
+        let skipped =
+            skipped.ok_or_else(|| Kind::Other.because("the server sent another range"))?;
+        let (skipped, length) = extent(Some((skipped, length)), response.body().len() as u64)?;
+        Ok((Answer::Done, response.body().slice(skipped as usize..).slice(..length)))
+    }
+
+    /// The server stores the object only if it arrives whole, with this MD5.
+    async fn put(&self, key: &str, md5: &str, bytes: Bytes) -> Result<(), Trouble> {
+        let mut action = self.bucket.put_object(Some(&self.credentials), key);
+        action.headers_mut().insert(CONTENT_MD5, md5);
+        let request = Request::put(action.sign(SIGNED_FOR).as_str())
+            .header(CONTENT_MD5, md5)
+            .header(CONTENT_LENGTH, bytes.len());
+        refusal::check(&self.send(request, bytes).await?)
+    }
+
+    async fn list(&self, directory: &str) -> Result<Vec<Entry>, Trouble> {
+        let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
+        let (mut entries, mut token) = (Vec::new(), None::<String>);
+        loop {
+            let page = retrying(|| self.page(&prefix, token.as_deref())).await?;
+            entries.extend(page.contents.into_iter().filter_map(|object| {
+                // Some programs store an empty object for each directory.
+                let is_file = |path: &&str| !path.is_empty() && !path.ends_with('/');
+                let path = object.key.strip_prefix(&prefix).filter(is_file)?.to_owned();
+                Some(Entry { path, size: object.size.unwrap_or_default() })
+            }));
+            match page.next_continuation_token {
+                None => return Ok(entries),
+                next if next == token => return Err(Kind::Other.because("the list does not end")),
+                next => token = next,
+            }
+        }
+    }
+
+    async fn page(
+        &self,
+        prefix: &str,
+        token: Option<&str>,
+    ) -> Result<ListObjectsV2Response, Trouble> {
+        let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
+        action.with_prefix(prefix);
+        if let Some(token) = token {
+            action.with_continuation_token(token);
+        }
+        let request = Request::get(action.sign(SIGNED_FOR).as_str());
+        let response = self.send(request, Bytes::new()).await?;
+        refusal::check(&response)?;
+        let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(response.body()));
+        page.map_err(|_| Kind::Other.because("the answer is no list of objects"))
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+        let url = self.bucket.delete_object(Some(&self.credentials), key).sign(SIGNED_FOR);
+        let response = self.send(Request::delete(url.as_str()), Bytes::new()).await?;
+        if refusal::is_absent(&response) { Ok(()) } else { refusal::check(&response) }
+    }
+
+    /// Sends a request, and reads the whole response.
+    async fn send(&self, request: Builder, body: Bytes) -> Result<Response<Bytes>, Trouble> {
+        let limit = TIMEOUT + Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_SECOND);
+        let request = request.header(USER_AGENT, CLIENT_NAME).body(Full::new(body));
+        let request = request.map_err(|error| Kind::Other.because(error))?;
+        let silent = |_| Kind::Away.because("the server does not answer");
+        let response = tokio::time::timeout(limit, self.client.request(request)).await;
+        let response = response.map_err(silent)?.map_err(|error| {
+            // The first message only names the step of the client.
+            Kind::Away.because(error_chain(std::error::Error::source(&error).unwrap_or(&error)))
+        })?;
+        let ((head, mut body), mut bytes) = (response.into_parts(), Vec::new());
+        while let Some(frame) = tokio::time::timeout(TIMEOUT, body.frame()).await.map_err(silent)? {
+            let frame = frame.map_err(|error| Kind::Away.because(error_chain(&error)))?;
+            bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+            extent(None, bytes.len() as u64)?;
+        }
+        Ok(Response::from_parts(head, bytes.into()))
+    }
+}
+
+impl Store for S3 {
+    fn call(
+        &self,
+        request: StoreRequest,
+        payload: Bytes,
+    ) -> BoxFuture<'_, Result<(Answer, Bytes), Fault>> {
+        Box::pin(async move {
+            check(&request)?;
+            let outcome = self.perform(&request, payload).await;
+            outcome.map_err(|trouble| trouble.fault(&self.location, Some(&request)))
+        })
+    }
+}
+
+fn bucket(S3Location { bucket, endpoint, region, .. }: &S3Location) -> Option<Bucket> {
+    // AWS's certificates cover only one label before their own domain.
+    let is_label = bucket.chars().all(|it| matches!(it, 'a'..='z' | '0'..='9' | '-'));
+    let style = if endpoint.is_none() && is_label { UrlStyle::VirtualHost } else { UrlStyle::Path };
+    let endpoint = endpoint.clone().unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+    Bucket::new(endpoint.parse().ok()?, style, bucket.clone(), region.clone()).ok()
+}
+
+fn range_start(response: &Response<Bytes>) -> Option<u64> {
+    let range = response.headers().get(CONTENT_RANGE)?.to_str().ok()?;
+    range.strip_prefix("bytes ")?.split_once('-')?.0.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Location;
+
+    #[test]
+    fn only_aws_has_the_bucket_in_the_host() {
+        for (url, expected) in [
+            ("s3://b?region=eu-west-1", "https://b.s3.eu-west-1.amazonaws.com/"),
+            ("s3://a.b", "https://s3.us-east-1.amazonaws.com/a.b/"),
+            ("s3://b?endpoint=https://s3.example:9000", "https://s3.example:9000/b/"),
+        ] {
+            let Ok(Location::S3(location)) = url.parse() else { panic!("{url}") };
+            assert_eq!(bucket(&location).unwrap().base_url().as_str(), expected);
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The answers that a sound S3 server does not give, from a script.
+
+use crate::contract::reason;
+use bytes::Bytes;
+use jaco_agent_protocol::StoreRequest;
+use jaco_model::spec::SecretText;
+use jaco_targets::{Login, Store, connect, probe};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+/// Runs `calls` against a server that gives each request the next status and body. A status may have
+/// headers after it. In a body, `NAME` stands for the last payload. Returns the requests' heads.
+async fn scripted(answers: &[(&str, &str)], calls: impl AsyncFnOnce(&dyn Store)) -> Vec<String> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("s3://b/p?endpoint=http://{}", listener.local_addr().unwrap());
+    let login = Login::S3 { access_key: "key".into(), secret_key: SecretText::new("secret") };
+    let (store, _) = connect(&url.parse().unwrap(), &login, None).await.unwrap();
+    let (mut heads, mut payload) = (Vec::new(), Vec::new());
+    let serve = async {
+        for (status, body) in answers {
+            let (mut socket, mut head) = (listener.accept().await.unwrap().0, String::new());
+            while !head.ends_with("\r\n\r\n") {
+                head.push(socket.read_u8().await.unwrap().into());
+            }
+            if let Some(length) = head.lines().find_map(|it| it.strip_prefix("content-length: ")) {
+                payload.resize(length.parse().unwrap(), 0);
+                socket.read_exact(&mut payload).await.unwrap();
+            }
+            heads.push(head);
+            let body = body.replace("NAME", std::str::from_utf8(&payload).unwrap());
+            let response = format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}");
+            socket.write_all(response.as_bytes()).await.unwrap();
+        }
+        std::future::pending().await
+    };
+    tokio::select! { () = serve => {}, () = calls(&*store) => {} }
+    assert_eq!(heads.len(), answers.len());
+    heads
+}
+
+#[tokio::test]
+async fn a_write_has_its_md5_and_is_repeated_unless_the_bucket_is_full() {
+    let answers = [("503 Slow Down", ""), ("200 OK", ""), ("507 Insufficient Storage", "")];
+    let heads = scripted(&answers, async |store| {
+        store.write("a", "text".into()).await.unwrap();
+        assert_eq!(reason(store.write("a", "text".into()).await), "no_space full");
+    });
+    let head = heads.await.remove(1);
+    assert!(head.starts_with("PUT /b/p/a?"), "{head}");
+    assert!(head.contains("content-md5: HLJR7A1WjeapKbUgxK7Y0Q==\r\n"), "{head}");
+}
+
+#[tokio::test]
+async fn a_read_returns_only_the_bytes_that_were_asked_for() {
+    let answers = [
+        ("200 OK\r\ncontent-length: 9", "cut"),
+        ("200 OK", "012345"),
+        ("206 Partial\r\ncontent-range: bytes 3-5/6", "345"),
+        ("206 Partial\r\ncontent-range: bytes 2-3/4", "23"),
+        ("404 Not Found", "<html>a proxy</html>"),
+    ];
+    scripted(&answers, async |store| {
+        let request = StoreRequest::Read { path: "a".into(), range: Some((2, 3)) };
+        let read = || store.call(request.clone(), Bytes::new());
+        assert_eq!(read().await.unwrap().1, "234");
+        assert_eq!(reason(read().await), "target_unavailable failed");
+        assert_eq!(reason(read().await), "target_unavailable damaged");
+        assert_eq!(reason(read().await), "target_unavailable failed");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_key_that_cannot_delete_passes_the_probe_only_without_pruning() {
+    let list = r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">
+        <Contents><Key>p/_probes/NAME</Key><Size>32</Size></Contents></ListBucketResult>"#;
+    let answers = [("200 OK", ""), ("200 OK", "NAME"), ("200 OK", list), ("403 Forbidden", "")];
+    scripted(&answers.repeat(2), async |store| {
+        probe(store, false).await.unwrap();
+        assert!(probe(store, true).await.unwrap_err().details["hint"].contains("--no-prune"));
+    })
+    .await;
+}

@@ -1,0 +1,110 @@
+//! SeaweedFS from conda-forge as an S3 server, on an address of the machine.
+
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::run::run;
+use crate::{Program, Server, reserve_port, until};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+const BUCKET: &str = "backups";
+
+/// The servers behind the gateway listen only on loopback, and nothing is reported to the vendor.
+const OPTIONS: &str = "server -s3 -dir=. -s3.config=keys.json -ip=127.0.0.1 -master.telemetry=false \
+    -s3.port.iceberg=0 -master.raftHashicorp -master.electionTimeout=1s -volume.max=64 \
+    -master.volumeSizeLimitMB=1024 -volume.minFreeSpace=10MiB \
+    -filer.localSocket=filer.sock -s3.localSocket=s3.sock";
+
+/// An S3 server with one bucket, which is removed on drop.
+#[derive(Debug)]
+pub struct S3Server {
+    process: Option<Server>,
+    command: Command,
+    address: SocketAddrV4,
+    home: TempDir,
+}
+
+impl S3Server {
+    /// The variables with a key that may do everything.
+    pub const KEYS: [(&str, &str); 2] =
+        [("AWS_ACCESS_KEY_ID", "writer"), ("AWS_SECRET_ACCESS_KEY", "secret/of+the-writer")];
+
+    /// The variables with a key that may only read and list.
+    pub const READER_KEYS: [(&str, &str); 2] =
+        [("AWS_ACCESS_KEY_ID", "reader"), ("AWS_SECRET_ACCESS_KEY", "secret-of-the-reader")];
+
+    /// Starts a server on loopback, or on [`Lab::address`](crate::Lab::address) for a lab's hosts.
+    /// The first use needs `micromamba`.
+    pub fn start(address: Ipv4Addr) -> Result<S3Server> {
+        let weed = Program::of_conda_forge("seaweedfs=4", "weed")?;
+        let mut command = weed.context("the S3 server needs micromamba")?.command();
+        let (address, home) = (SocketAddrV4::new(address, reserve_port()?), tempfile::tempdir()?);
+        command.args(OPTIONS.split_whitespace()).arg(format!("-s3.ip.bind={}", address.ip()));
+        for part in ["master", "volume", "filer", "s3"] {
+            let port = if part == "s3" { address.port() } else { reserve_port()? };
+            command
+                .args([format!("-{part}.port={port}"), format!("-{part}.port.grpc={}", port - 1)]);
+        }
+        let identity = |[(_, name), (_, secret)]: [(&str, &str); 2], actions: &[&str]| {
+            let key = json!({ "accessKey": name, "secretKey": secret });
+            json!({ "name": name, "credentials": [key], "actions": actions })
+        };
+        let identities =
+            [identity(Self::KEYS, &["Admin"]), identity(Self::READER_KEYS, &["Read", "List"])];
+        fs::write(home.path().join("keys.json"), json!({ "identities": identities }).to_string())?;
+        command.current_dir(&home).stdin(Stdio::null()).stdout(Stdio::null());
+        command.stderr(File::create(home.path().join("log"))?);
+        let mut server = S3Server { process: None, command, address, home };
+        server.restart().map(|()| server)
+    }
+
+    /// Returns the URL for `jaco volume target add`.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("s3://{BUCKET}/jaco?endpoint=http://{}", self.address)
+    }
+
+    /// Builds a command of Debian's restic for a repository in the target, through this server.
+    pub fn restic(&self, repository: &str) -> Result<Command> {
+        let repository = format!("s3:http://{}/{BUCKET}/jaco/{repository}", self.address);
+        let mut command = Program::fetch("restic", "restic")?.command();
+        command.envs(Self::KEYS).args(["--no-cache", "--repo", &repository]);
+        Ok(command)
+    }
+
+    /// Kills the server with all its connections.
+    pub fn stop(&mut self) {
+        self.process = None;
+    }
+
+    /// Stops the server if it runs, starts it, and waits until it stores objects.
+    pub fn restart(&mut self) -> Result<()> {
+        self.stop();
+        self.process = Some(self.command.spawn()?.into());
+        let is_ready = || {
+            // After a restart, the bucket exists.
+            let _ = self.put("", "");
+            // A small object would stay in the index, and not wait for the volume server.
+            Ok(self.put("/ready", &"x".repeat(8 << 10)).ok())
+        };
+        until("SeaweedFS to store an object", TIMEOUT, is_ready)
+            .with_context(|| fs::read_to_string(self.home.path().join("log")).unwrap_or_default())
+    }
+
+    fn put(&self, path: &str, body: &str) -> Result<()> {
+        let [(_, name), (_, secret)] = Self::KEYS;
+        let options = "--silent --fail --max-time 20 --noproxy * --request PUT \
+                       --aws-sigv4 aws:amz:us-east-1:s3 --header x-amz-content-sha256:UNSIGNED-PAYLOAD";
+        run(Command::new("curl")
+            .args(options.split_whitespace())
+            .args(["--user", &format!("{name}:{secret}"), "--data-binary", body])
+            .arg(format!("http://{}/{BUCKET}{path}", self.address)))
+    }
+}
