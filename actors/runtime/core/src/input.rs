@@ -308,7 +308,7 @@ pub struct ContainerFacts {
     /// The time in which its healthcheck must pass once; zero without one.
     pub healthcheck_limit: jaco_model::Millis,
     /// The last output of its healthcheck, at most 512 bytes.
-    pub health_output: String,
+    pub health_output: Box<str>,
     /// Failures of its healthcheck in a row.
     pub failing_streak: u32,
     /// Start of the process, in milliseconds since the Unix epoch.

@@ -224,7 +224,7 @@ impl FakeEngine {
         facts.health = health;
         let is_unhealthy = health == Health::Unhealthy;
         facts.failing_streak = if is_unhealthy { 3 } else { 0 };
-        facts.health_output = if is_unhealthy { "no answer".to_owned() } else { String::new() };
+        facts.health_output = if is_unhealthy { "no answer" } else { "" }.into();
         Some(EngineEvent::Health(health))
     }
 
