@@ -6,6 +6,8 @@ mod world;
 
 use jaco_model::command::{Command, DataStep, Step};
 use jaco_model::entity::{DataPhase, Desired, NodeStatus, Role};
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::{NodeId, ReplicaId};
 use jaco_state::State;
 use proptest::prelude::*;
 use std::time::Duration;
@@ -59,7 +61,7 @@ fn any_action() -> impl Strategy<Value = Action> {
     ]
 }
 
-fn revision(index: usize) -> jaco_model::spec::DeploymentSpec {
+fn revision(index: usize) -> DeploymentSpec {
     let mut spec = specs::deployment("shop");
     REVISIONS[index].split("; ").for_each(|it| specs::add(&mut spec, it));
     spec
@@ -117,20 +119,12 @@ fn checked_pass(world: &mut World) {
 }
 
 /// Checks that the first instance after a switch is placed with the restored data.
-fn check_not_on_retired_data(
-    state: &State,
-    slot: &jaco_model::ReplicaId,
-    node: &jaco_model::NodeId,
-) {
-    let restored = state.replicas.get(slot).and_then(|it| it.restored_on.as_ref());
-    let has_data = |it: &&jaco_model::NodeId| {
-        let mounted =
-            state.current(&shop()).map(|it| it.spec.volumes["data"].name.clone()).unwrap();
-        state.primary_copy(&mounted, it).is_some() && slot.as_str().ends_with("-0")
-    };
-    if let Some(restored) = restored.filter(has_data) {
-        assert_eq!(node, restored, "{slot} has left its restored data");
-    }
+fn check_not_on_retired_data(state: &State, id: &ReplicaId, node: &NodeId) {
+    let Some(replica) = state.replicas.get(id) else { return };
+    let name = state.current(&shop()).unwrap().spec.volumes["data"].name_for(&replica.slot);
+    let restored =
+        replica.restored_on.as_ref().filter(|it| state.primary_copy(&name, it).is_some());
+    assert!(restored.is_none_or(|it| it == node), "{id} has left its restored data");
 }
 
 fn check_stopped(state: &State, id: u64) {
@@ -153,7 +147,8 @@ fn check_settled(state: &State) {
             assert!(state.volumes.contains_key(&key), "{copy:?} belongs to no volume");
         }
     }
-    for replica in state.replicas.values() {
+    let services = state.current(&shop()).into_iter().flat_map(|it| it.spec.services.keys());
+    for replica in services.flat_map(|it| state.replicas_of(&(shop(), it.clone()))) {
         let runs = state.instances_of(&replica.id).any(|it| it.desired == Desired::Run);
         let is_stopped = state.is_stopped(&replica.deployment, &replica.service);
         let has_reason = replica.waiting.is_some() || state.interruption(replica).is_some();
