@@ -47,10 +47,12 @@
 #  bind_paths: [/srv, /mnt, /media]
 
 # Encrypted backups by this node. The schedule is a cron expression in UTC, such as "30 2 * * *", and
-# the command gets the path of each new file. Run `jaco cluster recovery-key create` first.
+# the command gets the path of each new file. Run `jaco cluster recovery-key create` first. `to` names
+# a target of `jaco volume target add`, which gets a copy of each file.
 #backup:
 #  schedule: ""
 #  keep: 7
+#  to: ""
 #  command: []
 
 # Channels for alerts by name, of type webhook, slack, discord, ntfy or email; the same on all nodes.

@@ -7,10 +7,12 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, rfc3339};
 use crate::stream::Downloading;
 use futures_util::{StreamExt, stream};
-use jaco_endpoints::{DiscardLog, RecoverCluster, ResumeCluster, TakeBackup};
+use jaco_endpoints::{DiscardLog, RecoverCluster, ResumeCluster, TakeBackup, UploadBackup};
 use jaco_model::command::Command;
 use jaco_model::entity::Node;
-use jaco_model::view::{BackupRow, BackupView, JoinView, RecoveryView, ResumedView};
+use jaco_model::view::{
+    BackupRow, BackupView, JoinView, RecoveryView, ResumedView, UploadedBackupView,
+};
 use jaco_model::{NodeId, level};
 use jaco_state::State;
 use std::sync::Arc;
@@ -25,23 +27,36 @@ impl Handle for TakeBackup {
         api: Arc<Api>,
         request: RequestContext,
     ) -> ApiResult<Downloading<BackupView>> {
-        let is_recorded = api.state()?.feature_level() >= level::RECOVERY;
+        api.state()?;
         let (view, parts) = api.backend.backup(self.body).await?;
-        let command = own_node(&api).filter(|_| is_recorded && !view.stale).map(|node| {
-            let (encrypted, complete) = (!view.recipients.is_empty(), view.missing_count == 0);
-            Command::RecordBackup { node, index: view.snapshot_index, encrypted, complete }
-        });
-        // An error ends the response, so only a whole backup gets here. It is valid without the event.
-        let record = stream::iter(command).filter_map(move |command| {
+        // An error ends the response, so only a whole backup gets here.
+        let record = stream::iter([view.clone()]).filter_map(move |view| {
             let (api, request) = (api.clone(), request.clone());
             async move {
-                let _ = tokio::time::timeout(RECORD_TIMEOUT, api.propose_extra(&request, command))
-                    .await;
+                record(&api, &request, &view).await;
                 None
             }
         });
         Ok((view, parts.chain(record).boxed_local()))
     }
+}
+
+impl Handle for UploadBackup {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<UploadedBackupView> {
+        api.state()?;
+        let view = api.backend.upload_backup(self.body).await?;
+        record(&api, &request, &view.backup).await;
+        Ok(view)
+    }
+}
+
+/// Audits a whole backup, if the cluster can write. The backup is valid without the event.
+async fn record(api: &Api, request: &RequestContext, view: &BackupView) {
+    let is_known = api.state().is_ok_and(|it| it.feature_level() >= level::RECOVERY);
+    let Some(node) = own_node(api).filter(|_| is_known && !view.stale) else { return };
+    let (encrypted, complete) = (!view.recipients.is_empty(), view.missing_count == 0);
+    let command = Command::RecordBackup { node, index: view.snapshot_index, encrypted, complete };
+    let _ = tokio::time::timeout(RECORD_TIMEOUT, api.propose_extra(request, command)).await;
 }
 
 impl Handle for RecoverCluster {

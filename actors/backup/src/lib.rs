@@ -3,6 +3,7 @@
 //! ```text
 //! format, encryption   the file: tar, gzip and age
 //! take, schedule       a running member writes one, on request or by itself
+//! remote               its parts in a target
 //! unpack               verifies a file, and fills a content store from it
 //! restore, extract     make a data directory or projects out of that
 //! ```
@@ -12,6 +13,7 @@
 mod encryption;
 mod extract;
 mod format;
+mod remote;
 mod report;
 mod restore;
 mod schedule;
@@ -20,6 +22,7 @@ mod unpack;
 
 pub use encryption::{Identities, check_recipient};
 pub use extract::extract;
+pub use remote::Download;
 pub use report::{Report, WaitingData};
 pub use restore::{RestoreOptions, restore};
 pub use take::{Backups, Member, Parts, Source};

@@ -1,17 +1,17 @@
 //! The backups that a node takes by itself, on `backup.schedule`.
 
 use crate::encryption::Identities;
-use crate::take::{Backups, Parts};
+use crate::remote::Label;
+use crate::take::{Backups, PART, Parts};
 use crate::{failed_at, internal};
-use age::x25519::{Identity, Recipient};
+use age::x25519::Identity;
 use croner::Cron;
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_kit::task;
 use jaco_model::command::Command;
 use jaco_model::entity::BackupSchedule;
-use jaco_model::view::{BackupImages, BackupRequest};
+use jaco_model::view::BackupImages;
 use jaco_model::{ErrorCode, Fault, WallMs, level};
-use jaco_state::{State, host_of};
 use jiff::civil::DateTime;
 use jiff::{SignedDuration, civil};
 use std::fs::{self, DirBuilder, File};
@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The file in the data directory that has the outcome of the last backup.
 const STATUS: &str = "backups.json";
@@ -69,7 +69,7 @@ impl Backups {
         loop {
             checks.tick().await;
             let state = self.member.states().borrow().clone();
-            let obstacle = self.scheduled_recipients(&state).err();
+            let obstacle = self.required_recipients(&state, Vec::new()).err();
             let may_run = obstacle.is_none() && self.member.me().is_some() && !state.is_paused();
             self.publish(&last, obstacle.filter(|_| state.cluster.is_some()));
             // A clock that was set back must not suspend the backups.
@@ -90,7 +90,7 @@ impl Backups {
         }
     }
 
-    fn now(&self) -> WallMs {
+    pub(crate) fn now(&self) -> WallMs {
         WallMs(self.host.clock.wall().0)
     }
 
@@ -130,26 +130,18 @@ impl Backups {
         }
     }
 
-    fn scheduled_recipients(&self, state: &State) -> Result<Vec<Recipient>, Fault> {
-        let recipients = self.recipients(state, &BackupRequest::default())?;
-        if recipients.is_empty() {
-            let message = "there is no key to encrypt to; run `jaco cluster recovery-key create`";
-            return Err(Fault::new(ErrorCode::ValidationFailed, message));
-        }
-        Ok(recipients)
-    }
-
-    /// Writes a backup, reads it back, removes the oldest ones and runs `backup.command`. The file is
-    /// named after the time at which it was due, so that a repeated attempt displaces no earlier one.
+    /// Writes a backup, reads it back, removes the oldest ones, and passes it to `backup.to` and
+    /// `backup.command`. The file is named after the time at which it was due, so that a repeated
+    /// attempt displaces no earlier one.
     async fn take_scheduled(&self, due: WallMs, daemon: Weak<()>) -> Result<(), Fault> {
         let (config, source) = (&self.host.config, self.member.source().await?);
-        let recipients = self.scheduled_recipients(&source.state)?;
-        let host = String::from_iter(self.member.me().map(|me| host_of(&source.state, &me)));
+        let recipients = self.required_recipients(&source.state, Vec::new())?;
         let prepared = self.prepare(source, recipients, BackupImages::Needed).await?;
         let (meta, directory) = (prepared.meta.clone(), self.directory()?);
+        let label = self.label(&prepared, Some(due));
         jaco_content::check_space(&directory, meta.content_bytes)?;
         let cluster = meta.cluster_id.split('-').next().unwrap_or_default();
-        let prefix = format!("jaco-{cluster}-{host}_");
+        let prefix = format!("jaco-{cluster}-{}_", label.host);
         let time = if meta.missing.is_empty() { &file_time(due) } else { INCOMPLETE };
         let path = directory.join(format!("{prefix}{time}{EXTENSION}"));
         // This node has no private key, so the file gets one that is dropped after the check.
@@ -166,7 +158,12 @@ impl Backups {
         written.await.inspect_err(|_| _ = fs::remove_file(&partial))?;
         tracing::info!(path = %path.display(), "a backup was written");
         prune(&directory, &prefix, (&path, config.backup.keep)).map_err(failed_at(&directory))?;
-        let outcome = run_command(&config.backup.command, &path).await;
+        // Each makes its own copy, so the failure of one does not stop the other.
+        let uploaded = self
+            .upload_file(&path, &label)
+            .await
+            .map_err(|fault| Fault { message: format!("backup.to: {}", fault.message), ..fault });
+        let outcome = uploaded.and(run_command(&config.backup.command, &path).await);
         let complete = outcome.is_ok() && meta.missing.is_empty();
         self.record(meta.snapshot_index, complete).await;
         match meta.missing.as_slice() {
@@ -183,6 +180,18 @@ impl Backups {
                 ))
             }
         }
+    }
+
+    /// Copies a file to the target of `backup.to`, and removes the oldest backups there.
+    async fn upload_file(&self, path: &Path, label: &Label) -> Result<(), Fault> {
+        let settings = &self.host.config.backup;
+        if settings.to.is_empty() {
+            return Ok(());
+        }
+        let destination = self.destination(&settings.to).await?;
+        let (name, _) = destination.upload(read(path).await?, label, self.now()).await?;
+        tracing::info!(to = settings.to, name, "a backup was uploaded");
+        destination.forget((&name, label), settings.keep, self.now()).await
     }
 
     fn directory(&self) -> Result<PathBuf, Fault> {
@@ -240,7 +249,7 @@ fn search(from: WallMs, find: impl Fn(&DateTime) -> Option<DateTime>) -> Option<
 }
 
 /// Formats a time for a file name, such as `20260131T023000Z`.
-fn file_time(time: WallMs) -> String {
+pub(crate) fn file_time(time: WallMs) -> String {
     time.to_string().chars().take(19).filter(|it| !"-:".contains(*it)).chain(['Z']).collect()
 }
 
@@ -254,6 +263,16 @@ async fn write(mut parts: Parts, path: &Path) -> Result<(), Fault> {
     }
     file.flush().await.map_err(failed_at(path))?;
     file.sync_all().await.map_err(failed_at(path))
+}
+
+async fn read(path: &Path) -> Result<Parts, Fault> {
+    let file = tokio::fs::File::open(path).await.map_err(failed_at(path))?;
+    let parts = stream::try_unfold(file, |mut file| async move {
+        let mut part = Vec::with_capacity(PART);
+        Ok((file.read_buf(&mut part).await? > 0).then_some((part, file)))
+    });
+    let path = path.to_owned();
+    Ok(parts.map_err(move |error| failed_at(&path)(error)).boxed())
 }
 
 /// Keeps `newest`, and as many of the latest complete backups as make `keep` such files.

@@ -5,6 +5,7 @@
 
 use crate::encryption::{RECIPIENTS_MAX, encrypt, parse_recipient};
 use crate::format::{self, Meta, Writer};
+use crate::remote::{Destination, Label};
 use crate::{failed_at, internal};
 use age::x25519::Recipient;
 use futures_util::future::BoxFuture;
@@ -16,16 +17,18 @@ use jaco_kit::{Entropy, task};
 use jaco_membership::Host;
 use jaco_model::entity::{BackupSchedule, ClusterMeta, ImagePin, StoredImage};
 use jaco_model::view::{BackupImages, BackupRequest, BackupView};
+use jaco_model::view::{UploadBackupRequest, UploadedBackupView};
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId, WallMs};
 use jaco_raft_core::{Members, Position};
 use jaco_state::{State, host_of};
+use jaco_targets::Targets;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 /// The most requested backups that a node writes at a time.
 const RUNNING_MAX: usize = 4;
@@ -33,7 +36,7 @@ const RUNNING_MAX: usize = 4;
 /// The number of missing parts that a [`BackupView`] names. It travels in a header.
 const NAMED_MAX: usize = 20;
 
-const PART: usize = 256 << 10;
+pub(crate) const PART: usize = 256 << 10;
 
 /// The bytes of a backup. After an error, those so far are no backup.
 pub type Parts = BoxStream<'static, Result<Vec<u8>, Fault>>;
@@ -60,6 +63,7 @@ pub struct Backups {
     pub(crate) member: Box<dyn Member>,
     store: Arc<Store>,
     images: Arc<Images>,
+    targets: Arc<dyn Targets>,
     permits: Arc<Semaphore>,
     /// `None` without `backup.schedule`.
     pub(crate) schedule: watch::Sender<Option<BackupSchedule>>,
@@ -83,17 +87,20 @@ pub(crate) struct Prepared {
 }
 
 impl Backups {
-    pub fn new(host: Host, member: impl Member, store: Arc<Store>, images: Arc<Images>) -> Backups {
+    pub fn new(
+        host: Host,
+        member: impl Member,
+        store: Arc<Store>,
+        images: Arc<Images>,
+        targets: Arc<dyn Targets>,
+    ) -> Backups {
         let (permits, schedule) = (Arc::new(Semaphore::new(RUNNING_MAX)), watch::Sender::new(None));
-        Backups { host, member: Box::new(member), store, images, permits, schedule }
+        Backups { host, member: Box::new(member), store, images, targets, permits, schedule }
     }
 
     /// Takes a backup for a caller of the API.
     pub async fn take(&self, request: &BackupRequest) -> Result<(BackupView, Parts), Fault> {
-        let permit = self.permits.clone().try_acquire_owned().map_err(|_| {
-            let message = format!("this node is writing {RUNNING_MAX} backups already");
-            Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 5)
-        })?;
+        let permit = self.permit()?;
         let source = self.member.source().await?;
         let recipients = self.recipients(&source.state, request)?;
         let prepared = self.prepare(source, recipients, request.images).await?;
@@ -101,12 +108,64 @@ impl Backups {
         Ok((view, prepared.stream(None).inspect(move |_| _ = permit.num_permits()).boxed()))
     }
 
-    /// Returns the public keys of the cluster, of this node and of the request.
-    pub(crate) fn recipients(
+    /// Takes a backup for a caller of the API, and stores it in a target.
+    pub async fn upload(&self, request: UploadBackupRequest) -> Result<UploadedBackupView, Fault> {
+        let UploadBackupRequest { target, recipients, images } = request;
+        let (_permit, source) = (self.permit()?, self.member.source().await?);
+        let recipients = self.required_recipients(&source.state, recipients)?;
+        let destination = self.destination(&target).await?;
+        let prepared = self.prepare(source, recipients, images).await?;
+        let (backup, label) = (prepared.view(), self.label(&prepared, None));
+        let (name, bytes) = destination.upload(prepared.stream(None), &label, self.now()).await?;
+        Ok(UploadedBackupView { name, bytes, backup })
+    }
+
+    fn permit(&self) -> Result<OwnedSemaphorePermit, Fault> {
+        self.permits.clone().try_acquire_owned().map_err(|_| {
+            let message = format!("this node is writing {RUNNING_MAX} backups already");
+            Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 5)
+        })
+    }
+
+    pub(crate) async fn destination(&self, target: &str) -> Result<Destination, Fault> {
+        let store = self.targets.open(target, true).await?;
+        let state = self.member.states().borrow().clone();
+        let may_delete = state.backup_targets.get(target).is_some_and(|it| it.prune);
+        Ok(Destination { store, may_delete })
+    }
+
+    pub(crate) fn label(
+        &self,
+        Prepared { meta, source, .. }: &Prepared,
+        due: Option<WallMs>,
+    ) -> Label {
+        Label {
+            cluster_id: meta.cluster_id.clone(),
+            epoch: meta.epoch,
+            snapshot_index: meta.snapshot_index,
+            host: String::from_iter(self.member.me().map(|me| host_of(&source.state, &me))),
+            due,
+            is_complete: meta.missing.is_empty(),
+        }
+    }
+
+    /// Returns the public keys of a backup that must be encrypted.
+    pub(crate) fn required_recipients(
         &self,
         state: &State,
-        request: &BackupRequest,
+        recipients: Vec<String>,
     ) -> Result<Vec<Recipient>, Fault> {
+        let request = BackupRequest { recipients, ..BackupRequest::default() };
+        let recipients = self.recipients(state, &request)?;
+        if recipients.is_empty() {
+            let message = "there is no key to encrypt to; run `jaco cluster recovery-key create`";
+            return Err(Fault::new(ErrorCode::ValidationFailed, message));
+        }
+        Ok(recipients)
+    }
+
+    /// Returns the public keys of the cluster, of this node and of the request.
+    fn recipients(&self, state: &State, request: &BackupRequest) -> Result<Vec<Recipient>, Fault> {
         let refuse = |message: String| {
             Err(Fault::new(ErrorCode::ValidationFailed, message).with("field", "recipients"))
         };
@@ -226,6 +285,7 @@ fn wanted_content(state: &State, images: BackupImages) -> BTreeMap<&ContentId, b
     let required = (current.flat_map(|it| it.spec.files()).map(|it| &it.content))
         .chain(state.objects.values().map(|it| &it.content))
         .chain(state.credentials.values().map(|it| &it.content))
+        .chain(state.backup_targets.values().map(|it| &it.secret))
         .chain(stored.map(|it| &it.content));
     earlier.map(|it| (&it.content, false)).chain(required.map(|id| (id, true))).collect()
 }

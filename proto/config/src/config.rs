@@ -128,6 +128,8 @@ pub struct Backup {
     pub recipients: Vec<String>,
     /// A program and its arguments. The path of each finished file is appended.
     pub command: Vec<String>,
+    /// The name of a target that gets each finished file; empty for none.
+    pub to: String,
 }
 
 /// Mesh settings.

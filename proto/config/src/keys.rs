@@ -106,6 +106,7 @@ const USED: &[Key] = &[
     key("backup.keep", Kind::Int(1, 1_000), "7"),
     key("backup.recipients", Kind::List, ""),
     key("backup.schedule", Kind::Text, ""),
+    key("backup.to", Kind::Text, ""),
     key("block_prefix", Kind::Int(22, 28), "26"),
     key("cluster_addr", Kind::HostPort, "0.0.0.0:7001"),
     key("dashboard.domain", Kind::Domain, ""),

@@ -1,18 +1,14 @@
-//! `jaco backup`: downloads a backup of the cluster into a file.
+//! `jaco backup`: downloads a backup of the cluster into a file, or has it stored in a target.
 
 use crate::client::Client;
-use crate::output::{notice, show};
+use crate::output::{OutputFile, notice, show};
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::TakeBackup;
-use jaco_model::view::{BackupImages, BackupRequest, BackupView};
+use jaco_endpoints::{TakeBackup, UploadBackup};
+use jaco_model::view::{BackupImages, BackupRequest, BackupView, UploadBackupRequest};
 use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
-use std::fs::{self, File};
-use std::io::{self, IsTerminal, Write};
-use std::os::fd::AsFd;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::io::{self, Write};
 
 /// write the cluster's state, secrets, project files and own images into one file
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -20,7 +16,10 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Backup {
     /// the file to write; - is standard output. Use -o for the format of the result
     #[argh(option)]
-    output: String,
+    output: Option<String>,
+    /// store the backup in this target of `jaco volume target add` instead
+    #[argh(option, arg_name = "TARGET")]
+    to: Option<String>,
     /// a public age key that opens the backup, besides the recovery key; may be repeated
     #[argh(option)]
     recipient: Vec<String>,
@@ -49,11 +48,35 @@ pub(super) struct Written {
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Backup) -> Outcome {
-    let Backup { output: file, recipient: recipients, plaintext, images } = verb;
+    let Backup { output, to, recipient: recipients, plaintext, images } = verb;
+    match (output, to) {
+        (Some(file), None) => {
+            download(globals, client, file, BackupRequest { recipients, plaintext, images })
+        }
+        (None, Some(_)) if plaintext => {
+            Err(Failure::usage("a backup in a target is always encrypted; leave out --plaintext"))
+        }
+        (None, Some(target)) => {
+            upload(globals, client, UploadBackupRequest { target, recipients, images })
+        }
+        _ => Err(Failure::usage("give either --output FILE or --to TARGET")),
+    }
+}
+
+fn upload(globals: &Globals, client: &Client, body: UploadBackupRequest) -> Outcome {
+    let target = body.target.clone();
+    let call = client.request(UploadBackup { body });
+    let view = client.until_interrupted(call).ok_or(Failure::Silent(130))??;
+    warn_if_stale(globals, &view.backup);
+    show(globals, &view, || format!("Stored {} bytes in {target} as {}\n", view.bytes, view.name));
+    missing_parts(&view.backup).map_or(Ok(()), |fault| Err(fault.into()))
+}
+
+fn download(globals: &Globals, client: &Client, file: String, body: BackupRequest) -> Outcome {
+    let plaintext = body.plaintext;
     let failed = |error| file_fault(&file, &error);
-    let (mut target, mut bytes) = (Target::open(&file).map_err(failed)?, 0);
-    let call = TakeBackup { body: BackupRequest { recipients, plaintext, images } };
-    let download = client.download(call, |part| {
+    let (mut target, mut bytes) = (OutputFile::open(&file).map_err(failed)?, 0);
+    let download = client.download(TakeBackup { body }, |part| {
         bytes += part.len() as u64;
         Ok(target.file.write_all(part).map_err(failed)?)
     });
@@ -64,12 +87,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Backup) -> Outcome {
                        CA; `jaco cluster recovery-key create` encrypts the next ones";
         notice(globals, warning);
     }
-    if view.stale {
-        notice(
-            globals,
-            "warning: the node has no leader, so the backup may lack the latest changes",
-        );
-    }
+    warn_if_stale(globals, &view);
     let (missing, line) = (missing_parts(&view), format!("Wrote {bytes} bytes to {file}"));
     let BackupView { snapshot_index, cluster_id, recipients, .. } = view;
     if file == "-" {
@@ -80,6 +98,15 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Backup) -> Outcome {
         show(globals, &written, || line + "\n");
     }
     missing.map_or(Ok(()), |fault| Err(fault.into()))
+}
+
+fn warn_if_stale(globals: &Globals, view: &BackupView) {
+    if view.stale {
+        notice(
+            globals,
+            "warning: the node has no leader, so the backup may lack the latest changes",
+        );
+    }
 }
 
 fn missing_parts(view: &BackupView) -> Option<Fault> {
@@ -101,47 +128,4 @@ pub(crate) fn file_fault(path: &str, error: &io::Error) -> Fault {
         _ => ErrorCode::StorageFailed,
     };
     Fault::new(code, format!("{path}: {error}")).with("path", path)
-}
-
-/// The place of a backup. A regular file appears only when it is whole.
-struct Target {
-    file: File,
-    /// The temporary path and the final one.
-    paths: Option<(PathBuf, PathBuf)>,
-}
-
-impl Target {
-    fn open(name: &str) -> io::Result<Target> {
-        if name == "-" {
-            if io::stdout().is_terminal() {
-                return Err(io::Error::other("standard output is a terminal; redirect it"));
-            }
-            return Ok(Target {
-                file: io::stdout().as_fd().try_clone_to_owned()?.into(),
-                paths: None,
-            });
-        }
-        // A rename would replace a pipe or a device.
-        if fs::metadata(name).is_ok_and(|it| !it.is_file()) {
-            return Ok(Target { file: File::options().write(true).open(name)?, paths: None });
-        }
-        let path = fs::canonicalize(name).or_else(|_| std::path::absolute(name))?;
-        let partial = path.with_added_extension(format!("{}.partial", std::process::id()));
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&partial)?;
-        Ok(Target { file, paths: Some((partial, path)) })
-    }
-
-    fn finish(&self) -> io::Result<()> {
-        let Some((partial, path)) = &self.paths else { return Ok(()) };
-        self.file.sync_all()?;
-        fs::rename(partial, path)?;
-        File::open(path.parent().unwrap_or(Path::new("/")))?.sync_all()
-    }
-}
-
-impl Drop for Target {
-    fn drop(&mut self) {
-        // After `finish`, there is no such file.
-        let _ = self.paths.as_ref().map(|(partial, _)| fs::remove_file(partial));
-    }
 }

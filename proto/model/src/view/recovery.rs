@@ -42,6 +42,28 @@ pub struct BackupView {
     pub stale: bool,
 }
 
+/// Body of `POST /v1/backup/upload`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UploadBackupRequest {
+    /// The name of a target that this cluster owns.
+    pub target: String,
+    /// Public age keys that open the backup, besides the recovery key and `backup.recipients`.
+    #[serde(default)]
+    pub recipients: Vec<String>,
+    #[serde(default)]
+    pub images: BackupImages,
+}
+
+/// A backup of the cluster that is whole in a target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UploadedBackupView {
+    /// Its directory below `_cluster` in the target.
+    pub name: String,
+    pub bytes: u64,
+    pub backup: BackupView,
+}
+
 /// The scheduled backups of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupRow {

@@ -1,11 +1,12 @@
 //! `jaco restore`, and `jaco cluster recover` while the daemon is stopped. Both work on this host's
 //! data directory.
 
-use crate::output::{list, show};
+use crate::output::{list, notice, show};
 use crate::verbs::file_fault;
+use crate::verbs::volume::login::LoginFlags;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_backup::{Identities, Report, RestoreOptions};
+use jaco_backup::{Download, Identities, Report, RestoreOptions};
 use jaco_daemon::{config, find_id};
 use jaco_membership::Host;
 use jaco_model::view::{RecoverRequest, RecoveryView};
@@ -23,7 +24,22 @@ const KEY_FILE_MAX: u64 = 1 << 20;
 pub(crate) struct Restore {
     /// the backup; - is standard input
     #[argh(option)]
-    input: String,
+    input: Option<String>,
+    /// take the newest backup in this target instead; dir:// means the path on this host
+    #[argh(option, arg_name = "URL")]
+    from: Option<String>,
+    /// with --from, take the backup of this name instead of the newest
+    #[argh(option, arg_name = "NAME")]
+    backup: Option<String>,
+    /// file with the private Ed25519 key for an sftp:// target
+    #[argh(option, arg_name = "FILE")]
+    identity: Option<String>,
+    /// file with the user's password for an sftp:// target
+    #[argh(option, arg_name = "FILE")]
+    ssh_password_file: Option<String>,
+    /// the key or the fingerprint that the SFTP server must have
+    #[argh(option, arg_name = "KEY")]
+    host_key: Option<String>,
     /// hostname of this node in the cluster (default: this host's name)
     #[argh(option)]
     name: Option<String>,
@@ -52,14 +68,50 @@ pub(crate) fn run(globals: &Globals, verb: &Restore) -> Outcome {
         ));
     }
     let identities = verb.key_file.as_deref().map(read_identities).transpose()?.unwrap_or_default();
-    let input: Box<dyn Read> = match verb.input.as_str() {
-        "-" => Box::new(io::stdin()),
-        path => Box::new(File::open(path).map_err(|error| file_fault(path, &error))?),
-    };
+    let for_target = [&verb.backup, &verb.identity, &verb.ssh_password_file, &verb.host_key];
+    let read = |input: &mut dyn Read| perform(globals, verb, input, &identities);
+    match (verb.input.as_deref(), &verb.from) {
+        (Some(_), None) if for_target.iter().any(|it| it.is_some()) => Err(Failure::usage(
+            "--backup, --identity, --ssh-password-file and --host-key need --from",
+        )),
+        (Some("-"), None) => read(&mut io::stdin()),
+        (Some(path), None) => {
+            read(&mut File::open(path).map_err(|error| file_fault(path, &error))?)
+        }
+        (None, Some(url)) => {
+            let mut download = open_target(globals, verb, url)?;
+            read(&mut download)
+                .map_err(|error| download.failure().cloned().map_or(error, Into::into))
+        }
+        _ => Err(Failure::usage("give either --input FILE or --from URL")),
+    }
+}
+
+fn open_target(globals: &Globals, verb: &Restore, url: &str) -> Result<Download, Failure> {
+    let (identity, ssh_password_file) =
+        (verb.identity.as_deref(), verb.ssh_password_file.as_deref());
+    let login = LoginFlags { identity, ssh_password_file }.read(url)?;
+    let download = Download::open(url, &login, verb.host_key.as_deref(), verb.backup.as_deref())?;
+    if let (None, Some(key)) = (&verb.host_key, &download.host_key) {
+        notice(
+            globals,
+            &format!("warning: without --host-key, the server's key is trusted: {key}"),
+        );
+    }
+    notice(globals, &format!("Reading {}", download.name.escape_debug()));
+    Ok(download)
+}
+
+fn perform(
+    globals: &Globals,
+    verb: &Restore,
+    input: &mut dyn Read,
+    identities: &Identities,
+) -> Outcome {
     let (report, outcome) = if verb.check {
-        (jaco_backup::check(input, &identities)?, "The backup is intact.\n".to_owned())
+        (jaco_backup::check(input, identities)?, "The backup is intact.\n".to_owned())
     } else if let Some(directory) = &verb.extract {
-        let report = jaco_backup::extract(input, &identities, directory)?;
+        let report = jaco_backup::extract(input, identities, directory)?;
         let steps = list("To bring the deployments into a cluster", &report.steps);
         (
             report,
@@ -67,7 +119,7 @@ pub(crate) fn run(globals: &Globals, verb: &Restore) -> Outcome {
         )
     } else {
         let host = host(verb.name.as_deref())?;
-        let report = jaco_backup::restore(input, &identities, &host, &options(verb))?;
+        let report = jaco_backup::restore(input, identities, &host, &options(verb))?;
         let text = restored(&report, &host, verb.paused);
         (report, text)
     };

@@ -1,0 +1,114 @@
+//! [`Download`]: reads a backup from a target, on a host without a daemon.
+
+use super::{DIRECTORY, MANIFEST, Manifest, digest, list, part_name, path, read_manifest};
+use crate::{internal, invalid};
+use bytes::{Buf, Bytes};
+use jaco_model::{ErrorCode, Fault};
+use jaco_targets::{Directory, Location, Login, Store};
+use std::io::{self, Read};
+use std::sync::Arc;
+use tokio::runtime::Runtime;
+
+/// The file of one backup. It blocks, and has one part in memory at a time.
+pub struct Download {
+    /// The name of the backup's files, without their extensions.
+    pub name: String,
+    /// The key that an SFTP server has shown.
+    pub host_key: Option<String>,
+    store: Arc<dyn Store>,
+    runtime: Runtime,
+    manifest: Manifest,
+    next_part: usize,
+    unread: Bytes,
+    failure: Option<Fault>,
+}
+
+impl std::fmt::Debug for Download {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Download").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl Download {
+    /// Opens the backup `name`, or else the newest. A directory is on this host, whatever node its
+    /// URL names.
+    pub fn open(
+        url: &str,
+        login: &Login,
+        host_key: Option<&str>,
+        name: Option<&str>,
+    ) -> Result<Download, Fault> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(internal)?;
+        let (store, host_key) = match url.parse()? {
+            Location::Directory { path, .. } => (Directory::open(&path)?.into_store(), None),
+            server => runtime.block_on(jaco_targets::connect(&server, login, host_key))?,
+        };
+        let (name, manifest) = runtime.block_on(choose(&*store, name))?;
+        let (next_part, unread, failure) = (0, Bytes::new(), None);
+        Ok(Download { name, host_key, store, runtime, manifest, next_part, unread, failure })
+    }
+
+    /// Returns the cause of a failed read, which its reader would report as a damaged file.
+    pub fn failure(&self) -> Option<&Fault> {
+        self.failure.as_ref()
+    }
+
+    /// Returns the next part, or no bytes after the last.
+    fn fetch(&mut self) -> Result<Bytes, Fault> {
+        let Some(expected) = self.manifest.parts.get(self.next_part) else {
+            return Ok(Bytes::new());
+        };
+        let path = path(&self.name, &part_name(self.next_part));
+        let part = self.runtime.block_on(self.store.read(&path))?;
+        let part = part.filter(|it| digest(it) == *expected).ok_or_else(|| damaged(&path))?;
+        self.next_part += 1;
+        Ok(part)
+    }
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.unread.is_empty() {
+            let part = self.fetch().inspect_err(|fault| self.failure = Some(fault.clone()));
+            self.unread = part.map_err(io::Error::other)?;
+        }
+        (&mut self.unread).reader().read(buffer)
+    }
+}
+
+/// The newest backup is that with the latest state, of the cluster that has written last. Time alone
+/// would prefer the old state of a node that was cut off.
+async fn choose(store: &dyn Store, wanted: Option<&str>) -> Result<(String, Manifest), Fault> {
+    let whole = list(store).await?.into_iter().filter(|(_, files)| files.contains(MANIFEST));
+    let mut names = Vec::from_iter(whole.map(|(name, _)| name));
+    let position = names.iter().rposition(|name| wanted.is_none_or(|it| it == name));
+    let name = names.remove(position.ok_or_else(|| not_found(wanted, &names))?);
+    let manifest = read_manifest(store, &name).await?;
+    let manifest = manifest.ok_or_else(|| damaged(&path(&name, MANIFEST)))?;
+    let mut chosen = (name, manifest);
+    let age = |it: &Manifest| (it.label.epoch, it.label.snapshot_index);
+    for name in names.into_iter().rev().filter(|_| wanted.is_none()) {
+        if let Some(other) = read_manifest(store, &name).await?
+            && other.label.cluster_id == chosen.1.label.cluster_id
+            && age(&other) > age(&chosen.1)
+        {
+            chosen = (name, other);
+        }
+    }
+    Ok(chosen)
+}
+
+fn not_found(wanted: Option<&str>, names: &[String]) -> Fault {
+    match wanted.filter(|_| !names.is_empty()) {
+        Some(name) => Fault::new(ErrorCode::NotFound, format!("the target has no backup {name}"))
+            .with("backups", names.join("\n")),
+        None => Fault::new(ErrorCode::NotFound, "the target has no whole backup of a cluster")
+            .with("hint", format!("give the URL of the target itself, above {DIRECTORY}")),
+    }
+}
+
+fn damaged(path: &str) -> Fault {
+    invalid("damaged", format!("{path} in the target is missing or damaged"))
+        .with("hint", format!("choose another backup in {DIRECTORY} with --backup NAME"))
+}
