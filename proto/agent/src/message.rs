@@ -78,6 +78,7 @@ pub struct Entry {
 
 /// The result of a task.
 #[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "an agent has one")]
 pub enum Outcome {
     Done,
     BackedUp(Backup, Maintenance),

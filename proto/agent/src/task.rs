@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 /// The work of one agent.
 #[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "an agent has one")]
 pub enum Task {
     BackUp(BackUpTask),
     /// Lists the backups of a repository.

@@ -63,8 +63,8 @@ const APPARMOR: &str = "/sys/module/apparmor/parameters/enabled";
 const APPARMOR_LOADER: (&str, &str) = ("apparmor_parser", "apparmor");
 
 /// Packages that are unpacked and not installed, and the program each is for.
-const UNPACKED: [(&str, &str); 3] =
-    [("knot", "knotd"), ("lighttpd", "lighttpd"), ("nginx", "nginx")];
+const UNPACKED: [(&str, &str); 4] =
+    [("knot", "knotd"), ("lighttpd", "lighttpd"), ("nginx", "nginx"), ("restic", "restic")];
 
 /// Installs missing lab tools with apt, which requires root. Does nothing if none is missing.
 pub fn ensure_tools() -> Result<()> {

@@ -57,7 +57,9 @@ pub(super) fn body(
 ) -> ContainerCreateBody {
     let texts = |texts: &[&str]| Some(texts.iter().map(|it| (*it).to_owned()).collect());
     let capabilities: &[&str] = match (plan.may_write, is_remapped) {
-        (true, _) => &["DAC_READ_SEARCH", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETFCAP"],
+        (true, _) => {
+            &["DAC_READ_SEARCH", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "MKNOD", "SETFCAP"]
+        }
         // The directory of the work files then belongs to the remapped root.
         (false, true) => &["DAC_READ_SEARCH", "DAC_OVERRIDE"],
         (false, false) => &["DAC_READ_SEARCH"],

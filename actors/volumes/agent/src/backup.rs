@@ -1,0 +1,101 @@
+//! Makes a backup: a point, stored as a snapshot that is published only once it is whole.
+
+mod archive;
+mod capture;
+mod digest;
+mod dump;
+mod items;
+mod maintenance;
+mod repair;
+mod source;
+
+use crate::daemon::Daemon;
+use crate::point::{Part, boot_id};
+use crate::repository::{Description, Writable, describe};
+use archive::Archive;
+use capture::Point;
+use jaco_agent_protocol::{BackUpTask, Outcome, Request};
+use jaco_model::Fault;
+use jaco_model::entity::DataPhase;
+use rustic_core::jiff::Timestamp;
+use rustic_core::jiff::tz::TimeZone;
+use rustic_core::repofile::{SnapshotFile, SnapshotId};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
+
+pub(crate) use source::Source;
+
+/// rustic starts several threads for each processor, and each holds chunks.
+const PROCESSORS_MAX: usize = 4;
+
+/// Makes the backup, and then maintains the repository.
+pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
+    limit_processors();
+    let parts = Part::open_all(&task)?;
+    let target = Writable::open_or_create(daemon, &task.repository)?;
+    daemon.call(&Request::Opened, &[])?;
+    daemon.call(&Request::Phase(DataPhase::Capturing), &[])?;
+    let earlier = target.own_snapshots()?;
+    let boot_id = boot_id();
+    let mut archive = Archive::open(&target)?;
+    let parent = parent(&earlier, boot_id.as_deref());
+    let point = capture::capture(daemon, &task, &mut archive, parts, parent)?;
+    daemon.call(&Request::Phase(DataPhase::Verifying), &[])?;
+    let description =
+        Description { contents: task.contents.clone(), paused: point.paused, boot_id };
+    let snapshot = archive.publish(&point.pass, snapshot(&task, &point, &description))?;
+    let lost_files = archive.lost_files;
+    drop((archive, point));
+    let earlier: Vec<_> = earlier.into_iter().map(|(snapshot, _)| snapshot).collect();
+    let maintenance = maintenance::maintain(&target, &task, &earlier, &snapshot, lost_files);
+    Ok(Outcome::BackedUp(describe(&snapshot), maintenance))
+}
+
+/// Confines this thread and those that it starts. rustic has no setting for their number.
+fn limit_processors() {
+    let Ok(allowed) = sched_getaffinity(None) else { return };
+    // Beginning with the current one spreads the agents of a host.
+    let (first, mut chosen) = (sched_getcpu(), CpuSet::new());
+    let all = (first..CpuSet::MAX_CPU).chain(0..first).filter(|it| allowed.is_set(*it));
+    all.take(PROCESSORS_MAX).for_each(|it| chosen.set(it));
+    // Without it the backup only needs more memory.
+    let _ = sched_setaffinity(None, &chosen);
+}
+
+/// Returns the newest snapshot whose stamps are trusted.
+fn parent(earlier: &[(SnapshotFile, Description)], boot_id: Option<&str>) -> Option<SnapshotId> {
+    let boot_id = boot_id?;
+    earlier.iter().rfind(|(_, it)| it.boot_id.as_deref() == Some(boot_id)).map(|(it, _)| it.id)
+}
+
+/// Returns the snapshot of a point, yet without its tree.
+fn snapshot(task: &BackUpTask, point: &Point, description: &Description) -> SnapshotFile {
+    let time = Timestamp::from_millisecond(point.time.0.cast_signed());
+    let mut snapshot = SnapshotFile {
+        time: time.unwrap_or(Timestamp::MAX).to_zoned(TimeZone::UTC),
+        hostname: task.group.clone(),
+        description: Some(serde_json::to_string(description).expect("a description is JSON")),
+        ..SnapshotFile::default()
+    };
+    snapshot.paths.add("/".to_owned());
+    snapshot.tags.add("jaco".to_owned());
+    snapshot
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::entity::Contents;
+    use rustic_core::Id;
+
+    #[test]
+    fn only_a_snapshot_of_this_boot_is_a_parent() {
+        let id = |byte| SnapshotId::from(Id::new([byte; 32]));
+        let earlier = [(1, Some("a")), (2, Some("a")), (3, Some("b")), (4, None)].map(|it| {
+            let boot_id = it.1.map(str::to_owned);
+            let description = Description { contents: Contents::default(), paused: None, boot_id };
+            (SnapshotFile { id: id(it.0), ..SnapshotFile::default() }, description)
+        });
+        let parents = [Some("a"), Some("c"), None].map(|boot_id| parent(&earlier, boot_id));
+        assert_eq!(parents, [Some(id(2)), None, None]);
+    }
+}

@@ -1,0 +1,171 @@
+//! Runs rustic's archiver, and compares the tree that it has stored with what it was given.
+
+use super::digest::Digest;
+use super::repair;
+use super::source::{Items, Source};
+use crate::point::Entry;
+use crate::repository::Writable;
+use jaco_model::{ErrorCode, Fault};
+use rustic_core::repofile::{Chunker, SnapshotFile, SnapshotId};
+use rustic_core::{
+    BackupOptions, IndexedFullStatus, ParentOptions, RepairSnapshotsOptions, Repository,
+    RusticResult,
+};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The passes of one backup. Their snapshots stay in memory.
+pub(super) struct Archive<'a> {
+    target: &'a Writable,
+    /// It has the blobs of the passes so far.
+    indexed: Repository<IndexedFullStatus>,
+    /// The bytes that the passes have added, before and after compression.
+    added: (u64, u64),
+    /// The files of the repository that were found missing or damaged.
+    pub(super) lost_files: usize,
+}
+
+/// A stored tree. The index has each of its blobs, and each file has its full size.
+pub(super) struct Pass {
+    pub(super) snapshot: SnapshotFile,
+    pub(super) files: Arc<StoredFiles>,
+    pub(super) stored: Digest,
+    listed: Digest,
+}
+
+/// The digests of a tree's regular files, sorted.
+pub(super) struct StoredFiles(Vec<Digest>);
+
+impl<'a> Archive<'a> {
+    /// Repairs the index first, because no blob that it names would be stored again.
+    pub(super) fn open(target: &'a Writable) -> Result<Archive<'a>, Fault> {
+        let lost_files = repair::if_needed(target, BTreeSet::new())?;
+        Ok(Archive { target, indexed: indexed(target, FILES)?, added: (0, 0), lost_files })
+    }
+
+    /// Stores the items. A file with the same stamp in one of `parents` is not read.
+    pub(super) fn add(&mut self, items: Items, parents: &[SnapshotId]) -> Result<Pass, Fault> {
+        let source = Source::new(items, self.target.backend.failure.clone());
+        let snapshot = self.archive(&source, parents)?;
+        let (stored, files) = self.read(&snapshot)?;
+        Ok(Pass { snapshot, files: Arc::new(files), stored, listed: source.listed() })
+    }
+
+    /// Like [`Archive::add`] with an earlier backup as a further parent, which may be damaged.
+    pub(super) fn add_after(
+        &mut self,
+        items: impl Fn() -> Items,
+        parents: &[SnapshotId],
+        earlier: Option<SnapshotId>,
+    ) -> Result<Pass, Fault> {
+        let pass = self.add(items(), &[parents, earlier.as_slice()].concat());
+        self.target.backend.failure.check()?;
+        let damaged = self.target.backend.take_damaged();
+        if pass.is_ok() && damaged.is_empty() {
+            return pass;
+        }
+        self.lost_files += repair::if_needed(self.target, damaged)?;
+        self.indexed = indexed(self.target, FILES)?;
+        // rustic does not store a tree that equals its parent's, even if the repository lacks it.
+        self.add(items(), parents)
+    }
+
+    /// Stores items of which one is a stream, and returns its size and a snapshot with that size.
+    ///
+    /// rustic keeps the size that a node had before the reading. Its repair corrects sizes, but
+    /// only in a tree with another defect, which the items must have.
+    pub(super) fn add_stream(&mut self, items: Items) -> Result<(u64, SnapshotId), Fault> {
+        self.indexed = indexed(self.target, STREAMS)?;
+        let source = Source::new(items, self.target.backend.failure.clone());
+        let snapshot = self.archive(&source, &[])?;
+        let size = snapshot.summary.as_ref().map_or(0, |it| it.total_bytes_processed);
+        let options = RepairSnapshotsOptions::default().delete(false);
+        self.target.checked(self.indexed.repair_snapshots(&options, vec![snapshot], false))?;
+        let repaired = self.target.backend.last_held().into();
+        self.indexed = indexed(self.target, FILES)?;
+        Ok((size, repaired))
+    }
+
+    /// Gives the snapshot the tree of a pass and uploads it, which makes the backup exist.
+    pub(super) fn publish(
+        &self,
+        pass: &Pass,
+        snapshot: SnapshotFile,
+    ) -> Result<SnapshotFile, Fault> {
+        if !pass.is_whole() {
+            let message = "the stored tree differs from the listing, so the backup was discarded";
+            return Err(Fault::new(ErrorCode::BackupIncomplete, message));
+        }
+        let mut summary = pass.snapshot.summary.clone().unwrap_or_default();
+        (summary.data_added, summary.data_added_packed) = self.added;
+        let snapshot =
+            SnapshotFile { tree: pass.snapshot.tree, summary: Some(summary), ..snapshot };
+        self.target.checked(self.indexed.save_snapshots(vec![snapshot.clone()]))?;
+        Ok(SnapshotFile { id: self.target.backend.publish()?.into(), ..snapshot })
+    }
+
+    fn archive(&mut self, source: &Source, parents: &[SnapshotId]) -> Result<SnapshotFile, Fault> {
+        let ids: Vec<_> = parents.iter().map(|id| id.to_hex().as_str().to_owned()).collect();
+        // The option is inverted: rustic compares inodes only if it is set.
+        let parents =
+            ParentOptions::default().force(ids.is_empty()).parents(ids).ignore_inode(true);
+        let options = BackupOptions::default().parent_opts(parents).no_scan(true);
+        let snapshot =
+            self.indexed.archive(&options, source, SnapshotFile::default(), &["/".into()]);
+        let snapshot = self.target.checked(snapshot)?;
+        if let Some(summary) = snapshot.summary.as_ref().filter(|it| it.data_added > 0) {
+            self.added.0 += summary.data_added;
+            self.added.1 += summary.data_added_packed;
+            self.indexed = indexed(self.target, FILES)?;
+        }
+        Ok(snapshot)
+    }
+
+    /// Reads a tree back. A file whose blobs do not add up to its size counts as absent.
+    fn read(&self, snapshot: &SnapshotFile) -> Result<(Digest, StoredFiles), Fault> {
+        let (mut all, mut files) = (Digest::default(), Vec::new());
+        let mut directories = vec![(PathBuf::new(), snapshot.tree)];
+        while let Some((directory, tree)) = directories.pop() {
+            for node in self.target.checked(self.indexed.get_tree(&tree))?.nodes {
+                let path = directory.join(node.name());
+                let blobs =
+                    node.content.iter().flatten().map(|id| self.indexed.get_index_entry(id));
+                let size: RusticResult<u64> =
+                    blobs.map(|it| Ok(u64::from(it?.data_length()))).sum();
+                if self.target.checked(size)? == node.meta.size {
+                    let digest = Digest::of(&path, &node);
+                    all.include(digest);
+                    files.extend(node.is_file().then_some(digest));
+                }
+                directories.extend(node.subtree.map(|tree| (path, tree)));
+            }
+        }
+        files.sort_unstable();
+        Ok((all, StoredFiles(files)))
+    }
+}
+
+/// Databases change their files in place, and fixed chunks save the scan for boundaries.
+const FILES: Chunker = Chunker::FixedSize;
+
+/// A new row in a dump moves all that follows it.
+const STREAMS: Chunker = Chunker::Rabin;
+
+fn indexed(target: &Writable, chunker: Chunker) -> Result<Repository<IndexedFullStatus>, Fault> {
+    target.checked(target.tuned(chunker)?.to_indexed())
+}
+
+impl Pass {
+    /// Returns true if the tree has every item.
+    pub(super) fn is_whole(&self) -> bool {
+        self.stored == self.listed
+    }
+}
+
+impl StoredFiles {
+    /// Returns true if the tree has this file with an equal trusted stamp.
+    pub(super) fn has(&self, entry: &Entry) -> bool {
+        self.0.binary_search(&Digest::of(&entry.path, &entry.node(true))).is_ok()
+    }
+}

@@ -1,0 +1,74 @@
+//! Reads the output of a command in the replica, and stores that of the dump as a file.
+
+use super::archive::Archive;
+use super::items;
+use super::source::{Content, Item};
+use crate::daemon::Daemon;
+use crate::point::{Entry, Stat};
+use jaco_agent_protocol::{Request, Source};
+use jaco_kit::Clock;
+use jaco_model::{ErrorCode, Fault, WallMs};
+use rustic_core::repofile::SnapshotId;
+use rustix::fs::FileType;
+use std::io::{self, Cursor, Read};
+use std::path::PathBuf;
+
+/// Stores the dump. Returns its entry, and a snapshot that has its contents.
+pub(super) fn store(
+    daemon: &Daemon,
+    archive: &mut Archive<'_>,
+    name: &str,
+    now: WallMs,
+) -> Result<(Entry, SnapshotId), Fault> {
+    let directory = PathBuf::from("dumps");
+    let stat = Stat {
+        mode: FileType::RegularFile.as_raw_mode() | 0o600,
+        links: 1,
+        mtime: i128::from(now.0) * 1_000_000,
+        // No earlier dump may have this stamp.
+        ctime: Clock::wall_nanos().into(),
+        ..Stat::default()
+    };
+    let entry = Entry { path: directory.join(name), stat, ..Entry::default() };
+    let reader = Reader { pieces: output(daemon, Source::Dump), piece: Cursor::default() };
+    let items = [
+        items::directory(directory.clone()),
+        Item::new(&entry, true, Content::stream(reader)),
+        // The defect that `add_stream` needs: a repeated directory becomes a node without a tree.
+        items::directory(directory),
+    ];
+    match archive.add_stream(Box::new(items.into_iter().map(Ok)))? {
+        (0, _) => Err(Fault::new(ErrorCode::BackupFailed, "the dump is empty")
+            .with("hint", "`backup.dump.command` must print it to its standard output")),
+        (size, snapshot) => Ok((Entry { stat: Stat { size, ..stat }, ..entry }, snapshot)),
+    }
+}
+
+/// Returns the pieces of a command's output. They end with a fault unless its exit code is 0.
+pub(super) fn output(
+    daemon: &Daemon,
+    source: Source,
+) -> impl Iterator<Item = Result<Vec<u8>, Fault>> + use<> {
+    let daemon = daemon.clone();
+    let next = move || daemon.call(&Request::Read(source), &[]).map(|(_, piece)| piece);
+    std::iter::repeat_with(next).take_while(|piece| !piece.as_ref().is_ok_and(Vec::is_empty))
+}
+
+struct Reader<I> {
+    pieces: I,
+    piece: Cursor<Vec<u8>>,
+}
+
+impl<I: Iterator<Item = Result<Vec<u8>, Fault>>> Read for Reader<I> {
+    /// Fills the buffer, because rustic's chunker shrinks its own to the shortest read for good.
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut count = self.piece.read(buffer)?;
+        while count < buffer.len()
+            && let Some(piece) = self.pieces.next()
+        {
+            self.piece = Cursor::new(piece.map_err(io::Error::other)?);
+            count += self.piece.read(&mut buffer[count..])?;
+        }
+        Ok(count)
+    }
+}

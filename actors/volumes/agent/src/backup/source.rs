@@ -1,0 +1,160 @@
+//! Feeds rustic's archiver, and records the errors that it would only log.
+
+use super::digest::Digest;
+use crate::backend::{Failure, locked, wrap};
+use crate::point::{Entry, unreadable};
+use jaco_model::{ErrorCode, Fault};
+use rustic_core::repofile::Node;
+use rustic_core::{ReadSource, ReadSourceEntry, ReadSourceOpen, RusticResult};
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+/// Entries in the order of a tree: each directory before its entries, and these by name.
+pub(super) type Items = Box<dyn Iterator<Item = Result<Item, Fault>> + Send>;
+
+/// Opens the contents of a file. Returns `None` if the file has changed since it was listed.
+type Open = Box<dyn FnOnce() -> Result<Option<Box<dyn Read + Send>>, Fault> + Send>;
+
+/// An entry for the archiver.
+pub(super) struct Item {
+    pub(super) path: PathBuf,
+    pub(super) node: Node,
+    pub(super) content: Content,
+}
+
+/// The origin of an item's contents.
+pub(super) enum Content {
+    /// It has none, or a parent snapshot has them.
+    Stored,
+    /// The item is left for a later pass.
+    Later,
+    /// They are read unless a parent snapshot has the same stamp.
+    Read(Open),
+}
+
+impl Item {
+    pub(super) fn new(entry: &Entry, is_trusted: bool, content: Content) -> Item {
+        Item { path: entry.path.clone(), node: entry.node(is_trusted), content }
+    }
+}
+
+impl Content {
+    /// Reads exactly `size` bytes. A file that has become shorter is omitted from the tree.
+    pub(super) fn sized<R: Read + Send + 'static>(
+        size: u64,
+        open: impl FnOnce() -> Result<Option<R>, Fault> + Send + 'static,
+    ) -> Content {
+        Content::Read(Box::new(move || Ok(open()?.map(|it| Box::new(Exact(it.take(size))) as _))))
+    }
+
+    /// Reads to the end.
+    pub(super) fn stream(reader: impl Read + Send + 'static) -> Content {
+        Content::Read(Box::new(move || Ok(Some(Box::new(reader) as _))))
+    }
+}
+
+/// The input of one run of the archiver.
+pub(crate) struct Source {
+    items: Mutex<Option<Items>>,
+    failure: Failure,
+    listed: Arc<Mutex<Digest>>,
+}
+
+impl Source {
+    pub(super) fn new(items: Items, failure: Failure) -> Source {
+        Source { items: Mutex::new(Some(items)), failure, listed: Arc::default() }
+    }
+
+    /// Returns a source of one file.
+    pub(crate) fn of_file(contents: Vec<u8>) -> Source {
+        let entry = Entry { path: "file".into(), ..Entry::default() };
+        let item = Item::new(&entry, false, Content::stream(io::Cursor::new(contents)));
+        Source::new(Box::new(std::iter::once(Ok(item))), Failure::default())
+    }
+
+    /// Returns the digest of the items so far, including those for a later pass.
+    pub(super) fn listed(&self) -> Digest {
+        *locked(&self.listed)
+    }
+}
+
+impl ReadSource for Source {
+    type Open = Unopened;
+    type Iter = Box<dyn Iterator<Item = RusticResult<ReadSourceEntry<Unopened>>> + Send>;
+
+    fn size(&self) -> RusticResult<Option<u64>> {
+        Ok(None)
+    }
+
+    fn entries(&self) -> Self::Iter {
+        let (failure, listed) = (self.failure.clone(), self.listed.clone());
+        let items = locked(&self.items).take().into_iter().flatten();
+        let entries = items.map_while(move |item| {
+            let Item { path, node, content } = failure.check().and(failure.note(item)).ok()?;
+            locked(&listed).include(Digest::of(&path, &node));
+            let open = match content {
+                Content::Later => return Some(None),
+                Content::Stored => None,
+                Content::Read(open) => {
+                    Some(Unopened { path: path.clone(), open, failure: failure.clone() })
+                }
+            };
+            Some(Some(Ok(ReadSourceEntry { path, node, open })))
+        });
+        Box::new(entries.flatten())
+    }
+}
+
+/// The contents of a file, before the archiver asks for them.
+pub(crate) struct Unopened {
+    path: PathBuf,
+    open: Open,
+    failure: Failure,
+}
+
+impl ReadSourceOpen for Unopened {
+    type Reader = Reader;
+
+    fn open(self) -> RusticResult<Reader> {
+        let Unopened { path, open, failure } = self;
+        match failure.note(open()).map_err(wrap)? {
+            Some(contents) => Ok(Reader { path, contents, failure }),
+            None => Err(wrap(Fault::new(ErrorCode::BackupFailed, "the file has changed"))),
+        }
+    }
+}
+
+/// The contents of a file. After an error the archiver omits the file and goes on.
+pub(crate) struct Reader {
+    path: PathBuf,
+    contents: Box<dyn Read + Send>,
+    failure: Failure,
+}
+
+impl Read for Reader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        use io::ErrorKind::{Interrupted, UnexpectedEof};
+        self.failure.check().map_err(io::Error::other)?;
+        match self.contents.read(buffer) {
+            Err(error) if !matches!(error.kind(), Interrupted | UnexpectedEof) => {
+                let fault = error.downcast().unwrap_or_else(|it| unreadable(&self.path, it));
+                self.failure.note(Err(fault)).map_err(io::Error::other)
+            }
+            result => result,
+        }
+    }
+}
+
+struct Exact<R>(io::Take<R>);
+
+impl<R: Read> Read for Exact<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.0.read(buffer)? {
+            0 if self.0.limit() > 0 && !buffer.is_empty() => {
+                Err(io::ErrorKind::UnexpectedEof.into())
+            }
+            count => Ok(count),
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Keeps a copy equal to its file by writing only the blocks that have changed.
+//!
+//! Blocks are compared with the copy while it is in the page cache, which is faster than hashing.
+//! Otherwise they are compared by their hashes, which is faster than reading the disk.
+
+use rustix::io::{ReadWriteFlags, preadv2};
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::os::unix::fs::FileExt;
+
+const BLOCK_BYTES: usize = 32 << 10;
+
+/// A read stays in the processor's cache until it is compared.
+const BLOCKS_PER_READ: usize = 4;
+
+/// Threads share a large file in segments.
+const BLOCKS_PER_SEGMENT: usize = 1024;
+
+/// 128 bits of keyed BLAKE3. The key is random, so the service cannot choose colliding blocks.
+type Hash = [u8; 16];
+
+/// The hashes of the blocks that a copy has.
+#[derive(Debug, Default)]
+pub(super) struct Blocks {
+    pub(super) size: u64,
+    hashes: Vec<Hash>,
+}
+
+/// Consecutive blocks of a copy.
+pub(super) struct Segment<'a> {
+    offset: u64,
+    file_size: u64,
+    hashes: &'a mut [Hash],
+}
+
+/// The side on which an update has failed.
+#[derive(Debug)]
+pub(super) enum UpdateError {
+    Read(io::Error),
+    Write(io::Error),
+}
+
+/// The hash function of one spool.
+#[derive(Debug)]
+pub(super) struct Hasher {
+    key: [u8; 32],
+    zeros: Hash,
+}
+
+impl Hasher {
+    pub(super) fn new(key: [u8; 32]) -> Hasher {
+        Hasher { key, zeros: hash(&key, &[0; BLOCK_BYTES]) }
+    }
+}
+
+fn hash(key: &[u8; 32], block: &[u8]) -> Hash {
+    *blake3::keyed_hash(key, block).as_bytes().first_chunk().expect("it has 32 bytes")
+}
+
+impl Blocks {
+    /// Gives the copy a new size. New blocks are holes, and stay so where the file has zeros.
+    pub(super) fn resize(&mut self, copy: &File, size: u64, hasher: &Hasher) -> io::Result<()> {
+        copy.set_len(size)?;
+        let common = self.size.min(size) as usize;
+        if size != self.size && !common.is_multiple_of(BLOCK_BYTES) {
+            self.hashes[common / BLOCK_BYTES] = Hash::default();
+        }
+        self.hashes.resize((size as usize).div_ceil(BLOCK_BYTES), hasher.zeros);
+        self.size = size;
+        Ok(())
+    }
+
+    pub(super) fn segments(&mut self) -> impl Iterator<Item = Segment<'_>> {
+        let (offsets, file_size) = ((0..).step_by(BLOCKS_PER_SEGMENT * BLOCK_BYTES), self.size);
+        let segments = self.hashes.chunks_mut(BLOCKS_PER_SEGMENT).zip(offsets);
+        segments.map(move |(hashes, offset)| Segment { offset, file_size, hashes })
+    }
+}
+
+impl Segment<'_> {
+    pub(super) fn update(
+        self,
+        file: &File,
+        copy: &File,
+        hasher: &Hasher,
+    ) -> Result<(), UpdateError> {
+        let mut offset = self.offset;
+        let left = |offset| (self.file_size - offset) as usize;
+        let mut buffer = vec![0; left(offset).min(BLOCKS_PER_READ * BLOCK_BYTES)];
+        let (mut copied, mut may_be_cached) = (buffer.clone(), true);
+        for hashes in self.hashes.chunks_mut(BLOCKS_PER_READ) {
+            buffer.truncate(left(offset));
+            copied.truncate(left(offset));
+            file.read_exact_at(&mut buffer, offset).map_err(UpdateError::Read)?;
+            let is_tried = may_be_cached && hashes.iter().any(|it| *it != hasher.zeros);
+            let is_cached = is_tried && read_cached(copy, &mut copied, offset);
+            // A miss can start to read ahead, so the segment risks only one.
+            may_be_cached &= is_cached || !is_tried;
+            let blocks = buffer.chunks(BLOCK_BYTES).zip(copied.chunks(BLOCK_BYTES));
+            for ((block, copied), old) in blocks.zip(hashes) {
+                if !(is_cached && block == copied)
+                    && let new = hash(&hasher.key, block)
+                    && new != *old
+                {
+                    copy.write_all_at(block, offset).map_err(UpdateError::Write)?;
+                    *old = new;
+                }
+                offset += block.len() as u64;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Fills the buffer and returns true, unless that would wait for the disk.
+fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> bool {
+    let length = buffer.len();
+    preadv2(file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) == Ok(length)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Pair {
+        file: File,
+        copy: File,
+        blocks: Blocks,
+        hasher: Hasher,
+    }
+
+    impl Pair {
+        fn new() -> Pair {
+            let [file, copy] = [(); 2].map(|()| tempfile::tempfile().unwrap());
+            Pair { file, copy, blocks: Blocks::default(), hasher: Hasher::new([7; 32]) }
+        }
+
+        /// Returns the copy after an update to `contents`.
+        fn update(&mut self, contents: &[u8]) -> Vec<u8> {
+            self.file.write_all_at(contents, 0).unwrap();
+            self.blocks.resize(&self.copy, contents.len() as u64, &self.hasher).unwrap();
+            for segment in self.blocks.segments() {
+                segment.update(&self.file, &self.copy, &self.hasher).unwrap();
+            }
+            let mut copy = vec![0; self.copy.metadata().unwrap().len() as usize];
+            self.copy.read_exact_at(&mut copy, 0).unwrap();
+            copy
+        }
+    }
+
+    #[test]
+    fn a_copy_follows_a_file_that_grows_and_shrinks() {
+        let (mut pair, segment) = (Pair::new(), BLOCKS_PER_SEGMENT * BLOCK_BYTES);
+        for (byte, size) in [(1, 5), (1, 3 * BLOCK_BYTES), (0, 2 * BLOCK_BYTES + 1), (2, 0)] {
+            assert!(pair.update(&vec![byte; size]) == vec![byte; size], "{size}");
+        }
+        let large = [vec![0; segment], vec![3; BLOCK_BYTES + 1]].concat();
+        assert!(pair.update(&large) == large);
+    }
+
+    #[test]
+    fn a_block_that_was_cut_without_an_update_is_written_again() {
+        let (mut pair, contents) = (Pair::new(), vec![1; BLOCK_BYTES]);
+        pair.update(&contents);
+        pair.blocks.resize(&pair.copy, 10, &pair.hasher).unwrap();
+        assert!(pair.update(&contents) == contents);
+    }
+
+    #[test]
+    fn a_copy_that_is_not_cached_is_updated_by_its_hashes() {
+        let (mut pair, mut contents) = (Pair::new(), vec![1; 2 * BLOCK_BYTES]);
+        pair.update(&contents);
+        pair.copy.sync_data().unwrap();
+        rustix::fs::fadvise(&pair.copy, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        contents[..BLOCK_BYTES].fill(0);
+        assert!(pair.update(&contents) == contents);
+    }
+
+    #[test]
+    fn only_changed_blocks_are_written() {
+        let (mut pair, mut contents) = (Pair::new(), vec![1; 2 * BLOCK_BYTES]);
+        pair.update(&contents);
+        pair.copy.write_all_at(&[9], 0).unwrap();
+        contents[BLOCK_BYTES] = 2;
+        let copy = pair.update(&contents);
+        assert_eq!((copy[0], copy[BLOCK_BYTES]), (9, 2));
+    }
+}

@@ -1,0 +1,148 @@
+//! The passes over the touched files: those that predict the pause, and the one under it.
+
+use super::spool::{Directory, Spool};
+use super::{Entry, Tree, mebibytes};
+use jaco_agent_protocol::BackUpTask;
+use jaco_kit::Stopwatch;
+use jaco_model::{ErrorCode, Fault, Millis};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The entries of a part at the point, in the order of [`Tree::walk`]. Each file that the
+/// repository lacks has a copy.
+pub(crate) type Listing = Vec<(Entry, Option<Box<Spooled>>)>;
+
+/// The contents of a file in a spool.
+#[derive(Clone, Debug)]
+pub(crate) struct Spooled {
+    pub(crate) path: PathBuf,
+    pub(crate) offset: u64,
+    pub(crate) is_trusted: bool,
+}
+
+/// A volume or host directory with its spool. Dropping it removes the spool.
+#[derive(Debug)]
+pub(crate) struct Part {
+    pub(crate) tree: Arc<Tree>,
+    pub(super) spool: Spool,
+}
+
+impl Part {
+    /// Opens the places of a task, in the order of a backup's tree.
+    pub(crate) fn open_all(task: &BackUpTask) -> Result<Vec<Part>, Fault> {
+        task.places.iter().try_for_each(|it| Directory::remove_stale(&it.work, &task.group))?;
+        let mut parts = Vec::new();
+        for place in &task.places {
+            let directory = Directory::create(&place.work, &task.group)?;
+            let tree = Arc::new(Tree::open(place, &task.exclude, directory.path())?);
+            parts.push(Part { tree, spool: Spool::new(directory)? });
+        }
+        parts.sort_by(|a, b| a.tree.path.cmp(&b.tree.path));
+        Ok(parts)
+    }
+}
+
+/// The circumstances in which files are read.
+#[derive(Debug)]
+pub(super) enum Pass {
+    Live,
+    Paused { since: Stopwatch, limit: Millis, touched_bytes: u64 },
+}
+
+impl Pass {
+    pub(super) fn is_live(&self) -> bool {
+        matches!(self, Pass::Live)
+    }
+
+    /// Fails once a pause has lasted too long.
+    pub(super) fn check(&self) -> Result<(), Fault> {
+        match self {
+            Pass::Paused { since, limit, touched_bytes } if since.elapsed() > limit.std() => {
+                Err(too_long("has taken", *limit, *touched_bytes))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Fills the spools while the service runs. Fails if the pause would exceed `limit`.
+pub(crate) fn rehearse(
+    parts: &mut [Part],
+    is_stored: impl Fn(&Entry) -> bool,
+    limit: Millis,
+) -> Result<(), Fault> {
+    let first = Stopwatch::start();
+    live_pass(parts, &is_stored)?;
+    if first.elapsed() <= limit.std() / 20 {
+        return Ok(());
+    }
+    // The first pass has written all blocks. Only the second does the work of the pause.
+    match live_pass(parts, &is_stored)? {
+        (time, bytes) if time > limit.std() => {
+            Err(too_long("would take", limit, bytes)
+                .with("predicted", Millis(time.as_millis() as u64)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the time and the bytes that a pause would take now.
+fn live_pass(
+    parts: &mut [Part],
+    is_stored: impl Fn(&Entry) -> bool,
+) -> Result<(Duration, u64), Fault> {
+    let (mut time, mut bytes) = (Duration::ZERO, 0);
+    for Part { tree, spool } in parts {
+        let listing = Stopwatch::start();
+        let is_touched = |entry: &Entry| entry.stat.is_file() && !is_stored(entry);
+        let touched = tree.walk().filter(|it| it.as_ref().map_or(true, is_touched));
+        let touched = touched.collect::<Result<Vec<_>, _>>()?;
+        time += listing.elapsed();
+        let reading = Stopwatch::start();
+        let amount = spool.refresh(tree, touched.iter(), &Pass::Live)?;
+        time += reading.elapsed().mul_f64(amount.untrusted as f64 / amount.all.max(1) as f64);
+        bytes += amount.untrusted;
+    }
+    Ok((time, bytes))
+}
+
+/// Lists the parts and copies their touched files. The writers have just been paused or stopped.
+pub(crate) fn under_pause(
+    parts: &mut [Part],
+    is_stored: impl Fn(&Entry) -> bool,
+    limit: Millis,
+) -> Result<Vec<Listing>, Fault> {
+    let (since, mut touched_bytes, mut listings) = (Stopwatch::start(), 0, Vec::new());
+    for Part { tree, spool } in parts {
+        let (mut listing, mut touched) = (Listing::new(), Vec::new());
+        for entry in tree.walk() {
+            let entry = entry?;
+            if entry.stat.is_file() && !is_stored(&entry) {
+                touched.push(listing.len());
+                touched_bytes += entry.stat.size;
+            }
+            listing.push((entry, None));
+            Pass::Paused { since, limit, touched_bytes }.check()?;
+        }
+        let pass = Pass::Paused { since, limit, touched_bytes };
+        spool.refresh(tree, touched.iter().map(|index| &listing[*index].0), &pass)?;
+        for index in touched {
+            let (entry, copy) = &mut listing[index];
+            *copy = Some(Box::new(spool.copy_of(entry)));
+        }
+        listings.push(listing);
+    }
+    Ok(listings)
+}
+
+fn too_long(verb: &str, limit: Millis, bytes: u64) -> Fault {
+    let message = format!(
+        "the pause {verb} longer than `max_pause`, {limit}: it must list all files and read the {} \
+         of those that change",
+        mebibytes(bytes)
+    );
+    let hint = "use `capture: {tar: …}` or `backup.dump`, put the volumes on XFS or btrfs, or \
+                raise `max_pause`";
+    Fault::new(ErrorCode::PauseTooLong, message).with("bytes", bytes).with("hint", hint)
+}

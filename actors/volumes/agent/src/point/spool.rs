@@ -1,0 +1,218 @@
+//! The local copies of a part's touched files: reflinks, or else files that are updated by blocks.
+
+mod directory;
+
+use super::blocks::{Blocks, Hasher, Segment, UpdateError};
+use super::pause::{Pass, Spooled};
+use super::{Entry, Stat, Tree, unreadable};
+use crate::backend::locked;
+use jaco_kit::Entropy;
+use jaco_model::{ErrorCode, Fault};
+use rustix::fs::ioctl_ficlone;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::panic::resume_unwind;
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+pub(super) use directory::{Directory, unwritable};
+
+/// The copies of one part.
+#[derive(Debug)]
+pub(super) struct Spool {
+    pub(super) directory: Directory,
+    can_clone: bool,
+    hasher: Hasher,
+    passes: u32,
+    /// By the identity of the file, so that its hard links share one.
+    copies: BTreeMap<(u64, u64), FileCopy>,
+}
+
+#[derive(Debug, Default)]
+struct FileCopy {
+    path: PathBuf,
+    /// The status of the file, if the copy is whole and the stamp is trusted.
+    trusted: Option<Stat>,
+    is_reflink: bool,
+    blocks: Blocks,
+}
+
+/// A file that a pass reads.
+struct Reading<'a> {
+    tree: &'a Tree,
+    pass: &'a Pass,
+    entry: &'a Entry,
+    is_settled: bool,
+    /// It has vanished or shrunk since the listing.
+    is_lost: AtomicBool,
+}
+
+/// The bytes of the files that a pass has read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Amount {
+    pub(super) all: u64,
+    /// The next pass reads these again.
+    pub(super) untrusted: u64,
+}
+
+impl Spool {
+    pub(super) fn new(directory: Directory) -> Result<Spool, Fault> {
+        let [from, to] = ["from", "to"].map(|name| directory::open(&directory.path().join(name)));
+        let can_clone = ioctl_ficlone(to?, from?).is_ok();
+        let hasher = Hasher::new(Entropy.bytes().map_err(unwritable)?);
+        Ok(Spool { directory, can_clone, hasher, passes: 0, copies: BTreeMap::new() })
+    }
+
+    /// Updates the copies of those touched files that have no equal trusted stamp.
+    pub(super) fn refresh<'a>(
+        &mut self,
+        tree: &Tree,
+        touched: impl Iterator<Item = &'a Entry>,
+        pass: &Pass,
+    ) -> Result<Amount, Fault> {
+        self.passes += 1;
+        let mut old = std::mem::take(&mut self.copies);
+        let mut stale = Vec::new();
+        let touched: BTreeMap<_, _> = touched.map(|it| (it.stat.identity(), it)).collect();
+        for (identity, entry) in touched {
+            let copy = old.remove(&identity).unwrap_or_default();
+            if copy.trusted.is_some_and(|it| it.has_stamp_of(&entry.stat)) {
+                self.copies.insert(identity, copy);
+            } else {
+                // The flush that trust needs would lengthen the pause.
+                let is_settled = pass.is_live() && tree.is_settled(entry);
+                stale
+                    .push((Reading { tree, pass, entry, is_settled, is_lost: false.into() }, copy));
+            }
+        }
+        old.values().for_each(|copy| discard(copy, pass));
+        if self.can_clone {
+            let unwritten = stale.iter_mut().filter(|(_, copy)| copy.blocks.size == 0);
+            in_parallel(unwritten.collect(), |(reading, copy)| self.clone_file(reading, copy))?;
+        }
+        self.copy_blocks(&mut stale)?;
+        let mut amount = Amount::default();
+        for (Reading { entry, is_settled, is_lost, .. }, copy) in stale {
+            let trusted = (is_settled && !is_lost.into_inner()).then_some(entry.stat);
+            amount.all += entry.stat.size;
+            amount.untrusted += if trusted.is_none() { entry.stat.size } else { 0 };
+            self.copies.insert(entry.stat.identity(), FileCopy { trusted, ..copy });
+        }
+        Ok(amount)
+    }
+
+    /// Returns the copy of a file of the last refresh.
+    pub(super) fn copy_of(&self, entry: &Entry) -> Spooled {
+        let copy = &self.copies[&entry.stat.identity()];
+        Spooled { path: copy.path.clone(), offset: 0, is_trusted: copy.trusted.is_some() }
+    }
+
+    fn new_path(&self, entry: &Entry) -> PathBuf {
+        let (device, inode) = entry.stat.identity();
+        self.directory.path().join(format!("{device}-{inode}-{}", self.passes))
+    }
+
+    /// Replaces the copy by a reflink, or by an empty file if the kernel refuses.
+    fn clone_file(&self, reading: &Reading<'_>, copy: &mut FileCopy) -> Result<(), Fault> {
+        discard(copy, reading.pass);
+        *copy = FileCopy { path: self.new_path(reading.entry), ..FileCopy::default() };
+        let Some(file) = reading.open()? else { return Ok(()) };
+        if reading.pass.is_live() && !reading.is_settled {
+            // The clone would flush the file too, but blocks its writers meanwhile.
+            file.sync_data().map_err(|error| unreadable(&reading.entry.path, error))?;
+        }
+        copy.is_reflink = ioctl_ficlone(directory::open(&copy.path)?, &file).is_ok();
+        reading.close(&file)
+    }
+
+    fn copy_blocks(&self, stale: &mut [(Reading<'_>, FileCopy)]) -> Result<(), Fault> {
+        let growth = stale.iter().filter(|(_, copy)| !copy.is_reflink).map(|(reading, copy)| {
+            let stat = &reading.entry.stat;
+            stat.allocated.min(stat.size).saturating_sub(copy.blocks.size)
+        });
+        self.directory.check_room(growth.sum())?;
+        let mut segments = Vec::new();
+        for (reading, copy) in stale.iter_mut().filter(|(_, copy)| !copy.is_reflink) {
+            reading.pass.check()?;
+            if copy.path.as_os_str().is_empty() {
+                copy.path = self.new_path(reading.entry);
+            }
+            let (file, size) = (directory::open(&copy.path)?, reading.entry.stat.size);
+            copy.blocks.resize(&file, size, &self.hasher).map_err(unwritable)?;
+            let (reading, path) = (&*reading, &copy.path);
+            segments.extend(copy.blocks.segments().map(|segment| (reading, path, segment)));
+        }
+        in_parallel(segments, |(reading, path, segment)| {
+            reading.copy(segment, &directory::open(path)?, &self.hasher)
+        })
+    }
+}
+
+impl Reading<'_> {
+    fn copy(&self, segment: Segment<'_>, copy: &File, hasher: &Hasher) -> Result<(), Fault> {
+        let Some(file) = self.open()? else { return Ok(()) };
+        match segment.update(&file, copy, hasher) {
+            Ok(()) => self.close(&file),
+            Err(UpdateError::Read(it)) if it.kind() == io::ErrorKind::UnexpectedEof => self.lose(),
+            Err(UpdateError::Read(error)) => Err(unreadable(&self.entry.path, error)),
+            Err(UpdateError::Write(error)) => Err(unwritable(error)),
+        }
+    }
+
+    fn open(&self) -> Result<Option<File>, Fault> {
+        self.pass.check()?;
+        let opened = self.tree.open_file(&self.entry.path)?;
+        match opened.filter(|(_, stat)| stat.identity() == self.entry.stat.identity()) {
+            Some((file, _)) if self.is_settled => {
+                self.tree.flush(&file, self.entry).map(|()| Some(file))
+            }
+            Some((file, _)) => Ok(Some(file)),
+            None => self.lose().map(|()| None),
+        }
+    }
+
+    fn close(&self, file: &File) -> Result<(), Fault> {
+        let stat = Stat::of(file).map_err(|error| unreadable(&self.entry.path, error))?;
+        if stat.has_stamp_of(&self.entry.stat) { Ok(()) } else { self.lose() }
+    }
+
+    /// Notes a change since the listing, which voids a pause.
+    fn lose(&self) -> Result<(), Fault> {
+        self.is_lost.store(true, Ordering::Relaxed);
+        if self.pass.is_live() {
+            return Ok(());
+        }
+        let message = format!("{:?} has changed while the service was held", self.entry.path);
+        Err(Fault::new(ErrorCode::ForeignWriter, message)
+            .with("hint", "stop the program that writes to it, or omit it with `backup.exclude`"))
+    }
+}
+
+/// Frees the room of a copy, unless that would lengthen the pause.
+fn discard(copy: &FileCopy, pass: &Pass) {
+    if pass.is_live() {
+        // The spool is removed in the end anyway.
+        let _ = fs::remove_file(&copy.path);
+    }
+}
+
+/// Performs the jobs on all of the agent's processors, until one fails.
+fn in_parallel<T: Send>(
+    jobs: Vec<T>,
+    perform: impl Fn(T) -> Result<(), Fault> + Sync,
+) -> Result<(), Fault> {
+    let count = std::thread::available_parallelism().map_or(1, usize::from).min(jobs.len());
+    let queue = Mutex::new(jobs.into_iter());
+    let work = || {
+        let result = std::iter::from_fn(|| locked(&queue).next()).try_for_each(&perform);
+        result.inspect_err(|_| *locked(&queue) = Vec::new().into_iter())
+    };
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
+        threads
+            .into_iter()
+            .try_for_each(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
+}

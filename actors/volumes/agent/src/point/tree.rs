@@ -1,0 +1,96 @@
+//! The files of one part. No path below its root is resolved through a link.
+
+use super::exclude::Excludes;
+use super::trust::Trust;
+use super::walk::Walk;
+use super::{Entry, Stat, unreadable};
+use jaco_agent_protocol::Place;
+use jaco_model::Fault;
+use rustix::fs::{CWD, Mode, OFlags, openat};
+use rustix::io::Errno;
+use std::ffi::OsStr;
+use std::fs::File;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// An open volume or host directory.
+#[derive(Debug)]
+pub(crate) struct Tree {
+    /// Its directory in the backup, with which the paths of its entries begin.
+    pub(crate) path: PathBuf,
+    pub(super) root: File,
+    excludes: Excludes,
+    trust: Trust,
+}
+
+impl Tree {
+    /// `work` is an existing directory for the test of the file system.
+    pub(super) fn open(place: &Place, exclude: &[String], work: &Path) -> Result<Tree, Fault> {
+        let path = PathBuf::from(place.part.directory());
+        let root = open_directory(CWD, place.directory.as_os_str());
+        let root = root.map_err(|error| unreadable(&path, error))?;
+        let trust = Trust::of(&root, work).map_err(|error| unreadable(&path, error))?;
+        Ok(Tree { path, root, excludes: Excludes::new(exclude, &place.part.target)?, trust })
+    }
+
+    /// Returns the root and all below it, each directory before its entries, and these by name.
+    pub(crate) fn walk(self: &Arc<Tree>) -> impl Iterator<Item = Result<Entry, Fault>> + use<> {
+        Walk::new(self.clone())
+    }
+
+    pub(super) fn is_excluded(&self, path: &Path) -> bool {
+        self.excludes.matches(self.below_root(path))
+    }
+
+    /// Opens the regular file that is at this path now, if any.
+    pub(crate) fn open_file(&self, path: &Path) -> Result<Option<(File, Stat)>, Fault> {
+        let open = || {
+            let mut names = self.below_root(path).iter();
+            let (name, mut parent) = (names.next_back().unwrap_or_default(), None);
+            for name in names {
+                parent = Some(open_directory(parent.as_ref().unwrap_or(&self.root), name)?);
+            }
+            // It may have become a FIFO, which would block.
+            let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+            let file = openat(parent.as_ref().unwrap_or(&self.root), name, flags, Mode::empty())?;
+            Stat::of(&file).map(|stat| (File::from(file), stat))
+        };
+        Ok(unless_gone(open(), path)?.filter(|(_, stat)| stat.is_file()))
+    }
+
+    /// Returns true if the stamp is trusted for a read that follows [`Tree::flush`].
+    pub(crate) fn is_settled(&self, entry: &Entry) -> bool {
+        self.trust.is_settled(&entry.stat)
+    }
+
+    pub(crate) fn flush(&self, file: &File, entry: &Entry) -> Result<(), Fault> {
+        self.trust.flush(file, &entry.stat).map_err(|error| unreadable(&entry.path, error))
+    }
+
+    /// Opens and flushes a settled file. Returns `None` if its stamp has changed.
+    pub(crate) fn open_settled(&self, entry: &Entry) -> Result<Option<File>, Fault> {
+        let opened = self.open_file(&entry.path)?.filter(|it| it.1.has_stamp_of(&entry.stat));
+        opened.map(|(file, _)| self.flush(&file, entry).map(|()| file)).transpose()
+    }
+
+    fn below_root<'a>(&self, path: &'a Path) -> &'a Path {
+        path.strip_prefix(&self.path).expect("the path is of this tree")
+    }
+}
+
+pub(super) fn open_directory(parent: impl AsFd, name: &OsStr) -> rustix::io::Result<File> {
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    openat(parent, name, flags, Mode::empty()).map(File::from)
+}
+
+/// Returns `None` if the service has removed the file, or replaced it by one of another type.
+pub(super) fn unless_gone<T>(
+    result: rustix::io::Result<T>,
+    path: &Path,
+) -> Result<Option<T>, Fault> {
+    match result {
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO) => Ok(None),
+        result => result.map(Some).map_err(|error| unreadable(path, error)),
+    }
+}

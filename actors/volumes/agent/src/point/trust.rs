@@ -1,0 +1,114 @@
+//! Decides whether an equal stamp proves equal contents.
+//!
+//! A write through mmap changes the times only if its page was clean. So a stamp is trusted only
+//! if the file was flushed between the stat and the read, on a file system where that helps.
+
+use super::Stat;
+use super::sys::MappedByte;
+use crate::backend::locked;
+use jaco_kit::Clock;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Mutex;
+use std::time::UNIX_EPOCH;
+
+/// A later write could have the same times as one that is younger.
+const AGE_NANOS: i128 = 2_000_000_000;
+
+/// After this many files, the whole file system is flushed. Even for a clean file, `fdatasync`
+/// waits for the disk.
+const SINGLE_FLUSHES: u32 = 64;
+
+/// The magic numbers of ext4, XFS and btrfs.
+const KNOWN: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+
+/// The file system at the root of a part. Stamps on other ones below it are never trusted.
+#[derive(Debug)]
+pub(super) struct Trust {
+    /// `None` if it misses writes through mmap.
+    device: Option<u64>,
+    is_known: bool,
+    flushes: Mutex<Flushes>,
+}
+
+#[derive(Debug, Default)]
+struct Flushes {
+    /// The start of the last flush of the whole file system.
+    whole_at: i128,
+    single_since: u32,
+}
+
+impl Trust {
+    /// Tests the file system in the directory `work`, if that is on it too.
+    pub(super) fn of(root: &File, work: &Path) -> io::Result<Trust> {
+        let device = root.metadata()?.dev();
+        let is_known = KNOWN.contains(&(rustix::fs::fstatfs(root)?.f_type as u32));
+        let sees_writes = match fs::metadata(work)?.dev() == device {
+            true => sees_mapped_writes(&work.join("mmap")).unwrap_or(false),
+            false => is_known,
+        };
+        Ok(Trust { device: sees_writes.then_some(device), is_known, flushes: Mutex::default() })
+    }
+
+    /// Returns true if the stamp is trusted for a read that follows [`Trust::flush`].
+    pub(super) fn is_settled(&self, stat: &Stat) -> bool {
+        self.device == Some(stat.device) && stat.ctime + AGE_NANOS <= now()
+    }
+
+    /// Makes each later write to a settled file change its stamp.
+    pub(super) fn flush(&self, file: &File, stat: &Stat) -> io::Result<()> {
+        let mut flushes = locked(&self.flushes);
+        if stat.ctime + AGE_NANOS <= flushes.whole_at {
+            return Ok(());
+        }
+        if self.is_known && flushes.single_since >= SINGLE_FLUSHES {
+            let whole_at = now();
+            rustix::fs::syncfs(file)?;
+            *flushes = Flushes { whole_at, single_since: 0 };
+            return Ok(());
+        }
+        flushes.single_since += 1;
+        drop(flushes);
+        file.sync_data()
+    }
+}
+
+/// Returns the id of the host's boot. A crash can lose data and keep the stamp, so stamps of
+/// another boot are not trusted.
+pub(crate) fn boot_id() -> Option<String> {
+    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(id.trim().to_owned()).filter(|it| !it.is_empty())
+}
+
+fn now() -> i128 {
+    Clock::wall_nanos().into()
+}
+
+/// Returns true if, after a reader's `fdatasync`, a write to a dirty mapped page changes the times.
+fn sees_mapped_writes(path: &Path) -> io::Result<bool> {
+    let mut file = File::options().read(true).write(true).create_new(true).open(path)?;
+    file.write_all(&[0])?;
+    let mut byte = MappedByte::of(&file)?;
+    byte.write(1);
+    File::open(path)?.sync_data()?;
+    // An old time saves the wait for the next tick of the clock.
+    file.set_modified(UNIX_EPOCH)?;
+    byte.write(2);
+    Ok(file.metadata()?.modified()? != UNIX_EPOCH)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_stamp_is_trusted_on_tmpfs() {
+        let work = tempfile::tempdir_in("/dev/shm").unwrap();
+        let root = File::open(work.path()).unwrap();
+        let old = Stat { ctime: 0, ..Stat::of(&root).unwrap() };
+        assert!(!Trust::of(&root, work.path()).unwrap().is_settled(&old));
+        assert!(!Trust::of(&root, Path::new("/proc")).unwrap().is_settled(&old));
+    }
+}

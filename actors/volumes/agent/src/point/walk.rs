@@ -1,0 +1,124 @@
+//! Lists a part in the order of a restic tree. Only the open directories are in memory.
+
+use super::tree::{Tree, open_directory, unless_gone};
+use super::{Entry, Stat, unreadable};
+use jaco_model::Fault;
+use rustix::fs::{Dir, FileType, lgetxattr, llistxattr, llistxattr_query, readlinkat};
+use rustix::io::{Errno, Result as SystemResult};
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Linux's limit for the names of a file's attributes, and for each value.
+const XATTR_BYTES_MAX: usize = 64 << 10;
+
+/// The label belongs to the host's policy. Another host assigns its own, or cannot store one.
+const SELINUX_LABEL: &str = "security.selinux";
+
+/// An iterator over entries. It omits sockets, which are useless without their process.
+pub(super) struct Walk {
+    tree: Arc<Tree>,
+    has_begun: bool,
+    open: Vec<Directory>,
+}
+
+struct Directory {
+    file: File,
+    path: PathBuf,
+    names: std::vec::IntoIter<OsString>,
+}
+
+impl Walk {
+    pub(super) fn new(tree: Arc<Tree>) -> Walk {
+        Walk { tree, has_begun: false, open: Vec::new() }
+    }
+
+    fn advance(&mut self) -> Result<Option<Entry>, Fault> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            let root = visit(&self.tree.root, OsStr::new("."), &self.tree.path);
+            let (entry, directory) = root.map_err(|error| unreadable(&self.tree.path, error))?;
+            self.open.extend(directory);
+            return Ok(Some(entry));
+        }
+        while let Some(parent) = self.open.last_mut() {
+            let Some(name) = parent.names.next() else {
+                self.open.pop();
+                continue;
+            };
+            let path = parent.path.join(&name);
+            if !self.tree.is_excluded(&path)
+                && let Some((entry, directory)) =
+                    unless_gone(visit(&parent.file, &name, &path), &path)?
+                && entry.stat.kind() != FileType::Socket
+            {
+                self.open.extend(directory);
+                return Ok(Some(entry));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Iterator for Walk {
+    type Item = Result<Entry, Fault>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.advance().transpose()
+    }
+}
+
+fn visit(parent: &File, name: &OsStr, path: &Path) -> SystemResult<(Entry, Option<Directory>)> {
+    let stat = Stat::at(parent, name)?;
+    let mut entry =
+        Entry { path: path.to_owned(), stat, link: PathBuf::new(), xattrs: xattrs(parent, name)? };
+    let mut directory = None;
+    if stat.kind() == FileType::Symlink {
+        let link = readlinkat(parent, name, Vec::new());
+        // The name is no link any more.
+        let link =
+            link.map_err(|error| if error == Errno::INVAL { Errno::NOENT } else { error })?;
+        entry.link = OsString::from_vec(link.into_bytes()).into();
+    } else if stat.kind() == FileType::Directory {
+        let file = open_directory(parent, name)?;
+        directory = Some(Directory { names: names(&file)?.into_iter(), file, path: path.into() });
+    }
+    Ok((entry, directory))
+}
+
+fn names(directory: &File) -> SystemResult<Vec<OsString>> {
+    let mut names = Vec::new();
+    for entry in Dir::read_from(directory)? {
+        match entry?.file_name().to_bytes() {
+            b"." | b".." => {}
+            name => names.push(OsStr::from_bytes(name).to_owned()),
+        }
+    }
+    names.sort_unstable();
+    // A name that is removed and made again during the reading can come twice.
+    names.dedup();
+    Ok(names)
+}
+
+fn xattrs(parent: &File, name: &OsStr) -> SystemResult<Vec<(String, Vec<u8>)>> {
+    // Linux has no call for attributes below a descriptor before 6.13.
+    let path = Path::new(&format!("/proc/self/fd/{}", parent.as_raw_fd())).join(name);
+    if matches!(llistxattr_query(&path), Ok(0) | Err(Errno::NOTSUP)) {
+        return Ok(Vec::new());
+    }
+    let mut buffer = vec![0_u8; XATTR_BYTES_MAX];
+    let length = llistxattr(&path, &mut buffer[..])?;
+    // restic's format has no other names.
+    let names = String::from_utf8(buffer[..length].to_vec()).map_err(|_| Errno::ILSEQ)?;
+    let mut xattrs = Vec::new();
+    for name in names.split_terminator('\0').filter(|name| *name != SELINUX_LABEL) {
+        match lgetxattr(&path, name, &mut buffer[..]) {
+            Err(Errno::NODATA) => {}
+            length => xattrs.push((name.to_owned(), buffer[..length?].to_vec())),
+        }
+    }
+    xattrs.sort_unstable();
+    Ok(xattrs)
+}

@@ -1,0 +1,184 @@
+//! Opens and creates the restic repository of a group, and describes its snapshots.
+
+mod key;
+
+use crate::backend::Backend;
+use crate::daemon::Daemon;
+use jaco_model::entity::{Backup, Contents};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use rustic_core::repofile::{Chunker, ConfigFile, SnapshotFile};
+use rustic_core::{
+    ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, Repository, RepositoryBackends,
+    RepositoryOptions, RusticError, RusticResult, WriteBackend,
+};
+use serde::{Deserialize, Serialize};
+use std::error::Error;
+use std::sync::Arc;
+
+/// About a dozen packs of data are in memory during a backup.
+const DATA_PACK_BYTES: u32 = 4 << 20;
+
+/// Packs grow by this many times the root of the repository's size, which bounds their listing.
+const DATA_PACK_GROWTH: u32 = 8;
+
+/// Packs reach this size at about 2 TB.
+const DATA_PACK_BYTES_MAX: u32 = 16 << 20;
+
+/// Packs of trees are read whole.
+const TREE_PACK_BYTES: u32 = 1 << 20;
+
+/// Returns `None` if the repository is absent and was never seen.
+pub(crate) fn open(
+    daemon: &Daemon,
+    wanted: &jaco_agent_protocol::Repository,
+) -> Result<Option<Repository<OpenStatus>>, Fault> {
+    open_through(&Backend::new(daemon), wanted)
+}
+
+fn open_through(
+    backend: &Arc<Backend>,
+    wanted: &jaco_agent_protocol::Repository,
+) -> Result<Option<Repository<OpenStatus>>, Fault> {
+    let closed = closed(backend.clone()).map_err(fault)?;
+    match closed.config_id().map_err(fault)? {
+        None if wanted.must_exist => Err(missing("the repository is gone from its target")),
+        None => Ok(None),
+        Some(_) => {
+            closed.open(&Credentials::password(wanted.password.reveal())).map(Some).map_err(fault)
+        }
+    }
+}
+
+pub(crate) fn closed(backend: Arc<dyn WriteBackend>) -> RusticResult<Repository<()>> {
+    let options = RepositoryOptions::default().no_cache(true);
+    Repository::new(&options, &RepositoryBackends::new(backend, None))
+}
+
+fn missing(message: &str) -> Fault {
+    Fault::new(ErrorCode::TargetMissing, message).with(
+        "hint",
+        "mount the target's storage or put its files back, or back up to a new target",
+    )
+}
+
+/// A repository that a backup writes to.
+#[derive(Debug)]
+pub(crate) struct Writable {
+    pub(crate) backend: Arc<Backend>,
+    pub(crate) repository: Repository<OpenStatus>,
+}
+
+impl Writable {
+    pub(crate) fn open_or_create(
+        daemon: &Daemon,
+        wanted: &jaco_agent_protocol::Repository,
+    ) -> Result<Writable, Fault> {
+        let backend = Backend::new(daemon);
+        let repository = match open_through(&backend, wanted)? {
+            Some(repository) => repository,
+            None => create(&backend, wanted.password.reveal())?,
+        };
+        Ok(Writable { backend, repository })
+    }
+
+    /// Returns the repository with this agent's sizes of packs and chunks. They are not stored,
+    /// because the backend holds the configuration back.
+    pub(crate) fn tuned(&self, chunker: Chunker) -> Result<Repository<OpenStatus>, Fault> {
+        let config = ConfigFile {
+            chunker: Some(chunker),
+            chunk_size: Some(1 << 20),
+            chunk_min_size: Some(512 << 10),
+            chunk_max_size: Some(2 << 20),
+            datapack_size: Some(DATA_PACK_BYTES),
+            datapack_growfactor: Some(DATA_PACK_GROWTH),
+            datapack_size_limit: Some(DATA_PACK_BYTES_MAX),
+            treepack_size: Some(TREE_PACK_BYTES),
+            treepack_growfactor: Some(0),
+            // It would decrypt and decompress each blob at once, at half the cost of storing it.
+            extra_verify: Some(false),
+            ..self.repository.config().clone()
+        };
+        let key = Credentials::Masterkey(self.repository.key());
+        let closed = closed(self.backend.clone()).map_err(fault)?;
+        closed.init_with_config(&key, &KeyOptions::default(), config).map_err(fault)
+    }
+
+    /// Returns JACO's own snapshots, oldest first. It omits damaged ones, which must not prevent
+    /// new backups.
+    pub(crate) fn own_snapshots(&self) -> Result<Vec<(SnapshotFile, Description)>, Fault> {
+        let files = self.checked(self.repository.stream_files::<SnapshotFile>())?.flatten();
+        let own = files.filter_map(|(id, snapshot)| {
+            Description::of(&snapshot).map(|it| (SnapshotFile { id, ..snapshot }, it))
+        });
+        let mut own: Vec<_> = own.collect();
+        own.sort_by_key(|(snapshot, _)| (snapshot.time.timestamp(), snapshot.id));
+        self.backend.failure.check().map(|()| own)
+    }
+
+    /// Returns the first fault of the task, even if rustic has ignored it, or else the result.
+    pub(crate) fn checked<T>(&self, result: RusticResult<T>) -> Result<T, Fault> {
+        self.backend.failure.check().and(result.map_err(fault))
+    }
+}
+
+/// Creates a repository of version 2. It exists once its configuration does.
+fn create(backend: &Arc<Backend>, password: &str) -> Result<Repository<OpenStatus>, Fault> {
+    for kind in [FileType::Snapshot, FileType::Index] {
+        if !backend.files.list(kind)?.is_empty() {
+            return Err(missing("the repository has backups, but lacks the file `config`"));
+        }
+    }
+    let key = Credentials::Masterkey(key::find_or_add(&backend.files, password)?);
+    let closed = closed(backend.clone()).map_err(fault)?;
+    let repository = closed.init(&key, &KeyOptions::default(), &ConfigOptions::default());
+    let repository = repository.map_err(fault)?;
+    backend.publish().map(|_| repository)
+}
+
+/// The JSON in the description of a snapshot, which marks it as JACO's own.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Description {
+    #[serde(rename = "jaco")]
+    pub(crate) contents: Contents,
+    pub(crate) paused: Option<Millis>,
+    /// The boot of the host during which the snapshot's stamps are trusted.
+    pub(crate) boot_id: Option<String>,
+}
+
+impl Description {
+    fn of(snapshot: &SnapshotFile) -> Option<Description> {
+        serde_json::from_str(snapshot.description.as_ref()?).ok()
+    }
+}
+
+/// Describes a snapshot of JACO or of another program.
+pub(crate) fn describe(snapshot: &SnapshotFile) -> Backup {
+    let (own, summary) = (Description::of(snapshot), snapshot.summary.as_ref());
+    Backup {
+        id: snapshot.id.to_hex().as_str().to_owned(),
+        time: WallMs(snapshot.time.timestamp().as_millisecond().try_into().unwrap_or(0)),
+        size: summary.map_or(0, |it| it.total_bytes_processed),
+        added: summary.map_or(0, |it| it.data_added_packed),
+        paused: own.as_ref().and_then(|it| it.paused),
+        is_verified: own.is_some(),
+        contents: own.map(|it| it.contents).unwrap_or_default(),
+    }
+}
+
+/// Converts an error of rustic. A fault of the target stays as it is.
+pub(crate) fn fault(error: impl Into<Box<RusticError>>) -> Fault {
+    let error = error.into();
+    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+    if let Some(fault) = causes.find_map(|cause| cause.downcast_ref::<Fault>()) {
+        return fault.clone();
+    }
+    if error.is_incorrect_password() {
+        return Fault::new(ErrorCode::WrongPassword, "the password does not open the repository")
+            .with("hint", "add the target again with `--password-file` and its first password");
+    }
+    // The rest of rustic's text is advice about its own command line.
+    let text = error.display_log();
+    let text = text.trim_start_matches("Error: ").split(" (kind: ").next().unwrap_or_default();
+    let message = format!("the repository is damaged: {}", text.replace('\n', " "));
+    Fault::new(ErrorCode::BackupInvalid, message).with("hint", "`restic check` has the details")
+}

@@ -1,0 +1,93 @@
+//! Forgetting, pruning and checking.
+
+use super::{NOW, Site, noise, target};
+use jaco_agent_protocol::{BackUpTask, Request, StoreRequest};
+use jaco_model::spec::Retention;
+use jaco_model::{ErrorCode, Fault, WallMs};
+use std::fs;
+
+const DAY_MS: u64 = 86_400_000;
+
+const NONE: Retention =
+    Retention { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0, yearly: 0 };
+
+fn on_day(site: &Site, day: u64, keep: Retention) -> BackUpTask {
+    BackUpTask { now: WallMs(NOW.0 + day * DAY_MS), keep: Some(keep), ..site.task() }
+}
+
+fn exists(site: &Site, id: &str) -> bool {
+    site.daemon.repository().join("snapshots").join(id).is_file()
+}
+
+#[test]
+fn only_own_backups_are_forgotten_and_never_the_new_or_the_newest() {
+    let site = Site::with_file("x");
+    let back_up = |day, keep| site.run(on_day(&site, day, keep)).unwrap().0.id;
+    let daily = Retention { daily: 2, ..NONE };
+    let first = back_up(1, daily);
+    site.restic(&["backup", "--time", "2001-01-01 00:00:00", &site.data.to_string_lossy()]);
+    let ids = [first, back_up(2, daily), back_up(3, daily)];
+    assert_eq!(ids.each_ref().map(|it| exists(&site, it)), [false, true, true]);
+    let with_wrong_clock = back_up(0, NONE);
+    assert_eq!(ids.each_ref().map(|it| exists(&site, it)), [false, false, true]);
+    assert!(exists(&site, &with_wrong_clock));
+    assert_eq!(site.stored("snapshots").len(), 3);
+}
+
+#[test]
+fn nothing_is_forgotten_after_a_backup_of_less_than_half_the_size() {
+    let site = Site::new();
+    for (day, size, shrank_from, count) in
+        [(0, 100, None, 1), (1, 50, None, 1), (2, 24, Some(50), 2)]
+    {
+        site.write("file", noise(0, size));
+        assert_eq!(site.run(on_day(&site, day, NONE)).unwrap().1.shrank_from, shrank_from);
+        assert_eq!(site.stored("snapshots").len(), count);
+    }
+}
+
+#[test]
+fn a_target_that_refuses_to_delete_fails_only_the_maintenance() {
+    let (site, refusal) = (Site::with_file("x"), Fault::new(ErrorCode::Forbidden, "no"));
+    let hook = |request: &Request, _: &[u8]| {
+        matches!(request, Request::Store(StoreRequest::Remove { .. })).then(|| Err(refusal.clone()))
+    };
+    let checking = site.run_with(BackUpTask { is_check_due: true, ..site.task() }, hook).unwrap().1;
+    assert_eq!((checking.is_checked, checking.fault), (true, None));
+    assert_eq!(site.run_with(on_day(&site, 1, NONE), hook).unwrap().1.fault, Some(refusal));
+}
+
+#[test]
+fn a_prune_repacks_and_marks_packs_but_deletes_none_at_once() {
+    let site = Site::with_file("stays");
+    for day in 0..3 {
+        site.write("changes", noise(day as u8, 100_000));
+        let before = site.stored("data");
+        let task = BackUpTask { is_check_due: day > 0, ..on_day(&site, day, NONE) };
+        let (backup, maintenance) = site.run(task).unwrap();
+        assert_eq!((maintenance.is_checked, maintenance.fault), (day > 0, None));
+        assert!(before.iter().all(|it| it.is_file()));
+        assert_eq!(site.restored(&backup, "file"), "stays");
+    }
+    let blobs = site.restic(&["list", "blobs"]);
+    assert_eq!(blobs.lines().filter(|it| it.starts_with("data")).count(), 2, "{blobs}");
+    site.restic(&["check", "--read-data"]);
+}
+
+#[test]
+fn each_pack_is_read_back_in_its_week_and_a_damaged_one_is_stored_again() {
+    let site = Site::with_file(noise(0, 50_000));
+    site.back_up();
+    let pack =
+        site.stored("data").into_iter().max_by_key(|it| it.metadata().unwrap().len()).unwrap();
+    target::flip_a_bit(&pack);
+    let in_week = |week: u64| {
+        let now = WallMs(NOW.0 + week * 7 * DAY_MS);
+        site.run(BackUpTask { is_check_due: true, now, ..site.task() }).unwrap()
+    };
+    let found = (1..=10).map(in_week).find_map(|(_, it)| it.fault).unwrap();
+    assert!(found.message.contains("has lost or damaged 1 of"), "{found}");
+    let (backup, maintenance) = in_week(11);
+    assert_eq!(maintenance.fault, None);
+    assert!(fs::read(site.restore(&backup).join("file")).unwrap() == noise(0, 50_000));
+}

@@ -1,0 +1,63 @@
+"""Programs that write to a directory during backups, and the check of their files."""
+
+import mmap
+import os
+import sqlite3
+import sys
+import time
+
+PAGE = 4096
+PAGES = 256
+ACCOUNTS = 2000
+
+
+def mapped(directory: str) -> mmap.mmap:
+    with open(os.path.join(directory, "mapped"), "w+b") as file:
+        file.truncate(PAGES * PAGE)
+        return mmap.mmap(file.fileno(), 0)
+
+
+def busy(directory: str) -> None:
+    """Moves money between accounts, and writes the count of the moves to each mapped page."""
+    pages = mapped(directory)
+    database = sqlite3.connect(os.path.join(directory, "db"))
+    database.execute("pragma synchronous = off")
+    database.execute("create table accounts (id integer primary key, money, padding)")
+    database.executemany("insert into accounts values (?, 0, zeroblob(300))", zip(range(ACCOUNTS)))
+    database.execute("create index by_money on accounts (money)")
+    database.commit()
+    print(flush=True)
+    parent, count = os.getppid(), 0
+    while os.getppid() == parent:
+        count += 1
+        for account, money in ((count * 7, count), (count * 911, -count)):
+            update = "update accounts set money = money + ? where id = ?"
+            database.execute(update, (money, account % ACCOUNTS))
+        database.commit()
+        for page in range(PAGES):
+            pages[page * PAGE : page * PAGE + 8] = count.to_bytes(8, "little")
+
+
+def check(directory: str) -> None:
+    """Fails unless the files are those of `busy` at one instant."""
+    with open(os.path.join(directory, "mapped"), "rb") as file:
+        counts = [int.from_bytes(file.read(PAGE)[:8], "little") for _ in range(PAGES)]
+    assert counts == sorted(counts, reverse=True) and counts[0] - counts[-1] <= 1
+    database = sqlite3.connect(os.path.join(directory, "db"))
+    assert database.execute("pragma integrity_check").fetchall() == [("ok",)]
+    totals = database.execute("select sum(money), count(*) from accounts").fetchall()
+    assert totals == [(0, ACCOUNTS)]
+
+
+def quiet(directory: str) -> None:
+    """Writes each line of the input to a mapped page, and prints if that has changed the stamp."""
+    pages, path = mapped(directory), os.path.join(directory, "mapped")
+    print(flush=True)
+    for line in sys.stdin.buffer:
+        before = os.stat(path).st_ctime_ns
+        time.sleep(0.02)
+        pages[: len(line)] = line
+        print(os.stat(path).st_ctime_ns != before, flush=True)
+
+
+{"busy": busy, "check": check, "quiet": quiet}[sys.argv[1]](sys.argv[2])
