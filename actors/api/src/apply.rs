@@ -2,13 +2,14 @@
 //!
 //! | step | file | I/O |
 //! |---|---|---|
-//! | gather facts from the state, the nodes and the registries | `prepare`, `kept_files`, `image_ports` | reads |
+//! | gather facts from the state, the nodes and the registries | `prepare`, `kept_files`, `image_ports`, `backups` | reads |
 //! | decide | `compile`, `disabled`, `project`, `adoption`, `existing_data`, `data_owner`, `pins`, `platform`, `proxies` | none |
 //! | copy files and images, and propose the revision | this file | writes |
 //!
 //! `plan` ends with a dry run in place of the last step.
 
 mod adoption;
+mod backups;
 mod compile;
 mod data_owner;
 mod disabled;
@@ -59,7 +60,7 @@ pub(crate) async fn apply(
     wanted: ApplyRequest,
 ) -> ApiResult<AppliedView> {
     let (started, name) = (cluster.now(), DeploymentName::new(&wanted.documents.name));
-    let body = wanted.clone();
+    let (body, is_restored) = (wanted.clone(), wanted.restore_from.is_some());
     let request = compute(move || request.with_body(&compile::without_credentials(body))).await?;
     let staged = stage(cluster, &request, wanted);
     let (reply, (warnings, given_up, was_stopped)) = cluster.write(&request, staged).await?;
@@ -70,7 +71,12 @@ pub(crate) async fn apply(
             Ok(()) | Err(_) => {}
         }
     }
-    Ok(AppliedView { started: was_stopped, ..applied(cluster, &name, reply, warnings, started)? })
+    let view = applied(cluster, &name, reply, warnings, started)?;
+    let restores = match is_restored {
+        true => backups::started(&*cluster.state()?, &name, &request),
+        false => Vec::new(),
+    };
+    Ok(AppliedView { started: was_stopped, restores, ..view })
 }
 
 /// Returns the effect that an apply would have. It changes nothing.
@@ -93,10 +99,13 @@ pub(crate) async fn plan(
     let removals = schedules::removals(&state, &command.spec);
     let current = state.current(&command.spec.name).map(|record| &*record.spec);
     let routes = jaco_state::route_changes(current, &command.spec);
+    let without_backup = backups::lacking(&command.spec);
+    warnings.extend(backups::renamed(&state, &command.spec));
     let without_nodes = wanted.without_nodes.into_iter().map(NodeName::new).collect();
     let preview = Preview { request: command, without_nodes };
     let mut view = compute(move || jaco_scheduler::preview(&state, &preview)).await??;
     (view.uploads, view.schedules, view.routes) = (uploads, schedules, routes);
+    view.without_backup = without_backup;
     view.warnings.extend(warnings.into_iter().chain(removals));
     writers.annotate(&mut view);
     Ok(view)
@@ -172,6 +181,11 @@ async fn stage(
         command.origin.repository.clear();
     }
     existing_data::settle_constraints(&state, &mut command.spec);
+    if let Some(target) = &wanted.restore_from {
+        let restores =
+            backups::first_restores(cluster, &request.caller, &command, target, &mut warnings);
+        command.restores = Box::pin(restores).await?;
+    }
     let (spec, name) = (&command.spec, &command.spec.name);
     // Replicate first, so that a committed revision does not depend on this node's copy.
     for content in spec.files().map(|file| &file.content).collect::<BTreeSet<_>>() {

@@ -6,10 +6,12 @@ use jaco_images::{Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{BackupSchedule, Instance};
+use jaco_model::entity::{Backup, BackupSchedule, BackupTarget, GroupKey, Instance};
+use jaco_model::spec::SecretText;
 use jaco_model::view::{
-    BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView, JoinView,
-    ProjectFiles, RecoverRequest, RecoveryView, SettingsView, WhyQuestion, WhyView,
+    AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
+    JoinView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
+    UploadedBackupView, WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
 use jaco_sessions::Work;
@@ -107,8 +109,39 @@ pub trait Backend: Send + Sync + 'static {
 
     fn backup(&self, request: BackupRequest) -> BoxFuture<Result<(BackupView, ByteStream), Fault>>;
 
+    /// Takes a backup of the cluster, and stores it in a target.
+    fn upload_backup(
+        &self,
+        request: UploadBackupRequest,
+    ) -> BoxFuture<Result<UploadedBackupView, Fault>>;
+
     /// The state of this node's scheduled backups, if it has any.
     fn backup_schedule(&self) -> Option<BackupSchedule>;
+
+    /// Connects to a backup target, checks or writes its owner, probes it from `nodes`, and stores
+    /// its secrets in the content store. Returns the record to propose, and true if the target has
+    /// `new_password`, because neither the request nor the state has one for it.
+    fn open_target(
+        &self,
+        request: AddTargetRequest,
+        new_password: SecretText,
+        nodes: Vec<NodeId>,
+    ) -> BoxFuture<Result<(BackupTarget, bool), Fault>>;
+
+    /// Reads the backups of a data group from a target, oldest first. A group that has no
+    /// repository there has none.
+    fn list_backups(&self, target: &str, group: &GroupKey)
+    -> BoxFuture<Result<Vec<Backup>, Fault>>;
+
+    /// Reads the backup with this full id as a tar, or only its dump. A failure cuts the stream
+    /// with an error.
+    fn export_backup(
+        &self,
+        target: &str,
+        group: &GroupKey,
+        backup: &str,
+        is_dump: bool,
+    ) -> BoxFuture<Result<ByteStream, Fault>>;
 
     /// Returns a join token and the command that makes it valid. Its secret depends only on `seed`
     /// and a key that lasts as long as this process.

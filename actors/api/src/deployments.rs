@@ -230,6 +230,7 @@ pub(crate) fn applied(
             .map(|it| crate::files::uploads(&it.spec))
             .unwrap_or_default(),
         warnings,
+        restores: Vec::new(),
         duration_seconds: elapsed_ms as f64 / 1_000.0,
     })
 }

@@ -65,10 +65,21 @@ impl Cluster {
     /// Returns the state as `command` would leave it, so that a response which describes the result
     /// is known beforehand. A rejected command leaves it unchanged.
     pub(crate) fn preview(&self, command: &Command) -> ApiResult<State> {
+        Ok(self.simulate(command)?.0)
+    }
+
+    /// Like [`Cluster::preview`], but fails if the command would be rejected.
+    pub(crate) fn checked_preview(&self, command: &Command) -> ApiResult<State> {
+        let (state, result) = self.simulate(command)?;
+        Ok(result.map(|_| state)?)
+    }
+
+    fn simulate(&self, command: &Command) -> ApiResult<(State, Result<Reply, Fault>)> {
         let mut state = State::clone(&*self.unfiltered().state()?);
         let (index, request) = (state.applied_index + 1, RequestContext::new(Caller::local())?);
-        jaco_state::apply(&mut state, index, &self.envelope(&request, command.clone()));
-        Ok(state)
+        let envelope = self.envelope(&request, command.clone());
+        let result = jaco_state::apply(&mut state, index, &envelope).result;
+        Ok((state, result))
     }
 
     fn first_outcome<T: DeserializeOwned>(

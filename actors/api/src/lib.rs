@@ -74,6 +74,8 @@ mod tls_server;
 mod tokens;
 mod traces;
 mod upload_ledger;
+mod volume_backups;
+mod volume_copies;
 mod volumes;
 mod wait;
 mod why;

@@ -96,10 +96,13 @@ impl Handle for RemoveNode {
                 // The node may hold the only copy of some content.
                 api.content.evacuate(&node).await?;
             }
-            Ok((Command::RemoveNode { node, leaving }, ()))
+            // Receipts of earlier releases have `null` here.
+            let copies = Some(crate::volume_copies::retired_on(&*api.state()?, &node));
+            Ok((Command::RemoveNode { node, leaving }, copies.filter(|it| !it.is_empty())))
         };
-        api.write(&request.with_body(&self.body), prepare).await?;
-        Ok(RemovedNodeView { host: self.name.clone(), hostname: self.name, removed: false })
+        let (_, copies) = api.write(&request.with_body(&self.body), prepare).await?;
+        let (host, abandoned_copies) = (self.name, copies.unwrap_or_default());
+        Ok(RemovedNodeView { hostname: host.clone(), host, removed: false, abandoned_copies })
     }
 }
 

@@ -10,10 +10,14 @@ use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Select
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{BackupSchedule, ImagePin, Instance, Node};
+use jaco_model::entity::{
+    Backup, BackupSchedule, BackupTarget, GroupKey, ImagePin, Instance, Node,
+};
+use jaco_model::spec::SecretText;
 use jaco_model::view::{
-    BackupRequest, BackupView, InitView, JoinRequest, JoinTokenView, JoinView, ProjectFiles,
-    RecoverRequest, RecoveryView, SettingsView, WhyQuestion, WhyView,
+    AddTargetRequest, BackupRequest, BackupView, InitView, JoinRequest, JoinTokenView, JoinView,
+    ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
+    UploadedBackupView, WhyQuestion, WhyView,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::rpc::{Handlers, Rpc};
@@ -32,6 +36,8 @@ pub(crate) struct TestDaemon {
     /// The volumes, paths and writers of each node. A node without an entry has none.
     pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
     pub(crate) suspects: Mutex<BTreeSet<NodeId>>,
+    /// The backups in every target, by the path of their repository.
+    pub(crate) backups: Mutex<BTreeMap<String, Vec<Backup>>>,
     /// The number of consistent reads.
     pub(crate) reads: AtomicUsize,
 }
@@ -48,6 +54,7 @@ impl TestDaemon {
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
             suspects: Mutex::default(),
+            backups: Mutex::default(),
             reads: AtomicUsize::default(),
         })
     }
@@ -149,8 +156,54 @@ impl Backend for TestDaemon {
         Box::pin(ready(Ok((BackupView::default(), parts))))
     }
 
+    fn upload_backup(
+        &self,
+        _: UploadBackupRequest,
+    ) -> BoxFuture<Result<UploadedBackupView, Fault>> {
+        Box::pin(ready(Ok(UploadedBackupView::default())))
+    }
+
     fn backup_schedule(&self) -> Option<BackupSchedule> {
         None
+    }
+
+    /// Another cluster owns the bucket `foreign`.
+    fn open_target(
+        &self,
+        request: AddTargetRequest,
+        _: SecretText,
+        _: Vec<NodeId>,
+    ) -> BoxFuture<Result<(BackupTarget, bool), Fault>> {
+        let is_owned = request.url != "s3://foreign" || request.take_over;
+        let target = BackupTarget {
+            name: request.name,
+            url: request.url,
+            secret: "secret".into(),
+            host_key: request.host_key,
+            prune: request.prune,
+            owned_in: is_owned.then(|| self.state().lineage().epoch),
+            repositories: BTreeSet::new(),
+            created_at: WallMs(1),
+        };
+        Box::pin(ready(Ok((target, request.password.is_none()))))
+    }
+
+    fn list_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Vec<Backup>, Fault>> {
+        let backups = self.backups.lock().unwrap().get(&group.to_string()).cloned();
+        Box::pin(ready(Ok(backups.unwrap_or_default())))
+    }
+
+    /// The bytes say what was exported.
+    fn export_backup(
+        &self,
+        _: &str,
+        _: &GroupKey,
+        backup: &str,
+        is_dump: bool,
+    ) -> BoxFuture<Result<ByteStream, Fault>> {
+        let text = format!("{} of {backup:.4}", if is_dump { "dump" } else { "tar" });
+        let parts: ByteStream = Box::pin(futures_util::stream::iter([Ok(text.into_bytes())]));
+        Box::pin(ready(Ok(parts)))
     }
 
     fn join_token(

@@ -10,6 +10,7 @@ mod monitoring;
 mod overview;
 mod reach;
 mod resources;
+mod restores;
 mod run_logs;
 mod runs;
 mod schedules;
@@ -17,6 +18,7 @@ mod sessions;
 mod stop;
 mod tokens;
 mod uploads;
+mod volume_backups;
 mod watching;
 
 use crate::caller::Caller;

@@ -6,10 +6,11 @@ use crate::context::{Api, Handle};
 use crate::nodes::find_node;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field, not_found};
+use crate::volume_copies;
 use jaco_endpoints::{AdoptVolume, ListVolumes, RemoveVolume};
 use jaco_inspect::InventoryRequest;
 use jaco_model::command::Command;
-use jaco_model::entity::{Instance, Node, Volume};
+use jaco_model::entity::{Instance, Node, Role, Volume};
 use jaco_model::view::{RemovedVolumeView, VolumeView};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_state::{LostData, State, host_of};
@@ -17,7 +18,8 @@ use std::sync::Arc;
 
 impl Handle for ListVolumes {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<VolumeView>> {
-        Ok(Vec::from_iter(all(&*api.state()?).map(|(_, view)| view)))
+        let state = api.state()?;
+        Ok(volume_copies::listed(&state, all(&state)))
     }
 }
 
@@ -25,10 +27,14 @@ impl Handle for RemoveVolume {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedVolumeView> {
         let prepare = async {
             let state = api.state()?;
-            let (node, view) = select(all(&state), &self.name, self.query.node.as_deref(), "node")?;
+            let host = self.query.node.as_deref();
+            if let Some(number) = self.query.copy {
+                return Ok(volume_copies::removal(&state, &self.name, number, host)?);
+            }
+            let (node, view) = select(all(&state), &self.name, host, "node")?;
             let VolumeView { name, host, adopted, lost, .. } = view;
             let command = Command::RemoveVolume { name: name.clone(), node: Some(node) };
-            Ok((command, RemovedVolumeView { name, host, data_kept: adopted || lost }))
+            Ok((command, RemovedVolumeView { name, host, data_kept: adopted || lost, copy: None }))
         };
         let (_, view) = api.write(&request, prepare).await?;
         Ok(view)
@@ -69,7 +75,7 @@ async fn check_present(api: &Api, node: &Node, view: &VolumeView) -> Result<(), 
 }
 
 /// The driver that is shown for a host path.
-const PATH_DRIVER: &str = "bind";
+pub(crate) const PATH_DRIVER: &str = "bind";
 
 /// Describes each volume and lost host path, with the id of its node.
 fn all(state: &State) -> impl Iterator<Item = (NodeId, VolumeView)> {
@@ -81,6 +87,7 @@ fn all(state: &State) -> impl Iterator<Item = (NodeId, VolumeView)> {
             host: host_of(state, &lost.node),
             driver: PATH_DRIVER.to_owned(),
             lost: true,
+            role: Role::Primary.as_str().to_owned(),
             ..VolumeView::default()
         };
         (lost.node, view)
@@ -93,7 +100,7 @@ pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {
     let users = users.filter(|instance| instance.deployment == volume.deployment);
     let users = users.map(AsRef::as_ref).chain(state.users_of_file(volume));
     let stopped = state.stopped_users(volume).map(|last| last.id.replica.to_string());
-    VolumeView {
+    let view = VolumeView {
         name: volume.name.clone(),
         deployment: volume.deployment.to_string(),
         host: host_of(state, &volume.node),
@@ -101,6 +108,12 @@ pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {
         in_use_by: users.map(|instance| instance.id.to_string()).chain(stopped).collect(),
         adopted: state.is_adopted(volume),
         lost: !state.nodes.contains_key(&volume.node),
+        role: Role::Primary.as_str().to_owned(),
+        ..VolumeView::default()
+    };
+    match state.primary_copy(&volume.name, &volume.node) {
+        Some(copy) => volume_copies::with_copy(view, copy),
+        None => view,
     }
 }
 
@@ -128,7 +141,7 @@ fn select_lost(
 }
 
 /// Selects the one volume of this name, on `host` if given. `field` is the request's name for `host`.
-fn select(
+pub(crate) fn select(
     volumes: impl Iterator<Item = (NodeId, VolumeView)>,
     name: &str,
     host: Option<&str>,

@@ -135,6 +135,39 @@ pub struct RoutesQuery {
 pub struct VolumeQuery {
     /// The node that holds it, which may have left the cluster.
     pub node: Option<String>,
+    /// The number of a retired copy, which is meant instead of the volume.
+    pub copy: Option<u32>,
+}
+
+/// Selects the backups of a data group.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BackupsQuery {
+    /// Any of the services that share the data.
+    pub service: String,
+    /// The index of a replica with data of its own, or the node of a global service's replica.
+    pub replica: Option<String>,
+    /// The name of the target. Defaults to the one to which the group is backed up.
+    pub target: Option<String>,
+}
+
+/// Selects a backup of a data group, and its form.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExportQuery {
+    /// Any of the services that share the data.
+    pub service: String,
+    /// The index of a replica with data of its own, or the node of a global service's replica.
+    pub replica: Option<String>,
+    /// The name of the target. Defaults to the one to which the group is backed up.
+    pub target: Option<String>,
+    /// The id of the backup, or its beginning. It has precedence over `at` if a backup matches.
+    pub backup: Option<String>,
+    /// Selects the last backup up to this time, in milliseconds since the Unix epoch.
+    pub at: Option<u64>,
+    /// Return the dump, although the backup has files too.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub dump: bool,
 }
 
 /// Options of storing a credential.

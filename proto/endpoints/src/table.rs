@@ -99,6 +99,9 @@ endpoints! {
     /// Returns a backup of the cluster, as tar.gz, encrypted with age if there is a key.
     TakeBackup { body: BackupRequest } -> Download<BackupView>
         = post("/v1/backup", Admin).slow().media_type("application/octet-stream");
+    /// Stores an encrypted backup of the cluster in a target.
+    UploadBackup { body: UploadBackupRequest } -> Json<UploadedBackupView>
+        = post("/v1/backup/upload", Admin).slow();
     /// Raises the feature level to the newest, if all nodes support it.
     RaiseLevel {} -> Json<RaisedView> = post("/v1/cluster/features", Admin);
     /// Gives up the content that no member can decrypt.
@@ -225,7 +228,7 @@ endpoints! {
 
     /// Lists the named volumes and the nodes that hold them.
     ListVolumes {} -> Json<Vec<VolumeView>> = get("/v1/volumes", Read), on Visible;
-    /// Starts removing a volume that nothing uses.
+    /// Starts removing a volume that nothing uses, or a retired copy of one.
     RemoveVolume { path: name, query: VolumeQuery } -> Json<RemovedVolumeView>
         = delete("/v1/volumes/{name}", Admin).accepted();
     /// Passes a volume of a removed node to a node that has a copy.
@@ -242,6 +245,47 @@ endpoints! {
     /// Removes such a network, if no deployment uses it.
     RemoveClusterNetwork { path: name } -> Json<RemovedView>
         = delete("/v1/cluster/networks/{name}", Share);
+
+    // Backups of volumes
+
+    /// Lists the backup targets, without their credentials.
+    ListBackupTargets {} -> Json<Vec<TargetView>>
+        = get("/v1/backup-targets", Documents), on Visible;
+    /// Checks and stores a backup target. A password that it makes is in this reply only.
+    AddBackupTarget { body: AddTargetRequest } -> Json<AddedTargetView>
+        = post("/v1/backup-targets", Admin).slow();
+    /// Removes a backup target that nothing uses. Its backups stay.
+    RemoveBackupTarget { path: name } -> Json<RemovedView>
+        = delete("/v1/backup-targets/{name}", Admin);
+    /// Starts a backup of a data group.
+    BackUpVolumes { path: name, body: GroupRequest } -> Json<OperationView>
+        = post("/v1/deployments/{name}/backups", Operate).accepted(), on Deployment(name);
+    /// Lists the backups of a data group in a target. The deployment need not exist.
+    ListVolumeBackups { path: name, query: BackupsQuery } -> Json<VolumeBackupsView>
+        = get("/v1/deployments/{name}/backups", Documents).slow(), on Deployment(name);
+    /// Returns a backup of a data group as a tar, or its dump. The deployment need not exist.
+    ExportVolumeBackup { path: name, query: ExportQuery } -> Download<ExportView>
+        = get("/v1/deployments/{name}/backups/export", Documents)
+            .slow()
+            .media_type("application/octet-stream"),
+        on Deployment(name);
+    /// Ends the backup of a data group that is in progress.
+    CancelVolumeBackup { path: name, body: GroupRequest } -> Json<OperationView>
+        = post("/v1/deployments/{name}/backups/cancel", Operate), on Deployment(name);
+    /// Accepts that the backups of a data group have shrunk, so that old ones are forgotten again.
+    AcknowledgeBackups { path: name, body: GroupRequest } -> Json<AcknowledgedView>
+        = post("/v1/deployments/{name}/backups/acknowledge", Operate), on Deployment(name);
+    /// Previews a restore.
+    PlanRestore { path: name, body: RestoreRequest } -> Json<RestorePlanView>
+        = post("/v1/deployments/{name}/restores/plan", Documents).slow(), on Deployment(name);
+    /// Starts replacing the data of a group by a backup. The replaced copy stays.
+    RestoreVolumes { path: name, body: RestoreRequest } -> Json<OperationView>
+        = post("/v1/deployments/{name}/restores", Operate).slow().accepted(), on Deployment(name);
+    /// Ends a restore that has not switched, and lets the services start with the data they have.
+    CancelRestore { path: name, body: GroupRequest } -> Json<OperationView>
+        = post("/v1/deployments/{name}/restores/cancel", Operate), on Deployment(name);
+    /// Shows a backup or restore of a data group that is in progress, or has recently ended.
+    GetOperation { path: id } -> Json<OperationView> = get("/v1/operations/{id}", Read), on Visible;
 
     // Ingress
 

@@ -19,6 +19,7 @@ mod resource;
 mod run;
 mod status;
 mod token;
+mod volume_backup;
 mod why;
 
 pub use certificate::CertificateView;
@@ -38,12 +39,12 @@ pub use node::{
     RemoveNodeRequest, RemovedNodeView, SettingView, SettingsView, VersionView,
 };
 pub use overview::{
-    OverviewDeployment, OverviewNode, OverviewReplica, OverviewService, OverviewView, Problem,
-    ProblemKind,
+    OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica, OverviewService,
+    OverviewView, Problem, ProblemKind,
 };
 pub use recovery::{
     BackupImages, BackupRequest, BackupRow, BackupView, RecoverRequest, RecoveryView, ResumedView,
-    SurvivorView,
+    SurvivorView, UploadBackupRequest, UploadedBackupView,
 };
 pub use resource::{
     ClusterNetworkView, ContentRequest, ContentView, MountedFileView, ObjectRequest, ObjectView,
@@ -58,6 +59,10 @@ pub use status::{
     UpstreamRow, VolumeView,
 };
 pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
+pub use volume_backup::{
+    AcknowledgedView, AddTargetRequest, AddedTargetView, ExportView, GroupRequest, OperationView,
+    RestorePlanView, RestoreRequest, TargetLogin, TargetView, VolumeBackupView, VolumeBackupsView,
+};
 pub use why::{WhyQuestion, WhyStep, WhyView};
 
 use crate::Fault;

@@ -86,6 +86,7 @@ pub(super) async fn prepare(
     platform::check(&state, &spec, &pins.by_service(), &pins.caller)?;
     warnings.extend(pins.warnings().chain(super::compile::client_address_warnings(&state, &spec)));
     warnings.extend(jaco_state::budget_warnings(&state, &spec, cluster.now()));
+    warnings.extend(super::backups::warnings(&state, &spec));
     let command = ApplyDeployment {
         spec,
         documents,

@@ -283,8 +283,17 @@ mod tests {
         let Instance { id, deployment, service, slot, .. } = present.clone();
         let (generation, waiting) = (id.generation, None);
         let id = id.replica;
-        let replica =
-            Replica { id, deployment, service, slot, generation, restart_nonce: 0, waiting, past };
+        let replica = Replica {
+            id,
+            deployment,
+            service,
+            slot,
+            generation,
+            restart_nonce: 0,
+            waiting,
+            past,
+            restored_on: None,
+        };
         let mut state = State::default();
         state.replicas.insert(replica.id.clone(), Arc::new(replica));
         state.instances.insert(present.id.clone(), Arc::new(present));

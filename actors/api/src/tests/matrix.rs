@@ -10,8 +10,10 @@ use crate::runs::command;
 use actix_web::test::read_body;
 use cases::{CANNOT_SUCCEED, CASES, Case, Row};
 use jaco_endpoints::*;
-use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget, RunChange};
-use jaco_model::entity::{ObjectKey, ScheduleKey};
+use jaco_model::command::{
+    Command, DataChange, Envelope, ResourceChange, RestartTarget, RunChange,
+};
+use jaco_model::entity::{GroupKey, ObjectKey, ScheduleKey, Slot};
 use jaco_model::spec::ObjectKind;
 use jaco_model::{ContentId, ErrorCode, Fault};
 use jaco_state::State;
@@ -250,7 +252,13 @@ fn commands(state: &State, name: &str) -> Vec<(Row, Command)> {
     let schedule =
         ScheduleKey { deployment: name.into(), service: "web".into(), name: "sweep".into() };
     let image = (**state.images.values().next().unwrap()).clone();
+    let group = GroupKey { deployment: name.into(), service: "web".into(), slot: Slot::Index(0) };
+    let data = crate::volume_backups::command;
     vec![
+        (Row::Deploy, data(DataChange::BackUp { group: group.clone() })),
+        (Row::Deploy, data(DataChange::Cancel { group: group.clone() })),
+        (Row::Deploy, data(DataChange::Acknowledge { group })),
+        (Row::Admin, data(DataChange::RemoveTarget { name: "spare".into() })),
         (Row::Deploy, jaco_fixtures::apply(jaco_fixtures::deployment(name, &[]))),
         (Row::Deploy, Command::Delete { deployment: name.into(), volumes: true }),
         (Row::Deploy, Command::Scale { deployment: name.into(), services: BTreeMap::new() }),

@@ -64,6 +64,9 @@ pub struct ApplyRequest {
     /// Give up the written files that the revision replaces, instead of rejecting it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub discard_writes: bool,
+    /// The target whose newest backups fill the data groups that have no data in this cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from: Option<String>,
 }
 
 /// Body of `POST /v1/plan`.
@@ -148,6 +151,9 @@ pub struct AppliedView {
     /// The replica counts of the files that `jaco scale` overrides.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<OverrideView>,
+    /// The restores that `restore_from` has started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restores: Vec<super::OperationView>,
     /// Duration of the request.
     pub duration_seconds: f64,
 }
@@ -380,6 +386,9 @@ pub struct PlanView {
     /// The replica counts of the files that `jaco scale` overrides.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<OverrideView>,
+    /// The data groups that have no backup, each as the names of its services.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub without_backup: Vec<Vec<String>>,
     /// The sum over all services; omitted if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_downtime_seconds: Option<f64>,

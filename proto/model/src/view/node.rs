@@ -133,6 +133,9 @@ pub struct RemovedNodeView {
     pub hostname: String,
     /// False while the removal is in progress.
     pub removed: bool,
+    /// The retired copies of volumes that stay on the host, by their names in its engine.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub abandoned_copies: Vec<String>,
 }
 
 /// Result of a TCP connection from the responding node to a port of a member.

@@ -344,7 +344,7 @@ pub struct TransitionView {
 /// One line of `get volumes`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeView {
-    /// Name in the engine.
+    /// Name in the engine, unless `location` has another.
     pub name: String,
     /// The deployment that created the volume.
     pub deployment: String,
@@ -359,6 +359,21 @@ pub struct VolumeView {
     /// The node was removed from the cluster.
     #[serde(default)]
     pub lost: bool,
+    /// The number of this copy of the volume; 0 for the original.
+    #[serde(default)]
+    pub copy: u32,
+    /// `primary` for the copy that containers mount, `filling`, `retired` or `removing`.
+    #[serde(default)]
+    pub role: String,
+    /// The name in the engine, or the path, if it differs from `name`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+    /// The time of the backup that filled the copy, or at which it was retired. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_as_of: Option<String>,
+    /// The time of the newest backup that this cluster has made of a primary. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<String>,
 }
 
 /// Body of `POST /v1/volumes/{name}/adopt`.
@@ -382,6 +397,9 @@ pub struct RemovedVolumeView {
     /// Only the record was removed, because the volume was adopted or its node was removed.
     #[serde(default)]
     pub data_kept: bool,
+    /// The number of the copy, if only that one is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<u32>,
 }
 
 /// One line of `get networks`.

@@ -12,6 +12,7 @@ pub(super) enum Row {
     Observe,
     /// Reads the documents of one deployment, or changes it.
     Deploy,
+    /// Prepares the change of any deployment.
     Upload,
     Share,
     Admin,
@@ -30,6 +31,8 @@ const DOCUMENTS: &str = r#"{"documents": {"name": "$", "compose": "^"}}"#;
 const VALUE: &str = r#"{"content": "%"}"#;
 const CHUNKS: &str = r##"{"chunks": ["#"]}"##;
 const LOGIN: &str = r#"{"registry": "example.com", "username": "u", "secret": "hush"}"#;
+const TARGET: &str = r#"{"name": "new", "url": "s3://new", "password": "hush", "prune": true}"#;
+const GROUP: &str = r#"{"service": "web"}"#;
 
 pub(super) const CASES: &[Case] = &[
     ("GetHealth", Anyone, "", "", ""),
@@ -115,6 +118,17 @@ pub(super) const CASES: &[Case] = &[
     ("CreateConfig", Deploy, "new", "deployment=$", VALUE),
     ("RotateConfig", Deploy, "key", "deployment=$", VALUE),
     ("RemoveConfig", Deploy, "key", "deployment=$", ""),
+    ("BackUpVolumes", Deploy, "$", "", GROUP),
+    ("ListVolumeBackups", Deploy, "$", "service=web", ""),
+    ("ExportVolumeBackup", Deploy, "$", "service=web&target=offsite", ""),
+    ("CancelVolumeBackup", Deploy, "$", "", GROUP),
+    ("AcknowledgeBackups", Deploy, "$", "", GROUP),
+    ("PlanRestore", Deploy, "$", "", GROUP),
+    ("RestoreVolumes", Deploy, "$", "", GROUP),
+    ("RestoreVolumes", Deploy, "shop", "", r#"{"service": "web", "from": "$/web"}"#),
+    ("CancelRestore", Deploy, "$", "", GROUP),
+    ("GetOperation", Observe, "1", "", ""),
+    ("ListBackupTargets", Upload, "", "", ""),
     ("AddChunk", Upload, "", "", "value"),
     ("AddChunks", Upload, "", "", ""),
     ("FindMissingChunks", Upload, "", "", CHUNKS),
@@ -134,6 +148,7 @@ pub(super) const CASES: &[Case] = &[
     ("RevokeToken", Admin, "ci-0", "", ""),
     ("RaiseLevel", Admin, "", "", ""),
     ("TakeBackup", Admin, "", "", ""),
+    ("UploadBackup", Admin, "", "", r#"{"target": "offsite"}"#),
     ("ResumeCluster", Admin, "", "", ""),
     ("ResetKeys", Admin, "", "", r#"{"dry_run": true}"#),
     ("GetSettings", Admin, "", "", ""),
@@ -148,6 +163,8 @@ pub(super) const CASES: &[Case] = &[
     ("LabelNode", Admin, "a", "", r#"{"set": {"zone": "x"}}"#),
     ("RemoveVolume", Admin, "jaco_$_old", "", ""),
     ("AdoptVolume", Admin, "jaco_$_old", "", r#"{"node": "a"}"#),
+    ("AddBackupTarget", Admin, "", "", TARGET),
+    ("RemoveBackupTarget", Admin, "spare", "", ""),
     ("PruneImages", Admin, "", "", ""),
     ("RemoveImage", Admin, "$:1", "", ""),
     ("ListCredentials", Admin, "", "", ""),
@@ -161,11 +178,14 @@ pub(super) const CASES: &[Case] = &[
 ];
 
 /// The endpoints that fail on the test's cluster, after the access check. They need an engine, a
-/// CA, another node, lost keys or a node without a cluster.
+/// CA, another node, lost keys, a backup or restore in progress, or a node without a cluster.
 pub(super) const CANNOT_SUCCEED: &[&str] = &[
     "AdoptVolume",
+    "CancelRestore",
+    "CancelVolumeBackup",
     "DiscardLog",
     "GetCa",
+    "GetOperation",
     "InitCluster",
     "IssueJoinToken",
     "IssueToken",

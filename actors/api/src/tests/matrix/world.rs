@@ -1,7 +1,7 @@
 //! The cluster of the matrix: two deployments with one object of every kind.
 
 use crate::testing::TestDaemon;
-use crate::tests::{Server, runs};
+use crate::tests::{Server, runs, volume_backups};
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, InstanceReport, ResourceChange, VolumeReport};
@@ -30,7 +30,11 @@ pub(super) const SECRET: &str = "hush";
 
 pub(super) async fn cluster() -> Server {
     let server = Server::of(TestDaemon::member_of(&["a"]));
+    for name in ["offsite", "spare"] {
+        server.call(volume_backups::target(name, &format!("s3://{name}"))).await.unwrap();
+    }
     for name in [OWN, OTHER] {
+        volume_backups::stock(&server, &format!("{name}/web"));
         add_deployment(&server, name).await;
         add_run(&server, name).await;
         add_objects(&server, "key", Some(name)).await;
@@ -43,10 +47,11 @@ pub(super) async fn cluster() -> Server {
 
 pub(super) fn compose(name: &str, version: u32) -> String {
     format!(
-        "services: {{web: {{image: '{name}:1', command: [{PRIVATE}], labels: {{a: {PRIVATE}}}, \
+        "{{volumes: {{data: {{}}}}, services: {{web: {{image: '{name}:1', \
+         command: [serve, {PRIVATE}], labels: {{a: {PRIVATE}}}, volumes: ['data:/data'], \
          environment: {{DSN: {PRIVATE}{version}}}, healthcheck: {{test: [CMD, {PRIVATE}]}}, \
-         x-jaco: {{routes: [{{domain: {name}.example.com, port: 80}}], \
-         cron: [{{name: sweep, schedule: '@daily', command: [{PRIVATE}]}}]}}}}}}"
+         x-jaco: {{routes: [{{domain: {name}.example.com, port: 80}}], backup: {{to: offsite}}, \
+         cron: [{{name: sweep, schedule: '@daily', command: [{PRIVATE}]}}]}}}}}}}}"
     )
 }
 
@@ -92,8 +97,10 @@ async fn add_deployment(server: &Server, name: &str) {
         stored_at: WallMs(1),
         deployment: None,
     };
+    let data =
+        VolumeReport { name: format!("jaco_{name}_data"), key: "data".into(), ..volume.clone() };
     let report =
-        Command::Report { node: "a".into(), instances: vec![running], volumes: vec![volume] };
+        Command::Report { node: "a".into(), instances: vec![running], volumes: vec![volume, data] };
     for command in [fixtures::schedule(steps), report, ResourceChange::StoreImage(image).into()] {
         server.daemon.commit(command).unwrap();
     }

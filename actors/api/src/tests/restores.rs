@@ -1,0 +1,175 @@
+//! Restores of volumes: in place, from another deployment and before the first start.
+
+use super::volume_backups::{SHOP, cluster, edit_newest, group, report, shop, stock};
+use super::{Server, runs};
+use jaco_endpoints::*;
+use jaco_fixtures as fixtures;
+use jaco_model::command::{Command, DataReport, DataStep, Step};
+use jaco_model::entity::{DataPhase, Node, NodeStatus};
+use jaco_model::view::*;
+use jaco_model::{ErrorCode, Fault};
+use std::sync::Arc;
+
+fn of_db() -> RestoreRequest {
+    RestoreRequest { service: "db".into(), ..Default::default() }
+}
+
+fn plan(body: RestoreRequest) -> PlanRestore {
+    PlanRestore { name: "shop".into(), body }
+}
+
+fn documents(compose: &str) -> DocumentsRequest {
+    DocumentsRequest { name: "shop".into(), compose: compose.into(), ..Default::default() }
+}
+
+async fn apply_restoring(server: &Server) -> Result<AppliedView, Fault> {
+    let restore_from = Some("offsite".to_owned());
+    let body = ApplyRequest { documents: documents(SHOP), restore_from, ..Default::default() };
+    server.call(Apply { body }).await
+}
+
+fn change_node(server: &Server, name: &str, change: impl FnOnce(&mut Node)) {
+    server.daemon.change(|state| change(Arc::make_mut(state.nodes.get_mut(name).unwrap())));
+}
+
+#[actix_web::test]
+async fn a_restore_stays_on_the_node_of_the_data_unless_the_user_names_another() {
+    let server = shop().await;
+    let before = server.daemon.state();
+    let view = server.call(plan(of_db())).await.unwrap();
+    assert_eq!((&*view.node, &view.backup.id[..4], view.warnings.len()), ("a", "bb33", 0));
+    assert_eq!(server.daemon.state(), before);
+
+    change_node(&server, "a", |it| it.status = NodeStatus::Down);
+    let fault = server.call(plan(of_db())).await.unwrap_err();
+    assert!(fault.detail("hint").unwrap().contains("--node"), "{fault:?}");
+    let onto_b = || plan(RestoreRequest { node: Some("b".into()), ..of_db() });
+    assert_eq!(server.call(onto_b()).await.unwrap().node, "b");
+    change_node(&server, "b", |it| it.schedulable = false);
+    assert_eq!(server.call(onto_b()).await.unwrap_err().message, "b cannot run shop/db: cordoned");
+}
+
+#[actix_web::test]
+async fn a_restore_says_that_another_image_has_made_the_backup() {
+    let server = shop().await;
+    for (image, digest, wanted) in [
+        ("db:0", "sha256:0", "db:0, and shop/db has db:1"),
+        ("db:1", "sha256:0", "db:1 (sha256:0), and shop/db has sha256:db:1"),
+    ] {
+        edit_newest(&server, |it| (it.image, it.image_digest) = (image.into(), digest.into()));
+        let warnings = server.call(plan(of_db())).await.unwrap().warnings;
+        assert_eq!(warnings[0].message, format!("the backup was made by another image: {wanted}"));
+    }
+}
+
+#[actix_web::test]
+async fn a_restore_from_another_deployment_needs_both_scopes() {
+    let server = shop().await;
+    stock(&server, "prod/db");
+    let body = RestoreRequest { from: Some("prod/db".into()), ..of_db() };
+    let restore = || RestoreVolumes { name: "shop".into(), body: body.clone() };
+    assert_eq!(
+        server.with_token("deploy:shop,read").refusal(restore()).await,
+        ErrorCode::Forbidden
+    );
+    let token = server.with_token("deploy:shop,deploy:prod");
+    assert_eq!(token.call(plan(body.clone())).await.unwrap().from, "prod/db");
+    assert_eq!(token.call(restore()).await.unwrap().kind, "restore");
+}
+
+#[actix_web::test]
+async fn data_that_cannot_be_replaced_is_refused_before_the_question() {
+    let server = shop().await;
+    let external = SHOP.replace("{name: shopdata}", "{name: shopdata, external: true}");
+    let several = SHOP
+        .replace("{name: shopdata}", "{x-jaco: {per_replica: true}}")
+        .replace("image: 'db:1',", "image: 'db:1', deploy: {replicas: 2},");
+    for (compose, wanted) in [(external, "external"), (several, "--replica")] {
+        runs::apply(&server, &compose).await;
+        let fault = server.call(plan(of_db())).await.unwrap_err();
+        assert!(format!("{fault:?}").contains(wanted), "{fault:?}");
+    }
+}
+
+#[actix_web::test]
+async fn the_copies_of_a_restore_are_listed_and_the_retired_one_can_be_removed() {
+    let server = shop().await;
+    change_node(&server, "a", |it| it.status = NodeStatus::Down);
+    let body = RestoreRequest { node: Some("b".into()), ..of_db() };
+    let operation = server.call(RestoreVolumes { name: "shop".into(), body }).await.unwrap().id;
+    let rows = async || {
+        let volumes = server.call(ListVolumes {}).await.unwrap().into_iter();
+        Vec::from_iter(volumes.map(|it| format!("{} {} {} {}", it.name, it.host, it.copy, it.role)))
+    };
+    assert_eq!(rows().await, ["shopdata a 0 primary", "shopdata b 1 filling"]);
+    report(&server, "b", DataReport::Phase { operation, phase: DataPhase::Filling });
+    report(&server, "b", DataReport::Filled { operation, anonymous: Vec::new() });
+    let switch = Step::Data { change: DataStep::Switch { operation } };
+    server.daemon.commit(fixtures::schedule(vec![switch])).unwrap();
+    assert_eq!(rows().await, ["shopdata b 1 primary", "shopdata a 0 retired"]);
+
+    let body = PlanRequest { documents: documents(SHOP), ..Default::default() };
+    let view = server.call(Plan { body }).await.unwrap();
+    assert_eq!(view.without_backup, [["cache"]]);
+    assert!(view.warnings.iter().any(|it| it.message.contains("shopdata.c1")), "{view:?}");
+
+    let switched = server.daemon.state();
+    let remove = RemoveNode { name: "a".into(), body: RemoveNodeRequest { force: true } };
+    assert_eq!(server.call(remove).await.unwrap().abandoned_copies, ["shopdata"]);
+    server.daemon.change(|state| *state = (*switched).clone());
+    let remove =
+        |copy| RemoveVolume { name: "shopdata".into(), query: VolumeQuery { node: None, copy } };
+    assert_eq!(server.refusal(remove(Some(2))).await, ErrorCode::NotFound);
+    server.call(remove(Some(1))).await.unwrap_err();
+    assert_eq!(server.call(remove(Some(0))).await.unwrap().host, "a");
+    assert_eq!(rows().await, ["shopdata b 1 primary", "shopdata a 0 removing"]);
+}
+
+#[actix_web::test]
+async fn a_first_apply_restores_what_has_a_backup_and_tries_again_after_a_failure() {
+    let server = cluster().await;
+    let fault = apply_restoring(&server).await.unwrap_err();
+    assert_eq!(fault.message, "target offsite has no backup of the files of shop/cache, shop/db");
+    assert!(server.daemon.state().deployments.is_empty());
+
+    stock(&server, "shop/db");
+    let applied = apply_restoring(&server).await.unwrap();
+    let [first] = &applied.restores[..] else { panic!("{applied:?}") };
+    assert_eq!((&*first.group, &first.backup.as_ref().unwrap().id[..4]), ("shop/db", "bb33"));
+    assert!(applied.warnings.iter().any(|it| it.message.ends_with("of shop/cache")), "{applied:?}");
+    assert_eq!(apply_restoring(&server).await.unwrap().restores, applied.restores);
+
+    let fault = Fault::new(ErrorCode::NoSpace, "the disk is full");
+    report(&server, &first.node, DataReport::Failed { operation: first.id, fault });
+    let cancel = CancelVolumeBackup { name: "shop".into(), body: group("db") };
+    assert_eq!(server.refusal(cancel).await, ErrorCode::NotFound);
+    let again = apply_restoring(&server).await.unwrap().restores;
+    assert!(matches!(&again[..], [it] if it.id > first.id && !it.ended), "{again:?}");
+}
+
+#[actix_web::test]
+async fn an_apply_restores_a_group_with_data_only_once_its_node_is_removed() {
+    let server = shop().await;
+    stock(&server, "shop/cache");
+    let mut backups = server.daemon.backups.lock().unwrap().clone();
+    let part = &mut backups.get_mut("shop/cache").unwrap().last_mut().unwrap().contents.parts[0];
+    part.kind = jaco_model::entity::PartKind::Volume("cache".into());
+    *server.daemon.backups.lock().unwrap() = backups;
+    let restored = async || {
+        let restores = apply_restoring(&server).await.unwrap().restores.into_iter();
+        Vec::from_iter(restores.map(|it| format!("{} on {}", it.group, it.node)))
+    };
+    assert_eq!(restored().await, ["shop/cache on b"]);
+    change_node(&server, "a", |it| it.status = NodeStatus::Down);
+    assert_eq!(restored().await, ["shop/cache on b"]);
+    let warnings = apply_restoring(&server).await.unwrap().warnings;
+    assert!(warnings.iter().any(|it| it.message.ends_with("on a, which is down")), "{warnings:?}");
+    server.daemon.act_as("b");
+    server
+        .call(RemoveNode { name: "a".into(), body: RemoveNodeRequest { force: true } })
+        .await
+        .unwrap();
+    change_node(&server, "a", |it| it.voter = false);
+    server.daemon.commit(Command::ForgetNode { node: "a".into() }).unwrap();
+    assert_eq!(restored().await, ["shop/cache on b", "shop/db on b"]);
+}

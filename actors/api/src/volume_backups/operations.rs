@@ -1,0 +1,148 @@
+//! Shows and cancels the backups and restores of data groups.
+
+use super::source::backup_view;
+use super::{command, groups};
+use crate::cluster_handle::Cluster;
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
+use crate::response::{ApiResult, not_found, unexpected_reply};
+use jaco_endpoints::{CancelRestore, CancelVolumeBackup, GetOperation};
+use jaco_model::command::{DataChange, Reply};
+use jaco_model::entity::{Backup, DataOperation, DataPhase, DataWork};
+use jaco_model::view::{GroupRequest, OperationView, Warning};
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::{State, host_of};
+use std::sync::Arc;
+
+const BACKUP: &str = "backup";
+const RESTORE: &str = "restore";
+
+impl Handle for GetOperation {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<OperationView> {
+        let id: u64 = self.id.parse().map_err(|_| unknown(&self.id))?;
+        // The client may have come from a node that is ahead of this one.
+        let is_unknown = !api.state()?.data_operations.contains_key(&id);
+        let state = api.read(is_unknown).await?;
+        let operation = state.data_operations.get(&id).ok_or_else(|| unknown(&self.id))?;
+        // A node that is cut off would show the same phase forever.
+        match api.missing_leader().filter(|_| !operation.phase.has_ended()) {
+            Some(fault) => Err(fault.into()),
+            None => Ok(view(&state, operation)),
+        }
+    }
+}
+
+impl Handle for CancelVolumeBackup {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
+        cancel(&api, request, &self.name, &self.body, BACKUP).await
+    }
+}
+
+impl Handle for CancelRestore {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
+        cancel(&api, request, &self.name, &self.body, RESTORE).await
+    }
+}
+
+/// Cancels only an operation of the `wanted` kind: the end of a first restore lets services start
+/// without their data, which the end of a backup must never do.
+async fn cancel(
+    api: &Api,
+    request: RequestContext,
+    deployment: &str,
+    body: &GroupRequest,
+    wanted: &str,
+) -> ApiResult<OperationView> {
+    let prepare = async {
+        let state = api.read(true).await?;
+        let group = groups::requested(&state, deployment, body)?.key;
+        let is_holding = |it: &&DataOperation| is_first(it) && it.phase == DataPhase::Failed;
+        let mut own = state.data_operations.values().map(AsRef::as_ref).filter(is_holding);
+        let operation = state.open_operation(&group).or_else(|| own.find(|it| it.group == group));
+        let Some(operation) = operation.filter(|it| kind(it) == wanted) else {
+            let message = format!("no {wanted} of {group} is in progress");
+            return Err(not_found("operation", &group.to_string(), message).into());
+        };
+        let warning = is_first(operation).then(|| {
+            let message = format!("the services of {group} no longer wait for their data");
+            Fault::new(ErrorCode::Canceled, message)
+        });
+        Ok((command(DataChange::Cancel { group }), Vec::from_iter(warning)))
+    };
+    let (reply, warnings) = api.write(&request.with_body(body), prepare).await?;
+    replied(api, &reply, warnings)
+}
+
+/// Describes the operation that a command has started or ended.
+pub(super) fn replied(
+    cluster: &Cluster,
+    reply: &Reply,
+    mut warnings: Vec<Warning>,
+) -> ApiResult<OperationView> {
+    let Reply::Operation { id } = reply else { return Err(unexpected_reply()) };
+    let state = cluster.state()?;
+    let operation = state.data_operations.get(id).ok_or_else(|| unknown(&id.to_string()))?;
+    let mut view = view(&state, operation);
+    warnings.append(&mut view.warnings);
+    Ok(OperationView { warnings, ..view })
+}
+
+pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
+    let (backup, warnings) = match &operation.work {
+        DataWork::Backup(None) => (None, Vec::new()),
+        DataWork::Backup(Some(backup)) => (Some(backup), warnings_after(state, operation, backup)),
+        DataWork::Restore(work) => (Some(&work.backup), Vec::new()),
+    };
+    OperationView {
+        id: operation.id,
+        group: operation.group.to_string(),
+        kind: kind(operation).to_owned(),
+        node: host_of(state, &operation.node),
+        target: operation.target.clone(),
+        phase: operation.phase.as_str().to_owned(),
+        ended: operation.phase.has_ended(),
+        backup: backup.map(backup_view),
+        error: operation.fault.clone(),
+        warnings,
+    }
+}
+
+/// Returns what needs attention although the group's newest backup is whole.
+fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> Vec<Warning> {
+    let group = &operation.group;
+    let record = state.data_groups.get(group);
+    let Some(record) = record.filter(|it| it.last_backup.as_ref() == Some(backup)) else {
+        return Vec::new();
+    };
+    let shrank = record.shrank_from.map(|before| {
+        let message = format!(
+            "the backups of {group} have shrunk from {before} to {} bytes; no old one is forgotten \
+             until that is accepted",
+            backup.size
+        );
+        let hint = format!("jaco volume backup {group} --acknowledge");
+        Fault::new(ErrorCode::BackupIncomplete, message).with("hint", hint)
+    });
+    let untidy = record.maintenance_fault.clone().map(|fault| {
+        let message = format!("forgetting or checking old backups has failed: {}", fault.message);
+        Fault { message, ..fault }
+    });
+    shrank.into_iter().chain(untidy).collect()
+}
+
+/// Returns true for a restore that fills a group before its first start.
+pub(crate) fn is_first(operation: &DataOperation) -> bool {
+    matches!(&operation.work, DataWork::Restore(work) if work.is_first)
+}
+
+fn kind(operation: &DataOperation) -> &'static str {
+    match operation.work {
+        DataWork::Backup(_) => BACKUP,
+        DataWork::Restore(_) => RESTORE,
+    }
+}
+
+fn unknown(id: &str) -> Fault {
+    not_found("operation", id, format!("there is no backup or restore with the id {id}"))
+        .with("hint", "only the last few that have ended are kept")
+}

@@ -1,0 +1,183 @@
+//! Plans and starts a restore: selects the backup and the node, and says what differs.
+
+use super::source::{Source, backup_view};
+use super::{command, groups, operations};
+use crate::caller::Caller;
+use crate::context::{Api, Handle};
+use crate::nodes::find_node;
+use crate::request::RequestContext;
+use crate::response::{ApiResult, invalid_field};
+use jaco_endpoints::{PlanRestore, RestoreVolumes};
+use jaco_model::access::TokenScope;
+use jaco_model::command::{DataChange, NewRestore};
+use jaco_model::entity::{Backup, Contents, GroupKey, Node, NodeStatus, Slot};
+use jaco_model::spec::{ServiceMode, ServiceSpec};
+use jaco_model::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
+use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_state::{DataGroup, State, host_of};
+use std::sync::Arc;
+
+impl Handle for PlanRestore {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RestorePlanView> {
+        let (restore, view) = plan(&api, &request.caller, &self.name, &self.body).await?;
+        api.checked_preview(&command(DataChange::Restore(restore)))?;
+        Ok(view)
+    }
+}
+
+impl Handle for RestoreVolumes {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
+        let request = request.with_body(&self.body);
+        let prepare = async {
+            let (restore, view) = plan(&api, &request.caller, &self.name, &self.body).await?;
+            Ok((command(DataChange::Restore(restore)), view.warnings))
+        };
+        let (reply, warnings) = api.write(&request, prepare).await?;
+        operations::replied(&api, &reply, warnings)
+    }
+}
+
+async fn plan(
+    api: &Api,
+    caller: &Caller,
+    deployment: &str,
+    request: &RestoreRequest,
+) -> ApiResult<(NewRestore, RestorePlanView)> {
+    let visible = api.read(true).await?;
+    let group = groups::find(&visible, deployment, &request.service, request.replica.as_deref())?;
+    let source = source(api, caller, &group, request)?;
+    let state = api.states.unfiltered();
+    // The preview of the command has all rights.
+    if !caller.rights.privileged {
+        state.check_unprivileged_restore(&group)?;
+    }
+    let node = match (&request.node, &group.node) {
+        (Some(name), _) => fitting(&state, &group, find_node(&state, name)?)?,
+        (None, Some(own)) => own_node(&state, &group, own)?,
+        (None, None) => free_node(&state, &group, &[])?,
+    };
+    let found = source.list(api, caller, &group.key.deployment).await?;
+    let backup = found.select(request.backup.as_deref(), request.at)?.clone();
+    groups::check_access(&state, caller, &found.group, &backup.contents.parts)?;
+    let view = RestorePlanView {
+        group: group.key.to_string(),
+        services: group.services.iter().map(ToString::to_string).collect(),
+        from: found.group.to_string(),
+        target: found.target.clone(),
+        node: host_of(&state, &node),
+        backup: backup_view(&backup),
+        warnings: Vec::from_iter(image_warning(&state, &group.key, &backup)),
+    };
+    Ok((
+        NewRestore { group: group.key, target: found.target, from: found.group, backup, node },
+        view,
+    ))
+}
+
+/// Returns the group's own backups, or those of `from`, which the caller must deploy too.
+fn source(
+    api: &Api,
+    caller: &Caller,
+    group: &DataGroup,
+    request: &RestoreRequest,
+) -> ApiResult<Source> {
+    let (replica, target) = (request.replica.as_deref(), request.target.as_deref());
+    let Some(from) = &request.from else {
+        return Source::named(
+            api,
+            group.key.deployment.as_str(),
+            &request.service,
+            replica,
+            target,
+        );
+    };
+    let (from, replica) = from.split_once('@').map_or((&**from, replica), |(a, b)| (a, Some(b)));
+    let (deployment, service) = from.split_once('/').ok_or_else(|| {
+        invalid_field("from", "name", format!("\"{from}\" is not DEPLOYMENT/SERVICE"))
+    })?;
+    caller.require(&TokenScope::DeployOne(deployment.into()))?;
+    // A source that is no longer deployed is most likely where the group's own backups go.
+    let own = group.backup.as_ref().map(|it| it.to.as_str());
+    Source::named(api, deployment, service, replica, target).or_else(|error| match (target, own) {
+        (None, Some(_)) => Source::named(api, deployment, service, replica, own),
+        _ => Err(error),
+    })
+}
+
+/// Returns the node that has the group's data. Leaving it is the user's decision, because the data
+/// there may be newer than every backup.
+fn own_node(state: &State, group: &DataGroup, id: &NodeId) -> Result<NodeId, Fault> {
+    match state.nodes.get(id) {
+        Some(node) if node.status != NodeStatus::Down => fitting(state, group, node),
+        Some(node) => {
+            let message = format!("the data of {} is on {}, which is down", group.key, node.name);
+            let hint = "wait for that node, or restore onto another one with --node NAME";
+            Err(invalid_field("node", "required", message).with("hint", hint))
+        }
+        None => free_node(state, group, &[]),
+    }
+}
+
+fn fitting(state: &State, group: &DataGroup, node: &Node) -> Result<NodeId, Fault> {
+    let Some(reason) = obstacle(state, group, node) else { return Ok(node.id.clone()) };
+    let message = format!("{} cannot run {}: {reason}", node.name, group.key);
+    let hint = "change that, or choose another node with --node NAME";
+    Err(invalid_field("node", "unfit", message).with("hint", hint))
+}
+
+/// Returns a fitting node: preferably one with the other host paths that the services need, then the
+/// one that occurs least often in `taken`, then the one with the fewest instances.
+pub(crate) fn free_node(
+    state: &State,
+    group: &DataGroup,
+    taken: &[NodeId],
+) -> Result<NodeId, Fault> {
+    let load = |node: &&Arc<Node>| {
+        let lacks_paths = !services(state, group).all(|it| it.placement.admits(node));
+        let n_taken = taken.iter().filter(|it| **it == node.id).count();
+        (lacks_paths, n_taken, state.unfinished_on(&node.id).count())
+    };
+    let fitting = state.nodes.values().filter(|node| obstacle(state, group, node).is_none());
+    fitting.min_by_key(load).map(|node| node.id.clone()).ok_or_else(|| {
+        let reason = |it: &Arc<Node>| Some(format!("{}: {}", it.name, obstacle(state, group, it)?));
+        let reasons = Vec::from_iter(state.nodes.values().filter_map(reason)).join("\n");
+        invalid_field("node", "unfit", format!("no node can run {}", group.key))
+            .with("nodes", reasons)
+    })
+}
+
+/// Returns the reason why a service of the group would not start on `node`.
+fn obstacle(state: &State, group: &DataGroup, node: &Node) -> Option<String> {
+    if matches!(&group.key.slot, Slot::Node(name) if *name != node.name) {
+        return Some("the replica of a global service stays on its node".to_owned());
+    }
+    services(state, group).find_map(|service| {
+        // The state machine knows which constraints on the place of data a restore lifts.
+        let mut service = service.clone();
+        service.placement.constraints.retain(|it| it.data.is_empty());
+        jaco_scheduler::rejection(node, &service)
+    })
+}
+
+/// Returns the services that must run on the group's node. A global one that only shares the data
+/// runs wherever it may.
+fn services<'a>(state: &'a State, group: &'a DataGroup) -> impl Iterator<Item = &'a ServiceSpec> {
+    let spec = state.current(&group.key.deployment).map(|record| &record.spec);
+    let all = group.services.iter().filter_map(move |name| spec?.services.get(name));
+    all.filter(|it| (it.mode == ServiceMode::Global) == matches!(group.key.slot, Slot::Node(_)))
+}
+
+/// Warns if the backup was made by another image, which may have another format of its files.
+pub(crate) fn image_warning(state: &State, group: &GroupKey, backup: &Backup) -> Option<Warning> {
+    let pin = state.current(&group.deployment)?.images.get(&group.service)?;
+    let Contents { image, image_digest, .. } = &backup.contents;
+    let (then, now) = match *image == pin.reference {
+        _ if image.is_empty() || *image_digest == pin.digest => return None,
+        true if image_digest.is_empty() => return None,
+        true => (format!("{image} ({image_digest:.19})"), format!("{:.19}", pin.digest)),
+        false => (image.clone(), pin.reference.clone()),
+    };
+    let message = format!("the backup was made by another image: {then}, and {group} has {now}");
+    let hint = "if this one cannot read those files, apply that image first";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
+}

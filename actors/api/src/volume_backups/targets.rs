@@ -1,0 +1,154 @@
+//! Handlers for `/v1/backup-targets`.
+
+use super::{command, groups};
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
+use crate::response::{ApiResult, invalid_field, not_found};
+use jaco_endpoints::{AddBackupTarget, ListBackupTargets, RemoveBackupTarget};
+use jaco_model::command::DataChange;
+use jaco_model::entity::{BackupTarget, Node, NodeStatus};
+use jaco_model::spec::SecretText;
+use jaco_model::view::{AddTargetRequest, AddedTargetView, RemovedView, TargetView, Warning};
+use jaco_model::{ErrorCode, Fault, NodeId, RequestId};
+use jaco_state::{DataGroup, State, host_of};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const NAME_MAX_BYTES: usize = 63;
+
+impl Handle for ListBackupTargets {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<TargetView>> {
+        let (visible, whole) = (api.state()?, api.states.unfiltered());
+        let is_admin = request.caller.rights.is_admin();
+        let view = |target: &Arc<BackupTarget>| TargetView {
+            name: target.name.clone(),
+            url: is_admin.then(|| target.url.clone()),
+            owned: whole.owns_target(target),
+            prune: target.prune,
+            host_key: target.host_key.clone().filter(|_| is_admin),
+            used_by: users(&visible, &target.name).map(|it| it.key.to_string()).collect(),
+        };
+        Ok(whole.backup_targets.values().map(view).collect())
+    }
+}
+
+impl Handle for AddBackupTarget {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AddedTargetView> {
+        let new_password = derive_password(&*api.state()?, request.id);
+        // A digest of the password or the credentials would confirm a guess.
+        let AddTargetRequest { name, url, host_key, prune, take_over, .. } = &self.body;
+        let request = request
+            .with_hashed_id("add target")
+            .with_body(&(name, url, host_key, prune, take_over));
+        let prepare = async {
+            // The target gets its owner and password first, so every refusal must come before.
+            let state = api.read(true).await?;
+            check_new(&api, &self.body)?;
+            let (nodes, mut warnings) = nodes_to_probe(&state, name);
+            let opened = api.backend.open_target(self.body.clone(), new_password.clone(), nodes);
+            let (target, is_new) = opened.await?;
+            let owned = state.owns_target(&target);
+            warnings.extend((!owned).then(|| read_only_warning(name)));
+            let BackupTarget { name, url, prune, host_key, .. } = target.clone();
+            let view =
+                AddedTargetView { name, url, owned, prune, host_key, password: None, warnings };
+            Ok((command(DataChange::StoreTarget(target)), (view, is_new)))
+        };
+        let (_, (view, is_new)) = api.write(&request, prepare).await?;
+        Ok(AddedTargetView { password: is_new.then_some(new_password), ..view })
+    }
+}
+
+impl Handle for RemoveBackupTarget {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedView> {
+        let prepare = async {
+            let name = find(&*api.state()?, &self.name)?.name.clone();
+            Ok((command(DataChange::RemoveTarget { name }), ()))
+        };
+        api.write(&request, prepare).await?;
+        Ok(RemovedView { name: self.name })
+    }
+}
+
+pub(crate) fn find<'a>(state: &'a State, name: &str) -> Result<&'a BackupTarget, Fault> {
+    state.backup_targets.get(name).map(AsRef::as_ref).ok_or_else(|| {
+        let fault =
+            not_found("target", name, format!("there is no backup target named \"{name}\""));
+        let fault = fault.suggesting(name, state.backup_targets.keys().map(String::as_str));
+        fault.with("hint", "an administrator adds one with `jaco volume target add NAME URL`")
+    })
+}
+
+pub(crate) fn read_only_warning(name: &str) -> Warning {
+    let message = format!(
+        "another cluster owns target {name}, so this one restores from it, but makes no backups"
+    );
+    Fault::new(ErrorCode::TargetNotOwned, message)
+        .with("hint", "once that cluster is gone, add the target with --take-over")
+}
+
+/// Warns if the target is a directory on `node`, which has the data of `group`.
+pub(crate) fn same_node_warning(
+    state: &State,
+    target: &str,
+    group: &str,
+    node: &NodeId,
+) -> Option<Warning> {
+    let (host, _) =
+        state.backup_targets.get(target)?.url.strip_prefix("dir://")?.split_once('/')?;
+    (host == host_of(state, node)).then(|| {
+        let message = format!(
+            "target {target} is on {host}, the same node as the data of {group}; if that host is \
+             lost, so are the backups"
+        );
+        let hint = "use another node, S3 or SFTP, unless the directory is a mounted share";
+        Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint)
+    })
+}
+
+fn users<'a>(state: &'a State, target: &'a str) -> impl Iterator<Item = DataGroup> + 'a {
+    let groups = state.deployments.keys().flat_map(|name| state.groups_of(name));
+    groups.filter(move |group| group.backup.as_ref().is_some_and(|it| it.to == target))
+}
+
+/// Refuses a name that no manifest could use, and what the state machine would refuse.
+fn check_new(api: &Api, request: &AddTargetRequest) -> ApiResult<()> {
+    if !groups::is_plain_name(&request.name) || request.name.len() > NAME_MAX_BYTES {
+        // The name is not repeated, because it may be a URL with a password.
+        let message =
+            format!("the name of a target is up to {NAME_MAX_BYTES} letters, digits, ., _ and -");
+        return Err(invalid_field("name", "name", message).into());
+    }
+    let target = BackupTarget {
+        name: request.name.clone(),
+        url: request.url.clone(),
+        secret: "".into(),
+        host_key: None,
+        prune: request.prune,
+        owned_in: None,
+        repositories: BTreeSet::new(),
+        created_at: api.now(),
+    };
+    api.checked_preview(&command(DataChange::StoreTarget(target))).map(drop)
+}
+
+/// Returns the nodes that have or may get data for the target, and a warning for each that is down.
+fn nodes_to_probe(state: &State, target: &str) -> (Vec<NodeId>, Vec<Warning>) {
+    let holders = Vec::from_iter(users(state, target).filter_map(|group| group.node));
+    let nodes = state.nodes.values().filter(|it| it.schedulable || holders.contains(&it.id));
+    let (ready, absent): (Vec<_>, Vec<_>) = nodes.partition(|it| it.status == NodeStatus::Ready);
+    let warning = |node: &Arc<Node>| {
+        let message = format!("the target was not tried from {}, which is not ready", node.name);
+        Fault::new(ErrorCode::NodeUnreachable, message)
+    };
+    (ready.iter().map(|it| it.id.clone()).collect(), absent.into_iter().map(warning).collect())
+}
+
+/// Returns the password for a new target. A retry on any node derives the same one, also if the first
+/// attempt has reached only the target. The client's `key` is stored only as a hash, so neither the
+/// log nor the state yields the password, and the cluster's secret protects a key that is not random.
+fn derive_password(state: &State, key: RequestId) -> SecretText {
+    let secret = state.cluster.as_ref().map_or("", |cluster| &cluster.hash_key);
+    let material = [&key.0.to_be_bytes(), secret.as_bytes()].concat();
+    SecretText::new(hex::encode(&blake3::derive_key("jaco target password 1", &material)[..16]))
+}

@@ -1,0 +1,210 @@
+//! Requests and responses for backup targets, and for backups and restores of volumes.
+
+use super::Warning;
+use crate::Fault;
+use crate::spec::SecretText;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The credentials for the server of a backup target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum TargetLogin {
+    /// A directory needs none.
+    #[default]
+    None,
+    S3 {
+        access_key: String,
+        secret_key: SecretText,
+    },
+    /// A private key in the format of OpenSSH.
+    SshKey(SecretText),
+    SshPassword(SecretText),
+}
+
+/// Body of `POST /v1/backup-targets`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AddTargetRequest {
+    pub name: String,
+    /// `s3://BUCKET[/PREFIX][?endpoint=URL&region=R]`, `sftp://USER@HOST[:PORT]/PATH` or
+    /// `dir://NODE/PATH`.
+    pub url: String,
+    /// The password of the backups. A new target without one gets a random one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<SecretText>,
+    #[serde(default)]
+    pub login: TargetLogin,
+    /// The key that an SFTP server must have. Without it, the key that it presents is pinned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_key: Option<String>,
+    /// False for credentials that cannot delete: no backup is forgotten.
+    pub prune: bool,
+    /// Become the only cluster that writes to the target, although another one owns it.
+    #[serde(default)]
+    pub take_over: bool,
+}
+
+/// A backup target, without its credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TargetView {
+    pub name: String,
+    /// Shown only to administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// False if this cluster only reads it.
+    pub owned: bool,
+    /// False if no backup in it is ever forgotten.
+    pub prune: bool,
+    /// The pinned key of an SFTP server. Shown only to administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_key: Option<String>,
+    /// The data groups that are backed up to it.
+    pub used_by: Vec<String>,
+}
+
+/// Response to `volume target add`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AddedTargetView {
+    pub name: String,
+    pub url: String,
+    /// False if this cluster only reads it.
+    pub owned: bool,
+    /// False if no backup in it is ever forgotten.
+    pub prune: bool,
+    /// The pinned key of an SFTP server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_key: Option<String>,
+    /// The password, if the request has made it. No other response has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<SecretText>,
+    pub warnings: Vec<Warning>,
+}
+
+/// Names a data group of a deployment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupRequest {
+    /// Any of the services that share the data.
+    pub service: String,
+    /// The index of a replica with data of its own, or the node of a global service's replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
+}
+
+/// Body of `POST /v1/deployments/{name}/restores`, and of its preview.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RestoreRequest {
+    /// Any of the services that share the data.
+    pub service: String,
+    /// The index of a replica with data of its own, or the node of a global service's replica.
+    pub replica: Option<String>,
+    /// The `deployment/service` that was backed up, if it is another one.
+    pub from: Option<String>,
+    /// The name of the target. Defaults to the one to which the source is backed up.
+    pub target: Option<String>,
+    /// The id of the backup, or its beginning. It has precedence over `at` if a backup matches.
+    pub backup: Option<String>,
+    /// Selects the last backup up to this time, in milliseconds since the Unix epoch.
+    pub at: Option<u64>,
+    /// The node of the restored data. Defaults to the one that has the data now.
+    pub node: Option<String>,
+}
+
+/// A backup of a data group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeBackupView {
+    /// The id of its restic snapshot.
+    pub id: String,
+    /// RFC 3339.
+    pub time: String,
+    /// Bytes of all its files.
+    pub size: u64,
+    /// Bytes that it added to the repository.
+    pub added: u64,
+    /// The time for which the services were paused or stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_ms: Option<u64>,
+    /// `pause`, `stop`, `live`, `tar`, or `dump` for a backup without files.
+    pub capture: String,
+    /// The revision of the deployment that was backed up.
+    pub revision: u64,
+    /// True if it was read back from the target when it was made.
+    pub verified: bool,
+    /// The image of the service at that time.
+    pub image: String,
+    /// The name of its dump.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dump: Option<String>,
+}
+
+/// Response to `volume backups`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeBackupsView {
+    /// The data group, such as `shop/db`, or `shop/db@1` for a further replica.
+    pub group: String,
+    pub target: String,
+    /// Oldest first.
+    pub backups: Vec<VolumeBackupView>,
+}
+
+/// The description of an exported backup, which is known before its first byte.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ExportView {
+    pub group: String,
+    pub target: String,
+    pub backup: VolumeBackupView,
+    /// True if the bytes are the backup's dump, and false if they are a tar.
+    pub dump: bool,
+}
+
+/// The effect that a restore would have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RestorePlanView {
+    /// The data group whose data is replaced.
+    pub group: String,
+    /// The services that are stopped for the switch.
+    pub services: Vec<String>,
+    /// The data group that was backed up.
+    pub from: String,
+    pub target: String,
+    /// The node of the restored data.
+    pub node: String,
+    pub backup: VolumeBackupView,
+    pub warnings: Vec<Warning>,
+}
+
+/// A backup or restore of a data group that is in progress, or has recently ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OperationView {
+    pub id: u64,
+    /// The data group, such as `shop/db`, or `shop/db@1` for a further replica.
+    pub group: String,
+    /// `backup` or `restore`.
+    pub kind: String,
+    /// The node that performs it.
+    pub node: String,
+    pub target: String,
+    /// `waiting`; `capturing`, `uploading` and `verifying` of a backup; `filling`, `stopping` and
+    /// `switched` of a restore; `succeeded` or `failed`.
+    pub phase: String,
+    /// True if the phase never changes again.
+    pub ended: bool,
+    /// The backup that is restored, or that was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<VolumeBackupView>,
+    /// The reason why it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<Fault>,
+    pub warnings: Vec<Warning>,
+}
+
+/// Response to `volume backup --acknowledge`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AcknowledgedView {
+    pub group: String,
+    /// The size in bytes of the backup before the smaller one; omitted if none had shrunk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shrank_from: Option<u64>,
+}
