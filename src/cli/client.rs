@@ -254,16 +254,22 @@ impl Client {
         call: &Call,
         retries: u32,
     ) -> impl Future<Output = Result<Response<'a>, Failure>> {
-        use ErrorCode::{ImagePullFailed, NoLeader, QuorumLost, Unreachable};
+        use ErrorCode::{
+            ImagePullFailed, NoLeader, NoSpace, QuorumLost, TargetMissing, TargetUnavailable,
+            Unreachable,
+        };
         // The box keeps one copy of this large future out of every caller's.
         Box::pin(async move {
             let mut retry = 0;
             loop {
                 let outcome = self.session.send(call, self.limit).await;
                 let code = outcome.as_ref().err().and_then(Failure::fault).map(|fault| fault.code);
-                // An unreachable daemon is reported immediately: its address may be mistyped.
+                // An unreachable daemon is reported immediately: its address may be mistyped. The
+                // daemon has already retried a backup target.
                 let is_final = |code: ErrorCode| {
-                    !code.is_retryable() || matches!(code, Unreachable | ImagePullFailed)
+                    !code.is_retryable()
+                        || matches!(code, Unreachable | ImagePullFailed)
+                        || matches!(code, TargetUnavailable | TargetMissing | NoSpace)
                 };
                 if retry == retries || code.is_none_or(is_final) {
                     return outcome;

@@ -34,6 +34,7 @@ mod log_stream;
 mod logging;
 mod manifest;
 mod notices;
+mod operations;
 mod origin;
 mod output;
 mod overrides;

@@ -1,9 +1,11 @@
 //! Output formatting. Tables, JSON and YAML go to standard output, the rest to standard error.
 
+mod file;
 pub(crate) mod screen;
 mod table;
 mod width;
 
+pub(crate) use file::OutputFile;
 pub(crate) use table::Table;
 pub(crate) use width::wrap_message;
 

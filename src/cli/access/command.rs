@@ -19,6 +19,7 @@ const ON_THIS_HOST: &[&str] = &[
 /// A command with one of these words changes nothing in the cluster.
 const READING: &[&str] = &[
     "audit",
+    "backups",
     "ca",
     "completion",
     "context",

@@ -8,12 +8,13 @@ use crate::notices::Notices;
 use crate::output::{eprint_line, notice, print, show};
 use crate::progress::{follow, parse_timeout, reach, wait_for};
 use crate::prompt::{has_terminal, require_yes};
-use crate::{Failure, Format, Globals, Outcome, addresses, build, origin, upload};
+use crate::{Failure, Format, Globals, Outcome, addresses, build, operations, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListReplicas, ListRoutes, ReplicasQuery, Restart};
 use jaco_model::entity::Origin;
 use jaco_model::view::{
-    AppliedView, ApplyRequest, ReplicaRow, ResolveImage, RestartRequest, RollbackView, WaitFor,
+    AppliedView, ApplyRequest, OperationView, ReplicaRow, ResolveImage, RestartRequest,
+    RollbackView, WaitFor,
 };
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::collections::BTreeSet;
@@ -68,6 +69,9 @@ with_input_flags! {
         /// replace mounted files that containers have written to
         #[argh(switch)]
         discard_writes: bool,
+        /// fill the volumes that have no data in this cluster from their backups in this target
+        #[argh(option, arg_name = "TARGET")]
+        restore_from: Option<String>,
     }
 }
 
@@ -75,6 +79,11 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, verb.rebind])?;
     let flags = verb.input_flags(globals, verb.path.as_ref());
     let resolve = verb.pull.as_deref().map_or(Ok(verb.resolve_image.as_str()), pull)?;
+    if verb.dry_run && verb.restore_from.is_some() {
+        let message =
+            "--dry-run does not preview --restore-from; `jaco volume backups` lists backups";
+        return Err(Failure::usage(message));
+    }
     if verb.dry_run {
         return super::plan::preview(globals, &flags, resolve, volumes);
     }
@@ -102,18 +111,43 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         no_rollback: verb.no_rollback,
         share_data: false,
         discard_writes: verb.discard_writes,
+        restore_from: verb.restore_from.clone(),
     };
     let name = &checked.documents.name;
     let before = if verb.force_recreate { replicas(&client, name)? } else { Vec::new() };
-    let (applied, headline) = send(globals, &client, &checked, request, &mut notices)?;
+    let (mut applied, headline) = send(globals, &client, &checked, request, &mut notices)?;
     notices.remember();
     let waits = !verb.detach || verb.wait || verb.force_recreate;
+    follow_restores(globals, &client, &mut applied.restores, waits)?;
     finish(globals, &client, applied, &headline, waits.then_some(limit))?;
     if !before.is_empty() {
         recreate(globals, &client, name, &before, limit)?;
     }
     if waits {
         addresses::print(globals, &client, name);
+    }
+    Ok(())
+}
+
+/// Announces the restores of `--restore-from`. With `waits`, fails unless they all succeed. Their
+/// time does not count towards `--timeout`, because it grows with the data.
+fn follow_restores(
+    globals: &Globals,
+    client: &Client,
+    restores: &mut [OperationView],
+    waits: bool,
+) -> Outcome {
+    restores.iter().for_each(|restore| notice(globals, &operations::headline(restore)));
+    for restore in restores.iter_mut().filter(|_| waits) {
+        operations::follow(globals, client, restore)?;
+        if let Some(fault) = operations::fault(restore) {
+            let next = format!(
+                "its services stay stopped; repeat this command to try again, or start them \
+                 without the data: jaco volume restore {} --cancel",
+                restore.group
+            );
+            return Err(fault.with("next", next).into());
+        }
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use crate::contexts::Contexts;
 use crate::output::print;
 use crate::{Failure, Globals, OPTIONS, Outcome, SWITCHES, project};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, FromArgs};
-use jaco_endpoints::{GetStatus, ListRuns};
+use jaco_endpoints::{GetStatus, ListBackupTargets, ListRuns};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -97,8 +97,14 @@ fn next(
     let mut found = BTreeSet::new();
     // The last word is the value of a flag.
     if skip {
-        if before.last().is_some_and(|flag| flag == "--context") {
-            found = names(Names::Contexts);
+        match (command.name, before.last().map_or("", String::as_str)) {
+            (_, "--context") => found = names(Names::Contexts),
+            ("apply", "--restore-from")
+            | ("backup", "--to")
+            | ("backups" | "restore", "--target") => {
+                found = names(Names::BackupTargets);
+            }
+            _ => {}
         }
     } else if last.starts_with('-') {
         let own = command.flags.iter().filter(|flag| !flag.hidden).map(|flag| flag.long);
@@ -118,6 +124,7 @@ fn next(
             Some("RUN") => found = names(Names::Runs),
             Some("DEPLOYMENT") => found = names(Names::Deployments),
             Some("CONTEXT") => found = names(Names::Contexts),
+            Some("BACKUP_TARGET") => found = names(Names::BackupTargets),
             Some("SHELL") => found.extend(["bash", "zsh", "fish"].map(str::to_owned)),
             _ => {}
         }
@@ -149,6 +156,7 @@ enum Names {
     Services,
     Schedules,
     Runs,
+    BackupTargets,
 }
 
 /// Applies the access flags among `words`, so that names come from the command's own cluster.
@@ -178,6 +186,10 @@ fn names(globals: &Globals, kind: Names) -> BTreeSet<String> {
     if kind == Names::Runs {
         let runs = client.call_within(LIMIT, ListRuns { query: Default::default() });
         return runs.into_iter().flatten().map(|run| run.run).collect();
+    }
+    if kind == Names::BackupTargets {
+        let targets = client.call_within(LIMIT, ListBackupTargets {});
+        return targets.into_iter().flatten().map(|target| target.name).collect();
     }
     let call = GetStatus { query: Default::default() };
     let Some(view) = client.call_within(LIMIT, call) else { return BTreeSet::new() };
@@ -220,6 +232,7 @@ mod tests {
                 Names::Services => &["shop/web"],
                 Names::Schedules => &["shop/web/clean"],
                 Names::Runs => &["shop-web.run7"],
+                Names::BackupTargets => &["offsite"],
             };
             all.iter().map(|name| (*name).to_owned()).collect()
         };
@@ -246,6 +259,9 @@ mod tests {
             ("run --rm -u app ", &["shop/web"]),
             ("cron run sh", &["shop/web/clean"]),
             ("job cancel ", &["shop-web.run7"]),
+            ("volume backup ", &["shop/web"]),
+            ("volume backups shop/web --target ", &["offsite"]),
+            ("volume target rm o", &["offsite"]),
             ("completion z", &["zsh"]),
         ] {
             assert_eq!(offered(typed), words, "{typed}");

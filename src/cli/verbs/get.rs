@@ -134,10 +134,14 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
         .column("NODE", |it| &it.host)
         .column("DRIVER", |it| &it.driver)
         .column("IN_USE", |it| it.in_use_by.join(", "))
+        .column("COPY", |it| it.copy)
+        .column("ROLE", |it| &it.role)
+        .optional("DATA_AS_OF", |it| it.data_as_of.as_ref())
+        .optional("LAST_BACKUP", |it| it.last_backup.as_ref())
         .optional("NOTE", |it| {
             it.lost.then_some("node removed").or(it.adopted.then_some("adopted"))
         })
-        .spare(&["DRIVER"]);
+        .spare(&["DRIVER", "DATA_AS_OF", "DEPLOYMENT"]);
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
 }

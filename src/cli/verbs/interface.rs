@@ -99,6 +99,7 @@ fn json_fields_stay() {
     list_commands(&mut list);
     list_resources_and_hosts(&mut list);
     list_runs(&mut list);
+    list_volume_backups(&mut list);
     list_calls(&mut list);
     check("json.txt", list.lines);
 }
@@ -205,6 +206,7 @@ fn list_resources_and_hosts(list: &mut List) {
     }
     list.printed("context ls", Fill::make::<Vec<context::ContextView>>);
     list.printed("backup", Fill::make::<super::backup::Written>);
+    list.read("backup --to", Fill::make::<UploadedBackupView>);
     list.printed("restore", Fill::make::<jaco_backup::Report>);
     list.read("cluster recover", Fill::make::<RecoveryView>);
     list.read("cluster resume", Fill::make::<ResumedView>);
@@ -233,6 +235,22 @@ fn list_runs(list: &mut List) {
     }
 }
 
+fn list_volume_backups(list: &mut List) {
+    list.read("volume target add", Fill::make::<AddedTargetView>);
+    list.read("volume target ls", Fill::make::<Vec<TargetView>>);
+    list.read("volume target rm", Fill::make::<RemovedView>);
+    list.read("volume backup", Fill::make::<OperationView>);
+    list.read("volume backup --acknowledge", Fill::make::<AcknowledgedView>);
+    list.read("volume backups", Fill::make::<VolumeBackupsView>);
+    list.read("volume restore", Fill::make::<OperationView>);
+    list.printed("volume restore --output", Fill::make::<super::volume::export::Exported>);
+    list.read("POST /v1/backup-targets body", Fill::make::<AddTargetRequest>);
+    list.read("POST /v1/deployments/{name}/backups body", Fill::make::<GroupRequest>);
+    list.read("GET /v1/deployments/{name}/backups/export", Fill::make::<ExportView>);
+    list.read("POST /v1/deployments/{name}/restores body", Fill::make::<RestoreRequest>);
+    list.read("POST /v1/deployments/{name}/restores/plan", Fill::make::<RestorePlanView>);
+}
+
 /// Lists request bodies, and responses that no command prints unchanged.
 fn list_calls(list: &mut List) {
     list.read("POST /v1/images/prune body", Fill::make::<PruneRequest>);
@@ -251,6 +269,7 @@ fn list_calls(list: &mut List) {
     list.read("POST /v1/volumes/{name}/adopt body", Fill::make::<AdoptVolumeRequest>);
     list.read("POST /v1/cluster/keys/reset body", Fill::make::<ResetKeysRequest>);
     list.read("POST /v1/backup body", Fill::make::<BackupRequest>);
+    list.read("POST /v1/backup/upload body", Fill::make::<UploadBackupRequest>);
     list.read("POST /v1/backup", Fill::make::<BackupView>);
     list.read("POST /v1/cluster/recover body", Fill::make::<RecoverRequest>);
     list.read("POST /v1/restart body", Fill::make::<RestartRequest>);

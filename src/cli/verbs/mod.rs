@@ -45,7 +45,7 @@ mod token;
 mod ui;
 mod validate;
 mod version;
-mod volume;
+pub(crate) mod volume;
 mod wait;
 mod whoami;
 mod why;

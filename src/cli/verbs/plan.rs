@@ -103,7 +103,17 @@ fn request_plan(
 fn text(plan: &PlanView) -> String {
     list("Schedules", plan.schedules.iter().map(next_times))
         + &list("Routes", plan.routes.iter().map(route_line))
+        + &without_backup(&plan.without_backup)
         + &replica_changes(plan)
+}
+
+/// Names the data groups without a backup in one line.
+fn without_backup(groups: &[Vec<String>]) -> String {
+    if groups.is_empty() {
+        return String::new();
+    }
+    let names = Vec::from_iter(groups.iter().map(|services| services.join("+"))).join(", ");
+    format!("Data without a backup: {names} (see x-jaco.backup)\n")
 }
 
 fn route_line(RouteChange { action, domain, path, guards }: &RouteChange) -> String {
@@ -202,6 +212,15 @@ fn downtime(seconds: Option<f64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_without_a_backup_takes_one_line() {
+        let groups = vec![vec!["db".to_owned()], vec!["web".to_owned(), "worker".to_owned()]];
+        let plan = PlanView { without_backup: groups, ..PlanView::default() };
+        let line = "Data without a backup: db, web+worker (see x-jaco.backup)";
+        assert_eq!(text(&plan), format!("{line}\nNo changes\n"));
+        assert_eq!(text(&PlanView::default()), "No changes\n");
+    }
 
     #[test]
     fn a_schedule_shows_its_next_times_unless_it_is_paused() {

@@ -76,7 +76,7 @@ fn table(rows: &[ReplicaStats], width: Option<usize>) -> String {
 }
 
 /// Formats bytes in at most four characters, with the binary units of compose files: `512M`.
-fn size(bytes: u64) -> String {
+pub(super) fn size(bytes: u64) -> String {
     let (mut value, mut units) = (bytes as f64, "BKMGTPE");
     while value >= 999.5 {
         (value, units) = (value / 1_024.0, &units[1..]);

@@ -1,15 +1,23 @@
-//! `jaco volume`: lists, adopts and removes named volumes.
+//! `jaco volume`: lists, adopts and removes named volumes, and backs them up.
+
+mod backup;
+pub(super) mod export;
+mod group;
+pub(crate) mod login;
+mod restore;
+mod target;
 
 use crate::client::Client;
 use crate::output::show;
 use crate::prompt::confirm_removal;
+use crate::reconnect::or_too_old;
 use crate::verbs::get;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{AdoptVolume, RemoveVolume, VolumeQuery};
 use jaco_model::view::{AdoptVolumeRequest, RemovedVolumeView};
 
-/// list named volumes, adopt those of removed nodes, and remove unused ones
+/// list, back up, restore, adopt and remove volumes
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "volume")]
 pub(crate) struct Volume {
@@ -23,6 +31,10 @@ enum Verb {
     Ls(Ls),
     Adopt(Adopt),
     Rm(Rm),
+    Target(target::Target),
+    Backup(backup::Backup),
+    Backups(backup::Backups),
+    Restore(restore::Restore),
 }
 
 /// list volumes and the nodes that hold them
@@ -55,14 +67,22 @@ struct Rm {
     /// the node to remove it from, if several nodes have this volume
     #[argh(option)]
     node: Option<String>,
+    /// remove only the retired copy with this number, which a restore has replaced
+    #[argh(option, arg_name = "N")]
+    copy: Option<u32>,
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Volume) -> Outcome {
-    match &verb.verb {
+    let outcome = match &verb.verb {
         Verb::Ls(Ls {}) => get::volumes(globals, client),
         Verb::Adopt(verb) => adopt(globals, client, verb),
         Verb::Rm(verb) => remove(globals, client, verb),
-    }
+        Verb::Target(verb) => target::run(globals, client, verb),
+        Verb::Backup(verb) => backup::run(globals, client, verb),
+        Verb::Backups(verb) => backup::list(globals, client, verb),
+        Verb::Restore(verb) => restore::run(globals, client, verb),
+    };
+    outcome.map_err(|failure| or_too_old(client, "back up volumes", failure))
 }
 
 fn adopt(globals: &Globals, client: &Client, verb: &Adopt) -> Outcome {
@@ -73,11 +93,12 @@ fn adopt(globals: &Globals, client: &Client, verb: &Adopt) -> Outcome {
 }
 
 fn remove(globals: &Globals, client: &Client, verb: &Rm) -> Outcome {
-    confirm_removal(globals, "volume rm", &format!("the data in {}", verb.name))?;
-    let query = VolumeQuery { node: verb.node.clone() };
+    let copy = verb.copy.map(|number| format!("copy {number} of ")).unwrap_or_default();
+    confirm_removal(globals, "volume rm", &format!("the data in {copy}{}", verb.name))?;
+    let query = VolumeQuery { node: verb.node.clone(), copy: verb.copy };
     let removed = client.call(RemoveVolume { name: verb.name.clone(), query })?;
-    let RemovedVolumeView { name, host, data_kept } = &removed;
+    let RemovedVolumeView { name, host, data_kept, .. } = &removed;
     let note = if *data_kept { " from the cluster; its data stays on that host" } else { "" };
-    show(globals, &removed, || format!("Removed volume {name} of {host}{note}\n"));
+    show(globals, &removed, || format!("Removed {copy}volume {name} of {host}{note}\n"));
     Ok(())
 }

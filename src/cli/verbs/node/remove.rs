@@ -2,7 +2,7 @@
 
 use super::list::members;
 use crate::client::Client;
-use crate::output::show;
+use crate::output::{list, show};
 use crate::prompt::ask_to_remove;
 use crate::time::parse_duration_flag;
 use crate::{Globals, Outcome};
@@ -64,6 +64,7 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
         }
     }
     let done = if response.removed { "Removed" } else { "Removing" };
-    show(globals, &response, || format!("{done} node {host}\n"));
+    let copies = list("Retired copies of volumes that stay on it", &response.abandoned_copies);
+    show(globals, &response, || format!("{done} node {host}\n{copies}"));
     Ok(())
 }

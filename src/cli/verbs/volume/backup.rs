@@ -1,0 +1,110 @@
+//! `jaco volume backup` and `jaco volume backups`.
+
+use super::group::{Group, await_success, show_canceled};
+use crate::client::Client;
+use crate::output::{Table, notice, short_id, show};
+use crate::verbs::apply::print_warning;
+use crate::verbs::stats::size;
+use crate::{Failure, Globals, Outcome, operations};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::{
+    AcknowledgeBackups, BackUpVolumes, BackupsQuery, CancelVolumeBackup, ListVolumeBackups,
+};
+use jaco_model::view::{AcknowledgedView, OperationView};
+
+/// back up the volumes of a service now
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "backup")]
+pub(super) struct Backup {
+    /// service or deployment/service; any of those that share the data
+    #[argh(positional, arg_name = "SERVICE")]
+    service: String,
+    /// the replica, if each has data of its own: its index, or the node of a global service
+    #[argh(option, arg_name = "N")]
+    replica: Option<String>,
+    /// return once the backup has begun
+    #[argh(switch, short = 'd')]
+    detach: bool,
+    /// end the backup that is in progress instead
+    #[argh(switch)]
+    cancel: bool,
+    /// accept that the backups have shrunk instead, so that old ones are forgotten again
+    #[argh(switch)]
+    acknowledge: bool,
+}
+
+/// list the backups of a service's volumes, oldest first
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "backups")]
+pub(super) struct Backups {
+    /// service or deployment/service; with --target, it need not be deployed
+    #[argh(positional, arg_name = "SERVICE")]
+    service: String,
+    /// the replica, if each has data of its own: its index, or the node of a global service
+    #[argh(option, arg_name = "N")]
+    replica: Option<String>,
+    /// read this target instead of the one in the service's `backup.to`
+    #[argh(option)]
+    target: Option<String>,
+}
+
+pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome {
+    let (name, body) =
+        Group::parse(globals, &verb.service, verb.replica.as_deref())?.into_request();
+    match (verb.cancel, verb.acknowledge) {
+        (true, true) => {
+            return Err(Failure::usage("--cancel and --acknowledge exclude each other"));
+        }
+        (true, false) => show_canceled(globals, &client.call(CancelVolumeBackup { name, body })?),
+        (false, true) => {
+            let view = client.call(AcknowledgeBackups { name, body })?;
+            show(globals, &view, || acknowledged(&view));
+        }
+        (false, false) => {
+            let mut operation = client.call(BackUpVolumes { name, body })?;
+            operation.warnings.iter().for_each(|warning| print_warning(globals, warning));
+            if !verb.detach {
+                await_success(globals, client, &mut operation)?;
+            }
+            show(globals, &operation, || result(&operation) + "\n");
+        }
+    }
+    Ok(())
+}
+
+fn acknowledged(AcknowledgedView { group, shrank_from }: &AcknowledgedView) -> String {
+    match shrank_from.map(size) {
+        Some(before) => format!("Accepted that the backups of {group} have shrunk from {before}\n"),
+        None => format!("The backups of {group} have not shrunk\n"),
+    }
+}
+
+fn result(operation: &OperationView) -> String {
+    let OperationView { group, target, backup, .. } = operation;
+    let Some(backup) = backup else { return operations::headline(operation) };
+    let (name, whole, added) = (operations::name(backup), size(backup.size), size(backup.added));
+    let paused = backup.paused_ms.map(|ms| format!(", paused for {ms} ms")).unwrap_or_default();
+    format!("Backed up {group} to {target}: {name}, {whole}, {added} added{paused}")
+}
+
+pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcome {
+    let Group { deployment, service, replica } =
+        Group::parse(globals, &verb.service, verb.replica.as_deref())?;
+    let query = BackupsQuery { service, replica, target: verb.target.clone() };
+    let view = client.call(ListVolumeBackups { name: deployment, query })?;
+    let table = Table::of(&view.backups)
+        .column("ID", |it| short_id(globals, &it.id))
+        .column("TIME", |it| &it.time)
+        .column("SIZE", |it| size(it.size))
+        .column("ADDED", |it| size(it.added))
+        .column("CAPTURE", |it| &it.capture)
+        .column("REVISION", |it| it.revision)
+        .column("VERIFIED", |it| if it.verified { "yes" } else { "no" });
+    show(globals, &view, || {
+        if view.backups.is_empty() {
+            notice(globals, &format!("{} has no backup of {}", view.target, view.group));
+        }
+        table.fit(globals.width())
+    });
+    Ok(())
+}

@@ -1,0 +1,62 @@
+//! `jaco volume restore --output`: downloads a backup of volumes into a file.
+
+use crate::client::Client;
+use crate::output::{OutputFile, notice, show};
+use crate::verbs::file_fault;
+use crate::{Failure, Globals, Outcome, operations};
+use jaco_endpoints::{ExportQuery, ExportVolumeBackup};
+use jaco_model::view::{ExportView, VolumeBackupView};
+use jaco_model::{ErrorCode, Fault};
+use serde::Serialize;
+use std::io::Write;
+
+/// JSON output of `volume restore --output`.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(serde::Deserialize))]
+pub(in crate::verbs) struct Exported {
+    file: String,
+    bytes: u64,
+    group: String,
+    target: String,
+    backup: VolumeBackupView,
+    dump: bool,
+}
+
+pub(super) fn write(
+    globals: &Globals,
+    client: &Client,
+    deployment: String,
+    query: ExportQuery,
+    file: &str,
+) -> Outcome {
+    let failed = |error| file_fault(file, &error);
+    let (mut output, mut bytes) = (OutputFile::open(file).map_err(failed)?, 0);
+    let download = client.download(ExportVolumeBackup { name: deployment, query }, |part| {
+        bytes += part.len() as u64;
+        Ok(output.file.write_all(part).map_err(failed)?)
+    });
+    let interrupted = Failure::Silent(ErrorCode::Canceled.exit_code());
+    let view = client.until_interrupted(download).ok_or(interrupted)?;
+    let ExportView { group, target, backup, dump } = view.map_err(|it| explain_cut(it, bytes))?;
+    output.finish().map_err(failed)?;
+    let form = if dump { "the dump" } else { "a tar" };
+    let line = format!("Wrote {form} of {group}, {}, {bytes} bytes", operations::name(&backup));
+    if file == "-" {
+        notice(globals, &format!("{line}, to standard output"));
+    } else {
+        let exported = Exported { file: file.to_owned(), bytes, group, target, backup, dump };
+        show(globals, &exported, || format!("{line}, to {file}\n"));
+    }
+    Ok(())
+}
+
+/// A daemon that cannot read the rest of a backup can only close the connection.
+fn explain_cut(failure: Failure, bytes: u64) -> Failure {
+    let Some(cause) = failure.fault().filter(|it| bytes > 0 && it.code == ErrorCode::Unreachable)
+    else {
+        return failure;
+    };
+    let message = format!("the export was cut after {bytes} bytes, which are of no use");
+    let fault = Fault::new(ErrorCode::RestoreFailed, message).with("cause", &cause.message);
+    fault.with("hint", "if the connection was sound, the daemon's log has the reason").into()
+}

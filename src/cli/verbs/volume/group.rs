@@ -1,0 +1,92 @@
+//! The data group that the verbs for backups and restores act on.
+
+use crate::client::Client;
+use crate::output::show;
+use crate::verbs::apply::print_warning;
+use crate::{Failure, Format, Globals, Outcome, operations, project};
+use jaco_model::view::{GroupRequest, OperationView};
+
+/// A data group as the user has named it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Group {
+    pub(super) deployment: String,
+    pub(super) service: String,
+    pub(super) replica: Option<String>,
+}
+
+impl Group {
+    /// Parses `[deployment/]service[@replica]`. The deployment defaults to the project.
+    pub(super) fn parse(
+        globals: &Globals,
+        word: &str,
+        replica: Option<&str>,
+    ) -> Result<Group, Failure> {
+        let (name, replica) = match (word.split_once('@'), replica) {
+            (Some(_), Some(_)) => {
+                return Err(Failure::usage(format!("{word} names a replica, so omit --replica")));
+            }
+            (Some((name, replica)), None) => (name, Some(replica)),
+            (None, replica) => (word, replica),
+        };
+        let (deployment, service) = match name.split_once('/') {
+            Some((deployment, service)) => (Some(deployment), service),
+            None => (None, name),
+        };
+        if deployment == Some("") || service.is_empty() {
+            return Err(Failure::usage(format!("{word} is not SERVICE or DEPLOYMENT/SERVICE")));
+        }
+        let deployment = project::deployment(globals, deployment)?;
+        Ok(Group { deployment, service: service.to_owned(), replica: replica.map(str::to_owned) })
+    }
+
+    /// Returns the path parameter and the body of a call.
+    pub(super) fn into_request(self) -> (String, GroupRequest) {
+        (self.deployment, GroupRequest { service: self.service, replica: self.replica })
+    }
+}
+
+/// Waits for the end of an operation, prints its new warnings, and fails unless it has succeeded.
+pub(super) fn await_success(
+    globals: &Globals,
+    client: &Client,
+    operation: &mut OperationView,
+) -> Outcome {
+    let printed = operation.warnings.len();
+    operations::follow(globals, client, operation)?;
+    operation.warnings[printed..].iter().for_each(|warning| print_warning(globals, warning));
+    let Some(fault) = operations::fault(operation) else { return Ok(()) };
+    if globals.output != Format::Table {
+        show(globals, operation, String::new);
+    }
+    Err(fault.into())
+}
+
+/// Prints the response to `--cancel`.
+pub(super) fn show_canceled(globals: &Globals, operation: &OperationView) {
+    operation.warnings.iter().for_each(|warning| print_warning(globals, warning));
+    show(globals, operation, || {
+        format!("Canceled the {} of {}\n", operation.kind, operation.group)
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_named_as_messages_print_it() {
+        let mut globals = Globals::from_environment().unwrap();
+        globals.project.name = Some("here".to_owned());
+        let parse = |word, replica| {
+            let Group { deployment, service, replica } =
+                Group::parse(&globals, word, replica).ok()?;
+            Some(format!("{deployment} {service} {}", replica.unwrap_or_default()))
+        };
+        assert_eq!(parse("shop/db", None).unwrap(), "shop db ");
+        assert_eq!(parse("db", Some("2")).unwrap(), "here db 2");
+        assert_eq!(parse("shop/db@1", None).unwrap(), "shop db 1");
+        for (word, replica) in [("shop/db@1", Some("2")), ("shop/", None), ("/db", None)] {
+            assert_eq!(parse(word, replica), None, "{word}");
+        }
+    }
+}

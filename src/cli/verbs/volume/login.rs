@@ -1,0 +1,130 @@
+//! Reads the secrets of a backup target from files and the environment. They are never arguments,
+//! which every user of the machine can see.
+
+use crate::Failure;
+use crate::verbs::file_fault;
+use jaco_model::spec::SecretText;
+use jaco_model::view::TargetLogin;
+use std::fs::File;
+use std::io::Read;
+
+const ACCESS_KEY: &str = "AWS_ACCESS_KEY_ID";
+const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+
+/// A larger file was named by mistake.
+const FILE_MAX_BYTES: u64 = 64 << 10;
+
+/// The flags that say how to log in to a target's server.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LoginFlags<'a> {
+    /// `--identity`
+    pub(crate) identity: Option<&'a str>,
+    /// `--ssh-password-file`
+    pub(crate) ssh_password_file: Option<&'a str>,
+}
+
+impl LoginFlags<'_> {
+    /// Returns the login that the kind of `url` needs.
+    pub(crate) fn read(self, url: &str) -> Result<TargetLogin, Failure> {
+        self.read_with(url, |name| std::env::var(name).ok())
+    }
+
+    fn read_with(
+        self,
+        url: &str,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<TargetLogin, Failure> {
+        let scheme = url.split_once("://").map(|(scheme, _)| scheme);
+        match (scheme, self.identity, self.ssh_password_file) {
+            (Some("sftp"), Some(path), None) => Ok(TargetLogin::SshKey(read_file(path)?)),
+            (Some("sftp"), None, Some(path)) => Ok(TargetLogin::SshPassword(read_password(path)?)),
+            (Some("sftp"), ..) => Err(Failure::usage(
+                "an sftp:// target needs either --identity FILE or --ssh-password-file FILE",
+            )),
+            (Some("s3"), None, None) => s3_login(variable),
+            (_, None, None) => Ok(TargetLogin::None),
+            _ => Err(Failure::usage("--identity and --ssh-password-file are for sftp:// targets")),
+        }
+    }
+}
+
+fn s3_login(variable: impl Fn(&str) -> Option<String>) -> Result<TargetLogin, Failure> {
+    let [access_key, secret_key, session] = [ACCESS_KEY, SECRET_KEY, "AWS_SESSION_TOKEN"]
+        .map(|it| variable(it).filter(|it| !it.is_empty()));
+    let (Some(access_key), Some(secret_key)) = (access_key, secret_key) else {
+        return Err(Failure::usage(format!(
+            "an s3:// target needs {ACCESS_KEY} and {SECRET_KEY} in the environment; sudo passes \
+             them on with --preserve-env"
+        )));
+    };
+    if session.is_some() {
+        return Err(Failure::usage(
+            "AWS_SESSION_TOKEN is set, and such credentials expire; use an access key that lasts",
+        ));
+    }
+    Ok(TargetLogin::S3 { access_key, secret_key: SecretText::new(secret_key) })
+}
+
+/// Reads a password from a file, or for `-` from standard input. As restic does, it omits the white
+/// space around it.
+pub(crate) fn read_password(path: &str) -> Result<SecretText, Failure> {
+    Ok(SecretText::new(read_file(path)?.reveal().trim()))
+}
+
+fn read_file(path: &str) -> Result<SecretText, Failure> {
+    let mut text = String::new();
+    let mut read =
+        |source: &mut dyn Read| source.take(FILE_MAX_BYTES + 1).read_to_string(&mut text);
+    let size = match path {
+        "-" => read(&mut std::io::stdin()),
+        _ => File::open(path).and_then(|mut file| read(&mut file)),
+    };
+    if size.map_err(|error| file_fault(path, &error))? as u64 > FILE_MAX_BYTES {
+        return Err(Failure::usage(format!("{path} is too large for a password or key")));
+    }
+    if text.trim().is_empty() {
+        return Err(Failure::usage(format!("{path} is empty")));
+    }
+    Ok(SecretText::new(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal<T: std::fmt::Debug>(outcome: Result<T, Failure>) -> String {
+        outcome.unwrap_err().fault().unwrap().message.clone()
+    }
+
+    #[test]
+    fn s3_takes_lasting_keys_from_the_environment() {
+        let read = |set: &[&str]| {
+            let variable = |name: &str| set.contains(&name).then(|| name.to_lowercase());
+            LoginFlags::default().read_with("s3://bucket", variable)
+        };
+        let secret_key = SecretText::new("aws_secret_access_key");
+        let wanted = TargetLogin::S3 { access_key: "aws_access_key_id".into(), secret_key };
+        assert_eq!(read(&[ACCESS_KEY, SECRET_KEY]).unwrap(), wanted);
+        assert!(refusal(read(&[ACCESS_KEY])).contains(SECRET_KEY));
+        assert!(refusal(read(&[ACCESS_KEY, SECRET_KEY, "AWS_SESSION_TOKEN"])).contains("expire"));
+    }
+
+    #[test]
+    fn sftp_takes_one_file_and_other_targets_none() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().to_str();
+        let read = |url, identity, ssh_password_file| {
+            LoginFlags { identity, ssh_password_file }.read_with(url, |_| None)
+        };
+        let sftp = "sftp://anna@store/backups";
+        assert!(refusal(read(sftp, path, None)).ends_with("is empty"));
+        std::fs::write(&file, "two words\n").unwrap();
+        let (key, password) = (SecretText::new("two words\n"), SecretText::new("two words"));
+        assert_eq!(read(sftp, path, None).unwrap(), TargetLogin::SshKey(key));
+        assert_eq!(read(sftp, None, path).unwrap(), TargetLogin::SshPassword(password));
+        assert!(refusal(read(sftp, None, None)).contains("either"));
+        assert!(refusal(read(sftp, path, path)).contains("either"));
+        assert_eq!(read("dir://node-1/backups", None, None).unwrap(), TargetLogin::None);
+        assert!(refusal(read("dir://node-1/backups", path, None)).contains("for sftp://"));
+    }
+}
