@@ -29,6 +29,8 @@ pub struct Runbook {
     directory: TempDir,
     /// The working directory on the hosts; by default `directory`, which they share.
     project: String,
+    /// The value of the word `URL`.
+    url: String,
 }
 
 impl Runbook {
@@ -42,7 +44,12 @@ impl Runbook {
             fs::write(&path, format!("#!/bin/sh\n{script}\n"))?;
             fs::set_permissions(path, fs::Permissions::from_mode(0o755))?;
         }
-        Ok(Runbook { directory, project: ".".to_owned() })
+        Ok(Runbook { directory, project: ".".to_owned(), url: String::new() })
+    }
+
+    /// Returns an operator whose backup target is at `url`.
+    pub fn with_target(url: &str) -> Result<Runbook> {
+        Ok(Runbook { url: format!("'{url}'"), ..Runbook::new()? })
     }
 
     /// Returns an operator who has `docker compose`, and works in each host's own `project`.
@@ -86,8 +93,8 @@ impl Runbook {
                     "sudo systemctl stop jaco" => c.node_mut(node).daemon().stop()?,
                     "sudo systemctl start jaco" => c.node_mut(node).daemon().start_again()?,
                     _ => {
-                        let Run { stdout, stderr, .. } =
-                            self.shell(c, node, &fill(line, &output))?.exits(0)?;
+                        let line = fill(&line.replace("URL", &self.url), &output);
+                        let Run { stdout, stderr, .. } = self.shell(c, node, &line)?.exits(0)?;
                         output += &(stdout + &stderr);
                     }
                 }

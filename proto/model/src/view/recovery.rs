@@ -58,7 +58,7 @@ pub struct UploadBackupRequest {
 /// A backup of the cluster that is whole in a target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UploadedBackupView {
-    /// Its directory below `_cluster` in the target.
+    /// The name of its files in `_cluster` of the target.
     pub name: String,
     pub bytes: u64,
     pub backup: BackupView,

@@ -1,0 +1,37 @@
+//! Backups and restores of volumes: PostgreSQL by the manual, and a service on bad days.
+
+mod bad_days;
+mod database;
+mod pauses;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use jaco_it::{Node, list};
+use jaco_lab::until;
+use serde_json::Value;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns the backups of a data group as its target has them, oldest first.
+fn backups(node: &Node, group: &str) -> Result<Vec<Value>> {
+    Ok(list(&node.ok(&["volume", "backups", group])?["backups"])?.to_vec())
+}
+
+/// Starts a backup, and returns the id of its operation.
+fn begin_backup(node: &Node, group: &str) -> Result<u64> {
+    node.ok(&["volume", "backup", "--detach", group])?["id"].as_u64().context("no id")
+}
+
+/// Waits until an operation has ended, and returns it.
+fn ended(node: &Node, id: u64) -> Result<Value> {
+    until("the end of the operation", TIMEOUT, || {
+        Ok(node.api().get(&format!("/v1/operations/{id}")).ok().filter(|it| it["ended"] == true))
+    })
+}
+
+fn backup_fails(node: &Node, group: &str, code: &str) -> Result<()> {
+    let error = node.json(&["volume", "backup", group])?.exits(1)?.error()?;
+    ensure!(error["code"] == code, "no {code}: {error:#}");
+    Ok(())
+}
