@@ -23,7 +23,7 @@ impl Worker {
         &self,
         work: impl Future<Output = Result<T, Fault>> + Send + 'static,
     ) -> Result<T, Fault> {
-        self.spawn(work).await?.await
+        self.start_task(work).await?.await
     }
 
     /// Returns the items that `produce` sends, and then its error. It starts at the first read.
@@ -35,7 +35,7 @@ impl Worker {
         let (sender, items) = mpsc::channel(QUEUED_ITEMS);
         let (worker, work) = (self.clone(), produce(sender));
         let started = async move {
-            let ended = worker.spawn(work).await?;
+            let ended = worker.start_task(work).await?;
             Ok::<_, Fault>(stream::try_unfold((items, ended), |(mut items, ended)| async move {
                 match items.recv().await {
                     Some(item) => Ok(Some((item, (items, ended)))),
@@ -46,7 +46,7 @@ impl Worker {
         stream::once(started).try_flatten().boxed()
     }
 
-    async fn spawn<T: Send + 'static>(
+    async fn start_task<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, Fault>> + Send + 'static,
     ) -> Result<BoxFuture<'static, Result<T, Fault>>, Fault> {

@@ -100,8 +100,8 @@ fn in_place(c: &mut Cluster, manual: &Runbook) -> Result<()> {
 /// Applies a recipe of the manual on top of the compose file, which replaces no container.
 fn apply_recipe(c: &mut Cluster, manual: &Runbook, name: &str) -> Result<()> {
     let before = servers(c, "shop");
-    fs::write(manual.dir().join("compose.override.yaml"), Runbook::file(PAGE, name)?)?;
-    manual.shell(c, 0, "jaco apply")?.exits(0)?;
+    fs::write(manual.dir().join(name), Runbook::file(PAGE, name)?)?;
+    manual.shell(c, 0, &format!("jaco apply -f compose.yaml -f {name}"))?.exits(0)?;
     ensure!(servers(c, "shop") == before, "{name} has replaced the container");
     Ok(())
 }
@@ -124,7 +124,6 @@ fn into_staging(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     apply_recipe(c, manual, "basebackup.yaml")?;
     let backup = c.node(0).ok(&["volume", "backup", "shop/db"])?["backup"].take();
     ensure!(backup["capture"] == "tar" && backup["paused_ms"].is_null(), "{backup:#}");
-    fs::remove_file(manual.dir().join("compose.override.yaml"))?;
     let staging = "jaco apply && jaco apply --name staging && \
                    jaco volume restore staging/db --from shop/db";
     manual.shell(c, 0, staging)?.exits(0)?;
