@@ -47,7 +47,7 @@ const ENGINES: [&str; 6] = ["--package", "jaco-it", "--features", "engines", "--
 
 /// Cargo arguments for the backups of databases. With the whole workspace selected, the dependencies
 /// have the features with which they are already compiled.
-const POINTS: [&str; 5] = ["--workspace", "--features", "jaco-it/points", "--test", "points"];
+const POINTS: [&str; 3] = ["--workspace", "--test", "points"];
 
 /// Cargo arguments for the tests that need an S3 server, which their manifests leave out of other runs.
 /// A selection of packages would change the features of dependencies, and rebuild them.

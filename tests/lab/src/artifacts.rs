@@ -72,7 +72,10 @@ pub fn release_command(target: &str) -> Result<Command> {
 /// of `jaco` would enable different dependency features and compile many crates twice.
 pub fn build_jaco_and_tests(env: &[(&str, &Path)]) -> Result<PathBuf> {
     let mut command = build_command(Path::new(WORKSPACE));
-    run_build(command.args(["--workspace", "--tests", "--bins"]).envs(env.iter().copied()), "jaco")
+    command.args(["--workspace", "--tests", "--bins"]);
+    // Only flags of `cargo xtask test` run these, but each build must compile and lint them.
+    command.args(["--test=points", "--test=remote_targets", "--test=s3"]);
+    run_build(command.envs(env.iter().copied()), "jaco")
 }
 
 fn build_command(workspace: &Path) -> Command {
