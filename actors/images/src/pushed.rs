@@ -16,6 +16,7 @@ impl Images {
             while let Some(request) = requests.recv().await {
                 match request {
                     StoreRequest::Add(batch) => {
+                        // The store accepts no ids, so that a name always matches its bytes.
                         let chunks = batch.into_iter().map(|(_, chunk)| chunk).collect();
                         self.store.add_chunks(&owner, chunks).await.map_err(io::Error::other)?;
                     }

@@ -133,6 +133,7 @@ fn push_one(
         }
     }
     store(match own {
+        // A daemon without batches also rejects `Unnamed`.
         Some(image) if transfer::takes_batches(client)? => {
             let content = early.map_or_else(|| docker.upload(image), |it| it.upload(client))?;
             PushRequest::Unnamed { reference, content }

@@ -1,4 +1,6 @@
 //! The part of HTTP/1.1 that an engine's push needs. Each connection has one request.
+//!
+//! The ingress also decodes chunked bodies, but the client form must not link it (ADR 0047).
 
 use std::io::{self, BufRead, Read};
 use tokio::io::{AsyncRead, AsyncReadExt};
