@@ -24,6 +24,7 @@ impl Handle for ResetKeys {
         let prepare = async {
             store.reset_keys().await?;
             // Revisions keep naming their files and images, which the next apply stores again.
+            // Backup targets stay too, with their repositories, until they get their secrets again.
             let objects = state.objects.keys().cloned();
             let objects = objects.map(|key| ResourceChange::RemoveObject { key, force: true });
             let credentials =

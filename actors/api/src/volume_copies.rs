@@ -93,9 +93,21 @@ pub(crate) fn removal(
         },
         _ => fault,
     })?;
-    let VolumeView { name, host, lost, .. } = view;
+    let VolumeView { name, host, lost, location, .. } = view;
+    let data_kept = lost || name.starts_with('/') && location.is_none();
     let change = DataChange::RemoveCopy(CopyKey { name: name.clone(), node, number });
-    Ok((command(change), RemovedVolumeView { name, host, data_kept: lost, copy: Some(number) }))
+    Ok((command(change), RemovedVolumeView { name, host, data_kept, copy: Some(number) }))
+}
+
+/// Returns the number of a missing primary that no record of a volume stands for, as with an
+/// anonymous one. Its replica's error names only the volume.
+pub(crate) fn missing(state: &State, name: &str, host: Option<&str>) -> Option<u32> {
+    let copies = state.copies_named(name).filter(|it| state.is_copy_missing(it));
+    let mut keys = copies.map(|it| &it.key).filter(|CopyKey { name, node, .. }| {
+        !state.volumes.contains_key(&(name.clone(), node.clone()))
+            && host.is_none_or(|it| it == host_of(state, node))
+    });
+    keys.next().map(|it| it.number)
 }
 
 /// Returns the engine's names, or the paths, of the retired copies on a node.

@@ -28,7 +28,8 @@ impl Handle for RemoveVolume {
         let prepare = async {
             let state = api.state()?;
             let host = self.query.node.as_deref();
-            if let Some(number) = self.query.copy {
+            let missing = || volume_copies::missing(&state, &self.name, host);
+            if let Some(number) = self.query.copy.or_else(missing) {
                 return Ok(volume_copies::removal(&state, &self.name, number, host)?);
             }
             let (node, view) = select(all(&state), &self.name, host, "node")?;

@@ -5,11 +5,12 @@
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
 use bollard::models::MountPoint;
+use bollard::query_parameters::ListVolumesOptionsBuilder;
 use jaco_model::entity::{Marker, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault};
-use jaco_runtime_core::{EngineFault, copy_plan};
+use jaco_runtime_core::{EngineFault, Label, copy_plan};
 use jaco_state::State;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -31,11 +32,7 @@ impl Engine {
             return Err(failed("it would share the device of the volume in use").with("hint", hint));
         }
         match self.query_client().inspect_volume(&name).await {
-            Ok(_) => {
-                let hint =
-                    format!("if its data is not needed, run `docker volume rm {name}` there");
-                Err(failed("it exists on its node").with("hint", hint))
-            }
+            Ok(_) => Err(failed("it exists on its node")),
             Err(error) if is_not_found(&error) => {
                 self.create_volume(&plan).await.map_err(|it| failed(&it.reason))
             }
@@ -43,8 +40,23 @@ impl Engine {
         }
     }
 
-    /// Fails if one of the volumes has a marker that is not `primary`.
+    /// Fails if one of the volumes has a marker that is not `primary`, or a copy that has taken its
+    /// place. A new cluster, or one from an old backup, has no record of that copy.
     pub async fn require_primaries(&self, names: BTreeSet<String>) -> Result<(), EngineFault> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        let filters =
+            HashMap::from([("driver", vec!["local"]), ("label", vec![Label::CopyOf.key()])]);
+        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
+        let listed = self.query_client().list_volumes(Some(options)).await;
+        for copy in listed.map_err(|it| fault("list volumes", &it))?.volumes.unwrap_or_default() {
+            if let Some(name) =
+                copy.labels.get(Label::CopyOf.key()).filter(|it| names.contains(*it))
+            {
+                require_not_replaced(name, &copy.name, &copy.mountpoint).await?;
+            }
+        }
         for name in &names {
             match self.query_client().inspect_volume(name).await {
                 Ok(found) => require_primary(name, &found.mountpoint).await?,
@@ -66,11 +78,23 @@ pub(crate) async fn require_primary_mounts(mounts: &[MountPoint]) -> Result<(), 
     Ok(())
 }
 
+async fn require_not_replaced(name: &str, copy: &str, directory: &str) -> Result<(), EngineFault> {
+    if marked_role(directory).await != Ok(Some(Role::Primary)) {
+        return Ok(());
+    }
+    let reason = format!(
+        "a restore that this cluster has no record of has replaced volume {name} by {copy}; to go \
+         on with that data, give the volume `name: {copy}`; `docker volume rm {copy}` gives it up"
+    );
+    Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true })
+}
+
 async fn require_primary(name: &str, directory: &str) -> Result<(), EngineFault> {
     let reason = match marked_role(directory).await {
         Ok(None | Some(Role::Primary)) => return Ok(()),
         Ok(Some(role)) => format!(
-            "volume {name} is marked as a {} copy, so it does not have the current data",
+            "volume {name} is marked as a {} copy, so it does not have the current data; \
+             `docker volume rm {name}` gives it up",
             role.as_str()
         ),
         Err(error) => format!("cannot read the role of volume {name}: {error}"),
@@ -113,6 +137,8 @@ mod tests {
             ("", Some("cannot read the role")),
         ] {
             std::fs::write(volume.path().join(Marker::FILE), marker).unwrap();
+            let successor = require_not_replaced("db", "db.c1", &data).await;
+            assert_eq!(successor.is_err(), refusal.is_none(), "{marker}");
             match (require_primary("db", &data).await, refusal) {
                 (Ok(()), None) => {}
                 (Err(fault), Some(text)) => assert!(fault.reason.contains(text), "{fault:?}"),

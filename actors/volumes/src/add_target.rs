@@ -31,7 +31,7 @@ impl ProbeTarget {
     pub(crate) async fn serve(self, volumes: Volumes) -> Result<(), Fault> {
         let (worker, target) = (volumes.worker.clone(), self.target);
         let probed = worker.run(async move {
-            let Secrets { login, .. } = volumes.secrets(&target.secret).await?;
+            let Secrets { login, .. } = volumes.secrets(&target).await?;
             let (store, _) =
                 volumes.connect(&target.url, &login, target.host_key.as_deref()).await?;
             try_out(&*store, &target).await
@@ -108,9 +108,9 @@ impl Volumes {
         old: Option<&BackupTarget>,
     ) -> Result<(Secrets, bool), Fault> {
         let kept = match old {
-            Some(old) if request.password.is_none() => Some(self.secrets(&old.secret).await?),
+            Some(old) if request.password.is_none() => Some(self.secrets(old).await?),
             // The request may be the repair of secrets that are lost.
-            Some(old) if request.login == Login::None => self.secrets(&old.secret).await.ok(),
+            Some(old) if request.login == Login::None => self.secrets(old).await.ok(),
             _ => None,
         };
         let (kept_password, kept_login) = kept.map(|it| (it.password, it.login)).unzip();

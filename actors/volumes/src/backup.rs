@@ -7,7 +7,6 @@ mod session;
 pub(crate) use hooks::pay_owed_hooks;
 
 use crate::agent::{Agent, Mounts, unexpected};
-use crate::target;
 use crate::volumes::Volumes;
 use jaco_agent_protocol::{BackUpTask, Outcome, Task};
 use jaco_model::command::DataReport;
@@ -75,7 +74,7 @@ async fn back_up(
         contents: contents(&state, group, spec, parts.into_iter().map(|it| it.part).collect()),
         now,
         timezone: spec.timezone.clone(),
-        keep: retention(spec.keep, target::find(&state, &operation.target)?.prune, record),
+        keep: retention(spec.keep, state.find_target(&operation.target)?.prune, record),
         is_check_due: record.is_some_and(|it| is_check_due(it, now)),
     };
     let agent = Agent::start(volumes, mounts, Task::BackUp(task)).await?;

@@ -26,19 +26,32 @@ pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
     // The report of the primary starts the service, so it comes last.
     copies.sort_by_key(|it| it.role == Role::Primary);
     for copy in &copies {
-        match copy.role {
-            Role::Retired if needs_note(copy) => note_as_own(volumes, &copy.key).await?,
-            _ => volumes.own_copies.remove(&note_key(&copy.key)).await?,
-        }
+        volumes.own_copies.remove(&note_key(&copy.key)).await?;
     }
     match name.starts_with('/') {
         true => rename(volumes, &engine, name, primary, &copies).await?,
         false => write_markers(volumes, &engine, &copies).await?,
     }
     for copy in copies {
-        volumes.report(DataReport::Marked { copy: copy.key.clone(), role: copy.role }).await?;
+        // The switch retires whatever the node should have, which may have been deleted.
+        let is_gone = copy.role == Role::Retired && !exists(&engine, copy).await?;
+        let role = if is_gone { Role::Removing } else { copy.role };
+        volumes.report(DataReport::Marked { copy: copy.key.clone(), role }).await?;
     }
     Ok(())
+}
+
+/// Returns true if this node has a copy that is not the primary.
+async fn exists(engine: &Engine, copy: &VolumeCopy) -> Result<bool, Fault> {
+    if !copy.is_folder() {
+        return has_volume(engine, &copy.location()).await;
+    }
+    let path = Folder::find(engine, &copy.key.name).await?.numbered(copy.key.number);
+    Ok(look_up(engine, &path).await? != PathContent::Missing)
+}
+
+pub(crate) async fn has_volume(engine: &Engine, name: &str) -> Result<bool, Fault> {
+    Ok(engine.volume_layout(name).await.map_err(engine_fault)?.is_some())
 }
 
 /// Writes the markers of volumes. A missing one has none, and the runtime reports it.
@@ -67,6 +80,17 @@ async fn rename(
     unmarked: &[&VolumeCopy],
 ) -> Result<(), Fault> {
     let folder = Folder::find(engine, name).await?;
+    // Only the node that the data has moved to was checked before the switch.
+    if primary.is_none()
+        && let Some(point) = folder.mount_point().await
+    {
+        tracing::warn!(
+            path = name,
+            point,
+            "a replaced directory keeps its name because of a mount"
+        );
+        return Ok(());
+    }
     let mut present = BTreeSet::new();
     for number in unmarked.iter().map(|it| it.key.number) {
         if look_up(engine, &folder.numbered(number)).await? != PathContent::Missing {

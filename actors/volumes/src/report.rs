@@ -44,9 +44,8 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         DataReport::BackedUp { operation, .. } | DataReport::Failed { operation, .. } => {
             has_reached(operation, DataPhase::Switched)
         }
-        DataReport::Marked { copy, role } => state
-            .volume_copies
-            .get(copy)
-            .is_none_or(|it| it.role != *role || it.is_marked && *role != Role::Removing),
+        DataReport::Marked { copy, role } => state.volume_copies.get(copy).is_none_or(|it| {
+            it.is_marked || it.role != *role && (it.role, *role) != (Role::Retired, Role::Removing)
+        }),
     }
 }

@@ -7,10 +7,12 @@ use crate::copies::{self, Folder};
 use crate::volumes::{Volumes, engine_fault};
 use jaco_agent_protocol::{RestoreTask, Task};
 use jaco_model::command::DataReport;
-use jaco_model::entity::{DataOperation, DataPhase, Part, PartKind, RestoreWork, VolumeCopy};
+use jaco_model::entity::{
+    CopyKey, DataOperation, DataPhase, Part, PartKind, RestoreWork, VolumeCopy,
+};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
-use jaco_state::State;
+use jaco_state::{FREE_COPY_DETAIL, State};
 use std::path::PathBuf;
 
 /// Returns the report of copies that are whole and synced.
@@ -24,6 +26,7 @@ pub(crate) async fn fill(
     let (store, repository) =
         volumes.open_repository(&operation.target, &work.repository, false).await?;
     let (engine, state) = (volumes.engine().await?, volumes.state());
+    check_names(volumes, &engine, work).await?;
     let (mut mounts, mut places, mut copies) = (Mounts::default(), Vec::new(), Vec::new());
     for (saved, key) in &work.copies {
         let copy = state.volume_copies.get(key).ok_or_else(|| {
@@ -42,6 +45,28 @@ pub(crate) async fn fill(
     Ok(DataReport::Filled { operation: id, anonymous: replaced(&engine, &copies).await? })
 }
 
+/// Fails if a volume has the name of a new copy, and tells the next restore which number is free.
+/// An earlier cluster has left that volume, or a restore after the backup that this one is from.
+async fn check_names(volumes: &Volumes, engine: &Engine, work: &RestoreWork) -> Result<(), Fault> {
+    let (mut taken, mut free) = (None, 0);
+    for (_, key) in &work.copies {
+        let mut number = key.number;
+        while !key.name.starts_with('/')
+            && copies::has_volume(engine, &format!("{}.c{number}", key.name)).await?
+        {
+            taken.get_or_insert(key);
+            number += 1;
+        }
+        free = free.max(number);
+    }
+    let Some(CopyKey { name, number, .. }) = taken else { return Ok(()) };
+    let host = volumes.host();
+    let message =
+        format!("{host} has a volume {name}.c{number} that this cluster has no record of");
+    let fault = Fault::new(ErrorCode::RestoreFailed, message).with(FREE_COPY_DETAIL, free);
+    Err(fault.with("hint", "repeat the restore, which then fills a copy with another number"))
+}
+
 async fn prepare_volume(
     volumes: &Volumes,
     engine: &Engine,
@@ -50,13 +75,12 @@ async fn prepare_volume(
     mounts: &mut Mounts,
 ) -> Result<PathBuf, Fault> {
     let name = copy.location();
-    // A name that is taken fails the creation, and must not count as this node's own.
-    if engine.volume_layout(&name).await.map_err(engine_fault)?.is_none() {
-        copies::note_as_own(volumes, &copy.key).await?;
-    }
+    copies::note_as_own(volumes, &copy.key).await?;
     engine.create_copy(state, copy).await?;
     Ok(match engine.volume_layout(&name).await.map_err(engine_fault)? {
         Some(VolumeLayout::Below(above)) => {
+            // Only this mount keeps `docker volume prune` from deleting files under the agent.
+            mounts.readable(AgentSource::Volume(name));
             mounts.writable(AgentSource::Path(above)).join(VolumeLayout::FILES)
         }
         _ => mounts.writable(AgentSource::Volume(name)),
@@ -80,9 +104,7 @@ async fn prepare_folder(
 async fn replaced(engine: &Engine, copies: &[&VolumeCopy]) -> Result<Vec<(Part, String)>, Fault> {
     let mut found = Vec::new();
     for VolumeCopy { key, part, .. } in copies {
-        if part.kind == PartKind::Anonymous
-            && engine.volume_layout(&key.name).await.map_err(engine_fault)?.is_some()
-        {
+        if part.kind == PartKind::Anonymous && copies::has_volume(engine, &key.name).await? {
             found.push((part.clone(), key.name.clone()));
         }
     }

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use jaco_agent_protocol::Repository;
 use jaco_model::entity::BackupTarget;
 use jaco_model::spec::OBJECT_MAX;
-use jaco_model::{ContentId, ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use jaco_targets::{Location, Login, Owner, Secrets, Store, Targets, below, check_owner};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ impl Targets for Volumes {
     ) -> BoxFuture<'static, Result<Arc<dyn Store>, Fault>> {
         let (volumes, worker, name) = (self.clone(), self.worker.clone(), name.to_owned());
         let open = async move {
-            let target = find(&volumes.state(), &name)?;
+            let target = volumes.state().find_target(&name)?.clone();
             Ok(volumes.open_root(&target, to_write).await?.0)
         };
         Box::pin(async move { worker.run(open).await })
@@ -34,7 +34,7 @@ impl Volumes {
         path: &str,
         to_write: bool,
     ) -> Result<(Arc<dyn Store>, Repository), Fault> {
-        let target = find(&self.state(), target)?;
+        let target = self.state().find_target(target)?.clone();
         let (root, Secrets { password, .. }) = self.open_root(&target, to_write).await?;
         let must_exist = target.repositories.contains(path);
         Ok((below(root, path), Repository { password, must_exist }))
@@ -45,7 +45,7 @@ impl Volumes {
         target: &BackupTarget,
         to_write: bool,
     ) -> Result<(Arc<dyn Store>, Secrets), Fault> {
-        let secrets = self.secrets(&target.secret).await?;
+        let secrets = self.secrets(target).await?;
         let (root, _) =
             self.connect(&target.url, &secrets.login, target.host_key.as_deref()).await?;
         let us = owner(&self.state())?;
@@ -53,13 +53,20 @@ impl Volumes {
         Ok((root, secrets))
     }
 
-    pub(crate) async fn secrets(&self, id: &ContentId) -> Result<Secrets, Fault> {
-        let hint = "repeat `jaco volume target add` with --password-file and the credentials";
-        let unreadable = |fault: Fault| {
-            let message = format!("cannot read the secrets of the target: {}", fault.message);
-            Fault { message, ..fault }.with("hint", hint)
+    pub(crate) async fn secrets(&self, target: &BackupTarget) -> Result<Secrets, Fault> {
+        let name = &target.name;
+        let unreadable = |cause: Fault| {
+            let message = format!("cannot read the password of target {name}: {}", cause.message);
+            let again = format!(
+                "if it is lost, as after `jaco cluster reset-keys`, add the target again with its \
+                 login: `jaco volume target add {name} URL --password-file FILE`"
+            );
+            let hint = cause.detail("hint").unwrap_or(&again);
+            Fault::new(ErrorCode::TargetUnavailable, message)
+                .with("target", name)
+                .with("hint", hint)
         };
-        let json = self.content.read(id.clone(), OBJECT_MAX).await;
+        let json = self.content.read(target.secret.clone(), OBJECT_MAX).await;
         // The parser's error could quote a secret.
         serde_json::from_slice(&json.map_err(|error| unreadable(error.into()))?)
             .map_err(|_| unreadable(Fault::new(ErrorCode::VersionSkew, "their form is unknown")))
@@ -89,13 +96,6 @@ impl Volumes {
         let path = path.display().to_string();
         Ok((Arc::new(DirectoryStore::open(self.cluster.rpc(), &found.id, path)), None))
     }
-}
-
-pub(crate) fn find(state: &State, name: &str) -> Result<Arc<BackupTarget>, Fault> {
-    state.backup_targets.get(name).cloned().ok_or_else(|| {
-        Fault::new(ErrorCode::NotFound, format!("there is no backup target {name}"))
-            .with("hint", "add it with `jaco volume target add`")
-    })
 }
 
 /// Returns this cluster as the owner of a target.

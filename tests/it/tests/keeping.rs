@@ -44,9 +44,23 @@ fn a_lost_seal_key(node: &mut Node) -> Result<()> {
     ensure!(node.jaco(&["config", "cat", "motd"])?.exits(0)?.stdout == "hello");
     ensure!(node.fails(1, &["cluster", "reset-keys", "--yes"])?["code"] == "in_use");
 
+    let (target, password) = (node.host().data_dir().join("target"), path.with_extension("txt"));
+    fs::create_dir(&target)?;
+    let url = format!("dir://{}{}", node.name(), target.display());
+    let add = ["volume", "target", "add", "offsite", &url];
+    fs::write(&password, node.ok(&add)?["password"].as_str().context("no password")?)?;
+
     start_without_key(node)?;
     ensure!(node.jaco(&["cluster", "reset-keys"])?.exits(2)?.stderr.contains("config motd"));
-    ensure!(node.ok(&["cluster", "reset-keys", "--yes"])?["lost"] == json!(["config motd"]));
+    let lost = json!(["config motd", "password of backup target offsite"]);
+    ensure!(node.ok(&["cluster", "reset-keys", "--yes"])?["lost"] == lost);
+    let list = ["volume", "backups", "shop/db", "--target", "offsite"];
+    for command in [list, add] {
+        let error = node.fails(1, &command)?;
+        ensure!(error.to_string().contains("--password-file"), "{error}");
+    }
+    node.ok(&[&add[..], &["--password-file", &password.display().to_string()]].concat())?;
+    node.ok(&list)?;
     store(node, &["config", "create", "motd"], "again")
 }
 

@@ -97,6 +97,9 @@ pub(super) async fn first_restores(
         let (group, target) = (group.key.clone(), target.to_owned());
         restores.push(NewRestore { group, target, from: found.group, backup, node });
     }
+    let restoring = ApplyDeployment { restores: restores.clone(), ..apply.clone() };
+    let after = cluster.preview(&Command::Apply(Box::new(restoring)))?;
+    warnings.extend(groups.iter().flat_map(|group| restore::omissions(&after, group)));
     let message = match lacking.join(", ") {
         _ if groups.is_empty() => format!("{name} has no volumes to restore"),
         names if names.is_empty() => return Ok(restores),

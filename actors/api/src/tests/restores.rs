@@ -63,6 +63,26 @@ async fn a_restore_says_that_another_image_has_made_the_backup() {
 }
 
 #[actix_web::test]
+async fn a_restore_names_the_data_that_it_leaves_out() {
+    let server = shop().await;
+    let warning =
+        async || server.call(plan(of_db())).await.unwrap().warnings.pop().unwrap().message;
+    let logs = SHOP.replace("['data:/data']", "['data:/data', '/logs']");
+    runs::apply(&server, &logs).await;
+    assert_eq!(warning().await, "shop/db gets nothing for /logs of db, which the backup lacks");
+    runs::apply(&server, SHOP).await;
+    edit_newest(&server, |it| {
+        let kind = jaco_model::entity::PartKind::Volume("old".into());
+        it.parts.push(jaco_model::entity::Part {
+            kind,
+            service: "db".into(),
+            target: "/old".into(),
+        });
+    });
+    assert_eq!(warning().await, "shop/db has no place for /old of db, which the backup has");
+}
+
+#[actix_web::test]
 async fn a_restore_from_another_deployment_needs_both_scopes() {
     let server = shop().await;
     stock(&server, "prod/db");

@@ -289,3 +289,24 @@ async fn the_export_of_a_host_directory_needs_the_privileged_right() {
     assert_eq!((fault.code, fault.detail("required")), (ErrorCode::Forbidden, Some("privileged")));
     export(&server, ExportQuery::default()).await.unwrap();
 }
+
+#[actix_web::test]
+async fn no_backup_of_a_privileged_service_is_exported_without_the_right() {
+    let server = shop().await;
+    let token = server.with_token("deploy:shop");
+    // `app` names the group now, and there is no replica 1.
+    let compose = "
+services:
+  app: {image: app, volumes: ['data:/data:ro'], x-jaco: {backup: {to: offsite}}}
+  db: {image: 'db:1', volumes: ['data:/data', '/var/run/docker.sock:/docker.sock']}
+volumes: {data: {name: shopdata}}
+";
+    runs::apply(&server, compose).await;
+    stock(&server, "shop/db@1");
+    for replica in [None, Some("1".to_owned())] {
+        let query = ExportQuery { replica, target: Some("offsite".into()), ..Default::default() };
+        export(&server, query.clone()).await.unwrap();
+        let refusal = export(&token, query).await.map_err(|it| it.code);
+        assert_eq!(refusal, Err(ErrorCode::PrivilegedRequired));
+    }
+}

@@ -81,9 +81,13 @@ pub(crate) fn check_access(
         let fault = Fault::new(ErrorCode::Forbidden, message).with("required", "privileged");
         return Err(fault.with("hint", "use a token with that right, the node's socket or SSH"));
     }
-    let Some((record, group)) = state.current(&key.deployment).zip(state.group(key)) else {
-        return Ok(());
-    };
+    let Some(record) = state.current(&key.deployment) else { return Ok(()) };
+    // The key may be that of a replica which is gone, or of a group that has another name by now.
+    let named = BTreeSet::from_iter(parts.iter().map(|it| &it.service).chain([&key.service]));
+    let mut groups = state.groups_of(&key.deployment);
+    groups.retain(|group| group.services.iter().any(|it| named.contains(it)));
+    let mut services = named;
+    services.extend(groups.iter().flat_map(|it| &it.services));
     let check = |service| state.check_unprivileged_session(&record.spec, service, &BTreeSet::new());
-    group.services.iter().try_for_each(check)
+    services.into_iter().try_for_each(check)
 }

@@ -8,7 +8,7 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found, unexpected_reply};
 use jaco_endpoints::{CancelRestore, CancelVolumeBackup, GetOperation};
 use jaco_model::command::{DataChange, Reply};
-use jaco_model::entity::{Backup, DataOperation, DataPhase, DataWork};
+use jaco_model::entity::{Backup, DataOperation, DataWork};
 use jaco_model::view::{GroupRequest, OperationView, Warning};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{State, host_of};
@@ -56,9 +56,7 @@ async fn cancel(
     let prepare = async {
         let state = api.read(true).await?;
         let group = groups::requested(&state, deployment, body)?.key;
-        let is_holding = |it: &&DataOperation| is_first(it) && it.phase == DataPhase::Failed;
-        let mut own = state.data_operations.values().map(AsRef::as_ref).filter(is_holding);
-        let operation = state.open_operation(&group).or_else(|| own.find(|it| it.group == group));
+        let operation = state.open_operation(&group).or(state.holding_restore(&group));
         let Some(operation) = operation.filter(|it| kind(it) == wanted) else {
             let message = format!("no {wanted} of {group} is in progress");
             return Err(not_found("operation", &group.to_string(), message).into());

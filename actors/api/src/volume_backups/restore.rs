@@ -9,8 +9,8 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field};
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;
-use jaco_model::command::{DataChange, NewRestore};
-use jaco_model::entity::{Backup, Contents, GroupKey, Node, NodeStatus, Slot};
+use jaco_model::command::{Command, DataChange, NewRestore};
+use jaco_model::entity::{Backup, Contents, DataWork, GroupKey, Node, NodeStatus, Part, Slot};
 use jaco_model::spec::{ServiceMode, ServiceSpec};
 use jaco_model::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -19,9 +19,7 @@ use std::sync::Arc;
 
 impl Handle for PlanRestore {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RestorePlanView> {
-        let (restore, view) = plan(&api, &request.caller, &self.name, &self.body).await?;
-        api.checked_preview(&command(DataChange::Restore(restore)))?;
-        Ok(view)
+        Ok(plan(&api, &request.caller, &self.name, &self.body).await?.1)
     }
 }
 
@@ -30,7 +28,7 @@ impl Handle for RestoreVolumes {
         let request = request.with_body(&self.body);
         let prepare = async {
             let (restore, view) = plan(&api, &request.caller, &self.name, &self.body).await?;
-            Ok((command(DataChange::Restore(restore)), view.warnings))
+            Ok((restore, view.warnings))
         };
         let (reply, warnings) = api.write(&request, prepare).await?;
         operations::replied(&api, &reply, warnings)
@@ -42,7 +40,7 @@ async fn plan(
     caller: &Caller,
     deployment: &str,
     request: &RestoreRequest,
-) -> ApiResult<(NewRestore, RestorePlanView)> {
+) -> ApiResult<(Command, RestorePlanView)> {
     let visible = api.read(true).await?;
     let group = groups::find(&visible, deployment, &request.service, request.replica.as_deref())?;
     let source = source(api, caller, &group, request)?;
@@ -59,7 +57,7 @@ async fn plan(
     let found = source.list(api, caller, &group.key.deployment).await?;
     let backup = found.select(request.backup.as_deref(), request.at)?.clone();
     groups::check_access(&state, caller, &found.group, &backup.contents.parts)?;
-    let view = RestorePlanView {
+    let mut view = RestorePlanView {
         group: group.key.to_string(),
         services: group.services.iter().map(ToString::to_string).collect(),
         from: found.group.to_string(),
@@ -68,10 +66,16 @@ async fn plan(
         backup: backup_view(&backup),
         warnings: Vec::from_iter(image_warning(&state, &group.key, &backup)),
     };
-    Ok((
-        NewRestore { group: group.key, target: found.target, from: found.group, backup, node },
-        view,
-    ))
+    let new = NewRestore {
+        group: group.key.clone(),
+        target: found.target,
+        from: found.group,
+        backup,
+        node,
+    };
+    let restore = command(DataChange::Restore(new));
+    view.warnings.extend(omissions(&api.checked_preview(&restore)?, &group));
+    Ok((restore, view))
 }
 
 /// Returns the group's own backups, or those of `from`, which the caller must deploy too.
@@ -165,6 +169,30 @@ fn services<'a>(state: &'a State, group: &'a DataGroup) -> impl Iterator<Item = 
     let spec = state.current(&group.key.deployment).map(|record| &record.spec);
     let all = group.services.iter().filter_map(move |name| spec?.services.get(name));
     all.filter(|it| (it.mode == ServiceMode::Global) == matches!(group.key.slot, Slot::Node(_)))
+}
+
+/// Warns about the parts that the group's restore in `state` finds on only one side.
+pub(crate) fn omissions(state: &State, group: &DataGroup) -> Vec<Warning> {
+    let key = &group.key;
+    let Some(DataWork::Restore(work)) = state.open_operation(key).map(|it| &it.work) else {
+        return Vec::new();
+    };
+    let name = |part: &Part| format!("{} of {}", part.target, part.service);
+    let warning =
+        |message, hint| Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint);
+    let own = group.parts.iter().filter(|(part, source)| {
+        work.copies.iter().all(|(_, copy)| copy.name != source.copy_name(part))
+    });
+    let own = own.map(|(part, _)| {
+        let message = format!("{key} gets nothing for {}, which the backup lacks", name(part));
+        warning(message, "it stays as it is, or starts empty if the node does not have it")
+    });
+    let saved = work.backup.contents.parts.iter();
+    let saved = saved.filter(|part| work.copies.iter().all(|(it, _)| it != *part)).map(|part| {
+        let message = format!("{key} has no place for {}, which the backup has", name(part));
+        warning(message, "`jaco volume restore --output FILE` writes all of it to a file")
+    });
+    own.chain(saved).collect()
 }
 
 /// Warns if the backup was made by another image, which may have another format of its files.

@@ -3,7 +3,7 @@
 use super::{command, groups};
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
-use crate::response::{ApiResult, invalid_field, not_found};
+use crate::response::{ApiResult, invalid_field};
 use jaco_endpoints::{AddBackupTarget, ListBackupTargets, RemoveBackupTarget};
 use jaco_model::command::DataChange;
 use jaco_model::entity::{BackupTarget, Node, NodeStatus};
@@ -71,12 +71,8 @@ impl Handle for RemoveBackupTarget {
 }
 
 pub(crate) fn find<'a>(state: &'a State, name: &str) -> Result<&'a BackupTarget, Fault> {
-    state.backup_targets.get(name).map(AsRef::as_ref).ok_or_else(|| {
-        let fault =
-            not_found("target", name, format!("there is no backup target named \"{name}\""));
-        let fault = fault.suggesting(name, state.backup_targets.keys().map(String::as_str));
-        fault.with("hint", "an administrator adds one with `jaco volume target add NAME URL`")
-    })
+    let known = state.backup_targets.keys().map(String::as_str);
+    state.find_target(name).map_err(|fault| fault.suggesting(name, known))
 }
 
 pub(crate) fn read_only_warning(name: &str) -> Warning {

@@ -120,10 +120,10 @@ impl Task {
             );
             return Some(Fault::new(ErrorCode::VolumeWaiting, reason).with("hint", hint));
         }
-        // A directory has its new content only once the node has renamed it.
+        // A directory has its new content, or loses its old one, only once the node has renamed it.
         let unfinished = state.volume_copies.values().find(|copy| {
-            (copy.key.node == *node && copy.role == Role::Primary && !copy.is_marked)
-                && copy.group.deployment == self.instance.deployment
+            (copy.key.node == *node && !copy.is_marked)
+                && (copy.role == Role::Primary || copy.role == Role::Retired && copy.is_folder())
                 && self.uses(copy)
         })?;
         let message = format!("waiting for the restore of {} to finish", unfinished.key.name);
@@ -154,8 +154,9 @@ impl Task {
     }
 
     fn uses(&self, copy: &VolumeCopy) -> bool {
-        let is_own_part =
-            copy.part.service == self.instance.service && copy.group.slot == self.instance.slot;
+        let Instance { deployment, service, slot, .. } = &*self.instance;
+        let is_own_part = (&copy.group.deployment, &copy.part.service, &copy.group.slot)
+            == (deployment, service, slot);
         is_own_part
             || self.volume_names().any(|name| name == copy.key.name)
             || self.data_user().mounts().iter().any(|it| it.source == copy.key.name)

@@ -68,7 +68,8 @@ pub(crate) fn unreported_volumes(
             volume_location(state, name, node).is_none_or(|it| resources.lacks_volume(&it))
         })
         .collect();
-    for task in present(tasks).filter(|task| task.listed) {
+    // The container of a finished job stays on a retired copy, which is no volume any more.
+    for task in present(tasks).filter(|task| task.listed && !task.has_stale_copy(state)) {
         // A container proves that its volumes exist, even those that an observation does not list.
         let exists = |it: &VolumeReport| {
             volume_location(state, &it.name, node)

@@ -19,6 +19,16 @@ pub struct RestoreHold<'a> {
 }
 
 impl State {
+    /// Returns a backup target. The error suggests no names, because the caller may not read them.
+    pub fn find_target(&self, name: &str) -> Result<&BackupTarget, Fault> {
+        self.backup_targets.get(name).map(AsRef::as_ref).ok_or_else(|| {
+            let message = format!("there is no backup target \"{name}\"");
+            let hint = format!("an administrator adds it with `jaco volume target add {name} URL`");
+            let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "target");
+            fault.with("name", name).with("hint", hint)
+        })
+    }
+
     /// Returns true if this lineage of the cluster may write to the target.
     pub fn owns_target(&self, target: &BackupTarget) -> bool {
         self.cluster.as_ref().is_some_and(|it| target.owned_in == Some(it.epoch))
@@ -34,7 +44,7 @@ impl State {
     }
 
     /// Returns the restore that holds a group. A first restore does so even after it has failed.
-    pub(crate) fn holding_restore(&self, key: &GroupKey) -> Option<&DataOperation> {
+    pub fn holding_restore(&self, key: &GroupKey) -> Option<&DataOperation> {
         self.data_operations.values().map(AsRef::as_ref).find(|it| it.group == *key && holds(it))
     }
 

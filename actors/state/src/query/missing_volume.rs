@@ -3,7 +3,7 @@
 use crate::State;
 use jaco_model::entity::{Instance, Volume};
 use jaco_model::spec::VolumeSpec;
-use jaco_model::{ErrorCode, Fault, Revision, level};
+use jaco_model::{ErrorCode, Fault, NodeId, Revision, level};
 
 impl State {
     /// Returns true if the instance's node has had data in the volume, so that the instance must
@@ -32,9 +32,12 @@ impl State {
 
     /// Returns true if an instance waits because its node no longer has the volume.
     pub fn is_missing(&self, volume: &Volume) -> bool {
-        let mut faults = self.instances_on(&volume.node).filter_map(|it| it.status.fault.as_ref());
-        self.feature_level() >= level::LOST_DATA
-            && faults.any(|it| it.detail("missing_volume") == Some(volume.name.as_str()))
+        self.feature_level() >= level::LOST_DATA && self.is_awaited(&volume.name, &volume.node)
+    }
+
+    pub(super) fn is_awaited(&self, name: &str, node: &NodeId) -> bool {
+        let mut faults = self.instances_on(node).filter_map(|it| it.status.fault.as_ref());
+        faults.any(|it| it.detail("missing_volume") == Some(name))
     }
 }
 

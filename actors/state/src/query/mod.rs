@@ -81,5 +81,6 @@ pub use route_changes::route_changes;
 pub use slot_address::LocalAddresses;
 pub use stopped::stopped_fault;
 pub use ticket_secret::{TicketSecret, ticket_secret};
+pub use volume_copy::FREE_COPY_DETAIL;
 pub use wildcard::{Wildcard, Wildcards};
 pub(crate) use written_file::mounts_file;

@@ -3,10 +3,13 @@
 use super::data_parts::{PartSource, mounted_by, task_of};
 use crate::State;
 use jaco_model::entity::{CopyKey, Instance, PartKind, Role, VolumeCopy};
-use jaco_model::{Millis, NodeId, ReplicaId, WallMs};
+use jaco_model::{Millis, NodeId, ReplicaId, WallMs, name};
 
 /// The least time for which a retired copy stays.
 const RETIRED_KEPT: Millis = Millis::secs(7 * 86_400);
+
+/// The detail of a failed restore that has the lowest number whose names its node has found free.
+pub const FREE_COPY_DETAIL: &str = "free_copy";
 
 impl State {
     /// Returns the copies of a volume or directory, sorted by node and number.
@@ -54,28 +57,63 @@ impl State {
         let group = self.find_group(&copy.group.deployment, &copy.part.service, slot).ok()?;
         let record = self.data_groups.get(&group.key).filter(|it| it.shrank_from.is_none())?;
         let backup = record.last_backup.as_ref().filter(|it| it.time > copy.changed_at)?;
-        let has_part =
-            backup.contents.parts.iter().any(|it| it.directory() == copy.part.directory());
+        // The key or the path may stand for other data by now.
+        let is_own = copy.part.kind == PartKind::Anonymous
+            || group.parts.iter().any(|(part, source)| source.copy_name(part) == copy.key.name);
+        let has_part = is_own
+            && backup.contents.parts.iter().any(|it| it.directory() == copy.part.directory());
         (has_part && self.user_of_copy(copy).is_none())
             .then(|| WallMs(copy.changed_at.0.saturating_add(RETIRED_KEPT.0)))
     }
 
-    /// Returns true for the original of a volume that was created outside JACO.
+    /// Returns true for the original of a volume that was created outside JACO. Without a record
+    /// of the volume, any with a name of its own may be one.
     pub(crate) fn is_adopted_original(&self, copy: &VolumeCopy) -> bool {
-        copy.key.number == 0 && self.volumes_named(&copy.key.name).any(|it| self.is_adopted(it))
+        let (CopyKey { name, number: 0, .. }, PartKind::Volume(key)) = (&copy.key, &copy.part.kind)
+        else {
+            return false;
+        };
+        match self.volumes_named(name).next() {
+            Some(_) => self.volumes_named(name).any(|it| self.is_adopted(it)),
+            None => {
+                !copy.is_folder()
+                    && !name.starts_with(&name::volume_name(&copy.group.deployment, key))
+            }
+        }
     }
 
     /// Returns a finished one-shot whose container still mounts a retired volume, which the engine
     /// therefore cannot remove.
     pub(crate) fn user_of_copy(&self, copy: &VolumeCopy) -> Option<&Instance> {
-        let mut instances = self.instances_on(&copy.key.node).map(AsRef::as_ref);
-        instances.find(|it: &&Instance| {
-            let mounts = |(spec, service)| {
+        self.mounters_of(copy).find(|it| !copy.is_folder() && it.created_at < copy.changed_at)
+    }
+
+    /// Returns true if a primary has a user, or goes only with its volume, service or lost data.
+    pub(crate) fn is_primary_needed(&self, copy: &VolumeCopy) -> bool {
+        let CopyKey { name, node, .. } = &copy.key;
+        let (is_member, group) = (self.nodes.contains_key(node), &copy.group);
+        let is_used = match copy.part.kind {
+            _ if self.is_copy_missing(copy) => false,
+            PartKind::Anonymous => true,
+            _ if copy.is_folder() && self.deployments.contains_key(&group.deployment) => true,
+            _ => !copy.is_marked || self.mounters_of(copy).next().is_some(),
+        };
+        is_member && is_used
+            || self.volumes.contains_key(&(name.clone(), node.clone()))
+            || self.lost_data().iter().any(|it| it.name == *name && it.node == *node)
+    }
+
+    /// Returns true for a primary for which an instance waits, because its node no longer has it.
+    pub fn is_copy_missing(&self, copy: &VolumeCopy) -> bool {
+        copy.role == Role::Primary && self.is_awaited(&copy.key.name, &copy.key.node)
+    }
+
+    fn mounters_of<'a>(&'a self, copy: &VolumeCopy) -> impl Iterator<Item = &'a Instance> {
+        let instances = self.instances_on(&copy.key.node).map(AsRef::as_ref);
+        instances.filter(move |it: &&Instance| {
+            self.specs_of(it).is_some_and(|(spec, service)| {
                 mounted_by(spec, task_of(spec, service, &it.slot)).contains(&copy.key.name)
-            };
-            !copy.is_folder()
-                && it.created_at < copy.changed_at
-                && self.specs_of(it).is_some_and(mounts)
+            })
         })
     }
 }

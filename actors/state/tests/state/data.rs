@@ -43,7 +43,7 @@ pub(crate) fn with(
 }
 
 /// Builds a deployment whose `db` has one mount and a backup.
-fn backed_up(name: &str, mount: Mount, target: &str) -> DeploymentSpec {
+pub(crate) fn backed_up(name: &str, mount: Mount, target: &str) -> DeploymentSpec {
     with(spec(name, &[("db", vec![mount])]), "db", |it| it.backup = Some(backup_spec(target)))
 }
 
@@ -61,7 +61,7 @@ impl World {
     }
 
     /// Adds `shop` with `mount` and `blog`, each with a running `db`, and a token.
-    fn running(mount: Mount, scope: &str) -> World {
+    pub(crate) fn running(mount: Mount, scope: &str) -> World {
         let mut world = World::new();
         for spec in
             [backed_up("shop", mount, "offsite"), backed_up("blog", data::mount("data"), "other")]
@@ -104,7 +104,7 @@ impl World {
         jaco_state::apply(&mut state, index, &envelope).result.map(drop).map_err(|it| it.code)
     }
 
-    fn backup(&self, deployment: &str) -> Backup {
+    pub(crate) fn backup(&self, deployment: &str) -> Backup {
         let parts = self.state().group(&group_key(deployment, "db", 0)).unwrap().parts;
         data::backup(WallMs(START + self.0.clock), parts.into_iter().map(|it| it.0).collect())
     }
@@ -119,15 +119,15 @@ impl World {
         }
     }
 
-    fn restore(&self, from: &str, target: &str) -> Command {
+    pub(crate) fn restore(&self, from: &str, target: &str) -> Command {
         change(DataChange::Restore(self.new_restore(from, target)))
     }
 
-    fn report(&mut self, report: DataReport) {
+    pub(crate) fn report(&mut self, report: DataReport) {
         self.local(data::report(&"n1".into(), report));
     }
 
-    fn step(&mut self, change: DataStep) {
+    pub(crate) fn step(&mut self, change: DataStep) {
         self.local(fixture::schedule(vec![Step::Data { change }]));
     }
 
@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Starts the restore with the id 1, and lets it reach `stopping`.
-    fn fill(&mut self) {
+    pub(crate) fn fill(&mut self) {
         self.local(self.restore("shop", "offsite"));
         self.report(DataReport::Filled { operation: 1, anonymous: Vec::new() });
     }
@@ -146,11 +146,11 @@ fn rights(scope: &str) -> Rights {
     Rights { scopes: scope.split(',').map(|it| it.parse().unwrap()).collect(), privileged: false }
 }
 
-fn back_up(deployment: &str) -> Command {
+pub(crate) fn back_up(deployment: &str) -> Command {
     change(DataChange::BackUp { group: group_key(deployment, "db", 0) })
 }
 
-fn copy(number: u32) -> CopyKey {
+pub(crate) fn copy(number: u32) -> CopyKey {
     CopyKey { name: "jaco_shop_data".to_owned(), node: "n1".into(), number }
 }
 

@@ -7,6 +7,7 @@ mod clock;
 mod compatibility;
 mod dashboard;
 mod data;
+mod data_copies;
 mod data_groups;
 mod events;
 mod feature_level;

@@ -25,6 +25,17 @@ impl Folder {
         format!("{}.c{number}", self.0)
     }
 
+    /// Returns the name for a directory that is in the way of a copy, and has no record.
+    fn replaced_by(&self, number: u32) -> String {
+        format!("{}.replaced-by-c{number}", self.0)
+    }
+
+    /// Returns a mount point that is this directory or below it.
+    pub(super) async fn mount_point(&self) -> Option<String> {
+        let table = tokio::fs::read_to_string("/proc/self/mountinfo").await.unwrap_or_default();
+        mount_within(&table, &self.0)
+    }
+
     /// Fails if the renames after the switch would fail, because nothing can be undone by then.
     pub(crate) async fn check_replaceable(
         &self,
@@ -32,8 +43,7 @@ impl Folder {
         state: &State,
         new: &CopyKey,
     ) -> Result<(), Fault> {
-        let table = tokio::fs::read_to_string("/proc/self/mountinfo").await.unwrap_or_default();
-        if let Some(point) = mount_within(&table, &self.0) {
+        if let Some(point) = self.mount_point().await {
             let hint = "write the backup to a file with `--output`, and unpack it there";
             let message =
                 format!("{} cannot be replaced, because {point} is a mount point", self.0);
@@ -41,14 +51,20 @@ impl Folder {
         }
         // The switch gives the directory in use one of these numbers.
         let current = state.primary_copy(&new.name, &new.node).map_or(0, |it| it.key.number);
+        let mut paths = vec![self.replaced_by(new.number)];
         for number in [current, new.number, new.number + 1, new.number + 2] {
             let record = state.volume_copies.get(&CopyKey { number, ..new.clone() });
-            let path = self.numbered(number);
-            if record.is_none_or(|it| matches!(it.role, Role::Primary | Role::Filling))
-                && look_up(engine, &path).await? != PathContent::Missing
-            {
+            if record.is_none_or(|it| matches!(it.role, Role::Primary | Role::Filling)) {
+                paths.push(self.numbered(number));
+            }
+        }
+        for path in paths {
+            if look_up(engine, &path).await? != PathContent::Missing {
                 let fault = refusal(format!("the restore needs the name {path}, which is taken"));
-                return Err(fault.with("hint", "move or remove it, and try again"));
+                return Err(fault.with(
+                    "hint",
+                    "it may have newer data than any backup; move it away, and try again",
+                ));
             }
         }
         Ok(())
@@ -85,7 +101,7 @@ impl Folder {
         match primary.map(|it| it.key.number) {
             None => Vec::from_iter(aside.map(|aside| rename(&self.0, &aside))),
             Some(new) if present.contains(&new) => {
-                let aside = aside.unwrap_or_else(|| format!("{}.replaced-by-c{new}", self.0));
+                let aside = aside.unwrap_or_else(|| self.replaced_by(new));
                 vec![rename(&self.0, &aside), rename(&self.numbered(new), &self.0)]
             }
             // The plain name is the primary's already.

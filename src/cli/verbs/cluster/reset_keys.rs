@@ -29,7 +29,8 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &ResetKeys) -> Outco
     }
     confirm_removal(globals, "cluster reset-keys", "this content for good")?;
     let view = send(false)?;
-    let next = "Create the secrets, configs and logins again, then apply each deployment.\n";
+    let next = "Create the secrets, configs and logins again, add each backup target again with its \
+                password, then apply each deployment.\n";
     show(globals, &view, || list("Made new keys and gave up", &view) + next);
     Ok(())
 }

@@ -86,6 +86,29 @@ fn a_first_start_waits_until_its_data_is_recorded() {
 }
 
 #[test]
+fn a_finished_job_on_a_retired_copy_reports_no_volume() {
+    let mut script = Script { world: World::new(Box::new(|| 10)), services: Vec::new() };
+    let text = "node up\nservice job job volume=pg\napply\nengine up\n\
+                copy jaco_shop_pg 1 primary\nplace shop-job-0.g1\nrun 2\nexit shop-job-0.g1 0\nrun 2";
+    text.lines().for_each(|line| script.run_command(line));
+    // A restore takes the volume to another node.
+    assert_eq!(std::mem::take(&mut script.world.state.volumes).len(), 1);
+    let text = "copy jaco_shop_pg 1 retired\ndaemon restart\nrun 9";
+    text.lines().for_each(|line| script.run_command(line));
+    assert!(script.world.state.volumes.is_empty(), "{:#?}", script.world.lines);
+}
+
+#[test]
+fn nothing_starts_in_a_directory_that_is_about_to_be_renamed() {
+    let waiting = "node up\nservice web folder=/srv/pg\napply\nengine up\n\
+                   copy /srv/pg 0 retired unmarked\nplace shop-web-0.g1\nrun 9";
+    assert!(!Script::play(waiting).contains("  create "));
+    assert!(
+        Script::play(&format!("{waiting}\ncopy /srv/pg 0 retired\nrun 9")).contains("  start ")
+    );
+}
+
+#[test]
 fn a_job_with_one_attempt_starts_at_most_once_whenever_it_is_interrupted() {
     let interruptions = [
         "daemon restart",

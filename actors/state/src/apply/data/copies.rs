@@ -5,14 +5,20 @@
 use super::switch;
 use crate::apply::Tx;
 use crate::apply::schedule::stale;
-use crate::query::restore_of;
+use crate::query::{FREE_COPY_DETAIL, restore_of};
 use crate::{State, host_of};
 use jaco_model::command::Reply;
-use jaco_model::entity::{AuditType, CopyKey, PartKind, Role, Volume, VolumeCopy};
+use jaco_model::entity::{AuditType, CopyKey, DataOperation, PartKind, Role, Volume, VolumeCopy};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
 
+/// Returns a number above those of the records, and of the copies without one that a node has met.
 pub(super) fn next_number(state: &State, name: &str) -> u32 {
-    state.copies_named(name).map(|it| it.key.number).max().unwrap_or(0).saturating_add(1)
+    let free = |operation: &DataOperation| {
+        restore_of(operation)?.copies.iter().find(|(_, key)| key.name == name)?;
+        operation.fault.as_ref()?.detail(FREE_COPY_DETAIL)?.parse().ok()
+    };
+    let recorded = state.copies_named(name).map(|it| it.key.number.saturating_add(1));
+    recorded.chain(state.data_operations.values().filter_map(|it| free(it))).fold(1, u32::max)
 }
 
 /// Stores a copy with a role that its node has yet to act on.
@@ -23,11 +29,13 @@ pub(super) fn set_role(tx: &mut Tx<'_>, copy: &VolumeCopy, role: Role) {
     }
 }
 
-/// Records that a node has acted on the role of a copy.
+/// Records that a node has acted on the role of a copy, or has not found the one to retire.
 pub(super) fn marked(tx: &mut Tx<'_>, key: &CopyKey, role: Role) {
-    let Some(copy) = tx.state.volume_copies.get(key).filter(|it| it.role == role).cloned() else {
+    let Some(copy) = tx.state.volume_copies.get(key).cloned() else { return };
+    let is_absent = (copy.role, role) == (Role::Retired, Role::Removing) && !copy.is_marked;
+    if copy.role != role && !is_absent {
         return;
-    };
+    }
     let is_changed = match role {
         Role::Removing => tx.state.take::<VolumeCopy>(key).is_some(),
         _ => tx.state.put(VolumeCopy { is_marked: true, ..VolumeCopy::clone(&copy) }),
@@ -50,9 +58,8 @@ pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
     let is_member = tx.state.nodes.contains_key(node);
     let obstacle = match (copy.role, tx.state.user_of_copy(&copy)) {
         (Role::Removing, _) => return Ok(Reply::Done),
-        (Role::Primary, _) => {
-            Some("is the one in use; only a retired copy can be removed".to_owned())
-        }
+        (Role::Primary, _) => (tx.state.is_primary_needed(&copy))
+            .then(|| "is the one in use; only a retired copy can be removed".to_owned()),
         (Role::Filling, _) => Some("is being filled; cancel the restore instead".to_owned()),
         (Role::Retired, Some(user)) => Some(format!(
             "is still mounted by a finished container; `jaco restart {}` replaces it",
@@ -67,6 +74,9 @@ pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
     if let Some(obstacle) = obstacle {
         let fault = Fault::new(ErrorCode::InUse, format!("copy {number} of \"{name}\" {obstacle}"));
         return Err(fault.with("kind", "copy").with("name", name));
+    }
+    if copy.role == Role::Primary {
+        check_not_restoring(tx.state, name)?;
     }
     discard(tx, &copy);
     Ok(Reply::Done)
@@ -91,9 +101,11 @@ fn discard(tx: &mut Tx<'_>, copy: &VolumeCopy) {
     tx.audit(AuditType::VolumeRemove, &facts);
 }
 
-/// Has the node remove a copy, or drops the record if the node was removed.
+/// Has the node remove a copy. Drops only the record if the node was removed, or if the copy is a
+/// host directory at its own path.
 fn have_removed(tx: &mut Tx<'_>, copy: &VolumeCopy) {
-    if tx.state.nodes.contains_key(&copy.key.node) {
+    let is_in_place = copy.is_folder() && copy.role == Role::Primary;
+    if tx.state.nodes.contains_key(&copy.key.node) && !is_in_place {
         set_role(tx, copy, Role::Removing);
     } else {
         tx.state.take::<VolumeCopy>(&copy.key);

@@ -3,7 +3,7 @@
 //! Groups follow from the spec and the slots, which many commands change. So every command ends
 //! with [`follow_changes`], instead of each handler knowing about backups.
 
-use super::{abandon, copies, destinations, fail, restores, targets};
+use super::{abandon, copies, destinations, fail, restores};
 use crate::State;
 use crate::apply::Tx;
 use crate::apply::node::invalid;
@@ -54,7 +54,7 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
 fn check_backup(state: &State, services: &[&ServiceSpec]) -> Result<(), Fault> {
     let Some((first, others)) = services.split_first() else { return Ok(()) };
     let Some(backup) = &first.backup else { return Ok(()) };
-    targets::find(state, &backup.to).map_err(|fault| {
+    state.find_target(&backup.to).map_err(|fault| {
         let message = format!("service \"{}\": {}", first.name, fault.message);
         Fault { message, ..fault }.with("service", &first.name).with("field", "x-jaco.backup.to")
     })?;

@@ -51,7 +51,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result
         [&key.deployment, &new.from.deployment],
         &new.target,
     )?;
-    targets::find(tx.state, &new.target)?;
+    tx.state.find_target(&new.target)?;
     if !tx.rights().privileged {
         tx.state.check_unprivileged_restore(&group)?;
     }

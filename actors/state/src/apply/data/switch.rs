@@ -103,26 +103,33 @@ fn retire_replaced(tx: &mut Tx<'_>, group: &DataGroup, new: &VolumeCopy) {
             continue;
         }
         let primary = tx.state.primary_copy(name, node).cloned();
-        if let Some(old) = primary.or_else(|| original(tx.state, new, node)) {
+        if let Some(old) = primary.or_else(|| original(tx.state, group, new, node)) {
             copies::set_role(tx, &VolumeCopy { data_as_of: tx.now, ..old }, Role::Retired);
         }
     }
 }
 
-/// Returns a record for the data that has the plain name on a node, if there may be any.
-fn original(state: &State, new: &VolumeCopy, node: &NodeId) -> Option<VolumeCopy> {
-    let mut key = CopyKey { name: new.key.name.clone(), node: node.clone(), number: 0 };
-    let is_known = state.volume_copies.contains_key(&key);
-    if new.is_folder() {
-        // A directory may exist without a record. It is renamed, and the new name must be free even
-        // on a host that has been a member before.
-        if state.copies_named(&key.name).any(|it| it.epoch > 0 || it.role == Role::Retired) {
-            key.number = copies::next_number(state, &key.name);
-        }
-    } else if is_known || state.volumes.get(&(key.name.clone(), node.clone()))?.removing {
-        return None;
+/// Returns a record for the data that has the plain name on a node, if there may be any. A directory
+/// that was never the group's gets none, and so never expires.
+fn original(
+    state: &State,
+    group: &DataGroup,
+    new: &VolumeCopy,
+    node: &NodeId,
+) -> Option<VolumeCopy> {
+    let key = CopyKey { name: new.key.name.clone(), node: node.clone(), number: 0 };
+    let mut old = VolumeCopy { key, ..new.clone() };
+    let name = &new.key.name;
+    if !new.is_folder() {
+        let volume = state.volumes.get(&(name.clone(), node.clone()))?;
+        return (!volume.removing && !state.volume_copies.contains_key(&old.key)).then_some(old);
     }
-    Some(VolumeCopy { key, ..new.clone() })
+    // Its new name must be free even on a host that has been a member before. The epoch tells it
+    // from a copy that was never filled.
+    if state.copies_named(name).any(|it| it.epoch > 0 || it.role == Role::Retired) {
+        (old.key.number, old.epoch) = (copies::next_number(state, name), 1);
+    }
+    (group.node.as_ref() == Some(node)).then_some(old)
 }
 
 /// Moves the records of the group's volumes to `node`. Those on a removed node that the backup lacks

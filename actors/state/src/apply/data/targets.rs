@@ -32,7 +32,7 @@ pub(super) fn store(tx: &mut Tx<'_>, new: &BackupTarget) -> Result<Reply, Fault>
 
 pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
     let state = &*tx.state;
-    find(state, name)?;
+    state.find_target(name)?;
     let specs = state.deployments.keys().filter_map(|it| state.live_spec(it));
     let services = specs.flat_map(|spec| spec.services.values().map(move |it| (&spec.name, it)));
     let declared = services.filter(|(_, it)| it.backup.as_ref().is_some_and(|it| it.to == name));
@@ -53,19 +53,9 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
     Ok(Reply::Done)
 }
 
-/// Returns a target. The error suggests no names, because the caller may not read them.
-pub(super) fn find<'a>(state: &'a State, name: &str) -> Result<&'a BackupTarget, Fault> {
-    state.backup_targets.get(name).map(AsRef::as_ref).ok_or_else(|| {
-        let message = format!("there is no backup target \"{name}\"");
-        let hint = format!("an administrator adds it with `jaco volume target add {name} URL`");
-        let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "target");
-        fault.with("name", name).with("hint", hint)
-    })
-}
-
 /// Fails unless the target exists and this cluster may write to it.
 pub(super) fn check_writable(state: &State, name: &str) -> Result<(), Fault> {
-    if state.owns_target(find(state, name)?) {
+    if state.owns_target(state.find_target(name)?) {
         return Ok(());
     }
     let message = format!(

@@ -1,0 +1,145 @@
+//! Tests of the copies that restores leave: their numbers, and who may remove which.
+
+use crate::data::{World, backed_up, copy};
+use crate::fixture;
+use jaco_fixtures::data::{change, mount};
+use jaco_fixtures::{self as fixtures, bind};
+use jaco_model::command::{
+    Command, DataChange, DataReport, DataStep, Maintenance, Step, VolumeReport,
+};
+use jaco_model::entity::{CopyKey, InstanceState, Role};
+use jaco_model::spec::{DeploymentSpec, Mount, MountKind};
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::missing_volume_fault;
+
+impl World {
+    /// Runs the `db` of a spec of `shop`, and restores it in place. The copies are unmarked.
+    fn switched(spec: DeploymentSpec) -> World {
+        let mut world = World::new();
+        let volumes = spec.volumes.iter().map(|(key, volume)| VolumeReport {
+            name: volume.name.clone(),
+            deployment: spec.name.clone(),
+            key: key.clone(),
+            driver: volume.driver.clone(),
+            present: true,
+        });
+        let volumes = volumes.collect();
+        world.local(fixtures::apply(spec));
+        world.start("shop", "db", 0);
+        world.local(Command::Report { node: "n1".into(), instances: Vec::new(), volumes });
+        world.fill();
+        world.local(fixture::report("n1", &[("shop-db-0.g1", InstanceState::Stopped)], 0));
+        world.step(DataStep::Switch { operation: 1 });
+        world
+    }
+
+    fn restored(spec: DeploymentSpec) -> World {
+        let mut world = World::switched(spec);
+        for it in world.state().volume_copies.clone().values() {
+            world.report(DataReport::Marked { copy: it.key.clone(), role: it.role });
+        }
+        world
+    }
+
+    fn roles(&self) -> Vec<(u32, Role)> {
+        self.state().volume_copies.values().map(|it| (it.key.number, it.role)).collect()
+    }
+
+    fn key(&self, number: u32) -> CopyKey {
+        let mut keys = self.state().volume_copies.keys();
+        keys.find(|it| it.number == number).expect("such a copy").clone()
+    }
+
+    fn remove_copy(&mut self, number: u32) -> Result<(), ErrorCode> {
+        let command = change(DataChange::RemoveCopy(self.key(number)));
+        self.0.run(command).map(drop).map_err(|it| it.code)
+    }
+
+    fn delete(&mut self, volumes: bool) {
+        self.local(Command::Delete { deployment: "shop".into(), volumes });
+        let remove = Step::RemoveReplica { replica: "shop-db-0".into() };
+        self.local(fixture::schedule(vec![remove, Step::Purge { deployment: "shop".into() }]));
+    }
+}
+
+fn shop(mount: Mount) -> DeploymentSpec {
+    backed_up("shop", mount, "offsite")
+}
+
+/// Builds `shop` with a volume that has another name than its own.
+fn named(name: &str, is_adopted: bool) -> DeploymentSpec {
+    let mut spec = shop(mount("data"));
+    let volume = spec.volumes.get_mut("data").expect("a volume");
+    volume.name = name.to_owned();
+    volume.adopted_from.extend(is_adopted.then(|| "n1".into()));
+    spec
+}
+
+#[test]
+fn the_next_restore_skips_the_names_that_the_node_has_found_taken() {
+    let mut world = World::running(mount("data"), "read");
+    world.local(world.restore("shop", "offsite"));
+    let fault = Fault::new(ErrorCode::RestoreFailed, "taken").with("free_copy", 4);
+    world.report(DataReport::Failed { operation: 1, fault });
+    world.report(DataReport::Marked { copy: copy(1), role: Role::Removing });
+    world.local(world.restore("shop", "offsite"));
+    assert_eq!(world.roles(), [(4, Role::Filling)]);
+}
+
+#[test]
+fn a_retired_copy_that_its_node_does_not_find_is_dropped() {
+    let mut world = World::switched(shop(bind("/srv/shop")));
+    for number in [0, 1] {
+        world.report(DataReport::Marked { copy: world.key(number), role: Role::Removing });
+    }
+    assert_eq!(world.roles(), [(1, Role::Primary)]);
+}
+
+#[test]
+fn an_anonymous_primary_can_be_given_up_once_it_is_missing() {
+    let mut world = World::restored(shop(Mount { kind: MountKind::Anonymous, ..mount("data") }));
+    assert_eq!(world.remove_copy(1), Err(ErrorCode::InUse));
+    world.local(fixture::schedule(vec![fixture::place("shop-db-0", 2, "n1", 1)]));
+    let mut report = fixture::report("n1", &[("shop-db-0.g2", InstanceState::Pending)], 0);
+    if let Command::Report { instances, .. } = &mut report {
+        instances[0].fault = Some(missing_volume_fault(&world.key(1).name));
+    }
+    world.local(report);
+    assert_eq!(world.remove_copy(1), Ok(()));
+    assert_eq!(world.roles(), [(1, Role::Removing)]);
+}
+
+#[test]
+fn the_record_of_a_directory_can_be_dropped_after_its_deployment() {
+    let mut world = World::restored(shop(bind("/srv/shop")));
+    assert_eq!(world.remove_copy(1), Err(ErrorCode::InUse));
+    world.delete(false);
+    assert_eq!(world.remove_copy(1), Ok(()));
+    assert_eq!(world.roles(), [(0, Role::Retired)]);
+}
+
+#[test]
+fn the_copies_of_an_adopted_volume_outlast_its_record_and_go_only_by_hand() {
+    let mut world = World::restored(named("old_data", true));
+    world.delete(false);
+    assert_eq!(world.remove_copy(1), Err(ErrorCode::InUse));
+    world.local(Command::RemoveVolume { name: "old_data".to_owned(), node: None });
+    world.local(fixtures::apply(shop(mount("data"))));
+    world.delete(true);
+    assert_eq!(world.roles(), [(0, Role::Retired), (1, Role::Primary)]);
+    assert_eq!([world.remove_copy(0), world.remove_copy(1)], [Ok(()); 2]);
+}
+
+#[test]
+fn a_backup_of_another_volume_under_the_same_key_expires_no_copy() {
+    let mut world = World::restored(shop(mount("data")));
+    world.local(crate::data::back_up("shop"));
+    let (backup, maintenance) = (world.backup("shop"), Maintenance::default());
+    world.report(DataReport::BackedUp { operation: 2, backup, maintenance });
+    let expires = |world: &World| {
+        world.state().copy_expires_at(&world.state().volume_copies[&copy(0)]).is_some()
+    };
+    assert!(expires(&world));
+    world.local(fixtures::apply(named("fresh", false)));
+    assert!(!expires(&world));
+}
