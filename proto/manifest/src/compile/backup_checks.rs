@@ -4,7 +4,7 @@ use super::Input;
 use super::backup::Backup;
 use super::capture::Tar;
 use super::context::{Context, Location, Spanned};
-use super::data_groups::{Storage, members, mounts_on};
+use super::data_groups::{Storage, members, mounts_on, omitted};
 use super::service::Draft;
 use super::service_index::Services;
 use crate::Reason;
@@ -106,9 +106,8 @@ impl Group<'_> {
         for pattern in &backup.value.exclude {
             self.check_pattern(cx, pattern);
         }
-        for mount in self.members.iter().flat_map(|it| mounts_on(self.spec, it, Storage::Remote)) {
-            let message = format!("omits {}: that storage does not belong to a node", mount.target);
-            cx.warn(&backup.location, message);
+        for (mount, reason) in self.members.iter().flat_map(|it| omitted(self.spec, it)) {
+            cx.warn(&backup.location, format!("omits {}: {reason}", mount.target));
         }
     }
 

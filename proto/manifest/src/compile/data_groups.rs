@@ -24,6 +24,29 @@ pub(super) fn mounts_on<'a>(
     service.container.mounts.iter().filter(move |it| storage_of(spec, service, it) == Some(storage))
 }
 
+/// Returns the mounts of a service that may have data and that a backup lacks, each with the reason.
+pub(super) fn omitted<'a>(
+    spec: &'a DeploymentSpec,
+    service: &'a ServiceSpec,
+) -> impl Iterator<Item = (&'a Mount, &'static str)> {
+    service.container.mounts.iter().filter_map(|mount| {
+        let reason = match (&mount.kind, storage_of(spec, service, mount)) {
+            (_, Some(Storage::Remote)) => "that storage does not belong to a node",
+            (MountKind::Bind { source, .. }, None)
+                if !mount.read_only && holds_data(&normalise_path(source)) =>
+            {
+                "a name with an extension counts as a single file; mount the directory above it, \
+                 or mount it read-only"
+            }
+            (MountKind::Anonymous, _) if service.has_explicit_start_first() => {
+                "with start-first, an anonymous volume ends with its container; give it a name"
+            }
+            _ => return None,
+        };
+        Some((mount, reason))
+    })
+}
+
 /// Returns `None` for a mount without lasting data of the service.
 fn storage_of(spec: &DeploymentSpec, service: &ServiceSpec, mount: &Mount) -> Option<Storage> {
     let is_local = match &mount.kind {

@@ -134,6 +134,17 @@ fn settings_without_effect_and_omitted_storage_draw_a_warning() {
 }
 
 #[test]
+fn single_files_and_anonymous_volumes_that_do_not_last_draw_a_warning() {
+    let compose = "services: {db: {image: x, deploy: {update_config: {order: start-first}}, \
+        volumes: ['/srv/a:/a', '/srv/b:/b.db', '/srv/c:/c.conf:ro', '/srv/d.sock:/d.sock', /e], \
+        x-jaco: {backup: {to: t}}}}";
+    let warnings = compile_text(compose, ClusterContext::default()).problems.warnings;
+    let omitted =
+        warnings.iter().filter_map(|it| it.message.strip_prefix("omits ")?.split(':').next());
+    assert_eq!(Vec::from_iter(omitted), ["/b.db", "/e"]);
+}
+
+#[test]
 fn the_overlay_replaces_backup_as_a_whole() {
     let compose = "services: {db: {image: x, volumes: [/a], x-jaco: {backup: {to: a, before: c}}}}\n\
         x-jaco: {services: [{name: db, max_pause: 1m, backup: {to: c}}]}";
