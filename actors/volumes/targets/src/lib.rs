@@ -24,6 +24,6 @@ mod trouble;
 pub use directory::Directory;
 pub use jaco_model::view::TargetLogin as Login;
 pub use location::{Location, S3Location, SftpLocation};
-pub use owner::{Owner, Secrets, check_owner, claim, is_generated, new_password};
+pub use owner::{Owner, Secrets, check_owner, claim, is_generated};
 pub use probe::probe;
 pub use store::{Store, Targets, below, connect};

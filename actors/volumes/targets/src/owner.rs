@@ -40,12 +40,8 @@ struct Record {
     argon2id: String,
 }
 
-/// Returns a password of 128 random bits.
-pub fn new_password() -> SecretText {
-    SecretText::new(random_text())
-}
-
-/// Returns true if a password has the form of [`new_password`].
+/// Returns true if a password has the form of those that `jaco volume target add` makes: 128 random
+/// bits in hex.
 pub fn is_generated(password: &str) -> bool {
     password.len() == 32 && password.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
 }

@@ -59,7 +59,11 @@ impl Trouble {
         };
         let (code, reason, hint) = match self.kind {
             Kind::Away => (TargetUnavailable, "away", "check the server and the network to it"),
-            Kind::Full => (NoSpace, "full", "make room in the target, or keep fewer backups"),
+            Kind::Full => (
+                NoSpace,
+                "full",
+                "make room in the target; backups are forgotten only after a success",
+            ),
             Kind::Denied if is_change => {
                 (TargetUnavailable, "read_only", "let the login write and delete in the target")
             }

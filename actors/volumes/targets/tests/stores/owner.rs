@@ -3,12 +3,13 @@
 use crate::contract::reason;
 use crate::file_systems::open;
 use jaco_model::ErrorCode::{TargetMissing, TargetNotOwned, WrongPassword};
-use jaco_targets::{Owner, check_owner, claim, new_password};
+use jaco_model::spec::SecretText;
+use jaco_targets::{Owner, check_owner, claim};
 
 #[tokio::test]
 async fn another_cluster_or_epoch_needs_the_password_and_reads_until_it_takes_over() {
     let root = tempfile::tempdir().unwrap();
-    let (store, password) = (open(root.path()), new_password());
+    let (store, password) = (open(root.path()), SecretText::new("the right one"));
     let [first, restored, drill, other] =
         [("a", 1, 0), ("a", 2, u64::MAX), ("a", 2, 7), ("b", 1, 0)]
             .map(|(it, epoch, lineage)| Owner { cluster: it.into(), epoch, lineage });
@@ -19,7 +20,7 @@ async fn another_cluster_or_epoch_needs_the_password_and_reads_until_it_takes_ov
 
     assert_eq!(add(&first, &password, false, true).await, Err(TargetMissing));
     assert_eq!(add(&first, &password, true, false).await, Ok(true));
-    let wrong = new_password();
+    let wrong = SecretText::new("another");
     assert_eq!(add(&first, &wrong, true, false).await, Err(WrongPassword));
     assert_eq!(add(&other, &wrong, false, true).await, Err(WrongPassword));
     assert_eq!(add(&restored, &password, false, false).await, Ok(false));
