@@ -9,15 +9,20 @@ pub(crate) use hooks::pay_owed_hooks;
 use crate::agent::{Agent, Mounts, unexpected};
 use crate::volumes::Volumes;
 use jaco_agent_protocol::{BackUpTask, Outcome, Task};
-use jaco_model::command::DataReport;
-use jaco_model::entity::{Contents, DataOperation, DataPhase, GroupRecord, Part};
+use jaco_model::command::{DataReport, Maintenance};
+use jaco_model::entity::{Backup, Contents, DataOperation, DataPhase, GroupRecord, Part};
 use jaco_model::spec::{BackupSpec, Retention};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_state::{DataGroup, State};
 use session::BackupSession;
+use std::sync::OnceLock;
 
-/// The time between two checks of a repository.
-const CHECK_EVERY: Millis = Millis::secs(7 * 86_400);
+/// The time from the end of a repository's check to the next. With a full week, a weekly backup would
+/// begin just too early, and the packs of every second week would never be read back.
+const CHECK_EVERY: Millis = Millis::secs(7 * 86_400 - 12 * 3_600);
+
+/// A backup that exists, and the work after it.
+type Stored = (Backup, Maintenance);
 
 /// Returns the report of a whole backup. `stop` ends it early, with its fault.
 pub(crate) async fn run(
@@ -30,17 +35,30 @@ pub(crate) async fn run(
         let message = format!("{} was changed or removed meanwhile", operation.group);
         return Err(Fault::new(ErrorCode::BackupFailed, message));
     };
+    let (record, published) =
+        (volumes.state().data_groups.get(&group.key).cloned(), OnceLock::new());
     // Dropping the backup ends its agent, its hold and its commands.
     let result = tokio::select! {
         biased;
-        result = back_up(volumes, operation, &group, &spec) => result,
+        result = back_up(volumes, operation, &group, &spec, &published) => result,
         fault = stop => Err(fault),
         () = tokio::time::sleep(spec.timeout.std()) => Err(too_slow(spec.timeout)),
     };
-    match (result, hooks::after(volumes, &group.key).await) {
+    let result = result.or_else(|fault| cut_short(published.into_inner(), fault));
+    let (backup, mut maintenance) = match (result, hooks::after(volumes, &group.key).await) {
         (Err(fault), Err(hook)) => Err(fault.with("after", hook.message)),
         (result, _) => result,
-    }
+    }?;
+    maintenance.shrank_from =
+        maintenance.shrank_from.max(shrank_from(record.as_deref(), backup.size));
+    Ok(DataReport::BackedUp { operation: operation.id, backup, maintenance })
+}
+
+/// Blames the maintenance for a fault after the backup was published. A check that outlasts the
+/// timeout or the agent's memory stays due, and would otherwise fail every later backup.
+fn cut_short(published: Option<Stored>, fault: Fault) -> Result<Stored, Fault> {
+    let Some((backup, maintenance)) = published else { return Err(fault) };
+    Ok((backup, Maintenance { fault: Some(fault), ..maintenance }))
 }
 
 async fn back_up(
@@ -48,7 +66,8 @@ async fn back_up(
     operation: &DataOperation,
     group: &DataGroup,
     spec: &BackupSpec,
-) -> Result<DataReport, Fault> {
+    published: &OnceLock<Stored>,
+) -> Result<Stored, Fault> {
     let (id, name) = (operation.id, group.key.to_string());
     volumes.report(DataReport::Phase { operation: id, phase: DataPhase::Capturing }).await?;
     let (store, repository) = volumes.open_repository(&operation.target, &name, true).await?;
@@ -58,20 +77,20 @@ async fn back_up(
         false => Vec::new(),
     };
     let mut mounts = Mounts::default();
-    let places = parts::mount(&engine, &name, &parts, &mut mounts).await?;
+    let places = parts::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
     hooks::before(volumes, &group.key, spec).await?;
 
     let (now, record) =
         (volumes.cluster.now(), state.data_groups.get(&group.key).map(AsRef::as_ref));
-    let sources = parts.iter().map(|it| it.source.clone()).collect();
-    let session = BackupSession::new(volumes, id, group, sources, repository.must_exist, now);
+    let session =
+        BackupSession::new(volumes, id, group, &parts, repository.must_exist, now, published);
     let task = BackUpTask {
         repository,
         group: name,
         places,
         capture: group.capture.clone(),
         exclude: spec.exclude.clone(),
-        contents: contents(&state, group, spec, parts.into_iter().map(|it| it.part).collect()),
+        contents: contents(&state, group, spec, parts.iter().map(|it| it.part.clone()).collect()),
         now,
         timezone: spec.timezone.clone(),
         keep: retention(spec.keep, state.find_target(&operation.target)?.prune, record),
@@ -82,11 +101,10 @@ async fn back_up(
         outcome = agent.run(Some(&*store), &session) => outcome?,
         never = session.report_phases() => match never {},
     };
-    let Outcome::BackedUp(backup, mut maintenance) = outcome else {
-        return Err(unexpected(&outcome));
-    };
-    maintenance.shrank_from = maintenance.shrank_from.max(shrank_from(record, backup.size));
-    Ok(DataReport::BackedUp { operation: id, backup, maintenance })
+    match outcome {
+        Outcome::BackedUp(backup, maintenance) => Ok((backup, maintenance)),
+        other => Err(unexpected(&other)),
+    }
 }
 
 fn contents(state: &State, group: &DataGroup, spec: &BackupSpec, parts: Vec<Part>) -> Contents {
@@ -159,12 +177,21 @@ mod tests {
     }
 
     #[test]
-    fn a_repository_is_checked_a_week_after_its_start_or_its_last_check() {
-        let week = CHECK_EVERY.0;
-        let checked = GroupRecord { maintained_at: Some(WallMs(week)), ..record() };
-        let due = |it: &GroupRecord| {
-            [week, week + 1_000, 2 * week].map(|at| is_check_due(it, WallMs(at)))
-        };
-        assert_eq!((due(&record()), due(&checked)), ([false, true, true], [false, false, true]));
+    fn each_weekly_backup_checks_the_repository_and_each_seventh_nightly_one() {
+        let day = 86_400_000;
+        let checked = GroupRecord { maintained_at: Some(WallMs(7 * day + 60_000)), ..record() };
+        let due =
+            |it: &GroupRecord| [6, 7, 13, 14].map(|days| is_check_due(it, WallMs(days * day)));
+        assert_eq!(due(&record()), [false, true, true, true]);
+        assert_eq!(due(&checked), [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_fault_after_the_snapshot_fails_only_the_maintenance() {
+        let (backup, fault) = (samples::backup(1), too_slow(Millis(1)));
+        let shrunk = Maintenance { shrank_from: Some(9), is_checked: false, fault: None };
+        let expected = (backup.clone(), Maintenance { fault: Some(fault.clone()), ..shrunk });
+        assert_eq!(cut_short(Some((backup, shrunk)), fault.clone()), Ok(expected));
+        assert_eq!(cut_short(None, fault.clone()), Err(fault));
     }
 }

@@ -26,6 +26,11 @@ pub enum Request {
     /// Returns the next bytes of a command's output as the payload, and starts the command at the
     /// first request. An empty payload is the end. It fails instead unless the exit code was 0.
     Read(Source),
+    /// The backup exists, whatever becomes of the maintenance that follows.
+    Published {
+        backup: Box<Backup>,
+        shrank_from: Option<u64>,
+    },
     /// The payload is the next part of an export.
     Output,
     /// Reverses this connection, without an answer: the daemon sends [`StoreRequest`]s, and the

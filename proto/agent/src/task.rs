@@ -42,6 +42,8 @@ pub struct Repository {
 pub struct Place {
     pub part: Part,
     pub directory: PathBuf,
+    /// The directory below it that is mounted at the part's `target`. Empty for the whole.
+    pub subpath: PathBuf,
     /// A writable directory for the agent's own files, which lasts between backups and may not exist
     /// yet. Reflinks work only if it is on the same mount.
     pub work: PathBuf,

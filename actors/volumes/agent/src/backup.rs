@@ -16,13 +16,13 @@ use archive::Archive;
 use capture::Point;
 use jaco_agent_protocol::{BackUpTask, Outcome, Request};
 use jaco_model::Fault;
+use jaco_model::command::Maintenance;
 use jaco_model::entity::DataPhase;
 use rustic_core::jiff::Timestamp;
 use rustic_core::jiff::tz::TimeZone;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
-
-pub(crate) use source::Source;
+use std::path::Path;
 
 /// rustic starts several threads for each processor, and each holds chunks.
 const PROCESSORS_MAX: usize = 4;
@@ -31,6 +31,11 @@ const PROCESSORS_MAX: usize = 4;
 pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     limit_processors();
     let parts = Part::open_all(&task)?;
+    let mut contents = task.contents.clone();
+    // A restore replaces only directories. A single file is only in the tar of the backup.
+    for file in parts.iter().filter(|it| !it.tree.is_directory()) {
+        contents.parts.retain(|it| Path::new(&it.directory()) != file.tree.path);
+    }
     let target = Writable::open_or_create(daemon, &task.repository)?;
     daemon.call(&Request::Opened, &[])?;
     daemon.call(&Request::Phase(DataPhase::Capturing), &[])?;
@@ -40,14 +45,18 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     let parent = parent(&earlier, boot_id.as_deref());
     let point = capture::capture(daemon, &task, &mut archive, parts, parent)?;
     daemon.call(&Request::Phase(DataPhase::Verifying), &[])?;
-    let description =
-        Description { contents: task.contents.clone(), paused: point.paused, boot_id };
+    let description = Description { contents, paused: point.paused, boot_id };
     let snapshot = archive.publish(&point.pass, snapshot(&task, &point, &description))?;
     let lost_files = archive.lost_files;
     drop((archive, point));
     let earlier: Vec<_> = earlier.into_iter().map(|(snapshot, _)| snapshot).collect();
-    let maintenance = maintenance::maintain(&target, &task, &earlier, &snapshot, lost_files);
-    Ok(Outcome::BackedUp(describe(&snapshot), maintenance))
+    let backup = describe(&snapshot);
+    let shrank_from = maintenance::shrank_from(&earlier, &backup);
+    daemon.call(&Request::Published { backup: Box::new(backup.clone()), shrank_from }, &[])?;
+    let task = BackUpTask { keep: task.keep.filter(|_| shrank_from.is_none()), ..task };
+    let fault = maintenance::maintain(&target, &task, &earlier, &snapshot, lost_files).err();
+    let is_checked = task.is_check_due && fault.is_none();
+    Ok(Outcome::BackedUp(backup, Maintenance { shrank_from, is_checked, fault }))
 }
 
 /// Confines this thread and those that it starts. rustic has no setting for their number.

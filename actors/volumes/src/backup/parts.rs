@@ -4,13 +4,14 @@ use crate::agent::Mounts;
 use crate::copies::look_up;
 use crate::volumes::engine_fault;
 use jaco_agent_protocol::Place;
-use jaco_model::entity::{Part, PartKind, Slot};
-use jaco_model::spec::ServiceSpec;
+use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Slot};
+use jaco_model::spec::{Mount, MountKind, ServiceSpec};
+use jaco_model::template::Task;
 use jaco_model::{ErrorCode, Fault, NodeId, name};
 use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout, volume_location};
 use jaco_state::{DataGroup, PartSource, State, host_of};
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The directory of the work files, beside a volume's own.
 const WORK: &str = "jaco-work";
@@ -38,7 +39,13 @@ pub(super) async fn find(
         Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
     };
     let mut found = Vec::new();
-    for (part, source) in &group.parts {
+    // A service with `order: start-first` mounts a named anonymous volume only after a restore.
+    let is_kept = |(part, source): &(Part, PartSource)| {
+        part.kind != PartKind::Anonymous
+            || state.primary_copy(&source.copy_name(part), me).is_some()
+            || service_of(state, &group.key, part).is_none_or(|it| !it.has_explicit_start_first())
+    };
+    for (part, source) in group.parts.iter().filter(|it| is_kept(it)) {
         match locate(engine, state, me, part, source).await? {
             Some(it) => found.push(it),
             None if is_expected(state, group, part) => return Err(lacks(source.copy_name(part))),
@@ -47,7 +54,8 @@ pub(super) async fn find(
     }
     let revision = state.current(&group.key.deployment);
     for service in group.services.iter().filter_map(|it| revision?.spec.services.get(it)) {
-        for (part, source) in undeclared(engine, state, group, me, service).await? {
+        let undeclared = undeclared(engine, state, group, me, service).await?;
+        for (part, source) in undeclared.into_iter().filter(is_kept) {
             found.extend(locate(engine, state, me, &part, &source).await?);
         }
     }
@@ -64,7 +72,8 @@ pub(super) async fn find(
 /// Mounts the parts, and a work volume if one of them has no room for work files beside it.
 pub(super) async fn mount(
     engine: &Engine,
-    group: &str,
+    state: &State,
+    group: &GroupKey,
     parts: &[Found],
     mounts: &mut Mounts,
 ) -> Result<Vec<Place>, Fault> {
@@ -78,13 +87,39 @@ pub(super) async fn mount(
             }
             other => {
                 let kind = if other.is_some() { AgentSource::Volume } else { AgentSource::Path };
-                let work = engine.ensure_work_volume(group).await.map_err(engine_fault)?;
+                let work = engine.ensure_work_volume(&group.to_string()).await;
+                let work = work.map_err(engine_fault)?;
                 (mounts.readable(kind(source.clone())), mounts.writable(AgentSource::Volume(work)))
             }
         };
-        places.push(Place { part: part.clone(), directory, work });
+        let subpath = service_of(state, group, part).and_then(|it| subpath(group, it, part));
+        let subpath = subpath.unwrap_or_default();
+        places.push(Place { part: part.clone(), directory, subpath, work });
     }
     Ok(places)
+}
+
+/// Returns false for a service that only reads, and so needs no pause.
+pub(super) fn may_write(service: &ServiceSpec, parts: &[Found]) -> bool {
+    let is_writable = |it: &Mount| {
+        !it.read_only && !matches!(it.kind, MountKind::Tmpfs { .. } | MountKind::Image { .. })
+    };
+    let mut anonymous = parts.iter().map(|it| &it.part).filter(|it| it.kind == PartKind::Anonymous);
+    service.container.mounts.iter().any(is_writable)
+        || anonymous.any(|it| it.service == service.name)
+}
+
+fn service_of<'a>(state: &'a State, group: &GroupKey, part: &Part) -> Option<&'a ServiceSpec> {
+    state.current(&group.deployment)?.spec.services.get(&part.service)
+}
+
+fn subpath(group: &GroupKey, service: &ServiceSpec, part: &Part) -> Option<PathBuf> {
+    let GroupKey { deployment, slot, .. } = group;
+    let container = Task { deployment, service, slot, node: None, instance: None }.with_mounts();
+    match &container.mounts.iter().find(|it| it.target == part.target)?.kind {
+        MountKind::Volume { subpath, .. } => subpath.as_ref().map(PathBuf::from),
+        _ => None,
+    }
 }
 
 async fn locate(
@@ -106,9 +141,18 @@ async fn locate(
 
 /// Returns false for a part that may not have been created yet, such as that of a job that never ran.
 fn is_expected(state: &State, group: &DataGroup, part: &Part) -> bool {
-    let instances = state.group_instances(group);
+    let is_mounted_by = |it: &Instance| {
+        // The anonymous volumes of a run have no name, and end with it.
+        let is_own =
+            it.service == part.service && (part.kind != PartKind::Anonymous || it.run.is_none());
+        // After a failed rollout, the instance that runs may lack a new mount.
+        let container = state.spec_of(it).map(|spec| state.task(it, spec).with_mounts());
+        is_own
+            && it.status.state.has_process()
+            && container.is_some_and(|it| it.mounts.iter().any(|it| it.target == part.target))
+    };
     last_parts(state, group).iter().any(|it| it.directory() == part.directory())
-        || instances.iter().any(|it| it.service == part.service && it.status.state.has_process())
+        || state.group_instances(group).into_iter().any(is_mounted_by)
 }
 
 fn last_parts<'a>(state: &'a State, group: &DataGroup) -> &'a [Part] {
@@ -148,4 +192,42 @@ async fn undeclared(
     let free = targets.into_iter().filter(|it| !taken.contains(&Path::new(it)));
     let part = |target| Part { kind: PartKind::Anonymous, service: own.clone(), target };
     Ok(free.map(|target| (part(target), PartSource::Anonymous(replica.clone()))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+
+    fn service(kind: MountKind, read_only: bool) -> ServiceSpec {
+        let mut service = jaco_fixtures::service("web", &[]);
+        service.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only });
+        service
+    }
+
+    fn volume(subpath: Option<&str>) -> MountKind {
+        let subpath = subpath.map(str::to_owned);
+        MountKind::Volume { volume: "data".to_owned(), no_copy: false, subpath }
+    }
+
+    fn part(kind: PartKind) -> Part {
+        Part { kind, service: "web".into(), target: "/data".to_owned() }
+    }
+
+    #[test]
+    fn a_reader_is_held_only_for_a_volume_of_its_image() {
+        let found = |kind| [Found { part: part(kind), source: String::new(), layout: None }];
+        let [writer, reader] = [false, true].map(|read_only| service(volume(None), read_only));
+        let named = found(PartKind::Volume("data".to_owned()));
+        assert!(may_write(&writer, &named) && !may_write(&reader, &named));
+        assert!(may_write(&reader, &found(PartKind::Anonymous)));
+    }
+
+    #[test]
+    fn the_subpath_is_that_of_the_mount_at_the_target() {
+        let (group, part) = (samples::group("web"), part(PartKind::Volume("data".to_owned())));
+        let found =
+            [None, Some("a/b")].map(|it| subpath(&group, &service(volume(it), false), &part));
+        assert_eq!(found, [None, Some("a/b".into())]);
+    }
 }

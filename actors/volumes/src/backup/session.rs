@@ -1,17 +1,19 @@
 //! Answers the requests of a backup's agent: the pause, the commands, and the progress.
 
-use super::hooks;
+use super::parts::{Found, may_write};
+use super::{Stored, hooks};
 use crate::agent::{Session, unexpected};
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use jaco_agent_protocol::{Answer, Request, Source};
-use jaco_model::command::DataReport;
+use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_runtime::{CommandOutput, Hold, HoldKind};
 use jaco_state::DataGroup;
 use std::convert::Infallible;
+use std::sync::OnceLock;
 use tokio::sync::{Mutex, watch};
 
 /// The daemon's side of one backup. Dropping it releases the service and kills the commands.
@@ -19,14 +21,15 @@ pub(super) struct BackupSession<'a> {
     volumes: &'a Volumes,
     operation: u64,
     group: &'a DataGroup,
-    /// The engine's names of the volumes, and the host paths.
-    sources: Vec<String>,
+    parts: &'a [Found],
     is_repository_recorded: bool,
     phase: watch::Sender<DataPhase>,
     /// The time of the point, and its hold while that lasts.
     point: Mutex<(WallMs, Option<Hold>)>,
     dump: Mutex<Option<CommandOutput>>,
     tar: Mutex<Option<CommandOutput>>,
+    /// Outlasts the session, which a timeout drops.
+    published: &'a OnceLock<Stored>,
 }
 
 impl<'a> BackupSession<'a> {
@@ -34,20 +37,22 @@ impl<'a> BackupSession<'a> {
         volumes: &'a Volumes,
         operation: u64,
         group: &'a DataGroup,
-        sources: Vec<String>,
+        parts: &'a [Found],
         is_repository_recorded: bool,
         now: WallMs,
+        published: &'a OnceLock<Stored>,
     ) -> BackupSession<'a> {
         BackupSession {
             volumes,
             operation,
             group,
-            sources,
+            parts,
             is_repository_recorded,
             phase: watch::Sender::new(DataPhase::Capturing),
             point: Mutex::new((now, None)),
             dump: Mutex::default(),
             tar: Mutex::default(),
+            published,
         }
     }
 
@@ -71,10 +76,13 @@ impl<'a> BackupSession<'a> {
         };
         let (state, me) = (self.volumes.state(), self.volumes.cluster.me());
         let mut instances = state.group_instances(self.group);
-        instances.retain(|it| Some(&it.node) == me.as_ref());
+        instances.retain(|it| {
+            Some(&it.node) == me.as_ref()
+                && state.spec_of(it).is_none_or(|it| may_write(it, self.parts))
+        });
+        let sources = Vec::from_iter(self.parts.iter().map(|it| it.source.clone()));
         let instances = Vec::from_iter(instances.into_iter().cloned());
-        let hold =
-            self.volumes.driver()?.hold(&instances, &self.sources, kind, limit.std()).await?;
+        let hold = self.volumes.driver()?.hold(&instances, &sources, kind, limit.std()).await?;
         let now = self.volumes.cluster.now();
         *self.point.lock().await = (now, Some(hold));
         Ok(now)
@@ -139,6 +147,11 @@ impl Session for BackupSession<'_> {
             Request::Captured => {
                 hooks::after(self.volumes, &self.group.key).await?;
                 Answer::Time(self.point.lock().await.0)
+            }
+            Request::Published { backup, shrank_from } => {
+                let maintenance = Maintenance { shrank_from, is_checked: false, fault: None };
+                self.published.get_or_init(|| (*backup, maintenance));
+                Answer::Done
             }
             other => return Err(unexpected(&other)),
         };

@@ -4,7 +4,7 @@ use super::repair;
 use crate::repository::{Writable, describe};
 use crate::retention;
 use jaco_agent_protocol::BackUpTask;
-use jaco_model::command::Maintenance;
+use jaco_model::entity::Backup;
 use jaco_model::spec::Retention;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jiff::tz::TimeZoneDatabase;
@@ -17,6 +17,14 @@ const WEEK_MS: u64 = 7 * 86_400_000;
 /// Each pack is read back once in this many weeks.
 const WEEKS_PER_ROUND: u64 = 10;
 
+/// Returns the size of the preceding backup if `new` has less than half of it.
+pub(super) fn shrank_from(earlier: &[SnapshotFile], new: &Backup) -> Option<u64> {
+    // One from a clock that was ahead would stay the last for good.
+    let before = earlier.iter().map(describe).rfind(|it| it.time <= new.time);
+    let before = before.or_else(|| earlier.last().map(describe))?;
+    Some(before.size).filter(|before| new.size.saturating_mul(2) < *before)
+}
+
 /// `earlier` has JACO's own snapshots before `new`, oldest first.
 pub(super) fn maintain(
     target: &Writable,
@@ -24,30 +32,15 @@ pub(super) fn maintain(
     earlier: &[SnapshotFile],
     new: &SnapshotFile,
     lost_files: usize,
-) -> Maintenance {
-    let size = describe(new).size;
-    let before = earlier.last().map(|it| describe(it).size);
-    let shrank_from = before.filter(|before| size.saturating_mul(2) < *before);
-    let keep = task.keep.filter(|_| shrank_from.is_none());
-    let work = || {
-        ensure_none_lost(lost_files)?;
-        keep.map_or(Ok(()), |keep| forget(target, earlier, new, &keep, &task.timezone))?;
-        if !task.is_check_due {
-            return Ok(());
-        }
-        let pruned = if keep.is_some() { prune(target) } else { Ok(()) };
-        // The check may mend what has made the prune fail.
-        read_tenth(target, task.now).and_then(|()| check(target)).and(pruned)
-    };
-    // rustic unwraps in places that damaged data can reach.
-    let result = jaco_kit::task::catch(work).unwrap_or_else(|panic| {
-        Err(Fault::new(ErrorCode::Internal, format!("the maintenance has failed: {panic}")))
-    });
-    Maintenance {
-        shrank_from,
-        is_checked: task.is_check_due && result.is_ok(),
-        fault: result.err(),
+) -> Result<(), Fault> {
+    ensure_none_lost(lost_files)?;
+    task.keep.map_or(Ok(()), |keep| forget(target, earlier, new, &keep, &task.timezone))?;
+    if !task.is_check_due {
+        return Ok(());
     }
+    let pruned = if task.keep.is_some() { prune(target) } else { Ok(()) };
+    // The check may mend what has made the prune fail.
+    read_tenth(target, task.now).and_then(|()| check(target)).and(pruned)
 }
 
 fn forget(
@@ -60,13 +53,11 @@ fn forget(
     let zone = TimeZoneDatabase::bundled().get(zone).map_err(|_| {
         Fault::new(ErrorCode::ValidationFailed, format!("the time zone {zone:?} is unknown"))
     })?;
-    let mut all: Vec<_> =
-        earlier.iter().chain([new]).map(|it| (describe(it).time, it.id)).collect();
-    // A clock that was wrong can make the new one not the last.
-    all.sort_by_key(|(time, _)| *time);
-    let (times, ids): (Vec<_>, Vec<_>) = all.into_iter().unzip();
+    // Backups with later times are from a wrong clock, then or now. They stay, and displace none.
+    let past = earlier.iter().filter(|it| it.time <= new.time).chain([new]);
+    let (times, ids): (Vec<_>, Vec<_>) = past.map(|it| (describe(it).time, it.id)).unzip();
     let decided = ids.into_iter().zip(retention::kept(&times, keep, &zone));
-    let forgotten = decided.filter(|(id, is_kept)| !is_kept && *id != new.id).map(|(id, _)| id);
+    let forgotten = decided.filter(|(_, is_kept)| !is_kept).map(|(id, _)| id);
     target.checked(target.repository.delete_snapshots(&forgotten.collect::<Vec<_>>()))
 }
 

@@ -55,7 +55,7 @@ impl Content {
 }
 
 /// The input of one run of the archiver.
-pub(crate) struct Source {
+pub(super) struct Source {
     items: Mutex<Option<Items>>,
     failure: Failure,
     listed: Arc<Mutex<Digest>>,
@@ -64,13 +64,6 @@ pub(crate) struct Source {
 impl Source {
     pub(super) fn new(items: Items, failure: Failure) -> Source {
         Source { items: Mutex::new(Some(items)), failure, listed: Arc::default() }
-    }
-
-    /// Returns a source of one file.
-    pub(crate) fn of_file(contents: Vec<u8>) -> Source {
-        let entry = Entry { path: "file".into(), ..Entry::default() };
-        let item = Item::new(&entry, false, Content::stream(io::Cursor::new(contents)));
-        Source::new(Box::new(std::iter::once(Ok(item))), Failure::default())
     }
 
     /// Returns the digest of the items so far, including those for a later pass.
@@ -107,7 +100,7 @@ impl ReadSource for Source {
 }
 
 /// The contents of a file, before the archiver asks for them.
-pub(crate) struct Unopened {
+pub(super) struct Unopened {
     path: PathBuf,
     open: Open,
     failure: Failure,
@@ -126,7 +119,7 @@ impl ReadSourceOpen for Unopened {
 }
 
 /// The contents of a file. After an error the archiver omits the file and goes on.
-pub(crate) struct Reader {
+pub(super) struct Reader {
     path: PathBuf,
     contents: Box<dyn Read + Send>,
     failure: Failure,

@@ -3,7 +3,8 @@
 //! Blocks are compared with the copy while it is in the page cache, which is faster than hashing.
 //! Otherwise they are compared by their hashes, which is faster than reading the disk.
 
-use rustix::io::{ReadWriteFlags, preadv2};
+use rustix::fs::{SeekFrom, seek};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::os::unix::fs::FileExt;
@@ -14,7 +15,7 @@ const BLOCK_BYTES: usize = 32 << 10;
 const BLOCKS_PER_READ: usize = 4;
 
 /// Threads share a large file in segments.
-const BLOCKS_PER_SEGMENT: usize = 1024;
+const SEGMENT_BYTES: usize = 1024 * BLOCK_BYTES;
 
 /// 128 bits of keyed BLAKE3. The key is random, so the service cannot choose colliding blocks.
 type Hash = [u8; 16];
@@ -23,14 +24,15 @@ type Hash = [u8; 16];
 #[derive(Debug, Default)]
 pub(super) struct Blocks {
     pub(super) size: u64,
-    hashes: Vec<Hash>,
+    /// The blocks of a segment that have no hash yet are zeros, so holes take no memory.
+    segments: Vec<Vec<Hash>>,
 }
 
 /// Consecutive blocks of a copy.
 pub(super) struct Segment<'a> {
     offset: u64,
-    file_size: u64,
-    hashes: &'a mut [Hash],
+    end: u64,
+    hashes: &'a mut Vec<Hash>,
 }
 
 /// The side on which an update has failed.
@@ -59,40 +61,59 @@ fn hash(key: &[u8; 32], block: &[u8]) -> Hash {
 
 impl Blocks {
     /// Gives the copy a new size. New blocks are holes, and stay so where the file has zeros.
-    pub(super) fn resize(&mut self, copy: &File, size: u64, hasher: &Hasher) -> io::Result<()> {
+    pub(super) fn resize(&mut self, copy: &File, size: u64) -> io::Result<()> {
         copy.set_len(size)?;
+        self.segments.resize_with((size as usize).div_ceil(SEGMENT_BYTES), Vec::new);
         let common = self.size.min(size) as usize;
-        if size != self.size && !common.is_multiple_of(BLOCK_BYTES) {
-            self.hashes[common / BLOCK_BYTES] = Hash::default();
+        if size != self.size
+            && let Some(hashes) = self.segments.get_mut(common / SEGMENT_BYTES)
+        {
+            hashes.truncate((common % SEGMENT_BYTES).div_ceil(BLOCK_BYTES));
+            if let Some(cut) = hashes.get_mut(common % SEGMENT_BYTES / BLOCK_BYTES) {
+                *cut = Hash::default();
+            }
         }
-        self.hashes.resize((size as usize).div_ceil(BLOCK_BYTES), hasher.zeros);
         self.size = size;
         Ok(())
     }
 
     pub(super) fn segments(&mut self) -> impl Iterator<Item = Segment<'_>> {
-        let (offsets, file_size) = ((0..).step_by(BLOCKS_PER_SEGMENT * BLOCK_BYTES), self.size);
-        let segments = self.hashes.chunks_mut(BLOCKS_PER_SEGMENT).zip(offsets);
-        segments.map(move |(hashes, offset)| Segment { offset, file_size, hashes })
+        let (offsets, size) = ((0..).step_by(SEGMENT_BYTES), self.size);
+        self.segments.iter_mut().zip(offsets).map(move |(hashes, offset)| Segment {
+            offset,
+            end: size.min(offset + SEGMENT_BYTES as u64),
+            hashes,
+        })
     }
 }
 
 impl Segment<'_> {
+    /// With `has_holes`, it reads no hole of the file at which the copy has zeros.
     pub(super) fn update(
         self,
         file: &File,
+        has_holes: bool,
         copy: &File,
         hasher: &Hasher,
     ) -> Result<(), UpdateError> {
         let mut offset = self.offset;
-        let left = |offset| (self.file_size - offset) as usize;
+        let left = |offset| (self.end - offset) as usize;
+        if has_holes && self.hashes.is_empty() && is_hole(file, offset, left(offset)) {
+            return Ok(());
+        }
+        self.hashes.resize(left(offset).div_ceil(BLOCK_BYTES), hasher.zeros);
         let mut buffer = vec![0; left(offset).min(BLOCKS_PER_READ * BLOCK_BYTES)];
         let (mut copied, mut may_be_cached) = (buffer.clone(), true);
         for hashes in self.hashes.chunks_mut(BLOCKS_PER_READ) {
             buffer.truncate(left(offset));
             copied.truncate(left(offset));
+            let has_zeros = hashes.iter().all(|it| *it == hasher.zeros);
+            if has_holes && has_zeros && is_hole(file, offset, buffer.len()) {
+                offset += buffer.len() as u64;
+                continue;
+            }
             file.read_exact_at(&mut buffer, offset).map_err(UpdateError::Read)?;
-            let is_tried = may_be_cached && hashes.iter().any(|it| *it != hasher.zeros);
+            let is_tried = may_be_cached && !has_zeros;
             let is_cached = is_tried && read_cached(copy, &mut copied, offset);
             // A miss can start to read ahead, so the segment risks only one.
             may_be_cached &= is_cached || !is_tried;
@@ -109,6 +130,13 @@ impl Segment<'_> {
             }
         }
         Ok(())
+    }
+}
+
+fn is_hole(file: &File, offset: u64, length: usize) -> bool {
+    match seek(file, SeekFrom::Data(offset)) {
+        Ok(data) => data >= offset + length as u64,
+        Err(error) => error == Errno::NXIO,
     }
 }
 
@@ -138,9 +166,13 @@ mod tests {
         /// Returns the copy after an update to `contents`.
         fn update(&mut self, contents: &[u8]) -> Vec<u8> {
             self.file.write_all_at(contents, 0).unwrap();
-            self.blocks.resize(&self.copy, contents.len() as u64, &self.hasher).unwrap();
+            self.follow(contents.len() as u64)
+        }
+
+        fn follow(&mut self, size: u64) -> Vec<u8> {
+            self.blocks.resize(&self.copy, size).unwrap();
             for segment in self.blocks.segments() {
-                segment.update(&self.file, &self.copy, &self.hasher).unwrap();
+                segment.update(&self.file, true, &self.copy, &self.hasher).unwrap();
             }
             let mut copy = vec![0; self.copy.metadata().unwrap().len() as usize];
             self.copy.read_exact_at(&mut copy, 0).unwrap();
@@ -150,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_copy_follows_a_file_that_grows_and_shrinks() {
-        let (mut pair, segment) = (Pair::new(), BLOCKS_PER_SEGMENT * BLOCK_BYTES);
+        let (mut pair, segment) = (Pair::new(), SEGMENT_BYTES);
         for (byte, size) in [(1, 5), (1, 3 * BLOCK_BYTES), (0, 2 * BLOCK_BYTES + 1), (2, 0)] {
             assert!(pair.update(&vec![byte; size]) == vec![byte; size], "{size}");
         }
@@ -162,7 +194,7 @@ mod tests {
     fn a_block_that_was_cut_without_an_update_is_written_again() {
         let (mut pair, contents) = (Pair::new(), vec![1; BLOCK_BYTES]);
         pair.update(&contents);
-        pair.blocks.resize(&pair.copy, 10, &pair.hasher).unwrap();
+        pair.blocks.resize(&pair.copy, 10).unwrap();
         assert!(pair.update(&contents) == contents);
     }
 
@@ -174,6 +206,19 @@ mod tests {
         rustix::fs::fadvise(&pair.copy, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         contents[..BLOCK_BYTES].fill(0);
         assert!(pair.update(&contents) == contents);
+    }
+
+    #[test]
+    fn a_copy_follows_data_that_moves_into_a_hole_and_leaves_one() {
+        let (mut pair, size) = (Pair::new(), SEGMENT_BYTES + 1);
+        for (at, hashed) in [(SEGMENT_BYTES, [0, 1]), (5 * BLOCK_BYTES + 1, [1024, 1])] {
+            pair.file.set_len(0).and_then(|()| pair.file.set_len(size as u64)).unwrap();
+            pair.file.write_all_at(&[1], at as u64).unwrap();
+            let mut expected = vec![0; size];
+            expected[at] = 1;
+            assert!(pair.follow(size as u64) == expected, "{at}");
+            assert_eq!(Vec::from_iter(pair.blocks.segments.iter().map(Vec::len)), hashed);
+        }
     }
 
     #[test]

@@ -69,6 +69,11 @@ impl Stat {
         self.kind() == FileType::RegularFile
     }
 
+    /// Returns the size without the holes.
+    pub(super) fn data_bytes(&self) -> u64 {
+        self.allocated.min(self.size)
+    }
+
     /// Returns the same value for all hard links of a file.
     pub(super) fn identity(&self) -> (u64, u64) {
         (self.device, self.inode)

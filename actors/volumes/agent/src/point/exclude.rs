@@ -13,14 +13,19 @@ const OPTIONS: MatchOptions = MatchOptions {
 /// The files of a part that a backup omits.
 #[derive(Debug)]
 pub(super) struct Excludes {
-    /// The part's path in the container.
+    /// The path in the container of the part's directory `subpath`.
     target: PathBuf,
+    subpath: PathBuf,
     absolute: Vec<Pattern>,
     anywhere: Vec<Pattern>,
 }
 
 impl Excludes {
-    pub(super) fn new(patterns: &[String], target: &str) -> Result<Excludes, Fault> {
+    pub(super) fn new(
+        patterns: &[String],
+        target: &str,
+        subpath: &Path,
+    ) -> Result<Excludes, Fault> {
         let (mut absolute, mut anywhere) = (Vec::new(), Vec::new());
         for text in patterns {
             let (list, prefix) =
@@ -31,7 +36,7 @@ impl Excludes {
                 Fault::new(ErrorCode::ValidationFailed, message)
             })?);
         }
-        Ok(Excludes { target: target.into(), absolute, anywhere })
+        Ok(Excludes { target: target.into(), subpath: subpath.into(), absolute, anywhere })
     }
 
     /// Returns true if a pattern matches this path below the part's root, or a directory above it.
@@ -39,8 +44,13 @@ impl Excludes {
         let matches = |pattern: &Pattern, path: &Path| {
             path.ancestors().any(|it| pattern.matches_with(&it.to_string_lossy(), OPTIONS))
         };
+        let mounted = || {
+            Some(PathBuf::from_iter(
+                self.target.iter().chain(path.strip_prefix(&self.subpath).ok()?),
+            ))
+        };
         self.anywhere.iter().any(|it| matches(it, path))
-            || self.absolute.iter().any(|it| matches(it, &self.target.join(path)))
+            || self.absolute.iter().any(|it| mounted().is_some_and(|path| matches(it, &path)))
     }
 }
 
@@ -51,7 +61,7 @@ mod tests {
     #[test]
     fn a_pattern_is_a_path_in_the_container_or_matches_at_every_depth() {
         let patterns = ["*.log", "tmp/cache/", "/data/a/*.pid", "/other", "data"].map(String::from);
-        let excludes = Excludes::new(&patterns, "/data").unwrap();
+        let excludes = Excludes::new(&patterns, "/data", Path::new("")).unwrap();
         for path in ["x.log", "a/b/.x.log", "a/tmp/cache", "tmp/cache/x", "a/x.pid"] {
             assert!(excludes.matches(Path::new(path)), "{path}");
         }

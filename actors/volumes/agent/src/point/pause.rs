@@ -120,7 +120,7 @@ pub(crate) fn under_pause(
             let entry = entry?;
             if entry.stat.is_file() && !is_stored(&entry) {
                 touched.push(listing.len());
-                touched_bytes += entry.stat.size;
+                touched_bytes += entry.stat.data_bytes();
             }
             listing.push((entry, None));
             Pass::Paused { since, limit, touched_bytes }.check()?;

@@ -96,8 +96,8 @@ impl Spool {
         let mut amount = Amount::default();
         for (Reading { entry, is_settled, is_lost, .. }, copy) in stale {
             let trusted = (is_settled && !is_lost.into_inner()).then_some(entry.stat);
-            amount.all += entry.stat.size;
-            amount.untrusted += if trusted.is_none() { entry.stat.size } else { 0 };
+            amount.all += entry.stat.data_bytes();
+            amount.untrusted += if trusted.is_none() { entry.stat.data_bytes() } else { 0 };
             self.copies.insert(entry.stat.identity(), FileCopy { trusted, ..copy });
         }
         Ok(amount)
@@ -129,8 +129,7 @@ impl Spool {
 
     fn copy_blocks(&self, stale: &mut [(Reading<'_>, FileCopy)]) -> Result<(), Fault> {
         let growth = stale.iter().filter(|(_, copy)| !copy.is_reflink).map(|(reading, copy)| {
-            let stat = &reading.entry.stat;
-            stat.allocated.min(stat.size).saturating_sub(copy.blocks.size)
+            reading.entry.stat.data_bytes().saturating_sub(copy.blocks.size)
         });
         self.directory.check_room(growth.sum())?;
         let mut segments = Vec::new();
@@ -140,7 +139,7 @@ impl Spool {
                 copy.path = self.new_path(reading.entry);
             }
             let (file, size) = (directory::open(&copy.path)?, reading.entry.stat.size);
-            copy.blocks.resize(&file, size, &self.hasher).map_err(unwritable)?;
+            copy.blocks.resize(&file, size).map_err(unwritable)?;
             let (reading, path) = (&*reading, &copy.path);
             segments.extend(copy.blocks.segments().map(|segment| (reading, path, segment)));
         }
@@ -153,7 +152,7 @@ impl Spool {
 impl Reading<'_> {
     fn copy(&self, segment: Segment<'_>, copy: &File, hasher: &Hasher) -> Result<(), Fault> {
         let Some(file) = self.open()? else { return Ok(()) };
-        match segment.update(&file, copy, hasher) {
+        match segment.update(&file, self.tree.has_holes(self.entry), copy, hasher) {
             Ok(()) => self.close(&file),
             Err(UpdateError::Read(it)) if it.kind() == io::ErrorKind::UnexpectedEof => self.lose(),
             Err(UpdateError::Read(error)) => Err(unreadable(&self.entry.path, error)),

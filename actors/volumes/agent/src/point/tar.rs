@@ -3,7 +3,7 @@
 //! The tar is spooled, because its entries come in any order and those of a restic tree are sorted.
 
 use super::spool::unwritable;
-use super::{Entry, Listing, Part, Spooled, Stat};
+use super::{Entry, Listing, Part, Spooled, Stat, unreadable};
 use jaco_model::{ErrorCode, Fault};
 use rustix::fs::{FileType, makedev};
 use std::collections::BTreeMap;
@@ -30,7 +30,9 @@ pub(crate) fn list(
         part.spool.directory.check_room(piece.len() as u64)?;
         file.write_all(&piece).map_err(unwritable)?;
     }
-    let root = part.tree.walk().next().expect("a walk begins with the root")?;
+    let root = part.tree.walk().next();
+    let root =
+        root.unwrap_or_else(|| Err(unreadable(&part.tree.path, io::ErrorKind::NotADirectory)))?;
     let members =
         read(&path).and_then(|it| complete(it, Path::new(into), root)).map_err(|error| {
             let message = format!("the output of `capture.tar` is not usable: {error}");

@@ -6,20 +6,23 @@ use super::walk::Walk;
 use super::{Entry, Stat, unreadable};
 use jaco_agent_protocol::Place;
 use jaco_model::Fault;
+use jaco_model::entity::PartKind;
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// An open volume or host directory.
+/// An open volume or host path.
 #[derive(Debug)]
 pub(crate) struct Tree {
     /// Its directory in the backup, with which the paths of its entries begin.
     pub(crate) path: PathBuf,
     pub(super) root: File,
+    /// The name of a host path that is no directory. `root` is then the directory above it.
+    pub(super) single: Option<OsString>,
     excludes: Excludes,
     trust: Trust,
 }
@@ -28,10 +31,22 @@ impl Tree {
     /// `work` is an existing directory for the test of the file system.
     pub(super) fn open(place: &Place, exclude: &[String], work: &Path) -> Result<Tree, Fault> {
         let path = PathBuf::from(place.part.directory());
-        let root = open_directory(CWD, place.directory.as_os_str());
+        let (mut root, mut single) = (open_directory(CWD, place.directory.as_os_str()), None);
+        // The state guesses the type from the name, and takes `Caddyfile` for a directory.
+        if place.part.kind == PartKind::Folder
+            && matches!(root, Err(Errno::NOTDIR))
+            && let Some((above, name)) = place.directory.parent().zip(place.directory.file_name())
+        {
+            (root, single) = (open_directory(CWD, above.as_os_str()), Some(name.to_owned()));
+        }
         let root = root.map_err(|error| unreadable(&path, error))?;
         let trust = Trust::of(&root, work).map_err(|error| unreadable(&path, error))?;
-        Ok(Tree { path, root, excludes: Excludes::new(exclude, &place.part.target)?, trust })
+        let excludes = Excludes::new(exclude, &place.part.target, &place.subpath)?;
+        Ok(Tree { path, root, single, excludes, trust })
+    }
+
+    pub(crate) fn is_directory(&self) -> bool {
+        self.single.is_none()
     }
 
     /// Returns the root and all below it, each directory before its entries, and these by name.
@@ -47,7 +62,8 @@ impl Tree {
     pub(crate) fn open_file(&self, path: &Path) -> Result<Option<(File, Stat)>, Fault> {
         let open = || {
             let mut names = self.below_root(path).iter();
-            let (name, mut parent) = (names.next_back().unwrap_or_default(), None);
+            let (name, mut parent) =
+                (names.next_back().or(self.single.as_deref()).unwrap_or_default(), None);
             for name in names {
                 parent = Some(open_directory(parent.as_ref().unwrap_or(&self.root), name)?);
             }
@@ -62,6 +78,10 @@ impl Tree {
     /// Returns true if the stamp is trusted for a read that follows [`Tree::flush`].
     pub(crate) fn is_settled(&self, entry: &Entry) -> bool {
         self.trust.is_settled(&entry.stat)
+    }
+
+    pub(super) fn has_holes(&self, entry: &Entry) -> bool {
+        self.trust.has_holes(&entry.stat)
     }
 
     pub(crate) fn flush(&self, file: &File, entry: &Entry) -> Result<(), Fault> {

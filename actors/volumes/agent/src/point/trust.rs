@@ -6,7 +6,7 @@
 use super::Stat;
 use super::sys::MappedByte;
 use crate::backend::locked;
-use jaco_kit::Clock;
+use jaco_kit::{Clock, Stopwatch};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
@@ -36,8 +36,18 @@ pub(super) struct Trust {
 #[derive(Debug, Default)]
 struct Flushes {
     /// The start of the last flush of the whole file system.
-    whole_at: i128,
+    whole: Option<(i128, Stopwatch)>,
     single_since: u32,
+}
+
+impl Flushes {
+    /// Returns true if the last flush of the whole file system has followed a change at `ctime`.
+    fn covers(&self, ctime: i128) -> bool {
+        // If the clock was set back since, later changes have times before the recorded one.
+        self.whole.as_ref().is_some_and(|(at, since)| {
+            ctime + AGE_NANOS <= (now() - since.elapsed().as_nanos().cast_signed()).min(*at)
+        })
+    }
 }
 
 impl Trust {
@@ -57,16 +67,22 @@ impl Trust {
         self.device == Some(stat.device) && stat.ctime + AGE_NANOS <= now()
     }
 
+    /// Returns true if a file has holes that can be skipped. Other file systems have reported data
+    /// that was not yet written as a hole.
+    pub(super) fn has_holes(&self, stat: &Stat) -> bool {
+        self.is_known && self.device == Some(stat.device) && stat.allocated < stat.size
+    }
+
     /// Makes each later write to a settled file change its stamp.
     pub(super) fn flush(&self, file: &File, stat: &Stat) -> io::Result<()> {
         let mut flushes = locked(&self.flushes);
-        if stat.ctime + AGE_NANOS <= flushes.whole_at {
+        if flushes.covers(stat.ctime) {
             return Ok(());
         }
         if self.is_known && flushes.single_since >= SINGLE_FLUSHES {
-            let whole_at = now();
+            let whole = Some((now(), Stopwatch::start()));
             rustix::fs::syncfs(file)?;
-            *flushes = Flushes { whole_at, single_since: 0 };
+            *flushes = Flushes { whole, single_since: 0 };
             return Ok(());
         }
         flushes.single_since += 1;
@@ -102,6 +118,14 @@ fn sees_mapped_writes(path: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_flush_covers_no_change_after_the_clock_was_set_back() {
+        let before_the_step = now() + 30 * AGE_NANOS;
+        let flushes =
+            Flushes { whole: Some((before_the_step, Stopwatch::start())), single_since: 0 };
+        assert!(flushes.covers(now() - 30 * AGE_NANOS) && !flushes.covers(now()));
+    }
 
     #[test]
     fn no_stamp_is_trusted_on_tmpfs() {

@@ -38,10 +38,11 @@ impl Walk {
 
     fn advance(&mut self) -> Result<Option<Entry>, Fault> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            let root = visit(&self.tree.root, OsStr::new("."), &self.tree.path);
+            let name = self.tree.single.as_deref().unwrap_or(OsStr::new("."));
+            let root = visit(&self.tree.root, name, &self.tree.path);
             let (entry, directory) = root.map_err(|error| unreadable(&self.tree.path, error))?;
             self.open.extend(directory);
-            return Ok(Some(entry));
+            return Ok(Some(entry).filter(|it| it.stat.kind() != FileType::Socket));
         }
         while let Some(parent) = self.open.last_mut() {
             let Some(name) = parent.names.next() else {

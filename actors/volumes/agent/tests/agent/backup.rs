@@ -57,7 +57,8 @@ impl Site {
     fn place(&self, key: &str) -> Place {
         let (kind, target) = (PartKind::Volume(key.to_owned()), format!("/srv/{key}"));
         let part = Part { kind, service: "db".into(), target };
-        Place { part, directory: self.volumes.path().join(key), work: self.work() }
+        let directory = self.volumes.path().join(key);
+        Place { part, directory, subpath: PathBuf::new(), work: self.work() }
     }
 
     fn work(&self) -> PathBuf {

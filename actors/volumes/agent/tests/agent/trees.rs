@@ -29,6 +29,7 @@ pub(crate) fn part(key: &str) -> Part {
 /// Returns the backup of the daemon's directories of these names, as volumes.
 pub(crate) fn backup_task(daemon: &TestDaemon, keys: &[&str]) -> BackUpTask {
     let place = |key: &&str| Place {
+        subpath: PathBuf::new(),
         part: part(key),
         directory: daemon.path(key),
         work: daemon.path(&format!("{key}.work")),

@@ -20,7 +20,7 @@ fn exists(site: &Site, id: &str) -> bool {
 }
 
 #[test]
-fn only_own_backups_are_forgotten_and_never_the_new_or_the_newest() {
+fn only_own_backups_are_forgotten_and_none_from_the_time_of_the_new_one_on() {
     let site = Site::with_file("x");
     let back_up = |day, keep| site.run(on_day(&site, day, keep)).unwrap().0.id;
     let daily = Retention { daily: 2, ..NONE };
@@ -29,9 +29,35 @@ fn only_own_backups_are_forgotten_and_never_the_new_or_the_newest() {
     let ids = [first, back_up(2, daily), back_up(3, daily)];
     assert_eq!(ids.each_ref().map(|it| exists(&site, it)), [false, true, true]);
     let with_wrong_clock = back_up(0, NONE);
-    assert_eq!(ids.each_ref().map(|it| exists(&site, it)), [false, false, true]);
+    assert_eq!(ids.each_ref().map(|it| exists(&site, it)), [false, true, true]);
     assert!(exists(&site, &with_wrong_clock));
+    assert_eq!(site.stored("snapshots").len(), 4);
+}
+
+#[test]
+fn backups_from_a_clock_that_was_ahead_displace_none_and_set_no_size() {
+    let (site, keep) = (Site::with_file("a large file"), Retention { last: 2, ..NONE });
+    site.run(on_day(&site, 100, keep)).unwrap();
+    site.write("file", "x");
+    let [first, second, third] = [1, 2, 3].map(|day| site.run(on_day(&site, day, keep)).unwrap());
+    assert_eq!([&first, &second, &third].map(|it| it.1.shrank_from), [Some(12), None, None]);
+    assert_eq!([&first, &second, &third].map(|it| exists(&site, &it.0.id)), [false, true, true]);
     assert_eq!(site.stored("snapshots").len(), 3);
+}
+
+#[test]
+fn the_daemon_has_the_backup_before_the_maintenance_begins() {
+    let (site, mut published) = (Site::with_file("x"), None);
+    let first = site.back_up();
+    let hook = |request: &Request, _: &[u8]| {
+        if let Request::Published { backup, .. } = request {
+            assert!(exists(&site, &backup.id) && exists(&site, &first.id));
+            published = Some((**backup).clone());
+        }
+        None
+    };
+    let backup = site.run_with(on_day(&site, 1, NONE), hook).unwrap().0;
+    assert_eq!((published, exists(&site, &first.id)), (Some(backup), false));
 }
 
 #[test]

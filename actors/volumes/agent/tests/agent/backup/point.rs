@@ -2,6 +2,7 @@
 
 use super::{NOW, PAUSE, Site, below, noise, settle};
 use jaco_agent_protocol::{BackUpTask, Request};
+use jaco_model::entity::PartKind;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis};
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, inotify};
@@ -167,13 +168,17 @@ fn a_pause_that_takes_too_long_is_ended() {
     let task = BackUpTask { capture: Capture::Pause { max_pause: Millis(300) }, ..site.task() };
     let fault = site.run_with(task, |request, _| {
         if matches!(request, Request::Pause) {
-            File::create(site.data.join("sparse")).unwrap().set_len(1 << 35).unwrap();
+            site.write("file", noise(0, 1_500_000));
+            // Even skipping the holes takes seconds.
+            for name in ["a", "b", "c", "d"] {
+                File::create(site.data.join(name)).unwrap().set_len(1 << 43).unwrap();
+            }
         }
         is_paused ^= matches!(request, Request::Pause | Request::Resume);
         None
     });
     let fault = fault.unwrap_err();
-    assert!(fault.message.contains("has taken") && fault.message.contains("32768 MiB"), "{fault}");
+    assert!(fault.message.contains("has taken") && fault.message.contains("the 2 MiB"), "{fault}");
     assert!(!is_paused);
 }
 
@@ -198,6 +203,50 @@ fn an_unreadable_file_fails_the_backup_unless_it_is_excluded() {
     let task = BackUpTask { exclude: vec!["/srv/data/a/sec*".to_owned()], ..site.task() };
     assert_eq!(site.run(task).unwrap().0.size, 1);
     set_capabilities(None, sets).unwrap();
+}
+
+#[test]
+fn a_path_in_the_container_omits_only_what_is_below_the_mounted_subpath() {
+    let site = Site::with_file("1");
+    site.write("cache/file", "22");
+    let mut task = BackUpTask { exclude: vec!["/srv/data/*".to_owned()], ..site.task() };
+    task.places[0].subpath = "cache".into();
+    assert_eq!(site.run(task).unwrap().0.size, 1);
+}
+
+#[test]
+fn a_mounted_file_is_stored_but_is_no_part_that_a_restore_replaces() {
+    let site = Site::with_file("x");
+    fs::write(site.place("Caddyfile").directory, "rules").unwrap();
+    rustix::fs::mknodat(CWD, site.place("socket").directory, FileType::Socket, Mode::RUSR, 0)
+        .unwrap();
+    for capture in [PAUSE, Capture::Live] {
+        let mut task = BackUpTask { capture, ..site.task() };
+        task.places.extend(["Caddyfile", "socket"].map(|it| site.place(it)));
+        task.places[1..].iter_mut().for_each(|it| it.part.kind = PartKind::Folder);
+        task.contents.parts = task.places.iter().map(|it| it.part.clone()).collect();
+        let backup = site.run(task).unwrap().0;
+        assert_eq!(site.restic(&["dump", &backup.id, "/mounts/db/srv%2FCaddyfile"]), "rules");
+        assert_eq!(backup.contents.parts, [site.place("data").part]);
+    }
+}
+
+#[test]
+fn the_holes_of_a_file_do_not_lengthen_the_pause() {
+    let (site, broken) = (Site::new(), Fault::new(ErrorCode::BackupFailed, "enough"));
+    if rustix::fs::statfs(&site.data).unwrap().f_type != 0xef53 {
+        // Other file systems than ext4 have reflinks, or their holes are read.
+        return;
+    }
+    let task = BackUpTask { capture: Capture::Pause { max_pause: Millis::secs(5) }, ..site.task() };
+    let hook = |request: &Request, _: &[u8]| {
+        if matches!(request, Request::Pause) {
+            File::create(site.data.join("sparse")).unwrap().set_len(1 << 37).unwrap();
+        }
+        // Storing the zeros would take minutes.
+        matches!(request, Request::Captured).then(|| Err(broken.clone()))
+    };
+    assert_eq!(site.run_with(task, hook).unwrap_err(), broken);
 }
 
 #[test]
