@@ -3,14 +3,14 @@
 //! | at | step |
 //! |---|---|
 //! | a time of a group's schedule, or of a retry | start a backup, once the group has no operation |
-//! | the `timeout` of a backup | fail it |
+//! | the `timeout` of a backup after its turn came, or its phase began | fail it |
 //! | [`NODE_GRACE`] after an operation's node went down | fail it, unless it has switched |
 //! | [`STOP_LIMIT`] after a restore began to stop the services | fail it |
 //! | the expiry of a retired copy | have it removed |
 //!
 //! Like schedules, these cost no pass and leave their deployments settled.
 //!
-//! Tested by `tests/testdata/70_backups.txt`.
+//! Tested by `tests/testdata/70_backups.txt` and `74_backup_turns.txt`.
 
 use crate::proposal_timer::timestamp;
 use jaco_kit_core::{Mono, Now};
@@ -124,11 +124,17 @@ fn limit_of(state: &State, operation: &DataOperation) -> Option<(WallMs, Fault)>
         // Its duration depends on the size, and a user who waits for it can cancel it.
         (DataWork::Restore(_), _) => (NODE_GRACE, None),
         (DataWork::Backup(_), phase) => {
-            let limit = state.group(&operation.group)?.backup?.timeout;
+            let group = state.group(&operation.group)?;
+            let limit = group.backup.as_ref()?.timeout;
+            // The node limits the whole of a backup that has begun. This is for one that hangs.
+            let since = match phase {
+                DataPhase::Waiting => state.backup_turn_since(&group, operation),
+                _ => Some(operation.changed_at),
+            };
             let message = format!("it was still {} after {limit}", phase.as_str());
             let fault = Fault::new(ErrorCode::DeadlineExceeded, message)
                 .with("hint", "`x-jaco.backup.timeout` sets the limit");
-            (NODE_GRACE, Some((after(operation.created_at, limit), fault)))
+            (NODE_GRACE, since.map(|since| (after(since, limit), fault)))
         }
     };
     let loss = state.nodes.get(&operation.node).and_then(|it| it.down_since()).map(|since| {

@@ -22,6 +22,10 @@ pub enum InjectedBug {
     DataAlwaysRecorded,
     /// A wait for health ends whatever the replicas do.
     AlwaysHealthy,
+    /// The backups of a service's replicas do not take turns.
+    SimultaneousHolds,
+    /// The switch of a restore keeps the instances of a node that is down.
+    LostInstancesKept,
 }
 
 thread_local! {

@@ -19,6 +19,8 @@ mod directory;
 mod follow;
 mod notes;
 mod plan;
+#[cfg(test)]
+mod plan_tests;
 mod reading;
 mod recover;
 mod report;

@@ -1,4 +1,7 @@
 //! The choice of this node's next work, as a pure function of the state.
+//!
+//! The simulator compiles this file too, so it uses nothing of this crate, and its tests are in
+//! `plan_tests.rs`.
 
 use jaco_model::NodeId;
 use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role};
@@ -63,85 +66,10 @@ pub(crate) fn is_performed(phase: DataPhase) -> bool {
 }
 
 fn may_begin(state: &State, operation: &DataOperation) -> bool {
-    let is_rolling_out =
-        || state.group(&operation.group).is_some_and(|it| state.is_group_rolling_out(&it));
-    operation.phase == DataPhase::Waiting && !(is_backup(operation) && is_rolling_out())
+    operation.phase == DataPhase::Waiting
+        && (!is_backup(operation) || state.may_begin_backup(operation))
 }
 
-fn is_backup(operation: &DataOperation) -> bool {
+pub(crate) fn is_backup(operation: &DataOperation) -> bool {
     matches!(operation.work, DataWork::Backup(_))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::samples::{copy, group, operation, restore};
-    use DataPhase::{Capturing, Failed, Filling, Stopping, Switched, Waiting};
-    use jaco_model::entity::VolumeCopy;
-    use std::sync::Arc;
-
-    fn plan(operations: &[DataOperation], copies: &[VolumeCopy], running: &[Work]) -> Vec<Work> {
-        let mut state = State::default();
-        state.data_operations.extend(operations.iter().map(|it| (it.id, Arc::new(it.clone()))));
-        state.volume_copies.extend(copies.iter().map(|it| (it.key.clone(), Arc::new(it.clone()))));
-        next_work(&state, &"me".into(), &running.iter().cloned().collect())
-    }
-
-    fn operate(id: u64, service: &str) -> Work {
-        Work::Operate(id, group(service))
-    }
-
-    #[test]
-    fn two_operations_run_at_a_time_and_restores_come_first() {
-        let foreign = DataOperation { node: "other".into(), ..operation(1, "a", Waiting) };
-        let all = [
-            foreign,
-            operation(2, "b", Waiting),
-            operation(3, "c", Waiting),
-            restore(4, "d", Waiting),
-        ];
-        assert_eq!(plan(&all, &[], &[]), [operate(2, "b"), operate(4, "d")]);
-        assert_eq!(plan(&all, &[], &[operate(2, "b")]), [operate(4, "d")]);
-        assert_eq!(plan(&all, &[], &[operate(2, "b"), operate(4, "d")]), []);
-    }
-
-    #[test]
-    fn an_operation_waits_until_the_last_one_of_its_group_has_cleaned_up() {
-        let all = [operation(1, "a", Failed), operation(2, "a", Waiting)];
-        assert_eq!(plan(&all, &[], &[operate(1, "a")]), []);
-        assert_eq!(plan(&all, &[], &[]), [operate(2, "a")]);
-    }
-
-    #[test]
-    fn a_restarted_daemon_recovers_and_then_fails_only_what_needs_an_agent() {
-        let all = [
-            operation(1, "a", Capturing),
-            restore(2, "b", Filling),
-            restore(3, "c", Stopping),
-            restore(4, "d", Switched),
-        ];
-        assert_eq!(plan(&all, &[], &[Work::Recover]), []);
-        assert_eq!(plan(&all, &[], &[]), [Work::Abandon(1), Work::Abandon(2)]);
-        assert_eq!(plan(&all, &[], &[operate(1, "a"), Work::Abandon(2)]), []);
-    }
-
-    #[test]
-    fn the_copies_of_a_name_are_marked_together() {
-        let marked = VolumeCopy { is_marked: true, ..copy("x", 1, Role::Primary) };
-        let mut foreign = copy("y", 1, Role::Primary);
-        foreign.key.node = "other".into();
-        let (old, new) = (copy("v", 0, Role::Retired), copy("v", 1, Role::Primary));
-        let all = [old, new, copy("w", 1, Role::Filling), marked, foreign];
-        assert_eq!(plan(&[], &all, &[Work::Recover]), [Work::Mark("v".to_owned())]);
-    }
-
-    #[test]
-    fn a_copy_is_not_removed_under_the_agent_that_fills_it() {
-        let unused = copy("v", 2, Role::Removing);
-        let expired = VolumeCopy { epoch: 1, ..copy("v", 1, Role::Removing) };
-        let removals = [&expired, &unused].map(|it| Work::Remove(it.key.clone()));
-        let all = [unused, expired];
-        assert_eq!(plan(&[], &all, &[operate(1, "db")]), removals[..1]);
-        assert_eq!(plan(&[], &all, &[]), removals);
-    }
 }

@@ -18,6 +18,7 @@ use jaco_state::host_of;
 ///   has these volumes
 /// - `apply <group> <host> <volume>…` applies the spec with such a restore
 /// - `work [shrank]`: the nodes take the next step of each operation, and mark their copies
+/// - `phase <group> <phase>` reports a backup's progress, and `turns` lists those that may begin
 /// - `fail <group>`, `rm <name> <host> <number>`, `delete`, `list`
 pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -49,6 +50,13 @@ pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> Strin
             let fault = super::fault("target_unavailable", None);
             fixtures::report(node, DataReport::Failed { operation: *id, fault })
         }
+        ["phase", group, name] => {
+            let DataOperation { id, node, .. } = world.state.open_operation(&key(group)).unwrap();
+            let phases = [DataPhase::Capturing, DataPhase::Uploading];
+            let phase = phases.into_iter().find(|it| it.as_str() == name).unwrap();
+            fixtures::report(node, DataReport::Phase { operation: *id, phase })
+        }
+        ["turns"] => return turns(world),
         ["work", ref more @ ..] => {
             work(world, more == ["shrank"]);
             return String::new();
@@ -116,6 +124,15 @@ pub(crate) fn work(world: &mut World, has_shrunk: bool) -> bool {
         world.send(fixtures::report(node, report.clone())).unwrap();
     }
     !reports.is_empty()
+}
+
+fn turns(world: &World) -> String {
+    let is_ready = |it: &&DataOperation| {
+        (it.phase, &it.work) == (DataPhase::Waiting, &DataWork::Backup(None))
+            && world.state.may_begin_backup(it)
+    };
+    let groups = world.state.open_operations().filter(is_ready).map(|it| it.group.to_string());
+    format!("may begin: [{}]\n", Vec::from_iter(groups).join(", "))
 }
 
 /// Lists the groups with their newest operations, the volumes and the copies.

@@ -2,7 +2,7 @@
 
 use jaco_fixtures as fixtures;
 use jaco_model::spec::{
-    Concurrency, Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, Dump,
+    Capture, Concurrency, Condition, Constraint, ConstraintKey, Dependency, DeploymentSpec, Dump,
     FailureAction, FileMount, FileSource, Mount, MountKind, NetworkMode, NodeLossAction,
     ObjectKind, ObjectRef, PlacementPolicy, PortMode, PortSpec, Preference, RestartCondition,
     Schedule, ServiceMode, ServiceSpec, UpdateOrder,
@@ -68,7 +68,7 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "ends" => service.restart.condition = RestartCondition::None,
         "stays" => service.on_node_loss.action = NodeLossAction::Wait,
         "job" => set_job(service, value),
-        "backup" | "dump" | "anonymous" | "per_replica" => {
+        "backup" | "dump" | "live" | "anonymous" | "per_replica" => {
             set_data(deployment, service, key, value)
         }
         _ => set_placement(service, key, value),
@@ -83,6 +83,7 @@ fn set_data(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &st
                 Dump { command: vec!["dump".to_owned()], name: "all".to_owned(), user: None };
             service.backup.as_mut().expect("a backup").dump = Some(dump);
         }
+        "live" => service.capture = Some(Capture::Live),
         "anonymous" => {
             let (kind, target) = (MountKind::Anonymous, value.to_owned());
             service.container.mounts.push(Mount { kind, target, read_only: false });

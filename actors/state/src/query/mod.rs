@@ -6,6 +6,7 @@ mod acme_rate_limit;
 mod address;
 mod assessment;
 mod backup_times;
+mod backup_turn;
 mod certificate_status;
 mod converged;
 mod data_group;

@@ -9,6 +9,7 @@ use crate::apply::report::end_instance;
 use crate::apply::restart::{request_replacement, slots};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, data_constraints, folders};
+use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::query::{DataGroup, PartSource, replica_in, restore_of};
 use crate::{State, host_of};
 use jaco_model::entity::{
@@ -52,6 +53,9 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
 }
 
 fn end_lost(tx: &mut Tx<'_>, instance: &Instance) {
+    if is_injected(InjectedBug::LostInstancesKept) {
+        return;
+    }
     let host = host_of(tx.state, &instance.node);
     let message = format!("{host} does not report, and a restore has replaced the data");
     let mut ended = Instance { desired: Desired::Stop, ..instance.clone() };

@@ -1,0 +1,60 @@
+//! The order in which the replicas of a service are paused or stopped for their backups: one at a
+//! time, so that a database cluster keeps its quorum.
+//!
+//! Backups take turns by their ids. Ids and phases only rise, so a node with an old state waits too
+//! long, but never too little. That is why a backup on a node that is down keeps its turn until the
+//! scheduler fails it: the node may return and begin.
+//!
+//! Tested by the scheduler's `tests/testdata/74_backup_turns.txt`.
+
+use super::data_group::DataGroup;
+use super::{Verdict, assess, restore_of};
+use crate::State;
+use crate::injected_bugs::{InjectedBug, is_injected};
+use jaco_model::WallMs;
+use jaco_model::entity::{DataOperation, DataPhase};
+use jaco_model::spec::Capture;
+
+impl State {
+    /// Returns true if the node of a waiting backup may begin it.
+    pub fn may_begin_backup(&self, backup: &DataOperation) -> bool {
+        self.group(&backup.group).is_none_or(|group| {
+            !self.is_group_rolling_out(&group)
+                && self.backup_turn_since(&group, backup).is_some()
+                && !(needs_hold(&group) && self.is_other_replica_returning(&group))
+        })
+    }
+
+    /// Returns the time from which a waiting backup has its turn, or `None` while an earlier one of
+    /// its service has yet to make its point.
+    pub fn backup_turn_since(&self, group: &DataGroup, backup: &DataOperation) -> Option<WallMs> {
+        if !needs_hold(group) || is_injected(InjectedBug::SimultaneousHolds) {
+            return Some(backup.created_at);
+        }
+        let earlier = self.data_operations.range(..backup.id).map(|(_, it)| it);
+        let mut earlier = earlier.filter(|it| {
+            (&it.group.deployment, &it.group.service) == (&group.key.deployment, &group.key.service)
+                && restore_of(it).is_none()
+        });
+        earlier.try_fold(backup.created_at, |since, it| {
+            (it.phase > DataPhase::Capturing).then(|| since.max(it.changed_at))
+        })
+    }
+
+    /// Returns true while another replica is about to serve, as after its own backup or restore. One
+    /// that an error holds up does not count, or the sound replicas would get no backups.
+    fn is_other_replica_returning(&self, group: &DataGroup) -> bool {
+        let Some(spec) = self.live_spec(&group.key.deployment) else { return false };
+        let services = group.services.iter().filter_map(|name| spec.services.get(name));
+        services.filter(|it| spec.job(it).is_none()).any(|service| {
+            let key = (spec.name.clone(), service.name.clone());
+            let mut others = self.replicas_of(&key).filter(|it| it.slot != group.key.slot);
+            others.any(|it| matches!(assess(self, it).verdict, Verdict::Progressing(_)))
+        })
+    }
+}
+
+fn needs_hold(group: &DataGroup) -> bool {
+    matches!(group.capture, Capture::Pause { .. } | Capture::Stop { .. })
+        && group.backup.as_ref().is_some_and(|it| it.files)
+}
