@@ -13,8 +13,10 @@ use crate::ownership::is_specific_data;
 use crate::query::{
     DataGroup, PartSource, command_for, mounted_by, reaches, replica_in, restore_of, task_of,
 };
-use crate::{State, host_of};
-use jaco_model::entity::{Backup, DataOperation, Node, NodeStatus, Part, PartKind, Slot};
+use crate::{State, assess_instance, host_of};
+use jaco_model::entity::{
+    Backup, DataOperation, Instance, InstanceState, Node, NodeStatus, Part, PartKind, Slot,
+};
 use jaco_model::spec::{Constraint, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use std::path::Path;
@@ -47,6 +49,7 @@ pub(super) fn of(
     let node = state.nodes.get(node).ok_or_else(|| unknown_node(node))?;
     check_placement(state, group, &destinations, node)?;
     check_other_users(state, group, &destinations, node)?;
+    check_singletons(state, group, node)?;
     if let Some(old) = group.node.as_ref().filter(|it| **it != node.id) {
         check_left_behind(state, group, &destinations, old)?;
     }
@@ -233,6 +236,21 @@ fn check_other_users(
         }
     }
     Ok(())
+}
+
+/// Rejects a move away from a singleton that nothing can stop. It would run beside its successor.
+fn check_singletons(state: &State, group: &DataGroup, node: &Node) -> Result<(), Fault> {
+    let may_run = |it: &&Instance| {
+        (it.node != node.id && state.nodes.contains_key(&it.node) && !it.status.leased)
+            && state.spec_of(it).is_some_and(|it| it.singleton)
+            && assess_instance(state, it).0 == InstanceState::Lost
+    };
+    let Some(old) = state.group_instances(group).into_iter().find(may_run) else { return Ok(()) };
+    let (key, host, name) = (&group.key, host_of(state, &old.node), &old.service);
+    let message = format!("{key} cannot leave {host}: the singleton {name} may still run there");
+    let hint =
+        format!("bring {host} back, or turn it off and run `jaco node remove --force {host}`");
+    Err(Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint))
 }
 
 /// Rejects a move away from a member that would keep some of the group's data, and so its slots.
