@@ -1,10 +1,13 @@
 //! The files of a `dir://` target, which an agent on its node serves.
 //!
 //! Each user has one stream to that node, also if it is the own one. A stream has a connection of its
-//! own, so that it cannot starve the probes. Replies arrive in the order of the requests.
+//! own and a [`window`], so that it cannot starve the probes. Replies arrive in the order of the
+//! requests.
 
+mod pacing;
 mod pieces;
 mod server;
+mod window;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -23,7 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 /// The longest time for one request. A share that hangs never answers.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Opens a directory on a node. The items are [`pieces`] of frames.
+/// Opens a directory on a node. The items are [`pieces`] of frames, and their acknowledgements.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ServeDirectory {
     path: String,
@@ -55,9 +58,10 @@ impl DirectoryStore {
 
     fn over(connect: impl FnOnce(Items<Raw>) -> Items<Raw>) -> DirectoryStore {
         let (sent, mut to_send) = mpsc::unbounded_channel();
-        let input = stream::poll_fn(move |context| to_send.poll_recv(context));
-        let input = input.flat_map(|(request, payload)| pieces::cut(&request, payload));
-        let replies = pieces::join(connect(input.boxed()));
+        let frames = stream::poll_fn(move |context| to_send.poll_recv(context));
+        let pieces = frames.flat_map(|(request, payload)| pieces::cut(&request, payload));
+        let (output, paced) = pacing::channel();
+        let replies = pieces::join(pacing::pace(pieces.boxed(), output, connect(paced)));
         let ((requests, queue), end) = (mpsc::unbounded_channel(), Arc::new(OnceLock::new()));
         let relay = tokio::spawn(task::connection(relay(queue, sent, replies, end.clone())));
         DirectoryStore { requests, end, _relay: task::AbortOnDrop::of(&relay) }

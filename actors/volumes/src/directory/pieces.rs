@@ -11,7 +11,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
 
-const PIECE: usize = 256 << 10;
+/// The longest item, which takes 26 ms at 10 Mbit/s. None is empty.
+pub(super) const PIECE: usize = 32 << 10;
 const LENGTHS: usize = 8;
 
 /// Returns the items of one frame.

@@ -1,6 +1,6 @@
 //! Passes the requests of a stream to an agent that has the directory mounted.
 
-use super::{ServeDirectory, pieces, unavailable};
+use super::{ServeDirectory, pacing, pieces, unavailable};
 use crate::agent::{Agent, Connection, Mounts};
 use crate::volumes::Volumes;
 use bytes::Bytes;
@@ -56,13 +56,14 @@ pub(super) async fn relay(
     output: mpsc::Sender<Raw>,
 ) -> Result<(), Fault> {
     let connections = &Vec::from_iter(connections.into_iter().map(Mutex::new));
-    let calls = pieces::join(input).enumerate();
+    let (sender, pieces) = pacing::channel();
+    let calls = pieces::join(pacing::pace(pieces, output, input)).enumerate();
     let calls = calls.map(|(index, frame)| call(&connections[index % connections.len()], frame));
     let mut replies = calls.buffered(connections.len()).boxed();
     while let Some((reply, payload)) = replies.try_next().await? {
         let mut pieces = pieces::cut(&reply, payload);
         while let Some(piece) = pieces.try_next().await? {
-            if output.send(piece).await.is_err() {
+            if sender.send(piece).await.is_err() {
                 return Ok(());
             }
         }
