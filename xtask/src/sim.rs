@@ -31,6 +31,9 @@ pub(crate) struct Sim {
     /// run the scenario of schedules and a job, with clock jumps and daylight saving
     #[argh(switch)]
     schedules: bool,
+    /// run the scenario of backups and restores of volumes
+    #[argh(switch)]
+    backups: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -61,6 +64,7 @@ impl Sim {
         let switches = [
             ("--rescue", self.rescue),
             ("--schedules", self.schedules),
+            ("--backups", self.backups),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -83,6 +87,7 @@ mod tests {
             bug: bug.map(str::to_owned),
             rescue: false,
             schedules: false,
+            backups: false,
             trace: true,
             twice: false,
             keep_going: false,

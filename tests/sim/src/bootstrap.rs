@@ -1,5 +1,6 @@
 //! Builds a cluster's initial members, state and snapshot, in the newest or the oldest format.
 
+use crate::backups::Backups;
 use crate::client::routes;
 use crate::clock::{Clock, START};
 use crate::disk::Disk;
@@ -66,8 +67,9 @@ impl World {
             self.apply_directly(&mut state, command)?;
         }
         let mut state = at_level(&state, self.plan.level)?;
-        // Jobs need the level from the start.
-        for command in self.schedules.as_ref().map(Schedules::deployments).into_iter().flatten() {
+        // Jobs and backups need the level from the start.
+        let jobs = self.schedules.as_ref().map(Schedules::deployments);
+        for command in jobs.or(self.backups.as_ref().map(Backups::commands)).into_iter().flatten() {
             self.apply_directly(&mut state, command)?;
         }
         let ids = nodes.iter().map(|node| node.raft_id);
@@ -128,8 +130,9 @@ impl World {
             let join = JoinNode { secret_hash, key_digest, node: node.clone() };
             commands.push(Command::JoinNode(Box::new(join)));
         }
-        // The checks of these deployments do not hold with two lineages, or when all clocks jump.
-        if self.rescue.is_some() || self.schedules.is_some() {
+        // The checks of these deployments do not hold with two lineages, when all clocks jump, or when
+        // restores move data.
+        if self.rescue.is_some() || self.schedules.is_some() || self.backups.is_some() {
             return commands;
         }
         // The oldest format has no routes.

@@ -43,9 +43,13 @@ pub enum Bug {
     UnrecordedData,
     /// A time of a schedule is started again after the clock was set back.
     ForgottenStarts,
+    /// The backups of a service's replicas do not take turns.
+    SimultaneousHolds,
+    /// The switch of a restore keeps the instances of a node that is down.
+    LostInstancesKept,
 }
 
-const ALL: [(Bug, &str); 17] = [
+const ALL: [(Bug, &str); 19] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -63,6 +67,8 @@ const ALL: [(Bug, &str); 17] = [
     (Bug::AlwaysHealthy, "always-healthy"),
     (Bug::UnrecordedData, "unrecorded-data"),
     (Bug::ForgottenStarts, "forgotten-starts"),
+    (Bug::SimultaneousHolds, "simultaneous-holds"),
+    (Bug::LostInstancesKept, "lost-instances-kept"),
 ];
 
 impl Bug {
@@ -116,7 +122,12 @@ impl Bug {
                 plan.has_hopeless = true
             }
             Bug::UnrecordedData => plan.loses_data_host = true,
-            Bug::RaftIdReused | Bug::LostTables | Bug::TwoWriters | Bug::ForgottenStarts => {}
+            Bug::RaftIdReused
+            | Bug::LostTables
+            | Bug::TwoWriters
+            | Bug::ForgottenStarts
+            | Bug::SimultaneousHolds
+            | Bug::LostInstancesKept => {}
         }
         plan
     }
@@ -136,8 +147,9 @@ impl Bug {
             | Bug::AlwaysInProgress
             | Bug::AlwaysHealthy
             | Bug::ForgottenStarts
+            | Bug::SimultaneousHolds
             | Bug::UnrecordedData => &[Fault::ContainerEnds],
-            Bug::NoWatchdog => &[Fault::DaemonOutage],
+            Bug::NoWatchdog | Bug::LostInstancesKept => &[Fault::DaemonOutage],
         }
     }
 

@@ -47,7 +47,7 @@ impl World {
     /// has come to rest.
     pub(crate) fn move_data(&mut self) {
         let is_busy = self.requests.open().any(|it| matches!(it.owner, Owner::DataMover));
-        if self.plan.level == 1 || self.rescue.is_some() || is_busy {
+        if self.plan.level == 1 || self.rescue.is_some() || self.backups.is_some() || is_busy {
             return;
         }
         let state = &self.ledger.newest;

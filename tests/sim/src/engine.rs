@@ -5,11 +5,12 @@ use crate::clock::START;
 use crate::data_moves::data_mount;
 use crate::queue::Micros;
 use jaco_model::InstanceId;
+use jaco_model::entity::{Marker, Role};
 use jaco_runtime_core::{
     ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, Health,
     NetworkPlan, Observation, ObservedNetwork, ObservedVolume, Writer,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 /// Availability of the engine.
@@ -42,6 +43,8 @@ pub(crate) struct Engine {
     containers: BTreeMap<String, Container>,
     networks: BTreeMap<String, ObservedNetwork>,
     volumes: BTreeMap<String, BTreeMap<String, String>>,
+    /// The markers of the volumes that a restore has made or replaced.
+    pub(crate) markers: BTreeMap<String, Marker>,
     made: u64,
 }
 
@@ -62,6 +65,7 @@ impl Engine {
             containers: BTreeMap::new(),
             networks: BTreeMap::new(),
             volumes: BTreeMap::new(),
+            markers: BTreeMap::new(),
             made: 0,
         }
     }
@@ -101,6 +105,7 @@ impl Engine {
     }
 
     pub(crate) fn create(&mut self, plan: &ContainerPlan) -> Outcome<(String, Vec<String>)> {
+        self.require_primaries(&plan.volumes())?;
         let hash = plan.labels.get("jaco.spec_hash").cloned().unwrap_or_default();
         if let Some(held) = self.by_instance(&plan.instance) {
             if !held.never_started || held.spec_hash != hash {
@@ -139,6 +144,7 @@ impl Engine {
     }
 
     pub(crate) fn start(&mut self, id: &str, now: Micros) -> Outcome<Option<EngineEvent>> {
+        self.inspect(id).map_or(Ok(()), |it| self.require_primaries(&it.volumes))?;
         let made = self.made;
         let Some(Container { facts, networks, has_healthcheck, .. }) = self.containers.get_mut(id)
         else {
@@ -158,6 +164,15 @@ impl Engine {
         };
         facts.addresses = networks.iter().map(address).collect();
         Ok(Some(EngineEvent::Started))
+    }
+
+    /// Fails as the driver does if one of the volumes has a marker that is not `primary`.
+    fn require_primaries(&self, volumes: &BTreeSet<String>) -> Outcome<()> {
+        let mut markers = volumes.iter().filter_map(|name| self.markers.get(name));
+        match markers.find(|it| it.role != Role::Primary) {
+            Some(marker) => Err(transient_error(EngineFault::NOT_PRIMARY, marker.role.as_str())),
+            None => Ok(()),
+        }
     }
 
     /// Ends a container's process.
@@ -219,6 +234,11 @@ impl Engine {
 
     pub(crate) fn remove_volume(&mut self, name: &str) {
         self.volumes.remove(name);
+        self.markers.remove(name);
+    }
+
+    pub(crate) fn has_volume(&self, name: &str) -> bool {
+        self.volumes.contains_key(name)
     }
 
     /// The container of an instance.
@@ -257,5 +277,6 @@ impl Engine {
         self.containers.clear();
         self.networks.clear();
         self.volumes.clear();
+        self.markers.clear();
     }
 }

@@ -1,5 +1,6 @@
 //! One machine: its clock, disk and engine, and the daemon that may run on it.
 
+use crate::backups::{Driver, Note};
 use crate::clock::Clock;
 use crate::cores::Cores;
 use crate::disk::Disk;
@@ -68,6 +69,8 @@ pub(crate) struct Host {
     pub(crate) hung: Vec<EngineOp>,
     /// The lease watchdog's deadlines by container, in true time.
     pub(crate) kill_list: BTreeMap<String, Micros>,
+    /// The holds for backups, by their ids.
+    pub(crate) hold_notes: BTreeMap<u64, Note>,
     /// The number of processes that will end right after their start.
     pub(crate) crashes: u32,
 }
@@ -97,6 +100,7 @@ impl Host {
             is_disconnected: false,
             hung: Vec::new(),
             kill_list: BTreeMap::new(),
+            hold_notes: BTreeMap::new(),
             crashes: 0,
         }
     }
@@ -127,6 +131,7 @@ pub(crate) struct Process {
     pub(crate) is_old: bool,
     pub(crate) member: EffectRouter,
     pub(crate) cores: Cores,
+    pub(crate) volumes: Driver,
     /// The latest status from the mesh core.
     pub(crate) mesh: Arc<MeshView>,
     /// The DNS responder's current tables.

@@ -27,6 +27,7 @@ mod shell;
 mod world;
 
 mod admin;
+mod backups;
 mod bootstrap;
 mod client;
 mod faults;
@@ -43,6 +44,7 @@ mod bug;
 mod run;
 mod sweep;
 
+pub use backups::BACKUP_SEEDS;
 pub use bug::Bug;
 pub use rescue::RESCUE_SEEDS;
 pub use run::{Failure, Outcome, run, run_twice};

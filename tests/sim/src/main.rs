@@ -8,7 +8,9 @@
 )]
 
 use argh::FromArgs;
-use jaco_sim::{Bug, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, Sweep, replay, run, sweep};
+use jaco_sim::{
+    BACKUP_SEEDS, Bug, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, Sweep, replay, run, sweep,
+};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -34,6 +36,9 @@ struct Args {
     /// run the scenario of schedules and a job, which has the seeds from 2000000000 on
     #[argh(switch)]
     schedules: bool,
+    /// run the scenario of backups and restores, which has the seeds from 3000000000 on
+    #[argh(switch)]
+    backups: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -121,6 +126,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
     };
     let scenario = match args {
         Args { schedules: true, .. } => SCHEDULE_SEEDS,
+        Args { backups: true, .. } => BACKUP_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };

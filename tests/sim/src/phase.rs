@@ -86,6 +86,7 @@ impl World {
         self.run_watchdogs();
         self.advance_rescue();
         self.advance_schedules();
+        self.advance_backups();
         self.advance_one_shot();
         if self.schedules.is_none() {
             self.move_data();

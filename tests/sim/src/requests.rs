@@ -23,8 +23,10 @@ pub(crate) enum Owner {
     Token(u64),
     /// An operator who removes, drains or uncordons a node.
     Operator,
-    /// The operator of `data_moves.rs`.
+    /// The operator of `data_moves.rs` or of `backups`.
     DataMover,
+    /// The work on volumes with this number, in the host's daemon.
+    Volumes(HostId, u64),
     /// The final check that a write through this node succeeds.
     Probe(HostId),
 }
@@ -174,7 +176,10 @@ impl World {
                 Command::RejoinNode { node, old_raft_id, raft_id }
             }
         };
-        let is_ours = matches!(command, Command::JoinNode(_) | Command::RejoinNode { .. });
+        let is_ours = matches!(
+            command,
+            Command::JoinNode(_) | Command::RejoinNode { .. } | Command::ReportData { .. }
+        );
         let envelope = Envelope {
             request_id,
             at: WallMs(now.wall.0),
@@ -258,6 +263,11 @@ impl World {
         self.requests.open.retain(|_, request| !owners.contains(&request.owner));
     }
 
+    /// Cancels the reports about volumes of a daemon that has ended.
+    pub(crate) fn cancel_reports_of(&mut self, host: HostId) {
+        self.requests.open.retain(|_, it| !matches!(it.owner, Owner::Volumes(of, _) if of == host));
+    }
+
     fn command_ends(&mut self, request: Request, answer: Result<Reply, Fault>) {
         match request.owner {
             Owner::Client(client) => self.write_ends(client, &request, answer),
@@ -267,7 +277,7 @@ impl World {
                 let refused = |fault: Fault| self.violate(format!("a probing write: {fault}"));
                 answer.map_or_else(refused, |_| ());
             }
-            Owner::Operator | Owner::DataMover => {}
+            Owner::Operator | Owner::DataMover | Owner::Volumes(..) => {}
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
+use crate::backups::{BACKUP_SEEDS, Backups};
 use crate::bootstrap;
 use crate::bug::Bug;
 use crate::check::{Doubts, Ledger, OneShot};
@@ -34,7 +35,8 @@ pub struct Outcome {
     pub length_ms: u64,
     /// Entries in the log at the end.
     pub entries: u64,
-    /// Operations of clients whose outcome is known, or scheduled times with a record.
+    /// Operations of clients whose outcome is known, scheduled times with a record, or backups and
+    /// restores.
     pub operations: u64,
     /// Nodes that the operator had to rejoin or reset, because too many of their peers were gone.
     pub stranded: u64,
@@ -42,6 +44,9 @@ pub struct Outcome {
     pub listed: u64,
     /// Incidents whose end a channel has received.
     pub ended_incidents: usize,
+    /// Backups and restores of volumes that have succeeded.
+    pub backups: usize,
+    pub restores: usize,
     pub failure: Option<Failure>,
 }
 
@@ -74,6 +79,8 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         world.violate(format!("panic: {what}"));
     }
     let ended_incidents = world.alerts.n_ended();
+    let succeeded = world.backups.as_ref().map(|it| (it.backups.len(), it.restores.len()));
+    let (backups, restores) = succeeded.unwrap_or_default();
     let World { trace, violation, now, ledger, clients, stranded, rescue, schedules, .. } = world;
     let (begins, n_recorded) = schedules.map_or((0, 0), |it| (it.begins, it.n_recorded()));
     let n_acknowledged = rescue.as_ref().map_or(0, |it| it.acknowledged.len());
@@ -85,10 +92,13 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         events,
         length_ms: (now - begins) / 1_000,
         entries: ledger.newest.applied_index,
-        operations: (clients.history.len() + n_acknowledged + n_recorded) as u64,
+        operations: (clients.history.len() + n_acknowledged + n_recorded + backups + restores)
+            as u64,
         listed: rescue.map_or(0, |it| it.listed.len() as u64),
         stranded,
         ended_incidents,
+        backups,
+        restores,
         failure: violation.map(|what| Failure { what, lines }),
     }
 }
@@ -115,6 +125,8 @@ fn failed(seed: u64, what: String) -> Outcome {
         stranded: 0,
         listed: 0,
         ended_incidents: 0,
+        backups: 0,
+        restores: 0,
         failure,
     }
 }
@@ -124,7 +136,11 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let plan = Plan::draw(&mut random.fork(), bug);
     let rescue = (RESCUE_SEEDS..SCHEDULE_SEEDS).contains(&seed).then(|| Rescue::new(&mut random));
     let plan = if rescue.is_some() { plan.with_rescue(&mut random) } else { plan };
-    let has_schedules = seed >= SCHEDULE_SEEDS || bug == Some(Bug::ForgottenStarts);
+    let has_backups = BACKUP_SEEDS.contains(&seed)
+        || matches!(bug, Some(Bug::SimultaneousHolds | Bug::LostInstancesKept));
+    let backups = has_backups.then(|| Backups::new(&mut random));
+    let plan = if has_backups { plan.with_backups(&mut random) } else { plan };
+    let has_schedules = seed >= SCHEDULE_SEEDS && !has_backups || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
     let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
     let mut world = World {
@@ -139,6 +155,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         other_ledgers: [].into(),
         rescue,
         schedules,
+        backups,
         doubts: Doubts::default(),
         requests: Requests::default(),
         clients: Clients::new(random.fork()),
@@ -174,6 +191,8 @@ fn inject_state_bug(bug: Option<Bug>) {
         Some(Bug::AlwaysHealthy) => Some(jaco_state::InjectedBug::AlwaysHealthy),
         Some(Bug::UnrecordedData) => Some(jaco_state::InjectedBug::DataAlwaysRecorded),
         Some(Bug::ForgottenStarts) => Some(jaco_state::InjectedBug::ForgottenStarts),
+        Some(Bug::SimultaneousHolds) => Some(jaco_state::InjectedBug::SimultaneousHolds),
+        Some(Bug::LostInstancesKept) => Some(jaco_state::InjectedBug::LostInstancesKept),
         _ => None,
     });
 }

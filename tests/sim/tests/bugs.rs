@@ -30,6 +30,8 @@ fn a_bug_is_found_by_the_check_of_its_invariant() {
         (Bug::AlwaysHealthy, "invariant 141"),
         (Bug::UnrecordedData, "invariant 29"),
         (Bug::ForgottenStarts, "invariant 211"),
+        (Bug::SimultaneousHolds, "invariant 244"),
+        (Bug::LostInstancesKept, "invariant 246"),
     ] {
         let failure = first_failure(bug);
         assert!(failure.as_ref().is_some_and(|(_, what)| what.contains(name)), "{failure:?}");

@@ -1,6 +1,6 @@
 //! Seeds that must pass: a fixed range, and those that once found a bug.
 
-use jaco_sim::{Detail, RESCUE_SEEDS, SCHEDULE_SEEDS, replay, run, run_twice};
+use jaco_sim::{BACKUP_SEEDS, Detail, RESCUE_SEEDS, SCHEDULE_SEEDS, replay, run, run_twice};
 
 /// Seeds of one test; eight tests share the processors.
 const SHARD: u64 = 8;
@@ -68,6 +68,15 @@ fn rescues_drop_no_command_without_listing_it() {
 #[test]
 fn each_time_of_a_schedule_has_one_record_and_at_most_one_start() {
     (1..=8).for_each(|seed| assert_passes(SCHEDULE_SEEDS + seed));
+}
+
+#[test]
+fn backups_and_restores_end_and_nothing_runs_on_replaced_data() {
+    let outcomes = Vec::from_iter((1..=6).map(|seed| run_twice(BACKUP_SEEDS.start + seed, None)));
+    for outcome in &outcomes {
+        assert!(outcome.failure.is_none(), "{}", replay(outcome.seed, None));
+    }
+    assert!(outcomes.iter().any(|it| it.backups > 0 && it.restores > 0));
 }
 
 /// Invariant 220 is checked only if faults last long enough to raise alerts.

@@ -52,6 +52,7 @@ impl World {
         if !self.ledger.is_time_right && state.feature_level() >= 2 {
             return Err(format!("cluster time is {}", state.cluster_time()));
         }
+        self.check_backups_ended().map_err(|what| format!("invariant 247: {what}"))?;
         check_deployments(state)?;
         self.check_data_moved()?;
         self.check_explanations()?;

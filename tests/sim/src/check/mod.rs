@@ -123,6 +123,7 @@ impl World {
     pub(crate) fn state_changed(&mut self, host: HostId) {
         self.with_ledger_of(host, |world| world.check_state(host));
         self.check_records();
+        self.check_no_replaced_instance();
     }
 
     fn check_state(&mut self, host: HostId) {

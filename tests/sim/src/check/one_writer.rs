@@ -5,6 +5,7 @@ use crate::data_moves::BACKUP;
 use crate::event::HostId;
 use crate::world::World;
 use jaco_runtime_core::Writer;
+use std::path::Path;
 
 impl World {
     /// Checked whenever a container starts.
@@ -20,7 +21,8 @@ impl World {
                 .mounts
                 .iter()
                 .flat_map(|a| other.mounts.iter().map(move |b| (&a.real, &b.real)));
-            if let Some((data, _)) = pairs.find(|(a, b)| a.starts_with(*b) || b.starts_with(*a)) {
+            let is_in = |inner: &String, outer: &String| Path::new(inner).starts_with(outer);
+            if let Some((data, _)) = pairs.find(|(a, b)| is_in(a, b) || is_in(b, a)) {
                 let (new, other) = (&new.name, &other.name);
                 self.violate(format!(
                     "invariant 27: {new} starts on {data} of {host} beside {other}"

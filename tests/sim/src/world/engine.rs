@@ -24,11 +24,19 @@ struct Done {
 impl World {
     /// Sends an operation to the engine.
     pub(crate) fn send_engine_op(&mut self, incarnation: Incarnation, effect: Effect) {
+        match effect {
+            Effect::NotifyHolder { hold, notice } => {
+                return self.notify_holder(incarnation.host, hold, notice);
+            }
+            Effect::Observe { .. } => self.remind_of_holds(incarnation.host),
+            _ => {}
+        }
         if let Some(input) = self.ask_kernel(incarnation.host, &effect) {
             let delay = self.random.between(MILLI, 20 * MILLI);
             return self.tell_runtime(incarnation.host, delay, input);
         }
         self.check_firewall_before_start(incarnation.host, &effect);
+        self.check_copies_before_start(incarnation.host, &effect);
         let delay = self.engine_delay(&effect);
         let connection = self.host(incarnation.host).connection;
         self.after(delay, Event::Engine(Box::new(EngineOp { incarnation, connection, effect })));

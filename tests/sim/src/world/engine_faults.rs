@@ -87,6 +87,7 @@ impl World {
         this.engine.booted_at_ms = START + now / 1_000 + 1;
         this.kernel = Kernel::new();
         this.kill_list.clear();
+        this.hold_notes.clear();
         let delay = self.random.between(SECOND, 2 * SECOND);
         self.take_engine_down(host, delay);
         let delay = self.random.between(SECOND, 6 * SECOND);

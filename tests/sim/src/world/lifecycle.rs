@@ -1,6 +1,7 @@
 //! Daemon lifecycle: start from disk, pause, resume, kill and removal.
 
 use super::World;
+use crate::backups::Driver;
 use crate::cores::Cores;
 use crate::disk::Disk;
 use crate::event::{Event, HostId, Incarnation};
@@ -91,6 +92,7 @@ impl World {
                 self.runtime_settings(),
                 self.random.next(),
             ),
+            volumes: Driver::new(),
             mesh: Arc::default(),
             zones: Arc::default(),
             me: node,
@@ -138,6 +140,8 @@ impl World {
                 | Bug::ForgottenStarts
                 | Bug::UnrecordedData
                 | Bug::LostTables
+                | Bug::SimultaneousHolds
+                | Bug::LostInstancesKept
                 | Bug::NoWatchdog,
             )
             | None => None,
@@ -180,6 +184,7 @@ impl World {
         let at = self.now;
         self.trace.note(at, &[4, host.number()], || format!("{host} ends"));
         self.reset_connections(host);
+        self.cancel_reports_of(host);
         let World { hosts, random, .. } = self;
         let this: &mut Host = &mut hosts[host.0];
         let survivor = this.disk.as_mut().and_then(|disk| disk.crash(random));
@@ -241,6 +246,7 @@ impl World {
         this.disk = None;
         this.node = None;
         this.engine.clear();
+        this.hold_notes.clear();
         this.kernel = Kernel::new();
         this.known_peers.clear();
         self.cancel_requests_of(host);

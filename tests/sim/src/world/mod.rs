@@ -26,6 +26,7 @@ pub(crate) use mesh::WIREGUARD_PORT;
 
 use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
+use crate::backups::Backups;
 use crate::check::{Doubts, Ledger, OneShot};
 use crate::client::Clients;
 use crate::event::{Event, HostId, Incarnation, Recovery};
@@ -63,6 +64,8 @@ pub(crate) struct World {
     pub(crate) rescue: Option<Rescue>,
     /// Set in the scenario of schedules.
     pub(crate) schedules: Option<Schedules>,
+    /// Set in the scenario of backups and restores.
+    pub(crate) backups: Option<Backups>,
     pub(crate) doubts: Doubts,
     pub(crate) requests: Requests,
     pub(crate) clients: Clients,

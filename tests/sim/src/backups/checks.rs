@@ -1,0 +1,102 @@
+//! Invariants 244 to 247. They compare the state with the containers and markers in the engines.
+
+use super::{DEPLOYMENT, RING_REPLICAS};
+use crate::event::HostId;
+use crate::host::Host;
+use crate::world::World;
+use jaco_model::entity::{DataPhase, GroupKey, Role};
+use jaco_runtime_core::{ContainerFacts, Effect, copy_at};
+use jaco_state::{DataGroup, State};
+
+impl World {
+    /// Invariant 244, checked when a hold begins. The hold of a failed backup ends only once its node
+    /// has that state.
+    pub(super) fn check_one_hold(&mut self, id: u64, group: &GroupKey) {
+        let operations = &self.ledger.newest.data_operations;
+        let counts = |id: &u64| operations.get(id).is_some_and(|it| it.phase != DataPhase::Failed);
+        let mut notes = self.hosts.iter().flat_map(|host| &host.hold_notes);
+        let other = notes.find(|(of, it)| counts(of) && it.group.service == group.service);
+        if let Some((_, other)) = other.filter(|_| counts(&id)) {
+            self.violate(format!("invariant 244: {group} is held beside {}", other.group));
+        }
+    }
+
+    /// Invariants 245 and 246, checked before the engine could refuse the start.
+    pub(crate) fn check_copies_before_start(&mut self, host: HostId, effect: &Effect) {
+        let this = self.host(host);
+        let Effect::Start { container, .. } = effect else { return };
+        let Some(facts) = this.engine.inspect(container) else { return };
+        let is_unfinished = |volume: &&String| {
+            let role = this.engine.markers.get(*volume).map(|it| it.role);
+            name_of(volume) != *volume && role.is_none_or(|it| it == Role::Filling)
+        };
+        let state = this.running().and_then(|it| it.volumes.state.as_ref());
+        if let Some(volume) = facts.volumes.iter().find(is_unfinished) {
+            self.violate(format!("invariant 245: {host} starts a container on {volume}"));
+        } else if let Some(volume) = state.and_then(|it| replaced_volume(this, &facts, it)) {
+            self.violate(format!("invariant 246: {host} starts a container on {volume}"));
+        }
+    }
+
+    /// Invariant 246: routes and DNS answers have only instances of the state.
+    pub(crate) fn check_no_replaced_instance(&mut self) {
+        let state = &self.ledger.newest;
+        let found = state.instances.values().filter(|_| self.backups.is_some()).find_map(|it| {
+            let host = self.host(self.host_of(&it.node)?);
+            let volume = replaced_volume(host, host.engine.by_instance(&it.id)?, state)?;
+            Some(format!("invariant 246: the state has {}, which mounts {volume}", it.id))
+        });
+        self.require(found.map_or(Ok(()), Err));
+    }
+
+    /// Invariant 247: nothing is in progress or left over, and each group runs on its newest data.
+    pub(crate) fn check_backups_ended(&self) -> Result<(), String> {
+        if self.backups.is_none() {
+            return Ok(());
+        }
+        let state = &self.ledger.newest;
+        if let Some(open) = state.open_operations().next() {
+            return Err(format!("operation {} of {} is {:?}", open.id, open.group, open.phase));
+        }
+        if let Some(copy) = state.volume_copies.values().find(|it| !it.is_marked) {
+            return Err(format!("{} is not marked as {:?}", copy.location(), copy.role));
+        }
+        for (host, node) in self.hosts.iter().filter_map(|it| Some((it, it.node.as_ref()?))) {
+            let mut marked = host.engine.markers.keys();
+            if let Some(volume) = marked.find(|it| copy_at(state, it, node).is_none()) {
+                return Err(format!("{} has {volume}, and the state does not", host.id));
+            }
+        }
+        let groups = state.groups_of(&DEPLOYMENT.into());
+        let (running, off): (Vec<_>, Vec<_>) = groups.iter().partition(|it| self.runs(it));
+        match running.len() == 1 + RING_REPLICAS as usize {
+            true => Ok(()),
+            false => Err(format!("{:?} are off", Vec::from_iter(off.iter().map(|it| &it.key)))),
+        }
+    }
+
+    fn runs(&self, group: &DataGroup) -> bool {
+        let Some(host) = group.node.as_ref().and_then(|it| self.host_of(it)) else { return false };
+        let (host, state) = (self.host(host), &self.ledger.newest);
+        let has_data = |facts: &ContainerFacts| {
+            let mut names = group.parts.iter().map(|(part, source)| source.copy_name(part));
+            names.all(|name| facts.volumes.iter().any(|it| name_of(it) == name))
+        };
+        let mut running = host.engine.containers().filter(|it| it.running && !it.paused);
+        running.any(|it| has_data(it) && replaced_volume(host, it, state).is_none())
+    }
+}
+
+/// Returns a volume of the container whose epoch is older than one that the state has.
+fn replaced_volume(host: &Host, facts: &ContainerFacts, state: &State) -> Option<String> {
+    let is_replaced = |volume: &&String| {
+        let epoch = host.engine.markers.get(*volume).map_or(0, |it| it.epoch);
+        state.copies_named(name_of(volume)).any(|it| it.epoch > epoch)
+    };
+    facts.volumes.iter().find(is_replaced).cloned()
+}
+
+/// Returns the name of a volume without the number of its copy.
+fn name_of(volume: &str) -> &str {
+    volume.split_once(".c").map_or(volume, |(name, _)| name)
+}

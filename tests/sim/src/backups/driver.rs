@@ -1,0 +1,261 @@
+//! A daemon's work on volumes, in the steps of `actors/volumes` and without files.
+//!
+//! | work | steps |
+//! |---|---|
+//! | a backup | `Begin`, `Prepare`, `Reserve`, perhaps `Stop`, `Hold`, `Resume`, `Transfer`, `Done` |
+//! | a restore | `Begin`, `Prepare`, `Transfer`, `Done` |
+//! | any other | `Begin` until the engine is up, `Done` |
+
+use super::records::backup_of;
+use super::work::{Work, is_backup, is_performed, next_work};
+use crate::engine::Mode;
+use crate::event::HostId;
+use crate::phase::Phase;
+use crate::queue::{Micros, SECOND};
+use crate::requests::{Owner, RequestKind};
+use crate::world::World;
+use jaco_model::command::{Command, DataReport, Maintenance};
+use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, Marker, Role};
+use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_runtime_core::{HoldKind, HoldNotice, HoldRequest, copy_plan};
+use jaco_state::State;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The part of a daemon that performs backups and restores.
+#[derive(Debug)]
+pub(crate) struct Driver {
+    jobs: BTreeMap<Work, Job>,
+    last_job: u64,
+    /// The runtime core's last notice about the hold of each operation.
+    pub(super) notices: BTreeMap<u64, HoldNotice>,
+    /// A state that all cores have processed.
+    pub(super) state: Option<Arc<State>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Job {
+    /// Names its requests.
+    number: u64,
+    step: Step,
+    /// The earliest time of the step.
+    due: Micros,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Begin,
+    Prepare,
+    Reserve,
+    Stop,
+    Hold,
+    Resume,
+    Transfer,
+    Done,
+}
+
+/// The step that follows, and the report that must be in the state before it.
+type Next = (Step, Option<DataReport>);
+
+impl Driver {
+    pub(crate) fn new() -> Driver {
+        let jobs = [(Work::Recover, Job { number: 0, step: Step::Begin, due: 0 })].into();
+        Driver { jobs, last_job: 0, notices: BTreeMap::new(), state: None }
+    }
+
+    /// Returns true while an operation needs its containers to stay paused.
+    pub(super) fn holds(&self, operation: u64) -> bool {
+        let mut holding = self.jobs.iter().filter(|(_, job)| job.step == Step::Hold);
+        holding.any(|(work, _)| matches!(work, Work::Operate(id, _) if *id == operation))
+    }
+}
+
+impl World {
+    /// Takes the steps that are due, and starts the work that the daemon's state has.
+    pub(super) fn drive_volumes(&mut self, host: HostId) {
+        let running = self.host(host).running().filter(|_| self.host(host).paused_until.is_none());
+        let Some((process, state)) = running.and_then(|it| Some((it, it.published.clone()?)))
+        else {
+            return;
+        };
+        let (me, mut jobs) = (process.me.clone(), process.volumes.jobs.clone());
+        jobs.retain(|work, job| {
+            let owner = Owner::Volumes(host, job.number);
+            if self.requests.open().any(|it| it.owner == owner) {
+                return true;
+            }
+            let goes_on = job.step != Step::Done;
+            if goes_on && job.due <= self.now {
+                self.take_step(host, (&state, &me), work, job);
+            }
+            goes_on
+        });
+        let Some(driver) = self.process_mut(host).map(|it| &mut it.volumes) else { return };
+        for work in next_work(&state, &me, &jobs.keys().cloned().collect()) {
+            driver.last_job += 1;
+            jobs.insert(work, Job { number: driver.last_job, step: Step::Begin, due: 0 });
+        }
+        (driver.jobs, driver.state) = (jobs, Some(state));
+    }
+
+    fn take_step(&mut self, host: HostId, view: (&State, &NodeId), work: &Work, job: &mut Job) {
+        let (state, me) = view;
+        let failed = |operation: u64, cause: &str| {
+            let fault = Fault::new(ErrorCode::BackupFailed, cause);
+            (Step::Done, Some(DataReport::Failed { operation, fault }))
+        };
+        let (step, report) = match work {
+            Work::Operate(id, _) => {
+                self.operate(host, state, *id, job.step).unwrap_or_else(|cause| {
+                    self.release_hold(host, *id);
+                    failed(*id, cause)
+                })
+            }
+            Work::Abandon(id) => failed(*id, "the daemon was restarted"),
+            _ if self.host(host).engine.mode != Mode::Up => (Step::Begin, None),
+            Work::Recover => (Step::Done, None),
+            Work::Mark(name) => (Step::Done, self.mark_copy(host, state, name, me)),
+            Work::Remove(key) => (Step::Done, self.remove_copy(host, state, key)),
+        };
+        if step != job.step || report.is_some() {
+            self.trace.note(self.now, &[16, host.number(), step as u64], || {
+                format!("{host}   volumes: {work:?} goes to {step:?}")
+            });
+        }
+        if matches!(step, Step::Prepare | Step::Hold | Step::Transfer) {
+            job.due = self.now + self.random.below(3 * SECOND);
+        }
+        job.step = step;
+        if let Some(report) = report {
+            let command = Command::ReportData { node: me.clone(), report: Box::new(report) };
+            let owner = Owner::Volumes(host, job.number);
+            self.start_request(owner, RequestKind::Command(command), Some(host));
+        }
+    }
+
+    fn operate(
+        &mut self,
+        host: HostId,
+        state: &State,
+        id: u64,
+        step: Step,
+    ) -> Result<Next, &'static str> {
+        let operation = state.data_operations.get(&id);
+        let operation =
+            operation.filter(|it| it.phase == DataPhase::Waiting || is_performed(it.phase));
+        let operation = operation.ok_or("the cluster has ended the operation")?;
+        if self.host(host).engine.mode != Mode::Up {
+            return Err("the engine does not answer");
+        }
+        if step == Step::Transfer && self.phase == Phase::Chaos && self.random.chance(100) {
+            return Err("the target does not answer");
+        }
+        match is_backup(operation) {
+            true => self.back_up(host, state, operation, step),
+            false => self.fill(host, state, operation, step),
+        }
+    }
+
+    fn back_up(
+        &mut self,
+        host: HostId,
+        state: &State,
+        operation: &DataOperation,
+        step: Step,
+    ) -> Result<Next, &'static str> {
+        let (id, group) = (operation.id, state.group(&operation.group).ok_or("no such group")?);
+        let phase = |phase| Some(DataReport::Phase { operation: id, phase });
+        let notice = self.process_mut(host).and_then(|it| it.volumes.notices.remove(&id));
+        Ok(match (step, notice) {
+            (Step::Begin, _) => (Step::Prepare, phase(DataPhase::Capturing)),
+            (Step::Prepare, _) => {
+                self.reserve_hold(host, state, operation, &group);
+                (Step::Reserve, None)
+            }
+            (Step::Reserve, Some(HoldNotice::Reserved(members))) => {
+                match self.begin_hold(host, id, &group, &members) {
+                    HoldKind::Pause => (Step::Hold, None),
+                    HoldKind::Stop => {
+                        self.request_hold(host, id, HoldRequest::Stop);
+                        (Step::Stop, None)
+                    }
+                }
+            }
+            (Step::Stop, Some(HoldNotice::Stopped)) => (Step::Hold, None),
+            (Step::Hold, None) => {
+                self.release_hold(host, id);
+                (Step::Resume, None)
+            }
+            (Step::Resume, Some(HoldNotice::Ended)) => {
+                (Step::Transfer, phase(DataPhase::Uploading))
+            }
+            (Step::Transfer, _) => {
+                let (backup, maintenance) = (backup_of(state, &group), Maintenance::default());
+                (Step::Done, Some(DataReport::BackedUp { operation: id, backup, maintenance }))
+            }
+            (_, Some(_)) => return Err("the hold was broken"),
+            (_, None) => (step, None),
+        })
+    }
+
+    fn fill(
+        &mut self,
+        host: HostId,
+        state: &State,
+        operation: &DataOperation,
+        step: Step,
+    ) -> Result<Next, &'static str> {
+        let id = operation.id;
+        Ok(match (step, &operation.work) {
+            (Step::Begin, _) => (
+                Step::Prepare,
+                Some(DataReport::Phase { operation: id, phase: DataPhase::Filling }),
+            ),
+            (Step::Prepare, DataWork::Restore(restore)) => {
+                let engine = &mut self.host_mut(host).engine;
+                for (_, key) in &restore.copies {
+                    let plan = state.volume_copies.get(key).and_then(|it| copy_plan(state, it));
+                    let plan = plan.filter(|it| !engine.has_volume(&it.name));
+                    let plan = plan.ok_or("the copy cannot be created")?;
+                    engine.ensure_volume(plan.name.clone(), plan.labels);
+                    engine.markers.insert(plan.name, Marker { role: Role::Filling, epoch: 0 });
+                }
+                (Step::Transfer, None)
+            }
+            _ => (Step::Done, Some(DataReport::Filled { operation: id, anonymous: Vec::new() })),
+        })
+    }
+
+    /// Marks one copy, the primary last. The work is chosen again for the others.
+    fn mark_copy(
+        &mut self,
+        host: HostId,
+        state: &State,
+        name: &str,
+        me: &NodeId,
+    ) -> Option<DataReport> {
+        let unmarked = state.copies_named(name).filter(|it| {
+            it.key.node == *me && !it.is_marked && matches!(it.role, Role::Primary | Role::Retired)
+        });
+        let copy = unmarked.min_by_key(|it| it.role == Role::Primary)?;
+        let engine = &mut self.host_mut(host).engine;
+        let mut role = copy.role;
+        if engine.has_volume(&copy.location()) {
+            engine.markers.insert(copy.location(), Marker { role, epoch: copy.epoch });
+        } else if role == Role::Retired {
+            role = Role::Removing;
+        }
+        Some(DataReport::Marked { copy: copy.key.clone(), role })
+    }
+
+    /// Removes a copy, unless a container has it. The work is then chosen again.
+    fn remove_copy(&mut self, host: HostId, state: &State, key: &CopyKey) -> Option<DataReport> {
+        let name = state.volume_copies.get(key).filter(|it| it.role == Role::Removing)?.location();
+        let engine = &mut self.host_mut(host).engine;
+        if engine.containers().any(|it| it.volumes.contains(&name)) {
+            return None;
+        }
+        engine.remove_volume(&name);
+        Some(DataReport::Marked { copy: key.clone(), role: Role::Removing })
+    }
+}

@@ -1,0 +1,107 @@
+//! The runtime driver's side of holds, as in `actors/runtime/src/hold`. A hold has the id of its
+//! backup.
+
+use crate::engine::Mode;
+use crate::event::HostId;
+use crate::world::World;
+use jaco_model::entity::{DataOperation, GroupKey};
+use jaco_model::spec::Capture;
+use jaco_runtime_core::{HeldRuns, HoldKind, HoldNotice, HoldRequest, Input, volume_location};
+use jaco_state::{DataGroup, State};
+
+/// Containers that are paused or stopped. It outlasts the daemon, but not a reboot.
+#[derive(Clone, Debug)]
+pub(crate) struct Note {
+    pub(super) group: GroupKey,
+    kind: HoldKind,
+    runs: HeldRuns,
+}
+
+impl World {
+    pub(super) fn reserve_hold(
+        &mut self,
+        host: HostId,
+        state: &State,
+        operation: &DataOperation,
+        group: &DataGroup,
+    ) {
+        let node = &operation.node;
+        let instances = state.group_instances(group).into_iter().filter(|it| it.node == *node);
+        let names = group.parts.iter().map(|(part, source)| source.copy_name(part));
+        let request = HoldRequest::Reserve {
+            kind: kind_of(group),
+            replicas: instances.map(|it| it.id.replica.clone()).collect(),
+            sources: names.filter_map(|name| volume_location(state, &name, node)).collect(),
+        };
+        self.request_hold(host, operation.id, request);
+    }
+
+    /// Writes the note of a reserved hold, and pauses the containers if it is a pause.
+    pub(super) fn begin_hold(
+        &mut self,
+        host: HostId,
+        id: u64,
+        group: &DataGroup,
+        members: &[String],
+    ) -> HoldKind {
+        self.check_one_hold(id, &group.key);
+        let (kind, engine) = (kind_of(group), &self.host(host).engine);
+        let found = members.iter().filter_map(|it| engine.inspect(it));
+        let running = found.filter(|it| it.running && (kind == HoldKind::Stop || !it.paused));
+        let runs: HeldRuns = running.map(|it| (it.id, it.started_at_ms)).collect();
+        for container in runs.keys().filter(|_| kind == HoldKind::Pause) {
+            self.set_paused(host, container.clone(), true);
+        }
+        self.host_mut(host).hold_notes.insert(id, Note { group: group.key.clone(), kind, runs });
+        kind
+    }
+
+    pub(super) fn release_hold(&mut self, host: HostId, id: u64) {
+        self.end_pause(host, id);
+        self.request_hold(host, id, HoldRequest::Release);
+    }
+
+    /// Ends the pauses that a daemon has left behind, as the watchdog or the next daemon does.
+    pub(super) fn end_abandoned_pauses(&mut self, host: HostId) {
+        let this = self.host(host);
+        let is_held = |id: u64| this.running().is_some_and(|it| it.volumes.holds(id));
+        for id in Vec::from_iter(this.hold_notes.keys().copied().filter(|id| !is_held(*id))) {
+            self.end_pause(host, id);
+        }
+    }
+
+    fn end_pause(&mut self, host: HostId, id: u64) {
+        let this = self.host_mut(host);
+        let is_pause = this.hold_notes.get(&id).is_some_and(|it| it.kind == HoldKind::Pause);
+        if is_pause && this.engine.mode == Mode::Up {
+            let runs = this.hold_notes.remove(&id).into_iter().flat_map(|it| it.runs.into_keys());
+            runs.for_each(|container| self.set_paused(host, container, false));
+        }
+    }
+
+    pub(super) fn request_hold(&mut self, host: HostId, hold: u64, request: HoldRequest) {
+        self.tell_runtime(host, 0, Input::Hold { hold, request });
+    }
+
+    /// Tells the core about held stops. It may be a new one that would take them for crashes.
+    pub(crate) fn remind_of_holds(&mut self, host: HostId) {
+        for (id, note) in self.host(host).hold_notes.clone() {
+            if note.kind == HoldKind::Stop {
+                self.request_hold(host, id, HoldRequest::Recover(note.runs));
+            }
+        }
+    }
+
+    pub(crate) fn notify_holder(&mut self, host: HostId, id: u64, notice: HoldNotice) {
+        if notice == HoldNotice::Ended {
+            self.host_mut(host).hold_notes.retain(|of, it| *of != id || it.kind == HoldKind::Pause);
+        }
+        if let Some(process) = self.process_mut(host) {
+            process.volumes.notices.insert(id, notice);
+        }
+    }
+}
+
+fn kind_of(group: &DataGroup) -> HoldKind {
+    if matches!(group.capture, Capture::Stop { .. }) { HoldKind::Stop } else { HoldKind::Pause }
+}

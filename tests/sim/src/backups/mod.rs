@@ -1,0 +1,165 @@
+//! The scenario of backups and restores of volumes: its deployment and its operator.
+//!
+//! `driver` and `holds` stand in for a node's part, with the product's choice of work. `checks` has
+//! the invariants.
+
+mod checks;
+mod driver;
+mod holds;
+mod records;
+#[path = "../../../../actors/volumes/src/plan.rs"]
+mod work;
+
+pub(crate) use driver::Driver;
+pub(crate) use holds::Note;
+
+use crate::phase::Phase;
+use crate::plan::Plan;
+use crate::queue::SECOND;
+use crate::random::Random;
+use crate::requests::{Owner, RequestKind};
+use crate::world::World;
+use jaco_model::command::{Command, DataChange, RestartTarget};
+use jaco_model::entity::{DataPhase, NodeStatus, Role};
+use jaco_model::spec::Capture;
+use jaco_model::{Millis, NodeId, level};
+use jaco_state::{DataGroup, State};
+use records::restore;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// The seeds that run the scenario.
+pub const BACKUP_SEEDS: Range<u64> = 3_000_000_000..4_000_000_000;
+
+/// With these names, the faults and the check of invariant 19 apply to the singleton.
+const DEPLOYMENT: &str = "stateful";
+const SINGLETON: &str = "singleton";
+/// The service whose replicas have data of their own.
+const RING: &str = "ring";
+const RING_REPLICAS: u32 = 3;
+
+/// The state of the scenario.
+#[derive(Debug)]
+pub(crate) struct Backups {
+    capture: Capture,
+    /// The second of each minute at which all groups are due.
+    second: u64,
+    /// The ids of the operations that have succeeded.
+    pub(crate) backups: BTreeSet<u64>,
+    pub(crate) restores: BTreeSet<u64>,
+}
+
+impl Backups {
+    pub(crate) fn new(random: &mut Random) -> Backups {
+        let max_pause = Millis::secs(20);
+        let captures = [Capture::Pause { max_pause }, Capture::Stop { max_pause }];
+        let (capture, second) = (random.pick(&captures).unwrap_or_default(), random.below(60));
+        Backups { capture, second, backups: BTreeSet::new(), restores: BTreeSet::new() }
+    }
+
+    /// Returns the commands that add the target and the deployment.
+    pub(crate) fn commands(&self) -> [Command; 2] {
+        [records::target(), records::deployment(&self.capture, self.second)]
+    }
+}
+
+impl Plan {
+    /// Leaves out the clients, and gives operations the time to get through between faults.
+    pub(crate) fn with_backups(self, random: &mut Random) -> Plan {
+        let founders = [3, 4][random.weighted(&[2, 1])];
+        Plan {
+            hosts: founders,
+            founders,
+            is_old_format: false,
+            grows_first: false,
+            chaos: random.between(40, 60) * SECOND,
+            first_fault: random.between(1, 10) * SECOND,
+            fault_every: random.between(2, 8) * SECOND,
+            clients: 0,
+            level: level::NEWEST,
+            old_hosts: 0,
+            runs_ahead: false,
+            has_hopeless: false,
+            loses_data_host: false,
+            ..self
+        }
+    }
+}
+
+impl World {
+    /// Lets the nodes and the operator take their next steps.
+    pub(crate) fn advance_backups(&mut self) {
+        let Some(scenario) = &mut self.backups else { return };
+        let state = self.ledger.newest.clone();
+        for done in state.data_operations.values().filter(|it| it.phase == DataPhase::Succeeded) {
+            match work::is_backup(done) {
+                true => scenario.backups.insert(done.id),
+                false => scenario.restores.insert(done.id),
+            };
+        }
+        for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
+            self.end_abandoned_pauses(host);
+            self.drive_volumes(host);
+        }
+        if self.requests.open().any(|it| it.owner == Owner::DataMover) {
+            return;
+        }
+        let command = match self.phase {
+            Phase::Chaos if self.random.chance(120) => self.change_data(&state),
+            Phase::Heal { .. } => self.restore_lost_data(&state),
+            _ => None,
+        };
+        if let Some(command) = command {
+            self.start_request(Owner::DataMover, RequestKind::Command(command), None);
+        }
+    }
+
+    /// Returns a random command. Many are refused, which must change nothing.
+    fn change_data(&mut self, state: &State) -> Option<Command> {
+        let groups = state.groups_of(&DEPLOYMENT.into());
+        let mut lost = groups.clone();
+        lost.retain(|it| it.node.as_ref().is_some_and(|node| !is_usable(state, node)));
+        if let Some(group) = self.random.pick(&lost).filter(|_| self.random.chance(500)) {
+            return self.restore_anywhere(state, &group);
+        }
+        let group = self.random.pick(&groups)?;
+        let change = match self.random.weighted(&[8, 2, 2, 2, 2, 1]) {
+            0 => DataChange::BackUp { group: group.key },
+            1 => return Some(restore(state, &group, group.node.clone()?)),
+            2 => return self.restore_anywhere(state, &group),
+            3 => {
+                let open = Vec::from_iter(state.open_operations());
+                DataChange::Cancel { group: self.random.pick(&open)?.group.clone() }
+            }
+            4 => {
+                let retired = state.volume_copies.values().filter(|it| it.role == Role::Retired);
+                DataChange::RemoveCopy(self.random.pick(&Vec::from_iter(retired))?.key.clone())
+            }
+            _ => {
+                let replica = self.random.pick(&Vec::from_iter(state.replicas.keys()))?.clone();
+                let target = RestartTarget::Replica { replica };
+                return Some(Command::Restart { target, in_place: self.random.chance(500) });
+            }
+        };
+        Some(records::change(change))
+    }
+
+    /// Restores a group whose node was removed, or is being removed.
+    fn restore_lost_data(&mut self, state: &State) -> Option<Command> {
+        let leaves = |node| state.nodes.get(node).is_none_or(|it| it.leaving.is_some());
+        let groups = state.groups_of(&DEPLOYMENT.into());
+        let mut idle = groups.iter().filter(|it| state.open_operation(&it.key).is_none());
+        let group = idle.find(|it| it.node.as_ref().is_some_and(leaves))?;
+        self.restore_anywhere(state, group)
+    }
+
+    fn restore_anywhere(&mut self, state: &State, group: &DataGroup) -> Option<Command> {
+        let nodes = Vec::from_iter(state.nodes.keys().filter(|it| is_usable(state, it)));
+        Some(restore(state, group, self.random.pick(&nodes)?.clone()))
+    }
+}
+
+fn is_usable(state: &State, node: &NodeId) -> bool {
+    let node = state.nodes.get(node).filter(|it| it.status == NodeStatus::Ready);
+    node.is_some_and(|it| it.schedulable && it.leaving.is_none() && !it.lacks_engine())
+}

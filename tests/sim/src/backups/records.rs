@@ -1,0 +1,105 @@
+//! Builders of the scenario's target, services and backups.
+
+use super::{DEPLOYMENT, RING, RING_REPLICAS, SINGLETON};
+use crate::client::{apply, service};
+use jaco_model::command::{Command, DataChange, NewRestore};
+use jaco_model::entity::{Backup, BackupTarget, Contents, ImagePin};
+use jaco_model::spec::{
+    BackupSpec, Capture, Mount, MountKind, NodeLossAction, Retention, ServiceMode, ServiceSpec,
+    UpdateOrder, VolumeSpec,
+};
+use jaco_model::{Millis, NodeId, WallMs};
+use jaco_state::{DataGroup, State};
+use std::collections::BTreeSet;
+
+const TARGET: &str = "offsite";
+
+pub(super) fn change(change: DataChange) -> Command {
+    Command::ChangeData { change: Box::new(change) }
+}
+
+pub(super) fn target() -> Command {
+    change(DataChange::StoreTarget(BackupTarget {
+        name: TARGET.to_owned(),
+        url: format!("s3://{TARGET}"),
+        secret: "secret".into(),
+        host_key: None,
+        prune: true,
+        owned_in: Some(1),
+        repositories: BTreeSet::new(),
+        created_at: WallMs(0),
+    }))
+}
+
+/// Builds the deployment. All its groups are due at this second of each minute.
+pub(super) fn deployment(capture: &Capture, second: u64) -> Command {
+    let mut request = apply(&DEPLOYMENT.into(), 0, 0, 0, None);
+    request.images.clear();
+    request.spec.services.clear();
+    for (name, replicas) in [(SINGLETON, 1), (RING, RING_REPLICAS)] {
+        let spec = ServiceSpec {
+            singleton: name == SINGLETON,
+            capture: Some(capture.clone()),
+            backup: Some(Box::new(backup_spec(second))),
+            ..with_volume(name, replicas)
+        };
+        let volume = VolumeSpec {
+            name: format!("jaco_{DEPLOYMENT}_{name}"),
+            driver: "local".to_owned(),
+            per_replica: name == RING,
+            ..VolumeSpec::default()
+        };
+        request.images.insert(name.into(), ImagePin::registry("web:0", "sha256:web:0"));
+        request.spec.services.insert(name.into(), spec);
+        request.spec.volumes.insert(name.to_owned(), volume);
+    }
+    Command::Apply(Box::new(request))
+}
+
+/// Builds a service that mounts the volume of its name.
+fn with_volume(name: &str, replicas: u32) -> ServiceSpec {
+    let mode = ServiceMode::Replicated { replicas };
+    let mut spec = ServiceSpec { name: name.into(), mode, ..service(0, 1) };
+    let kind = MountKind::Volume { volume: name.to_owned(), no_copy: false, subpath: None };
+    spec.container.mounts.push(Mount { kind, target: format!("/{name}"), read_only: false });
+    for policy in [&mut spec.update, &mut spec.rollback] {
+        (policy.order, policy.max_unavailable) = (UpdateOrder::StopFirst, 1);
+    }
+    spec.on_node_loss.action = NodeLossAction::Wait;
+    spec
+}
+
+fn backup_spec(second: u64) -> BackupSpec {
+    BackupSpec {
+        to: TARGET.to_owned(),
+        schedule: format!("{second} * * * * *"),
+        timezone: "UTC".to_owned(),
+        keep: Retention::default(),
+        dump: None,
+        files: true,
+        before: None,
+        after: None,
+        exclude: Vec::new(),
+        timeout: Millis::secs(40),
+    }
+}
+
+pub(super) fn restore(state: &State, group: &DataGroup, node: NodeId) -> Command {
+    let (backup, target, key) = (backup_of(state, group), TARGET.to_owned(), &group.key);
+    let new = NewRestore { group: key.clone(), target, from: key.clone(), backup, node };
+    change(DataChange::Restore(new))
+}
+
+/// Builds a backup of the group as it is now.
+pub(super) fn backup_of(state: &State, group: &DataGroup) -> Backup {
+    let (time, parts) = (state.cluster_time(), group.parts.iter().map(|(part, _)| part.clone()));
+    Backup {
+        id: format!("{:064x}", time.0),
+        time,
+        size: 1_000,
+        added: 100,
+        paused: None,
+        is_verified: true,
+        contents: Contents { parts: parts.collect(), ..Contents::default() },
+    }
+}
