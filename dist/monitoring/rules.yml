@@ -93,7 +93,7 @@ groups:
         expr: cluster:jaco_alarm:max{code="backup_maintenance_failed"}
         labels: {severity: warning}
         annotations:
-          summary: The backups of {{ $labels.subject }} could not be pruned or checked.
+          summary: The hook, prune or check after a backup of {{ $labels.subject }} has failed.
           command: jaco why {{ $labels.deployment }}
       - alert: JacoRestoreFailed
         expr: cluster:jaco_alarm:max{code="restore_failed"}

@@ -2,7 +2,7 @@
 //!
 //! | step | file | I/O |
 //! |---|---|---|
-//! | gather facts from the state, the nodes and the registries | `prepare`, `kept_files`, `image_ports`, `backups` | reads |
+//! | gather facts from the state, the nodes and the registries | `prepare`, `kept_files`, `image_ports`, `backups`, `data_presence` | reads |
 //! | decide | `compile`, `disabled`, `project`, `adoption`, `existing_data`, `data_owner`, `pins`, `platform`, `proxies` | none |
 //! | copy files and images, and propose the revision | this file | writes |
 //!
@@ -12,6 +12,7 @@ mod adoption;
 mod backups;
 mod compile;
 mod data_owner;
+mod data_presence;
 mod disabled;
 mod dns_provider;
 mod existing_data;

@@ -62,6 +62,7 @@ impl Handle for ListVolumeBackups {
         let (replica, target) = (query.replica.as_deref(), query.target.as_deref());
         let source = Source::named(&api, &name, &query.service, replica, target)?;
         let found = source.list(&api, &request.caller, &name.as_str().into()).await?;
+        found.check_name()?;
         Ok(VolumeBackupsView {
             group: found.group.to_string(),
             backups: found.backups.iter().map(backup_view).collect(),

@@ -110,6 +110,33 @@ pub(crate) fn missing(state: &State, name: &str, host: Option<&str>) -> Option<u
     keys.next().map(|it| it.number)
 }
 
+/// Returns the number of a host directory's primary, for a name that no volume has. If the name has
+/// only other copies, the error names them; without any it is `unknown`.
+pub(crate) fn directory(
+    state: &State,
+    name: &str,
+    host: Option<&str>,
+    unknown: Fault,
+) -> Result<u32, Fault> {
+    let copies = || {
+        let all = state.copies_named(name);
+        all.filter(|it| host.is_none_or(|host| host == host_of(state, &it.key.node)))
+    };
+    let primaries = copies().filter(|it| it.is_folder() && it.role == Role::Primary);
+    match select(primaries.map(|it| (it.key.node.clone(), view(state, it))), name, host, "node") {
+        Err(fault) if fault.code == ErrorCode::NotFound => {}
+        selected => return selected.map(|(_, view)| view.copy),
+    }
+    let listed = copies().map(|it| format!("{} ({})", it.key.number, it.role.as_str()));
+    Err(match Vec::from_iter(listed).join(", ") {
+        numbers if numbers.is_empty() => unknown,
+        numbers => {
+            Fault { message: format!("\"{name}\" has only the copies {numbers}"), ..unknown }
+                .with("hint", "--copy N removes one")
+        }
+    })
+}
+
 /// Returns the engine's names, or the paths, of the retired copies on a node.
 pub(crate) fn retired_on(state: &State, node: &NodeId) -> Vec<String> {
     let copies = state.volume_copies.values().filter(|it| it.key.node == *node);

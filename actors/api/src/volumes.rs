@@ -32,7 +32,13 @@ impl Handle for RemoveVolume {
             if let Some(number) = self.query.copy.or_else(missing) {
                 return Ok(volume_copies::removal(&state, &self.name, number, host)?);
             }
-            let (node, view) = select(all(&state), &self.name, host, "node")?;
+            let (node, view) = match select(all(&state), &self.name, host, "node") {
+                Err(fault) if fault.code == ErrorCode::NotFound => {
+                    let number = volume_copies::directory(&state, &self.name, host, fault)?;
+                    return Ok(volume_copies::removal(&state, &self.name, number, host)?);
+                }
+                selected => selected?,
+            };
             let VolumeView { name, host, adopted, lost, .. } = view;
             let command = Command::RemoveVolume { name: name.clone(), node: Some(node) };
             Ok((command, RemovedVolumeView { name, host, data_kept: adopted || lost, copy: None }))

@@ -102,8 +102,8 @@ async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(
         code => {
             // On one line, and without escape sequences for a terminal.
             let text = last_512(&String::from_utf8_lossy(&stderr)).replace(char::is_control, " ");
-            let separator = if text.is_empty() { "" } else { ": " };
-            Err(failed(format!("exited with code {code}{separator}{text}")).with("exit_code", code))
+            let fault = failed(format!("exited with code {code}")).with("exit_code", code);
+            Err(if text.is_empty() { fault } else { fault.with(jaco_state::OUTPUT_DETAIL, text) })
         }
     }
 }

@@ -24,6 +24,14 @@ const CHECK_EVERY: Millis = Millis::secs(7 * 86_400 - 12 * 3_600);
 /// A backup that exists, and the work after it.
 type Stored = (Backup, Maintenance);
 
+/// The results so far. They outlast the session, which a timeout drops.
+#[derive(Default)]
+struct Results {
+    published: OnceLock<Stored>,
+    /// The error of the `after` hook. The files are captured by then, so the backup goes on.
+    failed_hook: OnceLock<Fault>,
+}
+
 /// Returns the report of a whole backup. `stop` ends it early, with its fault.
 pub(crate) async fn run(
     volumes: &Volumes,
@@ -35,20 +43,19 @@ pub(crate) async fn run(
         let message = format!("{} was changed or removed meanwhile", operation.group);
         return Err(Fault::new(ErrorCode::BackupFailed, message));
     };
-    let (record, published) =
-        (volumes.state().data_groups.get(&group.key).cloned(), OnceLock::new());
+    let (record, results) =
+        (volumes.state().data_groups.get(&group.key).cloned(), Results::default());
     // Dropping the backup ends its agent, its hold and its commands.
     let result = tokio::select! {
         biased;
-        result = back_up(volumes, operation, &group, &spec, &published) => result,
+        result = back_up(volumes, operation, &group, &spec, &results) => result,
         fault = stop => Err(fault),
         () = tokio::time::sleep(spec.timeout.std()) => Err(too_slow(spec.timeout)),
     };
-    let result = result.or_else(|fault| cut_short(published.into_inner(), fault));
-    let (backup, mut maintenance) = match (result, hooks::after(volumes, &group.key).await) {
-        (Err(fault), Err(hook)) => Err(fault.with("after", hook.message)),
-        (result, _) => result,
-    }?;
+    let result = result.or_else(|fault| cut_short(results.published.into_inner(), fault));
+    let late_hook = hooks::after(volumes, &group.key).await.err();
+    let (backup, mut maintenance) =
+        with_hook(result, results.failed_hook.into_inner().or(late_hook))?;
     maintenance.shrank_from =
         maintenance.shrank_from.max(shrank_from(record.as_deref(), backup.size));
     Ok(DataReport::BackedUp { operation: operation.id, backup, maintenance })
@@ -61,12 +68,22 @@ fn cut_short(published: Option<Stored>, fault: Fault) -> Result<Stored, Fault> {
     Ok((backup, Maintenance { fault: Some(fault), ..maintenance }))
 }
 
+/// Adds the error of the `after` hook, which never discards a backup.
+fn with_hook(result: Result<Stored, Fault>, hook: Option<Fault>) -> Result<Stored, Fault> {
+    let Some(mut hook) = hook else { return result };
+    let (backup, maintenance) = result.map_err(|fault| fault.with("after", &hook.message))?;
+    if let Some(other) = &maintenance.fault {
+        hook.message = format!("{}; so has the prune or check: {}", hook.message, other.message);
+    }
+    Ok((backup, Maintenance { fault: Some(hook), ..maintenance }))
+}
+
 async fn back_up(
     volumes: &Volumes,
     operation: &DataOperation,
     group: &DataGroup,
     spec: &BackupSpec,
-    published: &OnceLock<Stored>,
+    results: &Results,
 ) -> Result<Stored, Fault> {
     let (id, name) = (operation.id, group.key.to_string());
     volumes.report(DataReport::Phase { operation: id, phase: DataPhase::Capturing }).await?;
@@ -83,7 +100,7 @@ async fn back_up(
     let (now, record) =
         (volumes.cluster.now(), state.data_groups.get(&group.key).map(AsRef::as_ref));
     let session =
-        BackupSession::new(volumes, id, group, &parts, repository.must_exist, now, published);
+        BackupSession::new(volumes, id, group, &parts, repository.must_exist, now, results);
     let task = BackUpTask {
         repository,
         group: name,
@@ -184,6 +201,16 @@ mod tests {
             |it: &GroupRecord| [6, 7, 13, 14].map(|days| is_check_due(it, WallMs(days * day)));
         assert_eq!(due(&record()), [false, true, true, true]);
         assert_eq!(due(&checked), [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_failed_after_hook_is_reported_and_keeps_the_backup() {
+        let (hook, slow) = (Fault::new(ErrorCode::HookFailed, "exit 1"), too_slow(Millis(1)));
+        let stored = |fault| Ok((samples::backup(1), Maintenance { fault, ..Default::default() }));
+        assert_eq!(with_hook(stored(None), Some(hook.clone())), stored(Some(hook.clone())));
+        let both = with_hook(stored(Some(slow.clone())), Some(hook.clone())).unwrap().1.fault;
+        assert!(both.unwrap().message.ends_with(&slow.message));
+        assert_eq!(with_hook(Err(slow.clone()), Some(hook)), Err(slow.with("after", "exit 1")));
     }
 
     #[test]

@@ -99,11 +99,18 @@ fn shrank(cx: Context<'_>, record: &GroupRecord, back_up: &str) -> Option<Broken
 
 fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
     let (key, fault) = (&record.key, record.maintenance_fault.as_ref()?);
-    let detail = format!("the backups of {key} could not be pruned or checked: {}", fault.message);
-    let fix = fault.detail("hint").unwrap_or(
-        "check that the target lets this cluster delete, and run `restic check --read-data` on the \
-         repository",
-    );
+    let (lead, fix) = match fault.code {
+        ErrorCode::HookFailed => (
+            format!("the backup of {key} is stored, but"),
+            "check that the service is not left as `backup.before` put it, and correct the hook",
+        ),
+        _ => (
+            format!("the backups of {key} could not be pruned or checked:"),
+            "check that the target lets this cluster delete, and run `restic check --read-data` on \
+             the repository",
+        ),
+    };
+    let (detail, fix) = (format!("{lead} {}", fault.message), fault.detail("hint").unwrap_or(fix));
     let fix = format!("{fix}; `{back_up}` then tries again");
     Some(BrokenLink::new(ProblemKind::BackupMaintenanceFailed.as_str(), detail, fix))
 }

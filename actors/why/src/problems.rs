@@ -170,14 +170,9 @@ fn sentence(lead: &str, view: WhyView) -> WhyView {
 }
 
 /// Makes a sentence fit to leave the cluster: one bounded line, without the output of a health
-/// check or of a backup's command, which may contain a secret.
+/// check, which may contain a secret.
 fn publishable(summary: &str) -> String {
-    let check = summary.find(" fails: ").map(|at| at + " fails".len());
-    let command = summary.split_once(" exited with code ").and_then(|(_, rest)| {
-        let output = rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == '-');
-        output.starts_with(": ").then(|| summary.len() - output.len())
-    });
-    let end = check.into_iter().chain(command).min().unwrap_or(summary.len());
+    let end = summary.find(" fails: ").map_or(summary.len(), |at| at + " fails".len());
     let kept = summary.floor_char_boundary(end.min(SUMMARY_MAX));
     let rest = if kept < end { "…" } else { "" };
     summary[..kept].replace(char::is_control, " ") + rest
@@ -191,8 +186,6 @@ mod tests {
     fn a_sentence_is_one_bounded_line_without_the_output_of_a_check() {
         let checked = "its healthcheck fails: curl http://ada:secret@db";
         assert_eq!(publishable(checked), "its healthcheck fails");
-        let dumped = "it has failed: the dump exited with code 12: bad password hush";
-        assert_eq!(publishable(dumped), "it has failed: the dump exited with code 12");
         assert_eq!(publishable("a\r\nb"), "a  b");
         assert_eq!(publishable(&format!("x{}", "é".repeat(400))), format!("x{}…", "é".repeat(299)));
     }

@@ -118,7 +118,12 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let (mut applied, headline) = send(globals, &client, &checked, request, &mut notices)?;
     notices.remember();
     let waits = !verb.detach || verb.wait || verb.force_recreate;
-    follow_restores(globals, &client, &mut applied.restores, waits)?;
+    if let Err(failure) = follow_restores(globals, &client, &mut applied.restores, waits) {
+        if globals.output != Format::Table && applied.restores.iter().any(|it| it.error.is_some()) {
+            show(globals, &applied, String::new);
+        }
+        return Err(failure);
+    }
     finish(globals, &client, applied, &headline, waits.then_some(limit))?;
     if !before.is_empty() {
         recreate(globals, &client, name, &before, limit)?;

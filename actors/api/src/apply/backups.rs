@@ -1,24 +1,26 @@
 //! The backups of an apply: warnings about them, and the restores of `restore_from`.
 
+use super::data_presence::{Presence, presence};
 use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
-use crate::volume_backups::source::Source;
+use crate::volume_backups::source::{Source, instead};
 use crate::volume_backups::{groups, operations, restore, targets};
 use jaco_model::command::{ApplyDeployment, Command, NewRestore};
-use jaco_model::entity::{DataOperation, DataWork, NodeStatus, Role};
+use jaco_model::entity::{DataOperation, DataWork, Role};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::view::{OperationView, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, name};
-use jaco_state::{DataGroup, PartSource, State, host_of, linked_services};
+use jaco_state::{DataGroup, State, host_of, linked_services};
 use std::collections::BTreeSet;
 
-/// Warns about targets that this cluster cannot write to, or that are lost together with the data.
+/// Warns about targets that this cluster cannot write to or that are lost together with the data,
+/// and about groups that leave their backups behind.
 pub(super) fn warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
     let backed_up =
         spec.services.values().filter_map(|it| Some((&it.name, &it.backup.as_ref()?.to)));
-    let mut warnings = Vec::new();
+    let mut warnings = state.renamed_group_warnings(spec);
     for (service, to) in backed_up {
         let groups = state.groups_of(&spec.name).into_iter();
         let mut nodes: BTreeSet<NodeId> =
@@ -81,7 +83,8 @@ pub(super) async fn first_restores(
     state.check_target_reach(&caller.rights, [name, name], target)?;
     let (groups, mut restores, mut lacking) = (state.groups_of(name), Vec::new(), Vec::new());
     for group in groups.iter().filter(|group| !is_being_restored(&state, group)) {
-        if has_data(&state, &apply.spec, group, warnings) {
+        if let Presence::Present(warning) = presence(cluster, &state, &apply.spec, group).await? {
+            warnings.extend(warning);
             continue;
         }
         let found = Source::of(group, target).read(cluster).await?;
@@ -93,17 +96,21 @@ pub(super) async fn first_restores(
         groups::check_access(&state, caller, &group.key, &backup.contents.parts)?;
         warnings.extend(restore::image_warning(&state, &group.key, &backup));
         let taken = Vec::from_iter(restores.iter().map(|it: &NewRestore| it.node.clone()));
-        let node = restore::free_node(&state, group, &taken)?;
+        let own = group.node.clone().filter(|it| state.nodes.contains_key(it));
+        let node = own.map_or_else(|| restore::free_node(&state, group, &taken), Ok)?;
         let (group, target) = (group.key.clone(), target.to_owned());
         restores.push(NewRestore { group, target, from: found.group, backup, node });
     }
     let restoring = ApplyDeployment { restores: restores.clone(), ..apply.clone() };
     let after = cluster.preview(&Command::Apply(Box::new(restoring)))?;
     warnings.extend(groups.iter().flat_map(|group| restore::omissions(&after, group)));
+    let mut seen = state.repositories_of(target, name);
+    seen.retain(|(path, _)| groups.iter().all(|it| it.key.to_string() != *path));
+    let others = instead(&Vec::from_iter(seen.iter().map(|it| it.0.to_owned())));
     let message = match lacking.join(", ") {
         _ if groups.is_empty() => format!("{name} has no volumes to restore"),
         names if names.is_empty() => return Ok(restores),
-        names => format!("target {target} has no backup of the files of {names}"),
+        names => format!("target {target} has no backup of the files of {names}{others}"),
     };
     let fault = not_found("backup", name.as_str(), message);
     if restores.is_empty() && !groups.iter().any(|group| is_being_restored(&state, group)) {
@@ -116,40 +123,6 @@ pub(super) async fn first_restores(
 
 fn is_being_restored(state: &State, group: &DataGroup) -> bool {
     state.open_operation(&group.key).is_some_and(|it| matches!(it.work, DataWork::Restore(_)))
-}
-
-/// Returns true if a member has data of the group, and warns where a user might not expect that. A
-/// node that is only down counts, because its data is newer than every backup.
-fn has_data(
-    state: &State,
-    spec: &DeploymentSpec,
-    group: &DataGroup,
-    warnings: &mut Vec<Warning>,
-) -> bool {
-    let key = &group.key;
-    if let Some(node) = group.node.as_ref().and_then(|id| state.nodes.get(id)) {
-        if node.status == NodeStatus::Down {
-            let message =
-                format!("{key} is not restored: its data is on {}, which is down", node.name);
-            let hint =
-                format!("`jaco volume restore {key} --node NAME` moves on without that data");
-            warnings.push(Fault::new(ErrorCode::NodeUnreachable, message).with("hint", hint));
-        }
-        return true;
-    }
-    let is_adopted = |name: &String| {
-        let mut adopted = spec.volumes.values().flat_map(|volume| volume.adopted());
-        adopted.any(|(adopted, node)| adopted == *name && state.nodes.contains_key(node))
-    };
-    let foreign = group.parts.iter().find_map(|(_, source)| match source {
-        PartSource::Volume { name, is_external } if *is_external || is_adopted(name) => Some(name),
-        PartSource::Volume { .. } | PartSource::Anonymous(_) | PartSource::Folder(_) => None,
-    });
-    warnings.extend(foreign.map(|name| {
-        let message = format!("{key} is not restored: its volume {name} is external or adopted");
-        Fault::new(ErrorCode::AlreadyExists, message)
-    }));
-    foreign.is_some()
 }
 
 /// Returns the first restores of a deployment that are in progress, or that `request` has started.

@@ -5,9 +5,12 @@ use super::{Server, runs};
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, DataReport, DataStep, Step};
-use jaco_model::entity::{DataPhase, Node, NodeStatus};
+use jaco_model::entity::{
+    CopyKey, DataPhase, GroupKey, Node, NodeStatus, Part, PartKind, Role, Slot, VolumeCopy,
+    WrittenFolder,
+};
 use jaco_model::view::*;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, WallMs};
 use std::sync::Arc;
 
 fn of_db() -> RestoreRequest {
@@ -23,8 +26,12 @@ fn documents(compose: &str) -> DocumentsRequest {
 }
 
 async fn apply_restoring(server: &Server) -> Result<AppliedView, Fault> {
+    apply_restoring_with(server, SHOP).await
+}
+
+async fn apply_restoring_with(server: &Server, compose: &str) -> Result<AppliedView, Fault> {
     let restore_from = Some("offsite".to_owned());
-    let body = ApplyRequest { documents: documents(SHOP), restore_from, ..Default::default() };
+    let body = ApplyRequest { documents: documents(compose), restore_from, ..Default::default() };
     server.call(Apply { body }).await
 }
 
@@ -50,6 +57,17 @@ async fn a_restore_stays_on_the_node_of_the_data_unless_the_user_names_another()
 }
 
 #[actix_web::test]
+async fn a_restore_onto_the_node_of_the_target_draws_a_warning() {
+    let server = shop().await;
+    server.daemon.change(|state| {
+        Arc::make_mut(state.backup_targets.get_mut("offsite").unwrap()).url = "dir://b/x".into();
+    });
+    let onto_b = plan(RestoreRequest { node: Some("b".into()), ..of_db() });
+    let warnings = server.call(onto_b).await.unwrap().warnings;
+    assert!(warnings[0].message.starts_with("target offsite is on b,"), "{warnings:?}");
+}
+
+#[actix_web::test]
 async fn a_restore_says_that_another_image_has_made_the_backup() {
     let server = shop().await;
     for (image, digest, wanted) in [
@@ -72,12 +90,8 @@ async fn a_restore_names_the_data_that_it_leaves_out() {
     assert_eq!(warning().await, "shop/db gets nothing for /logs of db, which the backup lacks");
     runs::apply(&server, SHOP).await;
     edit_newest(&server, |it| {
-        let kind = jaco_model::entity::PartKind::Volume("old".into());
-        it.parts.push(jaco_model::entity::Part {
-            kind,
-            service: "db".into(),
-            target: "/old".into(),
-        });
+        let kind = PartKind::Volume("old".into());
+        it.parts.push(Part { kind, service: "db".into(), target: "/old".into() });
     });
     assert_eq!(warning().await, "shop/db has no place for /old of db, which the backup has");
 }
@@ -173,7 +187,7 @@ async fn an_apply_restores_a_group_with_data_only_once_its_node_is_removed() {
     stock(&server, "shop/cache");
     let mut backups = server.daemon.backups.lock().unwrap().clone();
     let part = &mut backups.get_mut("shop/cache").unwrap().last_mut().unwrap().contents.parts[0];
-    part.kind = jaco_model::entity::PartKind::Volume("cache".into());
+    part.kind = PartKind::Volume("cache".into());
     *server.daemon.backups.lock().unwrap() = backups;
     let restored = async || {
         let restores = apply_restoring(&server).await.unwrap().restores.into_iter();
@@ -192,4 +206,104 @@ async fn an_apply_restores_a_group_with_data_only_once_its_node_is_removed() {
     change_node(&server, "a", |it| it.voter = false);
     server.daemon.commit(Command::ForgetNode { node: "a".into() }).unwrap();
     assert_eq!(restored().await, ["shop/cache on b", "shop/db on b"]);
+}
+
+const FOLDERS: &str = "
+services:
+  db: {image: 'db:1', volumes: ['/srv/abs:/data', '/srv/logs:/logs'], x-jaco: {backup: {to: offsite}}}
+";
+
+/// Returns a cluster with the records that a deleted [`FOLDERS`] leaves after a restore on `b`.
+async fn after_a_deletion() -> Server {
+    let (server, name, slot) = (cluster().await, "/srv/abs".to_owned(), Slot::Index(0));
+    stock(&server, "shop/db");
+    let folder =
+        WrittenFolder { path: name.clone(), slot: slot.clone(), deployment: "shop".into() };
+    change_node(&server, "b", |it| it.folders.push(folder));
+    let copy = VolumeCopy {
+        key: CopyKey { name, node: "b".into(), number: 1 },
+        group: GroupKey { deployment: "shop".into(), service: "db".into(), slot },
+        part: Part { kind: PartKind::Folder, service: "db".into(), target: "/data".into() },
+        role: Role::Primary,
+        epoch: 1,
+        data_as_of: WallMs(0),
+        changed_at: WallMs(0),
+        is_marked: true,
+    };
+    server.daemon.change(|state| _ = state.volume_copies.insert(copy.key.clone(), copy.into()));
+    server
+}
+
+#[actix_web::test]
+async fn an_apply_restores_recorded_data_that_is_gone_and_says_where_any_other_is() {
+    for (existing, empty, kept) in [
+        (&[][..], &[][..], None),
+        (&["/srv/abs"], &["/srv/abs"], None),
+        (&["/srv/abs", "/srv/logs"], &[], Some("b has its data in /srv/abs, /srv/logs;")),
+        (&["/srv/logs"], &[], Some("b has its data in /srv/logs, but nothing in /srv/abs;")),
+    ] {
+        let server = after_a_deletion().await;
+        let inventory = jaco_inspect::Inventory {
+            paths: existing.iter().map(|it| ((*it).to_owned(), true)).collect(),
+            empty_paths: empty.iter().map(|it: &&str| (*it).to_owned()).collect(),
+            ..Default::default()
+        };
+        server.daemon.hosts.lock().unwrap().insert("b".into(), inventory);
+        let applied = apply_restoring_with(&server, FOLDERS).await.unwrap();
+        let nodes = Vec::from_iter(applied.restores.iter().map(|it| &*it.node));
+        assert_eq!(nodes, if kept.is_some() { &[][..] } else { &["b"] }, "{existing:?}");
+        let warning = applied.warnings.iter().find(|it| it.message.contains("is not restored"));
+        let is_right = |text| warning.is_some_and(|it| it.message.contains(text));
+        assert!(kept.map_or(warning.is_none(), is_right), "{warning:?}");
+    }
+}
+
+#[actix_web::test]
+async fn a_restored_directory_is_forgotten_once_no_service_has_it() {
+    let server = after_a_deletion().await;
+    let remove = || RemoveVolume { name: "/srv/abs".into(), query: VolumeQuery::default() };
+    runs::apply(&server, FOLDERS).await;
+    assert_eq!(server.refusal(remove()).await, ErrorCode::InUse);
+    runs::apply(&server, SHOP).await;
+    assert!(server.call(remove()).await.unwrap().data_kept);
+    assert_eq!(server.call(ListVolumes {}).await.unwrap(), []);
+}
+
+#[actix_web::test]
+async fn the_only_part_of_a_backup_needs_a_match_too() {
+    let server = shop().await;
+    edit_newest(&server, |it| {
+        (it.parts[0].kind, it.parts[0].target) = (PartKind::Volume("nv".into()), "/d".into());
+    });
+    let fault = server.call(plan(of_db())).await.unwrap_err();
+    let sides = "the backup has volume nv at /d, but the group has volume data at /data";
+    assert!(fault.message.ends_with(sides), "{fault}");
+}
+
+#[actix_web::test]
+async fn a_renamed_service_is_told_where_its_backups_are() {
+    let server = shop().await;
+    let back_up = BackUpVolumes { name: "shop".into(), body: group("db") };
+    let operation = server.call(back_up).await.unwrap().id;
+    report(&server, "a", DataReport::Opened { operation });
+    let renamed = SHOP.replace("  db:", "  pg:");
+    for (compose, count) in [(SHOP, 0), (&*renamed, 1)] {
+        let body = PlanRequest { documents: documents(compose), ..Default::default() };
+        let planned = server.call(Plan { body }).await.unwrap().warnings;
+        for warnings in [planned, runs::apply(&server, compose).await.warnings] {
+            let advice = "`jaco volume restore shop/pg --from shop/db`";
+            assert_eq!(warnings.iter().filter(|it| it.message.contains(advice)).count(), count);
+        }
+    }
+    let of_pg = RestoreRequest { service: "pg".into(), ..of_db() };
+    let query = BackupsQuery { service: "pg".into(), replica: None, target: None };
+    let elsewhere = "services: {new: {image: new, volumes: ['new:/new']}}\nvolumes: {new: {}}";
+    for fault in [
+        server.call(plan(of_pg.clone())).await.unwrap_err(),
+        server.call(ListVolumeBackups { name: "shop".into(), query }).await.unwrap_err(),
+        apply_restoring_with(&server, elsewhere).await.unwrap_err(),
+    ] {
+        assert!(fault.message.contains("; it has those of shop/db"), "{fault}");
+    }
+    server.call(plan(RestoreRequest { from: Some("shop/db".into()), ..of_pg })).await.unwrap();
 }

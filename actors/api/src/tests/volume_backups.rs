@@ -310,3 +310,36 @@ volumes: {data: {name: shopdata}}
         assert_eq!(refusal, Err(ErrorCode::PrivilegedRequired));
     }
 }
+
+#[actix_web::test]
+async fn only_a_deployer_reads_the_output_of_a_failed_command() {
+    let server = shop().await;
+    let fault =
+        Fault::new(ErrorCode::HookFailed, "`backup.after` has failed").with("output", "hush");
+    for is_stored in [false, true] {
+        let (operation, fault) = (server.call(back_up("db")).await.unwrap().id, fault.clone());
+        let outcome = if is_stored {
+            let maintenance = Maintenance { fault: Some(fault), ..Default::default() };
+            DataReport::BackedUp { operation, backup: backup("cc", NOON), maintenance }
+        } else {
+            DataReport::Failed { operation, fault }
+        };
+        report(&server, "a", outcome);
+        for (scope, output) in [("deploy:shop", Some("hush")), ("read", None)] {
+            let get = GetOperation { id: operation.to_string() };
+            let view = server.with_token(scope).call(get).await.unwrap();
+            let fault = view.error.iter().chain(&view.warnings).next().unwrap();
+            assert_eq!(fault.detail("output"), output, "{scope}");
+            assert_eq!(fault.message.starts_with("the backup is stored, but `"), is_stored);
+        }
+    }
+}
+
+#[actix_web::test]
+async fn a_deployment_or_a_volume_names_no_group() {
+    let server = shop().await;
+    for word in ["shop", "shopdata"] {
+        let fault = server.call(back_up(word)).await.unwrap_err();
+        assert!(fault.message.ends_with("write DEPLOYMENT/SERVICE"), "{fault}");
+    }
+}

@@ -25,7 +25,16 @@ pub(super) fn find(
     replica: Option<&str>,
 ) -> Result<DataGroup, Fault> {
     let deployment = find_deployment(state, deployment)?;
-    let service = find_service(state, &deployment, service)?;
+    let is_other_kind = |word: &str| {
+        state.deployments.contains_key(word)
+            || state.volumes.values().any(|it| it.name == word || it.key == word)
+    };
+    let service = find_service(state, &deployment, service).map_err(|mut fault| {
+        if is_other_kind(service) {
+            fault.message += "; instead of a deployment or a volume, write DEPLOYMENT/SERVICE";
+        }
+        fault
+    })?;
     state.find_group(&deployment, &service, replica.map(slot).as_ref())
 }
 

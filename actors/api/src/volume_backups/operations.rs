@@ -11,24 +11,30 @@ use jaco_model::command::{DataChange, Reply};
 use jaco_model::entity::{Backup, DataOperation, DataWork};
 use jaco_model::view::{GroupRequest, OperationView, Warning};
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::{State, host_of};
+use jaco_state::{OUTPUT_DETAIL, State, host_of};
 use std::sync::Arc;
 
 const BACKUP: &str = "backup";
 const RESTORE: &str = "restore";
 
 impl Handle for GetOperation {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<OperationView> {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
         let id: u64 = self.id.parse().map_err(|_| unknown(&self.id))?;
         // The client may have come from a node that is ahead of this one.
         let is_unknown = !api.state()?.data_operations.contains_key(&id);
         let state = api.read(is_unknown).await?;
         let operation = state.data_operations.get(&id).ok_or_else(|| unknown(&self.id))?;
         // A node that is cut off would show the same phase forever.
-        match api.missing_leader().filter(|_| !operation.phase.has_ended()) {
-            Some(fault) => Err(fault.into()),
-            None => Ok(view(&state, operation)),
+        if let Some(fault) = api.missing_leader().filter(|_| !operation.phase.has_ended()) {
+            return Err(fault.into());
         }
+        let mut view = view(&state, operation);
+        if !request.caller.rights.deploys(&operation.group.deployment) {
+            for fault in view.error.iter_mut().chain(&mut view.warnings) {
+                fault.details.remove(OUTPUT_DETAIL);
+            }
+        }
+        Ok(view)
     }
 }
 
@@ -122,8 +128,11 @@ fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> 
         Fault::new(ErrorCode::BackupIncomplete, message).with("hint", hint)
     });
     let untidy = record.maintenance_fault.clone().map(|fault| {
-        let message = format!("forgetting or checking old backups has failed: {}", fault.message);
-        Fault { message, ..fault }
+        let lead = match fault.code {
+            ErrorCode::HookFailed => "the backup is stored, but",
+            _ => "forgetting or checking old backups has failed:",
+        };
+        Fault { message: format!("{lead} {}", fault.message), ..fault }
     });
     shrank.into_iter().chain(untidy).collect()
 }

@@ -25,6 +25,10 @@ pub(crate) struct Listing {
     pub(crate) group: GroupKey,
     /// Oldest first.
     pub(crate) backups: Vec<Backup>,
+    /// Without `backups`, the other groups of the deployment that the target is known to have.
+    others: Vec<String>,
+    /// The name of this group or of one of `others` is not deployed, as after a renaming.
+    may_be_misnamed: bool,
 }
 
 impl Source {
@@ -86,10 +90,22 @@ impl Source {
         for group in [key.clone()].into_iter().chain(other_keys) {
             let backups = cluster.backend.list_backups(&target, &group).await?;
             if !backups.is_empty() {
-                return Ok(Listing { target, group, backups });
+                return Ok(Listing {
+                    target,
+                    group,
+                    backups,
+                    others: Vec::new(),
+                    may_be_misnamed: false,
+                });
             }
         }
-        Ok(Listing { target, group: key, backups: Vec::new() })
+        let (state, own) = (cluster.states.unfiltered(), key.to_string());
+        let mut seen = state.repositories_of(&target, &key.deployment);
+        seen.retain(|(path, _)| *path != own);
+        let is_gone = |service: &str| !has_groups(&state, key.deployment.as_str(), service);
+        let may_be_misnamed = seen.iter().any(|it| is_gone(it.1) || is_gone(key.service.as_str()));
+        let others = seen.iter().map(|it| it.0.to_owned()).collect();
+        Ok(Listing { target, group: key, backups: Vec::new(), others, may_be_misnamed })
     }
 }
 
@@ -102,14 +118,29 @@ fn with_target_hint(fault: Fault) -> Fault {
     fault.with("hint", "--target NAME reads the backups that a target has from earlier")
 }
 
+/// Returns the end of a sentence that a target has no backup, which names the groups that it has.
+pub(crate) fn instead(others: &[String]) -> String {
+    match others.join(", ") {
+        names if names.is_empty() => names,
+        names => format!("; it has those of {names}, which `jaco volume restore --from` takes"),
+    }
+}
+
 impl Listing {
+    /// Fails if an empty list might hide the group's backups under another name.
+    pub(super) fn check_name(&self) -> Result<(), Fault> {
+        if self.may_be_misnamed { self.select(None, None).map(drop) } else { Ok(()) }
+    }
+
     /// Returns the backup whose id begins with `id`, or else the last one up to `at` in
     /// milliseconds. Without both, it is the newest.
     pub(super) fn select(&self, id: Option<&str>, at: Option<u64>) -> Result<&Backup, Fault> {
-        let Listing { target, group, backups } = self;
+        let Listing { target, group, backups, others, .. } = self;
         let missing = |which: String| {
-            let message = format!("target {target} has no backup of {group}{which}");
-            let hint = format!("jaco volume backups {group} --target {target}");
+            let message =
+                format!("target {target} has no backup of {group}{which}{}", instead(others));
+            let listed = others.first().cloned().unwrap_or_else(|| group.to_string());
+            let hint = format!("jaco volume backups {listed} --target {target}");
             not_found("backup", &group.to_string(), message).with("hint", hint)
         };
         if let Some(id) = id {

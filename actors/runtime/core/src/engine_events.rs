@@ -65,7 +65,7 @@ impl Task {
                 // A network or volume may have been removed by hand.
                 cx.resources.invalidate(self.resource_names().iter());
                 let fault = self.with_volume_name(fault, cx.state);
-                self.create_failed(&fault, cx.now)
+                self.create_failed(&fault, cx)
             }
         };
     }

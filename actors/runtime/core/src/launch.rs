@@ -26,7 +26,7 @@ impl Task {
             Availability::Ready | Availability::Pending => None,
         });
         if let Some(fault) = failed {
-            return Some(self.create_failed(&fault, cx.now));
+            return Some(self.create_failed(&fault, cx));
         }
         let ready = found.iter().all(|availability| *availability == Availability::Ready);
         if !ready || self.awaits_firewall(cx) || self.awaits_start_permit(cx) {

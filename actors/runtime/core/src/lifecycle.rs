@@ -385,8 +385,12 @@ impl Task {
 
     /// Backs off after a failure to create a network, volume or container. Gives up if the error is
     /// permanent.
-    pub(crate) fn create_failed(&mut self, fault: &EngineFault, now: Now) -> Phase {
-        let reported = engine_fault(fault);
+    pub(crate) fn create_failed(&mut self, fault: &EngineFault, cx: &Context<'_>) -> Phase {
+        let now = cx.now;
+        let reported = match fault.op == EngineFault::MISSING_VOLUME {
+            true => cx.state.missing_volume_fault_of(&self.instance, &fault.reason),
+            false => engine_fault(fault),
+        };
         if !fault.retry {
             self.fault = Some(reported);
             return Phase::Ended { completed: false };

@@ -75,7 +75,8 @@ async fn a_hold_always_ends_and_tells_whether_it_was_broken() {
     let usage = output(&harness.driver, &instance, &["/probe", "--help"]).await.unwrap();
     assert!(usage.contains("worker"), "{usage}");
     let fault = output(&harness.driver, &instance, &["/probe", "nonsense"]).await.unwrap_err();
-    assert!(fault.message.starts_with("`/probe` in shop-web-0 exited with code 2: "), "{fault}");
+    assert_eq!(fault.message, "`/probe` in shop-web-0 exited with code 2");
+    assert!(fault.detail("output").is_some(), "{fault:?}");
 
     let held = hold(&mut harness, &id, LONG).await.unwrap();
     assert!(harness.inspect(&id).await.unwrap().paused);

@@ -10,6 +10,10 @@ use jaco_model::entity::{
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId};
 
+/// The detail of a fault that has the standard error of a hook or dump. It may contain a secret, so
+/// it is never in the message, which logs, events and alerts repeat.
+pub const OUTPUT_DETAIL: &str = "output";
+
 /// A restore that keeps the users of its group's data from running.
 #[derive(Clone, Debug)]
 pub struct RestoreHold<'a> {

@@ -1,6 +1,7 @@
 //! Decides whether the goal of a wait is reached, held up, or out of reach.
 
 use super::converged::{is_converged, is_service_converged};
+use super::restored_start::failing_replica;
 use super::{Assessment, Verdict, assess, host_of, stopped_fault, wanted_count};
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
@@ -96,7 +97,11 @@ impl Goal<'_> {
             failure = failure.or_else(|| described(state, failed?, "has failed"));
             failure = failure.or_else(|| replicas.iter().find_map(|it| held_by_stop(state, it)));
         }
-        failure.filter(|_| !is_rolling)
+        let restored = || {
+            let failing = failing_replica(state, self.deployment, self.service)?;
+            described(state, &failing, "keeps failing after the restore")
+        };
+        failure.or_else(restored).filter(|_| !is_rolling)
     }
 
     /// Returns true if a rollout has failed, and its rollback is about to be proposed.

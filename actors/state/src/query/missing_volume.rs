@@ -1,5 +1,6 @@
 //! Volumes that were removed from a member's engine behind the cluster's back, as by a prune.
 
+use super::command_for;
 use crate::State;
 use jaco_model::entity::{Instance, Volume};
 use jaco_model::spec::VolumeSpec;
@@ -33,6 +34,20 @@ impl State {
     /// Returns true if an instance waits because its node no longer has the volume.
     pub fn is_missing(&self, volume: &Volume) -> bool {
         self.feature_level() >= level::LOST_DATA && self.is_awaited(&volume.name, &volume.node)
+    }
+
+    /// Like [`missing_volume_fault`], but leads to the backups if the instance's group has any.
+    pub fn missing_volume_fault_of(&self, instance: &Instance, name: &str) -> Fault {
+        let fault = missing_volume_fault(name);
+        let group = self.find_group(&instance.deployment, &instance.service, Some(&instance.slot));
+        let Some(group) = group.ok().filter(|it| self.has_repository(it)) else { return fault };
+        let restore =
+            format!("`{}` brings its last backup back", command_for("restore", &group.key));
+        let message = format!(
+            "volume {name} was removed from this node's Docker, as by a prune; {restore}, and \
+             `jaco volume rm {name}` starts empty"
+        );
+        Fault { message, ..fault }.with("hint", restore)
     }
 
     pub(super) fn is_awaited(&self, name: &str, node: &NodeId) -> bool {

@@ -92,10 +92,14 @@ impl State {
     pub(crate) fn is_primary_needed(&self, copy: &VolumeCopy) -> bool {
         let CopyKey { name, node, .. } = &copy.key;
         let (is_member, group) = (self.nodes.contains_key(node), &copy.group);
+        let is_declared = || {
+            let mut groups = self.groups_of(&group.deployment).into_iter();
+            groups.any(|it| it.parts.iter().any(|(_, source)| source.is_reached_by(name)))
+        };
         let is_used = match copy.part.kind {
             _ if self.is_copy_missing(copy) => false,
             PartKind::Anonymous => true,
-            _ if copy.is_folder() && self.deployments.contains_key(&group.deployment) => true,
+            _ if copy.is_folder() && is_declared() => true,
             _ => !copy.is_marked || self.mounters_of(copy).next().is_some(),
         };
         is_member && is_used

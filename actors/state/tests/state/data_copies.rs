@@ -7,10 +7,11 @@ use jaco_fixtures::{self as fixtures, bind};
 use jaco_model::command::{
     Command, DataChange, DataReport, DataStep, Maintenance, Step, VolumeReport,
 };
-use jaco_model::entity::{CopyKey, InstanceState, Role};
+use jaco_model::entity::{CopyKey, InstanceState, Role, Rollout, RolloutState};
 use jaco_model::spec::{DeploymentSpec, Mount, MountKind};
-use jaco_model::{ErrorCode, Fault};
-use jaco_state::missing_volume_fault;
+use jaco_model::view::WaitFor;
+use jaco_model::{ErrorCode, Fault, Revision, WallMs};
+use jaco_state::{Goal, missing_volume_fault};
 
 impl World {
     /// Runs the `db` of a spec of `shop`, and restores it in place. The copies are unmarked.
@@ -142,4 +143,50 @@ fn a_backup_of_another_volume_under_the_same_key_expires_no_copy() {
     assert!(expires(&world));
     world.local(fixtures::apply(named("fresh", false)));
     assert!(!expires(&world));
+}
+
+#[test]
+fn a_wait_ends_when_a_service_keeps_exiting_soon_after_its_restore() {
+    let mut world = World::restored(shop(mount("data")));
+    let rollout = Rollout {
+        deployment: "shop".into(),
+        service: "db".into(),
+        from: None,
+        to: Revision(1),
+        state: RolloutState::Completed,
+        is_rollback: false,
+        total: 1,
+        done: 1,
+        failures: 0,
+        started_at: WallMs(0),
+        reason: None,
+    };
+    let steps = vec![Step::SetRollout { rollout }, fixture::place("shop-db-0", 2, "n1", 1)];
+    world.local(fixture::schedule(steps));
+    for (restarts, later_ms, has_failed) in [(1, 0, false), (2, 0, true), (3, 3_600_000, false)] {
+        world.0.clock += later_ms;
+        let mut report = fixture::report("n1", &[("shop-db-0.g2", InstanceState::Pending)], 0);
+        if let Command::Report { instances, .. } = &mut report {
+            let fault = Some(Fault::new(ErrorCode::ContainerExited, "it exited with code 1"));
+            (instances[0].fault, instances[0].restarts) = (fault, restarts);
+        }
+        world.local(report);
+        let goal = Goal { deployment: &"shop".into(), service: None, condition: WaitFor::Active };
+        assert_eq!(goal.failure(world.state()).is_some(), has_failed, "{restarts}");
+    }
+}
+
+#[test]
+fn a_missing_volume_with_backups_leads_to_a_restore() {
+    let mut world = World::running(mount("data"), "read");
+    let names_restore = |world: &World| {
+        let instance = world.state().instances_in(&"shop".into()).next().cloned().expect("one");
+        let fault = world.state().missing_volume_fault_of(&instance, "jaco_shop_data");
+        assert_eq!(fault.detail("missing_volume"), Some("jaco_shop_data"));
+        fault.message.contains("prune; `jaco volume restore shop/db`")
+    };
+    assert!(!names_restore(&world));
+    world.local(crate::data::back_up("shop"));
+    world.report(DataReport::Opened { operation: 1 });
+    assert!(names_restore(&world));
 }

@@ -1,7 +1,7 @@
 //! Answers the requests of a backup's agent: the pause, the commands, and the progress.
 
 use super::parts::{Found, may_write};
-use super::{Stored, hooks};
+use super::{Results, hooks};
 use crate::agent::{Session, unexpected};
 use crate::volumes::Volumes;
 use bytes::Bytes;
@@ -13,7 +13,6 @@ use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_runtime::{CommandOutput, Hold, HoldKind};
 use jaco_state::DataGroup;
 use std::convert::Infallible;
-use std::sync::OnceLock;
 use tokio::sync::{Mutex, watch};
 
 /// The daemon's side of one backup. Dropping it releases the service and kills the commands.
@@ -28,8 +27,7 @@ pub(super) struct BackupSession<'a> {
     point: Mutex<(WallMs, Option<Hold>)>,
     dump: Mutex<Option<CommandOutput>>,
     tar: Mutex<Option<CommandOutput>>,
-    /// Outlasts the session, which a timeout drops.
-    published: &'a OnceLock<Stored>,
+    results: &'a Results,
 }
 
 impl<'a> BackupSession<'a> {
@@ -40,7 +38,7 @@ impl<'a> BackupSession<'a> {
         parts: &'a [Found],
         is_repository_recorded: bool,
         now: WallMs,
-        published: &'a OnceLock<Stored>,
+        results: &'a Results,
     ) -> BackupSession<'a> {
         BackupSession {
             volumes,
@@ -52,7 +50,7 @@ impl<'a> BackupSession<'a> {
             point: Mutex::new((now, None)),
             dump: Mutex::default(),
             tar: Mutex::default(),
-            published,
+            results,
         }
     }
 
@@ -145,12 +143,14 @@ impl Session for BackupSession<'_> {
             Request::Pause => Answer::Time(self.pause().await?),
             Request::Resume => self.resume().await.map(done)?,
             Request::Captured => {
-                hooks::after(self.volumes, &self.group.key).await?;
+                if let Err(fault) = hooks::after(self.volumes, &self.group.key).await {
+                    self.results.failed_hook.get_or_init(|| fault);
+                }
                 Answer::Time(self.point.lock().await.0)
             }
             Request::Published { backup, shrank_from } => {
                 let maintenance = Maintenance { shrank_from, is_checked: false, fault: None };
-                self.published.get_or_init(|| (*backup, maintenance));
+                self.results.published.get_or_init(|| (*backup, maintenance));
                 Answer::Done
             }
             other => return Err(unexpected(&other)),

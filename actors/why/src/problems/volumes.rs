@@ -69,7 +69,7 @@ pub(super) fn outcome(
         // Only a change of the target ends the others without a backup.
         _ if record.is_none_or(|it| it.last_backup.is_none()) => Some("has another backup target"),
         ProblemKind::BackupShrank => Some("has its smaller backups acknowledged"),
-        ProblemKind::BackupMaintenanceFailed => Some("has its backups pruned and checked again"),
+        ProblemKind::BackupMaintenanceFailed => Some("has a backup without an error again"),
         _ => Some("has a good backup again"),
     }
 }

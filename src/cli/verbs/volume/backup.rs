@@ -1,6 +1,6 @@
 //! `jaco volume backup` and `jaco volume backups`.
 
-use super::group::{Group, await_success, show_canceled};
+use super::group::{Group, await_success, is_failed_hook, show_canceled};
 use crate::client::Client;
 use crate::output::{Table, notice, short_id, show};
 use crate::verbs::apply::print_warning;
@@ -67,6 +67,9 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome 
                 await_success(globals, client, &mut operation)?;
             }
             show(globals, &operation, || result(&operation) + "\n");
+            if let Some(fault) = operation.warnings.into_iter().find(is_failed_hook) {
+                return Err(fault.into());
+            }
         }
     }
     Ok(())

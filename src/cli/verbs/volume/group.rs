@@ -5,6 +5,7 @@ use crate::output::show;
 use crate::verbs::apply::print_warning;
 use crate::{Failure, Format, Globals, Outcome, operations, project};
 use jaco_model::view::{GroupRequest, OperationView};
+use jaco_model::{ErrorCode, Fault};
 
 /// A data group as the user has named it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +36,15 @@ impl Group {
         if deployment == Some("") || service.is_empty() {
             return Err(Failure::usage(format!("{word} is not SERVICE or DEPLOYMENT/SERVICE")));
         }
-        let deployment = project::deployment(globals, deployment)?;
+        let deployment = project::deployment(globals, deployment).map_err(|mut failure| {
+            if let Failure::Fault(body) = &mut failure {
+                body.error.message = format!(
+                    "write DEPLOYMENT/SERVICE: {name} alone is taken for a service of a project, and \
+                     none was found"
+                );
+            }
+            failure
+        })?;
         Ok(Group { deployment, service: service.to_owned(), replica: replica.map(str::to_owned) })
     }
 
@@ -53,12 +62,19 @@ pub(super) fn await_success(
 ) -> Outcome {
     let printed = operation.warnings.len();
     operations::follow(globals, client, operation)?;
-    operation.warnings[printed..].iter().for_each(|warning| print_warning(globals, warning));
+    let new = operation.warnings[printed..].iter().filter(|it| !is_failed_hook(it));
+    new.for_each(|warning| print_warning(globals, warning));
     let Some(fault) = operations::fault(operation) else { return Ok(()) };
     if globals.output != Format::Table {
         show(globals, operation, String::new);
     }
     Err(fault.into())
+}
+
+/// Returns true for the warning of a stored backup whose `after` hook has failed. It is an error of
+/// the verb, because the service may be left locked.
+pub(super) fn is_failed_hook(warning: &Fault) -> bool {
+    warning.code == ErrorCode::HookFailed
 }
 
 /// Prints the response to `--cancel`.
@@ -72,6 +88,14 @@ pub(super) fn show_canceled(globals: &Globals, operation: &OperationView) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bare_word_outside_a_project_is_told_the_full_form() {
+        let mut globals = Globals::from_environment().unwrap();
+        (globals.project.name, globals.project.path) = (None, Some("/nonexistent".into()));
+        let failure = Group::parse(&globals, "pg", None).unwrap_err();
+        assert!(failure.fault().unwrap().message.starts_with("write DEPLOYMENT/SERVICE"));
+    }
 
     #[test]
     fn a_group_is_named_as_messages_print_it() {

@@ -10,9 +10,11 @@ use crate::time::{now, parse_time_flag};
 use crate::verbs::apply::print_warning;
 use crate::{Failure, Globals, Outcome, operations};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{CancelRestore, ExportQuery, PlanRestore, RestoreVolumes};
+use jaco_endpoints::{CancelRestore, ExportQuery, ListVolumes, PlanRestore, RestoreVolumes};
 use jaco_model::Millis;
+use jaco_model::entity::Role;
 use jaco_model::view::{RestorePlanView, RestoreRequest, WaitFor};
+use std::collections::BTreeSet;
 
 /// The time for a service to start on the restored data.
 const START_MAX: Millis = Millis::secs(600);
@@ -138,6 +140,7 @@ fn restore(
     // A backup that ends during the question must not take the place of the one that was shown.
     let (backup, node) = (Some(plan.backup.id.clone()), Some(plan.node.clone()));
     let body = RestoreRequest { backup, node, at: None, ..request };
+    let retired_before = retired(client, deployment)?;
     let mut operation = client.call(RestoreVolumes { name, body })?;
     if detach {
         show(globals, &operation, || operations::headline(&operation) + "\n");
@@ -150,7 +153,27 @@ fn restore(
     let started =
         plan.services.iter().try_for_each(|it| await_start(globals, client, deployment, it));
     show(globals, &operation, || format!("Restored {group} on {node} from {backup}\n"));
-    started
+    started.map_err(|mut failure| {
+        if let Failure::Fault(body) = &mut failure {
+            let all = retired(client, deployment).unwrap_or_default();
+            let replaced = Vec::from_iter(all.difference(&retired_before).cloned());
+            if !replaced.is_empty() {
+                let text =
+                    format!("the data from before the restore is in {}", replaced.join(", "));
+                body.error.details.insert("replaced".to_owned(), text);
+            }
+        }
+        failure
+    })
+}
+
+/// Returns the places of a deployment's retired copies, such as `/srv/db.c0 on node-1`.
+fn retired(client: &Client, deployment: &str) -> Result<BTreeSet<String>, Failure> {
+    let mut rows = client.call(ListVolumes {})?;
+    rows.retain(|it| it.deployment == deployment && it.role == Role::Retired.as_str());
+    let places =
+        rows.into_iter().map(|it| format!("{} on {}", it.location.unwrap_or(it.name), it.host));
+    Ok(places.collect())
 }
 
 fn question(plan: &RestorePlanView) -> String {

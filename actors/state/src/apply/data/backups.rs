@@ -4,7 +4,7 @@ use super::{audit, begin, check_idle, find, is_down, store, targets};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, events};
 use crate::host_of;
-use crate::query::{DataGroup, command_for, retry_at};
+use crate::query::{DataGroup, OUTPUT_DETAIL, command_for, retry_at};
 use jaco_model::command::{Maintenance, Reply};
 use jaco_model::entity::{
     AuditType, Backup, DataOperation, DataPhase, DataWork, Failures, GroupKey, GroupRecord,
@@ -107,7 +107,8 @@ pub(super) fn succeed(
     });
 }
 
-pub(super) fn record_failure(tx: &mut Tx<'_>, key: &GroupKey, fault: Fault) {
+pub(super) fn record_failure(tx: &mut Tx<'_>, key: &GroupKey, mut fault: Fault) {
+    fault.details.remove(OUTPUT_DETAIL);
     let at = tx.now;
     update(tx, key, |record| {
         let count = record.failures.as_ref().map_or(1, |it| it.count.saturating_add(1));

@@ -5,7 +5,6 @@
 //! | is a volume whose key the group has | that volume |
 //! | has the path of one of the group's parts | that part, preferably of the same service |
 //! | is anonymous, and its service mounts nothing there | the volume that the image declares |
-//! | is the only one, and so is the group's | that part |
 //! | any other | nothing; it is refused if the group also has a part without a match |
 
 use crate::apply::node::unknown_node;
@@ -93,9 +92,6 @@ fn match_parts(
         let declared = declared.filter(|new| found.iter().all(|it| it.name != new.name));
         declared.map(|it| found.push(it)).is_none()
     });
-    if let ([part], [_], []) = (&saved[..], &own[..], &found[..]) {
-        return Ok(vec![Destination::new(part, own.remove(0))]);
-    }
     if found.is_empty() || !saved.is_empty() && !own.is_empty() {
         let theirs = list(saved.iter().copied());
         let ours = list(own.iter().map(|(part, _)| part));

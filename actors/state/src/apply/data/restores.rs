@@ -11,7 +11,7 @@ use jaco_model::entity::{
     AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, Part, PartKind, RestoreWork,
     Role, VolumeCopy,
 };
-use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
 
 /// Starts the restores of an apply, whose revision is current already.
 pub(in crate::apply) fn start_first(
@@ -29,8 +29,14 @@ pub(in crate::apply) fn start_first(
         if tx.state.open_operation(key).and_then(restore_of).is_some_and(|it| it.is_first) {
             continue;
         }
-        if let Some(node) = find(tx, key)?.node.filter(|it| tx.state.nodes.contains_key(it)) {
-            let message = format!("{key} has data on {} already", host_of(tx.state, &node));
+        // A record may outlast its data, which only the node can tell. Should there be data after
+        // all, a restore on that node keeps it as a retired copy.
+        let group = find(tx, key)?;
+        let is_kept =
+            |it: &&NodeId| **it != new.node || !tx.state.group_instances(&group).is_empty();
+        let member = group.node.as_ref().filter(|it| tx.state.nodes.contains_key(*it));
+        if let Some(node) = member.filter(is_kept) {
+            let message = format!("{key} has data on {} already", host_of(tx.state, node));
             let hint = format!(
                 "apply without --restore-from; `{}` then replaces the data",
                 command_for("restore", key)

@@ -1,0 +1,51 @@
+//! Judges the start of services on restored data, which no rollout watches.
+
+use super::{Assessment, Verdict, assess, assess_instance, restore_of};
+use crate::State;
+use jaco_model::entity::{DataOperation, DataPhase, Instance};
+use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
+
+/// The time after a restore in which a failure counts as its consequence.
+const WATCHED_FOR: Millis = Millis::secs(600);
+
+/// With this many restarts the next exit is the third, at which a rollout also gives up.
+const RESTARTS_MAX: u32 = 2;
+
+/// Returns a replica that keeps failing on data which was just restored for `service`, or for any.
+pub(super) fn failing_replica<'a>(
+    state: &'a State,
+    name: &DeploymentName,
+    service: Option<&ServiceName>,
+) -> Option<Assessment<'a>> {
+    let is_recent = |it: &&DataOperation| {
+        (&it.group.deployment, it.phase) == (name, DataPhase::Succeeded)
+            && restore_of(it).is_some()
+            && state.cluster_time().0 <= it.changed_at.0.saturating_add(WATCHED_FOR.0)
+    };
+    let restores = state.data_operations.values().map(AsRef::as_ref).filter(is_recent);
+    restores
+        .filter_map(|it| state.group(&it.group))
+        .filter(|group| service.is_none_or(|it| group.services.contains(it)))
+        .flat_map(|group| state.group_instances(&group))
+        .filter_map(|it| Some(assess(state, state.replicas.get(&it.id.replica)?)))
+        .find(|it| it.is_up_to_date && it.instance.is_some_and(|it| keeps_failing(state, it)))
+}
+
+fn keeps_failing(state: &State, instance: &Instance) -> bool {
+    let status = &instance.status;
+    let has_failed =
+        assess_instance(state, instance).1.obstacle().is_some_and(|it| match it.code {
+            ErrorCode::ContainerExited => status.restarts >= RESTARTS_MAX,
+            ErrorCode::Unhealthy => status.restarts > 0,
+            code => code == ErrorCode::StartTimeout,
+        });
+    // Many programs exit until their database is ready.
+    let was_awaited = |other: &Instance| match assess_instance(state, other).1 {
+        Verdict::Progressing(None) => true,
+        Verdict::Serving => other.status.since > status.started_at.unwrap_or(status.since),
+        _ => false,
+    };
+    let others = state.instances_in(&instance.deployment);
+    let mut others = others.filter(|it| it.service != instance.service && it.run.is_none());
+    has_failed && !others.any(|it| was_awaited(it))
+}
