@@ -86,7 +86,12 @@ impl Volumes {
     }
 
     async fn conclude(&self, operation: &DataOperation, result: Result<DataReport, Fault>) {
-        let report = result.unwrap_or_else(|fault| {
+        let report = result.unwrap_or_else(|mut fault| {
+            // The step that met a lost engine reports a missing socket or a killed agent.
+            if self.driver().is_ok_and(|it| it.engine().is_none()) {
+                let lost = format!("the Docker Engine on {} does not answer", self.host());
+                fault.message = format!("{lost}: {}", fault.message);
+            }
             let (id, group) = (operation.id, &operation.group);
             tracing::warn!(id, %group, %fault, "an operation on volumes has failed");
             DataReport::Failed { operation: id, fault }

@@ -66,6 +66,7 @@ async fn plan(
         backup: backup_view(&backup),
         warnings: Vec::from_iter(image_warning(&state, &group.key, &backup)),
     };
+    view.warnings.extend(target_warning(&state, &group, &node));
     let new = NewRestore {
         group: group.key.clone(),
         target: found.target,
@@ -129,8 +130,9 @@ fn fitting(state: &State, group: &DataGroup, node: &Node) -> Result<NodeId, Faul
     Err(invalid_field("node", "unfit", message).with("hint", hint))
 }
 
-/// Returns a fitting node: preferably one with the other host paths that the services need, then the
-/// one that occurs least often in `taken`, then the one with the fewest instances.
+/// Returns a fitting node: preferably one with the other host paths that the services need, then
+/// one without the group's target, then the one that occurs least often in `taken`, then the one with
+/// the fewest instances.
 pub(crate) fn free_node(
     state: &State,
     group: &DataGroup,
@@ -139,7 +141,8 @@ pub(crate) fn free_node(
     let load = |node: &&Arc<Node>| {
         let lacks_paths = !services(state, group).all(|it| it.placement.admits(node));
         let n_taken = taken.iter().filter(|it| **it == node.id).count();
-        (lacks_paths, n_taken, state.unfinished_on(&node.id).count())
+        let has_target = target_warning(state, group, &node.id).is_some();
+        (lacks_paths, has_target, n_taken, state.unfinished_on(&node.id).count())
     };
     let fitting = state.nodes.values().filter(|node| obstacle(state, group, node).is_none());
     fitting.min_by_key(load).map(|node| node.id.clone()).ok_or_else(|| {
@@ -148,6 +151,12 @@ pub(crate) fn free_node(
         invalid_field("node", "unfit", format!("no node can run {}", group.key))
             .with("nodes", reasons)
     })
+}
+
+/// Warns if the group's next backups would be stored on `node`, beside its data.
+fn target_warning(state: &State, group: &DataGroup, node: &NodeId) -> Option<Warning> {
+    let target = &group.backup.as_ref()?.to;
+    super::targets::same_node_warning(state, target, &group.key.to_string(), node)
 }
 
 /// Returns the reason why a service of the group would not start on `node`.

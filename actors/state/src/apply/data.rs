@@ -95,7 +95,7 @@ fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     };
     if operation.phase == DataPhase::Switched {
         let message = format!("the restore of {key} has already replaced the data");
-        let fault = Fault::new(ErrorCode::Conflict, message).with("operation", "restore");
+        let fault = Fault::new(ErrorCode::InUse, message).with("operation", "restore");
         return Err(fault.with("hint", "another restore brings other data back"));
     }
     let cause = Fault::new(ErrorCode::RunCanceled, format!("canceled by {}", tx.identity));
@@ -132,7 +132,7 @@ fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
         _ => format!("wait for its end, or run `{} --cancel`", command_for(kind, key)),
     };
     let message = format!("a {kind} of {key} is in progress on {host}");
-    Err(Fault::new(ErrorCode::Conflict, message).with("operation", kind).with("hint", hint))
+    Err(Fault::new(ErrorCode::InUse, message).with("operation", kind).with("hint", hint))
 }
 
 fn is_down(state: &State, node: &NodeId) -> bool {

@@ -64,7 +64,8 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
         }
     }
     let done = if response.removed { "Removed" } else { "Removing" };
-    let copies = list("Retired copies of volumes that stay on it", &response.abandoned_copies);
+    let title = "Its volumes stay on it (see `jaco volume ls`), and so do these retired copies";
+    let copies = list(title, &response.abandoned_copies);
     show(globals, &response, || format!("{done} node {host}\n{copies}"));
     Ok(())
 }
