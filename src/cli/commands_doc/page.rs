@@ -134,7 +134,7 @@ fn exit_codes(notes: &Notes) -> String {
         codes
             .insert(ErrorCode::WaitTimeout.exit_code(), "the wait timed out; the change continues");
     }
-    if notes.endpoints().any(|name| matches!(name, "Wait" | "GetOperation")) {
+    if notes.endpoints().any(|name| name == "Wait" || name == "GetOperation") {
         codes.insert(canceled, "Ctrl-C ended the wait; the change continues");
     }
     let runs_a_program = Command(notes.command.clone()).runs_a_program();
