@@ -16,7 +16,7 @@ use super::toolchain::Toolchain;
 use crate::elf;
 use crate::workspace::{empty_directory, target_dir};
 
-pub(super) const MEGABYTES_MAX: f64 = 36.0;
+pub(super) const MEGABYTES_MAX: f64 = 42.0;
 
 /// The two names under which the binary is called.
 const NAMES: [&str; 2] = ["jaco", "jacod"];

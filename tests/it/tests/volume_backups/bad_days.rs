@@ -30,6 +30,7 @@ fn a_service_and_its_backups_survive_bad_days() -> Result<()> {
         the_schedule_starts_one(c.node(0), &shop).context("the schedule")?;
         a_bad_target_fails_it(c, &shop).context("a bad target")?;
         a_smaller_one_stops_the_forgetting(c.node(0), &shop).context("a smaller backup")?;
+        a_failed_hook_is_reported(c.node(0), &shop).context("a failed hook")?;
         pauses::a_killed_agent_ends_the_pause(c.node(0), &shop).context("a killed agent")?;
         load.finish()?;
         pauses::a_killed_daemon_ends_the_pause(c, &shop).context("a killed daemon")?;
@@ -134,6 +135,18 @@ fn a_smaller_one_stops_the_forgetting(node: &Node, shop: &Shop) -> Result<()> {
     ensure!(has_problem(node, "backup_shrank")?);
     node.ok(&["--yes", "volume", "backup", GROUP, "--acknowledge"])?;
     ensure!(sizes_after_a_backup()? == json!([3]) && !has_problem(node, "backup_shrank")?);
+    Ok(())
+}
+
+fn a_failed_hook_is_reported(node: &Node, shop: &Shop) -> Result<()> {
+    for (hook, added, problem) in
+        [("before", 0, "backup_failed"), ("after", 1, "backup_maintenance_failed")]
+    {
+        shop.apply(node, json!({ "backup": { "to": "offsite", hook: "/probe job 1 3" } }))?;
+        let before = backups(node, GROUP)?.len();
+        backup_fails(node, GROUP, "hook_failed")?;
+        ensure!(backups(node, GROUP)?.len() == before + added && has_problem(node, problem)?);
+    }
     Ok(())
 }
 
