@@ -3,7 +3,7 @@
 use crate::Task;
 use jaco_model::command::Maintenance;
 use jaco_model::entity::{Backup, DataPhase};
-use jaco_model::{Fault, WallMs};
+use jaco_model::{Fault, Millis, WallMs};
 use serde::{Deserialize, Serialize};
 
 /// A request of the agent. Its answer is [`Answer::Done`] unless stated otherwise.
@@ -18,7 +18,8 @@ pub enum Request {
     Phase(DataPhase),
     /// Pauses or stops the writers. Returns [`Answer::Time`], the time of the point.
     Pause,
-    /// Lets the writers go on. Fails if the pause was broken, which voids the point.
+    /// Lets the writers go on, and returns [`Answer::Held`]. Fails if the pause was broken, which
+    /// voids the point.
     Resume,
     /// The volumes are no longer read, and the `after` hook can run. Returns [`Answer::Time`], the
     /// time of the point: that of the pause, or else of the task's start.
@@ -71,6 +72,8 @@ pub enum Answer {
     Entries(Vec<Entry>),
     Task(Box<Task>),
     Time(WallMs),
+    /// The whole length of a pause, with the time that the engine took to begin and end it.
+    Held(Millis),
 }
 
 /// A file in a target.

@@ -9,7 +9,7 @@ use jaco_agent_protocol::{Answer, Request, Source};
 use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
-use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
+use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
 use jaco_runtime::{CommandOutput, Hold, HoldKind};
 use jaco_state::DataGroup;
 use std::convert::Infallible;
@@ -86,9 +86,10 @@ impl<'a> BackupSession<'a> {
         Ok(now)
     }
 
-    async fn resume(&self) -> Result<(), Fault> {
+    async fn resume(&self) -> Result<Millis, Fault> {
         let hold = self.point.lock().await.1.take();
-        hold.ok_or_else(|| unexpected(&Request::Resume))?.release().await.map(drop)
+        let held = hold.ok_or_else(|| unexpected(&Request::Resume))?.release().await?;
+        Ok(Millis(held.as_millis() as u64))
     }
 
     /// Returns the next bytes of a command's output, or none at its successful end.
@@ -141,7 +142,7 @@ impl Session for BackupSession<'_> {
                 Answer::Done
             }
             Request::Pause => Answer::Time(self.pause().await?),
-            Request::Resume => self.resume().await.map(done)?,
+            Request::Resume => Answer::Held(self.resume().await?),
             Request::Captured => {
                 if let Err(fault) = hooks::after(self.volumes, &self.group.key).await {
                     self.results.failed_hook.get_or_init(|| fault);

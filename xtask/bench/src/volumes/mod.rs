@@ -33,7 +33,8 @@ const PARTS: [PartSpec<Part>; 2] = [
          includes the start of its agents and the reading back of the new packs, and its restore \
          the switch and the restart of the service. restic's restore is followed by a sync, as \
          JACO's is. For the pause, the service changes a quarter of the large files five times a \
-         second. Memory is the highest peak resident size of any agent.",
+         second. It lasts from the request to pause until Docker has answered the one to unpause. \
+         Memory is the highest peak resident size of any agent.",
     ),
     (
         "xfs",

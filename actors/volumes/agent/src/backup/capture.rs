@@ -65,14 +65,11 @@ impl Run<'_, '_> {
             point::rehearse(parts, is_stored, limit)?;
         }
         self.daemon.call(&Request::Pause, &[])?;
-        let since = Stopwatch::start();
         let listings = point::under_pause(parts, is_stored, limit);
-        let resumed = self.daemon.call(&Request::Resume, &[]);
-        let paused = Millis(since.elapsed().as_millis() as u64);
-        let listings = match (listings, resumed) {
+        let (paused, listings) = match (listings, self.resume()) {
             // This fault has the remedies. Any other may only follow from a broken pause.
             (Err(fault), _) if fault.code == ErrorCode::PauseTooLong => return Err(fault),
-            (listings, resumed) => resumed.and(listings)?,
+            (listings, resumed) => (resumed?, listings?),
         };
         let time = self.captured()?;
         let listings: Vec<_> = listings.into_iter().map(Arc::new).collect();
@@ -149,6 +146,14 @@ impl Run<'_, '_> {
         let parts =
             parts.iter().enumerate().map(|(index, it)| (it.tree.path.clone(), of(index, it)));
         items::joined(self.dump.as_ref().map(|(entry, _)| entry), parts.collect())
+    }
+
+    /// Ends the pause, and returns its length.
+    fn resume(&self) -> Result<Millis, Fault> {
+        match self.daemon.call(&Request::Resume, &[])? {
+            (Answer::Held(length), _) => Ok(length),
+            _ => Err(Fault::new(ErrorCode::Internal, "the daemon has sent no length")),
+        }
     }
 
     /// Reports that the volumes are no longer read, and returns the time of the point.

@@ -74,6 +74,8 @@ pub(crate) fn rehearse(
 ) -> Result<(), Fault> {
     let first = Stopwatch::start();
     live_pass(parts, &is_stored)?;
+    // Docker syncs a file after it has frozen a container, which would wait for all these writes.
+    parts.iter().try_for_each(|part| part.spool.sync())?;
     if first.elapsed() <= limit.std() / 20 {
         return Ok(());
     }

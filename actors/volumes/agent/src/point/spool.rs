@@ -8,7 +8,7 @@ use super::{Entry, Stat, Tree, unreadable};
 use crate::backend::locked;
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault};
-use rustix::fs::ioctl_ficlone;
+use rustix::fs::{ioctl_ficlone, syncfs};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
@@ -101,6 +101,15 @@ impl Spool {
             self.copies.insert(entry.stat.identity(), FileCopy { trusted, ..copy });
         }
         Ok(amount)
+    }
+
+    /// Writes the copies to the disk, with all else that waits for it.
+    pub(super) fn sync(&self) -> Result<(), Fault> {
+        if self.copies.is_empty() {
+            return Ok(());
+        }
+        let directory = File::open(self.directory.path()).map_err(unwritable)?;
+        syncfs(directory).map_err(|error| unwritable(error.into()))
     }
 
     /// Returns the copy of a file of the last refresh.

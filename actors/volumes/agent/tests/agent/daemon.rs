@@ -2,7 +2,7 @@
 
 use jaco_agent_protocol::{Answer, Lengths, Outcome, Reply, Repository, Request, Task, encode};
 use jaco_model::spec::SecretText;
-use jaco_model::{Fault, WallMs};
+use jaco_model::{Fault, Millis, WallMs};
 use jaco_targets::Directory;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,6 +15,9 @@ use tempfile::TempDir;
 
 /// It has the form of a generated one, whose key is derived quickly.
 pub(crate) const PASSWORD: &str = "5f1c9a7e03b8d2466ac0e9b17d3f8c24";
+
+/// The length of each pause, most of which the engine is said to have taken.
+pub(crate) const HELD: Millis = Millis::secs(77);
 
 /// A reply with its payload.
 pub(crate) type Response = Result<(Answer, Vec<u8>), Fault>;
@@ -130,6 +133,7 @@ impl<H: FnMut(&Request, &[u8]) -> Option<Response>> Session<H> {
                 Answer::Task(Box::new(task.expect("the agent asks once")))
             }
             Request::Pause | Request::Captured => Answer::Time(self.now),
+            Request::Resume => Answer::Held(HELD),
             Request::Finish(result) => {
                 *self.result.lock().expect("no panic") = Some(*result);
                 Answer::Done

@@ -64,7 +64,7 @@ fn restic_checks_and_restores_an_equal_tree() {
         assert_eq!((backup.size, backup.time, backup.is_verified), ((3 << 20) + 23, NOW, true));
     }
     assert!(spooled.added > 2 << 20 && trusted.added < 10_000);
-    assert!(spooled.paused.is_some() && live.paused.is_none());
+    assert_eq!((spooled.paused, live.paused), (Some(crate::daemon::HELD), None));
 }
 
 #[test]
