@@ -61,7 +61,7 @@ impl Handle for ListVolumeBackups {
         let ListVolumeBackups { name, query } = self;
         let (replica, target) = (query.replica.as_deref(), query.target.as_deref());
         let source = Source::named(&api, &name, &query.service, replica, target)?;
-        let found = source.list(&api, &request.caller, &name.as_str().into()).await?;
+        let found = source.list(&api, &request.caller, &name.as_str().into(), None).await?;
         found.check_name()?;
         Ok(VolumeBackupsView {
             group: found.group.to_string(),
@@ -80,7 +80,7 @@ impl Handle for ExportVolumeBackup {
         let ExportVolumeBackup { name, query } = self;
         let (replica, target) = (query.replica.as_deref(), query.target.as_deref());
         let source = Source::named(&api, &name, &query.service, replica, target)?;
-        let found = source.list(&api, &request.caller, &name.as_str().into()).await?;
+        let found = source.list(&api, &request.caller, &name.as_str().into(), None).await?;
         let backup = found.select(query.backup.as_deref(), query.at)?;
         let (group, contents) = (&found.group, &backup.contents);
         groups::check_access(&api.states.unfiltered(), &request.caller, group, &contents.parts)?;

@@ -30,7 +30,11 @@ pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
     }
     match name.starts_with('/') {
         true => rename(volumes, &engine, name, primary, &copies).await?,
-        false => write_markers(volumes, &engine, &copies).await?,
+        false => {
+            let mut mounts = Mounts::default();
+            let actions = marks(&engine, &copies, &mut mounts).await?;
+            change(volumes, mounts, actions).await?;
+        }
     }
     for copy in copies {
         // The switch retires whatever the node should have, which may have been deleted.
@@ -54,13 +58,13 @@ pub(crate) async fn has_volume(engine: &Engine, name: &str) -> Result<bool, Faul
     Ok(engine.volume_layout(name).await.map_err(engine_fault)?.is_some())
 }
 
-/// Writes the markers of volumes. A missing one has none, and the runtime reports it.
-pub(crate) async fn write_markers(
-    volumes: &Volumes,
+/// Returns the actions that mark volumes. A missing one gets none, and the runtime reports it.
+pub(crate) async fn marks(
     engine: &Engine,
     copies: &[&VolumeCopy],
-) -> Result<(), Fault> {
-    let (mut mounts, mut actions) = (Mounts::default(), Vec::new());
+    mounts: &mut Mounts,
+) -> Result<Vec<CopyAction>, Fault> {
+    let mut actions = Vec::new();
     for copy in copies.iter().filter(|it| !it.is_folder()) {
         let layout = engine.volume_layout(&copy.location()).await.map_err(engine_fault)?;
         if let Some(VolumeLayout::Below(above)) = layout {
@@ -69,7 +73,7 @@ pub(crate) async fn write_markers(
             actions.push(CopyAction::Mark { file, marker });
         }
     }
-    change(volumes, mounts, actions).await
+    Ok(actions)
 }
 
 async fn rename(

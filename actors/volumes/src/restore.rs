@@ -39,8 +39,8 @@ pub(crate) async fn fill(
         places.push((saved.clone(), directory));
         copies.push(&**copy);
     }
-    copies::write_markers(volumes, &engine, &copies).await?;
-    let task = RestoreTask { repository, backup: work.backup.id.clone(), places };
+    let marks = copies::marks(&engine, &copies, &mut mounts).await?;
+    let task = RestoreTask { repository, backup: work.backup.id.clone(), marks, places };
     Agent::start(volumes, mounts, Task::Restore(task)).await?.run(Some(&*store), &()).await?;
     Ok(DataReport::Filled { operation: id, anonymous: replaced(&engine, &copies).await? })
 }

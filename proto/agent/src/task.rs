@@ -78,6 +78,8 @@ pub struct RestoreTask {
     pub repository: Repository,
     /// The snapshot's id.
     pub backup: String,
+    /// The markers of the new volumes, which are written before any file.
+    pub marks: Vec<CopyAction>,
     /// Each part of the backup, and a directory that is absent or empty.
     pub places: Vec<(Part, PathBuf)>,
 }

@@ -1,6 +1,8 @@
 //! Restores of volumes: in place, from another deployment and before the first start.
 
-use super::volume_backups::{SHOP, cluster, edit_newest, group, report, shop, stock};
+use super::volume_backups::{
+    SHOP, backup, cluster, edit_newest, group, report, shop, stock, target,
+};
 use super::{Server, runs};
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
@@ -54,6 +56,23 @@ async fn a_restore_stays_on_the_node_of_the_data_unless_the_user_names_another()
     assert_eq!(server.call(onto_b()).await.unwrap().node, "b");
     change_node(&server, "b", |it| it.schedulable = false);
     assert_eq!(server.call(onto_b()).await.unwrap_err().message, "b cannot run shop/db: cordoned");
+}
+
+#[actix_web::test]
+async fn only_the_whole_id_of_the_last_backup_needs_no_listing() {
+    let server = shop().await;
+    let started = server.call(BackUpVolumes { name: "shop".into(), body: group("db") }).await;
+    let (operation, backup, maintenance) = (started.unwrap().id, backup("cc", 1), <_>::default());
+    let id = backup.id.clone();
+    report(&server, "a", DataReport::Phase { operation, phase: DataPhase::Capturing });
+    report(&server, "a", DataReport::BackedUp { operation, backup, maintenance });
+    server.call(target("other", "s3://other")).await.unwrap();
+    let of = |id: &str, target: &str| {
+        plan(RestoreRequest { backup: Some(id.into()), target: Some(target.into()), ..of_db() })
+    };
+    assert_eq!(server.call(of(&id, "offsite")).await.unwrap().backup.id, id);
+    assert_eq!(server.refusal(of("cc", "offsite")).await, ErrorCode::NotFound);
+    assert_eq!(server.refusal(of(&id, "other")).await, ErrorCode::NotFound);
 }
 
 #[actix_web::test]

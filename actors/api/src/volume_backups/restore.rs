@@ -54,8 +54,9 @@ async fn plan(
         (None, Some(own)) => own_node(&state, &group, own)?,
         (None, None) => free_node(&state, &group, &[])?,
     };
-    let found = source.list(api, caller, &group.key.deployment).await?;
-    let backup = found.select(request.backup.as_deref(), request.at)?.clone();
+    let wanted = request.backup.as_deref();
+    let found = source.list(api, caller, &group.key.deployment, wanted).await?;
+    let backup = found.select(wanted, request.at)?.clone();
     groups::check_access(&state, caller, &found.group, &backup.contents.parts)?;
     let mut view = RestorePlanView {
         group: group.key.to_string(),

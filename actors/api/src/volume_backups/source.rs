@@ -67,12 +67,13 @@ impl Source {
     }
 
     /// Reads the backups for a request about `deployment`, unless the target is beyond the caller's
-    /// reach.
+    /// reach. If `wanted` is the whole id of the group's last backup, the state answers with that one.
     pub(super) async fn list(
         self,
         cluster: &Cluster,
         caller: &Caller,
         deployment: &DeploymentName,
+        wanted: Option<&str>,
     ) -> Result<Listing, Fault> {
         let state = cluster.states.unfiltered();
         targets::find(&state, &self.target)?;
@@ -81,7 +82,15 @@ impl Source {
             [deployment, &self.key.deployment],
             &self.target,
         )?;
-        self.read(cluster).await
+        match self.last_backup(&state).filter(|it| Some(&*it.id) == wanted) {
+            Some(last) => Ok(Listing::new(self.target, self.key, vec![last.clone()])),
+            None => self.read(cluster).await,
+        }
+    }
+
+    fn last_backup<'a>(&self, state: &'a State) -> Option<&'a Backup> {
+        state.group(&self.key)?.backup.filter(|it| it.to == self.target)?;
+        state.data_groups.get(&self.key)?.last_backup.as_ref()
     }
 
     /// Like [`Source::list`], for a target that has been checked.
@@ -90,13 +99,7 @@ impl Source {
         for group in [key.clone()].into_iter().chain(other_keys) {
             let backups = cluster.backend.list_backups(&target, &group).await?;
             if !backups.is_empty() {
-                return Ok(Listing {
-                    target,
-                    group,
-                    backups,
-                    others: Vec::new(),
-                    may_be_misnamed: false,
-                });
+                return Ok(Listing::new(target, group, backups));
             }
         }
         let (state, own) = (cluster.states.unfiltered(), key.to_string());
@@ -127,6 +130,10 @@ pub(crate) fn instead(others: &[String]) -> String {
 }
 
 impl Listing {
+    fn new(target: String, group: GroupKey, backups: Vec<Backup>) -> Listing {
+        Listing { target, group, backups, others: Vec::new(), may_be_misnamed: false }
+    }
+
     /// Fails if an empty list might hide the group's backups under another name.
     pub(super) fn check_name(&self) -> Result<(), Fault> {
         if self.may_be_misnamed { self.select(None, None).map(drop) } else { Ok(()) }

@@ -8,6 +8,7 @@ mod files;
 mod metadata;
 mod room;
 
+use crate::change;
 use crate::daemon::Daemon;
 use crate::snapshot::{Identity, Snapshot, Step, Walk};
 use files::Files;
@@ -34,6 +35,7 @@ struct Destination {
 }
 
 pub(crate) fn run(daemon: &Daemon, task: &RestoreTask) -> Result<(), Fault> {
+    change::run(&task.marks)?;
     let snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
     let mut destinations = Vec::new();
     for (part, directory) in &task.places {

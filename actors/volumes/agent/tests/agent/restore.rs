@@ -13,7 +13,8 @@ use std::os::unix::fs::MetadataExt;
 /// Returns the restore of volumes into `new/<key>`.
 fn task(daemon: &TestDaemon, backup: &str, keys: &[&str]) -> Task {
     let places = keys.iter().map(|key| (part(key), daemon.path("new").join(key))).collect();
-    Task::Restore(RestoreTask { repository: repository(true), backup: backup.to_owned(), places })
+    let (repository, backup) = (repository(true), backup.to_owned());
+    Task::Restore(RestoreTask { repository, backup, marks: Vec::new(), places })
 }
 
 /// Backs up the volume `data` with this many files of that size.
