@@ -25,12 +25,13 @@ use jaco_release::Processor;
 use xtask_report::{Figure, Goal, Section};
 
 use crate::workspace::{empty_directory, target_dir};
-use binary::MEGABYTES_MAX;
 use inventory::Inventory;
 use source::Source;
 use toolchain::Toolchain;
 
 const METHOD: &str = "The binary is statically linked, optimised at link time and stripped.";
+
+const MEGABYTES_GOAL: f64 = 36.0;
 
 /// The programs that make and check packages, and the Debian packages that have them.
 const PROGRAMS: [(&str, &str); 5] = [
@@ -157,7 +158,7 @@ fn record_sizes(binaries: &[Binary]) -> Result<()> {
             Processor::Amd64 => "binary size",
             Processor::Arm64 => "binary size for arm64",
         };
-        let figure = Figure::new(name, binary.megabytes(), "MB", Goal::AtMost(MEGABYTES_MAX));
+        let figure = Figure::new(name, binary.megabytes(), "MB", Goal::AtMost(MEGABYTES_GOAL));
         section.add(&figure);
     }
     section.write()
