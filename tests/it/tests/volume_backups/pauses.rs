@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{Write, stdout};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -13,6 +14,8 @@ use crate::bad_days::{GROUP, Shop};
 use crate::{TIMEOUT, backups, begin_backup, ended};
 
 const MAX_PAUSE_MS: u64 = 4_000;
+
+const POLL: Duration = Duration::from_millis(2);
 
 pub(crate) fn a_killed_agent_ends_the_pause(node: &Node, shop: &Shop) -> Result<()> {
     let max_pause = format!("{MAX_PAUSE_MS}ms");
@@ -50,23 +53,33 @@ struct FrozenBackup {
 
 impl FrozenBackup {
     fn new(node: &Node, shop: &Shop) -> Result<FrozenBackup> {
+        until("a frozen backup", TIMEOUT * 2, || FrozenBackup::attempt(node, shop))
+    }
+
+    /// Returns `None` if the pause has ended before the signal arrived.
+    fn attempt(node: &Node, shop: &Shop) -> Result<Option<FrozenBackup>> {
         let (engine, container) = (node.engine(), node.container("shop", "web")?.id);
         let (listed, begun_ms) = (backups(node, GROUP)?.len(), unix_ms());
         // The agent reads a file that is being written under the pause, which lengthens it.
         let mut busy = File::create(shop.data.join("busy"))?;
         busy.write_all(&vec![7; 64 << 20])?;
         let operation = begin_backup(node, GROUP)?;
-        let mut agent = None;
-        until_every("the pause", TIMEOUT, Duration::from_millis(2), || {
-            if engine.inspect(&container)?["State"]["Paused"] == true {
-                return Ok(Some(()));
-            }
-            agent = agent.or_else(|| agent_pid(node).ok().flatten());
-            Ok(busy.write_all(b".").map(|()| None)?)
+        let agent = until_every("the agent", TIMEOUT, POLL, || agent_pid(node))?;
+        let is_paused = || anyhow::Ok(engine.inspect(&container)?["State"]["Paused"] == true);
+        until_every("the pause", TIMEOUT, POLL, || {
+            busy.write_all(b".")?;
+            let has_ended = !Path::new(&format!("/proc/{agent}")).try_exists()?;
+            Ok((has_ended || is_paused()?).then_some(()))
         })?;
-        let agent = agent.context("no agent")?;
-        send(node, "STOP", agent)?;
-        Ok(FrozenBackup { operation, agent, container, begun_ms, listed })
+        if send(node, "STOP", agent).is_ok() {
+            // The agent may have asked for the end of the pause already.
+            _ = until("its end", Duration::from_millis(500), || Ok((!is_paused()?).then_some(())));
+            if is_paused()? {
+                return Ok(Some(FrozenBackup { operation, agent, container, begun_ms, listed }));
+            }
+            send(node, "CONT", agent)?;
+        }
+        ended(node, operation).map(|_| None)
     }
 
     /// Reads the length of the pause from the engine's events.
