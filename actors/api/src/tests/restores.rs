@@ -58,14 +58,29 @@ async fn a_restore_stays_on_the_node_of_the_data_unless_the_user_names_another()
     assert_eq!(server.call(onto_b()).await.unwrap_err().message, "b cannot run shop/db: cordoned");
 }
 
-#[actix_web::test]
-async fn only_the_whole_id_of_the_last_backup_needs_no_listing() {
+/// Returns a shop whose target lacks its last backup, and the id of that.
+async fn with_unlisted_backup() -> (Server, String) {
     let server = shop().await;
     let started = server.call(BackUpVolumes { name: "shop".into(), body: group("db") }).await;
-    let (operation, backup, maintenance) = (started.unwrap().id, backup("cc", 1), <_>::default());
-    let id = backup.id.clone();
+    let (operation, backup) = (started.unwrap().id, backup("cc", 24 * 3_600_000));
+    let (id, maintenance) = (backup.id.clone(), <_>::default());
     report(&server, "a", DataReport::Phase { operation, phase: DataPhase::Capturing });
     report(&server, "a", DataReport::BackedUp { operation, backup, maintenance });
+    (server, id)
+}
+
+#[actix_web::test]
+async fn a_restore_of_the_newest_backup_says_that_a_later_one_is_lost() {
+    let (server, _) = with_unlisted_backup().await;
+    let warnings = server.call(plan(of_db())).await.unwrap().warnings;
+    assert!(warnings[0].message.starts_with("target offsite lacks the last backup of shop/db"));
+    let chosen = RestoreRequest { backup: Some("bb".into()), ..of_db() };
+    assert_eq!(server.call(plan(chosen)).await.unwrap().warnings, []);
+}
+
+#[actix_web::test]
+async fn only_the_whole_id_of_the_last_backup_needs_no_listing() {
+    let (server, id) = with_unlisted_backup().await;
     server.call(target("other", "s3://other")).await.unwrap();
     let of = |id: &str, target: &str| {
         plan(RestoreRequest { backup: Some(id.into()), target: Some(target.into()), ..of_db() })

@@ -1,6 +1,6 @@
 //! Plans and starts a restore: selects the backup and the node, and says what differs.
 
-use super::source::{Source, backup_view};
+use super::source::{Listing, Source, backup_view};
 use super::{command, groups, operations};
 use crate::caller::Caller;
 use crate::context::{Api, Handle};
@@ -68,6 +68,9 @@ async fn plan(
         warnings: Vec::from_iter(image_warning(&state, &group.key, &backup)),
     };
     view.warnings.extend(target_warning(&state, &group, &node));
+    if wanted.is_none() && request.at.is_none() {
+        view.warnings.extend(age_warning(&state, &found, &backup));
+    }
     let new = NewRestore {
         group: group.key.clone(),
         target: found.target,
@@ -203,6 +206,16 @@ pub(crate) fn omissions(state: &State, group: &DataGroup) -> Vec<Warning> {
         warning(message, "`jaco volume restore --output FILE` writes all of it to a file")
     });
     own.chain(saved).collect()
+}
+
+/// Warns if the target's newest backup is not the group's last one.
+fn age_warning(state: &State, found: &Listing, newest: &Backup) -> Option<Warning> {
+    let Listing { target, group, .. } = found;
+    let last = state.data_groups.get(group)?.last_backup.as_ref();
+    let time = last.filter(|it| it.time > newest.time)?.time;
+    let message = format!("target {target} lacks the last backup of {group}, which is of {time}");
+    let hint = "this one is older; --target NAME reads another target";
+    Some(Fault::new(ErrorCode::NotFound, message).with("hint", hint))
 }
 
 /// Warns if the backup was made by another image, which may have another format of its files.

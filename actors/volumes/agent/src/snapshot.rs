@@ -58,7 +58,10 @@ impl Snapshot {
         repository: &jaco_agent_protocol::Repository,
         id: &str,
     ) -> Result<Snapshot, Fault> {
-        let absent = || Fault::new(ErrorCode::NotFound, format!("the target has no backup {id}"));
+        let absent = || {
+            Fault::new(ErrorCode::NotFound, format!("the target has no backup {id}"))
+                .with("hint", "`jaco volume backups` lists those that it has")
+        };
         let opened = repository::open(daemon, repository)?.ok_or_else(absent)?;
         let mut ids = opened.list::<SnapshotId>().map_err(fault)?;
         if !ids.any(|it| it.to_hex().as_str() == id) {
