@@ -62,7 +62,7 @@ impl Dashboard {
             let (laptop, nodes) = hosts.split_last().context("no hosts")?;
             let cluster = Jaco::start(binary, nodes)?;
             self.deploy(&cluster)?;
-            let mut jaco = laptop.command(std::path::absolute(binary)?);
+            let mut jaco = laptop.command(binary);
             let mut ui = Ui::start(jaco.env("JACO_SOCKET", nodes[0].daemon_socket()))?;
             let mut browser = Browser::start(laptop, "bench.js")?;
             reporter.record(&self.load_time(&mut browser, &mut ui)?)?;

@@ -144,7 +144,7 @@ impl Images {
                 hosts.iter().try_for_each(|host| host.replace_engine(EngineRelease::V28))?;
             }
             hosts.iter().try_for_each(|host| host.configure_engine(&settings))?;
-            measure(&std::path::absolute(jaco)?, hosts)
+            measure(jaco, hosts)
         })
     }
 

@@ -86,7 +86,7 @@ impl<'a> Testbed<'a> {
             File::options().append(true).open(laptop.host().path("/root/.ssh/config"))?;
         let alias = node.name();
         writeln!(config, "Host {FAR}\nHostName 127.0.0.1\nPort {port}\nHostKeyAlias {alias}")?;
-        Ok(Testbed { binary: std::path::absolute(binary)?, laptop, node, is_quick })
+        Ok(Testbed { binary: binary.to_owned(), laptop, node, is_quick })
     }
 
     fn list(&self, cluster: &Jaco, reporter: &mut Reporter) -> Result<()> {

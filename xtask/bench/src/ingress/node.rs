@@ -26,7 +26,7 @@ pub(super) fn on_node(
         let netns = Netns::of_process(host.engine_pid()?.into())?;
         // A daemon on one CPU starts one proxy thread.
         netns.pin(MEASURED_CPU)?;
-        let (binary, hosts) = (std::path::absolute(binary)?, hosts.to_vec());
+        let (binary, hosts) = (binary.to_owned(), hosts.to_vec());
         let cluster = netns.run(move || Jaco::start(&binary, &hosts))?;
         cluster.apply_compose("bench", compose(&directory), true)?;
         let daemon = *cluster.pids().first().context("no daemon")?;

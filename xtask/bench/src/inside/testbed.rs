@@ -65,7 +65,7 @@ impl Testbed {
         let networks = listed[0]["NetworkSettings"]["Networks"].as_object();
         let address = networks.and_then(|it| it.values().next()?["IPAddress"].as_str());
         let address = address.context("the container has no address")?;
-        let binary = std::path::absolute(binary)?;
+        let binary = binary.to_owned();
         let mut testbed = Testbed {
             forwards: Vec::new(),
             cluster,

@@ -62,8 +62,7 @@ impl Recovery {
         let (counts, files) =
             if self.quick { ([1_000, 10_000], 1) } else { ([10_000, 100_000], 4) };
         on_lab("bench-recovery", self.jaco, 1, |binary, hosts| {
-            let (binary, directory) =
-                (std::path::absolute(binary)?, hosts[0].data_dir().join("recovery"));
+            let (binary, directory) = (binary.to_owned(), hosts[0].data_dir().join("recovery"));
             let mut testbed = Testbed { binary, host: &hosts[0], directory, reporter };
             testbed.entities(counts)?;
             testbed.content(files)?;

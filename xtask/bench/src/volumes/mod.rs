@@ -70,7 +70,7 @@ impl Volumes {
     pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
         let (suite, gigabytes) =
             if self.large { ("volumes, 10 GB", 10) } else { ("volumes, 1 GB", 1) };
-        let jaco = std::path::absolute(given_or_release(self.jaco)?)?;
+        let jaco = given_or_release(self.jaco)?;
         Reporter::new(suite, self.json, write)?.measure(&PARTS, &self.part, |part, reporter| {
             on_lab("bench-volumes", Some(jaco.clone()), 1, |binary, hosts| {
                 let host = hosts.first().context("no host")?;
