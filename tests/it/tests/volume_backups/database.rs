@@ -134,7 +134,7 @@ fn into_staging(c: &mut Cluster, manual: &Runbook) -> Result<()> {
 /// The backup succeeds, or fails if the leader was also its node. The list agrees with that.
 fn while_the_leader_is_lost(c: &mut Cluster) -> Result<()> {
     let (leader, home) = (c.healthy(&MEMBERS)?, home(c)?);
-    let before = backups(c.node(0), "shop/db")?.len();
+    let before = backups(c.node(0), "shop/db")?;
     let id = begin_backup(c.node(leader), "shop/db")?;
     c.node_mut(leader).daemon().kill()?;
     c.leader(&Vec::from_iter(MEMBERS.into_iter().filter(|it| *it != leader)))?;
@@ -143,7 +143,13 @@ fn while_the_leader_is_lost(c: &mut Cluster) -> Result<()> {
     let has_succeeded = operation["phase"] == "succeeded";
     ensure!(has_succeeded || leader == home, "{operation:#}");
     c.healthy(&MEMBERS)?;
-    ensure!(backups(c.node(0), "shop/db")?.len() == before + usize::from(has_succeeded));
+    // A fourth backup makes the first one forgotten.
+    let listed = backups(c.node(0), "shop/db")?;
+    let expected = match has_succeeded {
+        true => [&before[1..], &[operation["backup"].clone()]].concat(),
+        false => before,
+    };
+    ensure!(listed == expected, "{listed:#?}, after {operation:#}");
     has_orders(c, "shop", "1 3 4")
 }
 

@@ -76,11 +76,10 @@ fn only_a_file_with_an_equal_stamp_is_not_read() {
     let twins = ["a/twin", "b/twin"].map(|name| site.data.join(name));
     let ctime = |path: &Path| path.metadata().ok().map(|it| (it.ctime(), it.ctime_nsec()));
     while ctime(&twins[0]).is_none() || ctime(&twins[0]) != ctime(&twins[1]) {
-        for (index, twin) in twins.iter().enumerate() {
-            let _ = fs::remove_file(twin);
-            site.write(twin, index.to_string());
-            set_old_mtime(twin);
-        }
+        // Removing a file whose ctime was read advances the kernel's clock for all files.
+        twins.iter().for_each(|twin| _ = fs::remove_file(twin));
+        twins.iter().zip(["0", "1"]).for_each(|(twin, contents)| site.write(twin, contents));
+        twins.iter().for_each(|twin| set_old_mtime(twin));
     }
     settle();
     site.back_up();
