@@ -40,7 +40,7 @@ pub(super) struct StoredFiles(Vec<Digest>);
 impl<'a> Archive<'a> {
     /// Repairs the index first, because no blob that it names would be stored again.
     pub(super) fn open(target: &'a Writable) -> Result<Archive<'a>, Fault> {
-        let lost_files = repair::if_needed(target, BTreeSet::new())?;
+        let lost_files = repair::if_needed(target, &BTreeSet::new())?;
         Ok(Archive { target, indexed: indexed(target, FILES)?, added: (0, 0), lost_files })
     }
 
@@ -65,7 +65,7 @@ impl<'a> Archive<'a> {
         if pass.is_ok() && damaged.is_empty() {
             return pass;
         }
-        self.lost_files += repair::if_needed(self.target, damaged)?;
+        self.lost_files += repair::if_needed(self.target, &damaged)?;
         self.indexed = indexed(self.target, FILES)?;
         // rustic does not store a tree that equals its parent's, even if the repository lacks it.
         self.add(items(), parents)

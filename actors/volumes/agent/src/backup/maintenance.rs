@@ -80,7 +80,7 @@ fn read_tenth(target: &Writable, now: WallMs) -> Result<(), Fault> {
         }
     }
     damaged.append(&mut target.backend.take_damaged());
-    ensure_none_lost(repair::if_needed(target, damaged)?)
+    ensure_none_lost(repair::if_needed(target, &damaged)?)
 }
 
 /// Checks that the index has each tree and blob of each snapshot.

@@ -9,20 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The index, compared with the packs.
 struct Survey {
-    /// The packs that are indexed with their size.
+    /// The packs that are indexed with their size, and not known to be damaged.
     indexed: BTreeSet<Id>,
-    /// The packs in use that are missing or have another size.
+    /// The packs in use that are missing, damaged or have another size.
     lost: BTreeSet<Id>,
     unreadable_indexes: BTreeSet<Id>,
 }
 
-/// Repairs the index if it names lost or `damaged` packs, or is damaged itself. Returns the number
-/// of such files.
-pub(super) fn if_needed(target: &Writable, damaged: BTreeSet<Id>) -> Result<usize, Fault> {
-    let survey = survey(target)?;
-    let count = survey.lost.union(&damaged).count() + survey.unreadable_indexes.len();
+/// Repairs the index if it uses lost or `damaged` packs, or is damaged itself. Returns the number
+/// of such files. A pack that an earlier repair or a failed upload has left behind is no loss.
+pub(super) fn if_needed(target: &Writable, damaged: &BTreeSet<Id>) -> Result<usize, Fault> {
+    let survey = survey(target, damaged)?;
+    let count = survey.lost.len() + survey.unreadable_indexes.len();
     if count > 0 {
-        rebuild(target, survey, damaged).map_err(|fault| {
+        rebuild(target, survey).map_err(|fault| {
             let hint = "the repository has lost files, and its repair must write and delete; \
                         `restic rebuild-index` does the same";
             fault.with("hint", hint)
@@ -33,7 +33,7 @@ pub(super) fn if_needed(target: &Writable, damaged: BTreeSet<Id>) -> Result<usiz
 
 /// Repairs the index in any case, which also adds the sound packs that it lacks.
 pub(super) fn anyway(target: &Writable) -> Result<(), Fault> {
-    rebuild(target, survey(target)?, BTreeSet::new())
+    rebuild(target, survey(target, &BTreeSet::new())?)
 }
 
 /// Reads a pack, and returns true if it has its hash.
@@ -42,7 +42,7 @@ pub(super) fn is_sound(target: &Writable, pack: &Id) -> Result<bool, Fault> {
     Ok(bytes.is_some_and(|it| has_hash(&it, pack)))
 }
 
-fn survey(target: &Writable) -> Result<Survey, Fault> {
+fn survey(target: &Writable, damaged: &BTreeSet<Id>) -> Result<Survey, Fault> {
     let sizes = target.checked(target.backend.list_with_size(FileType::Pack))?;
     let sizes: BTreeMap<_, _> = sizes.into_iter().collect();
     let ids = target.checked(target.backend.list(FileType::Index))?;
@@ -57,7 +57,7 @@ fn survey(target: &Writable) -> Result<Survey, Fault> {
         survey.unreadable_indexes.remove(&*id);
         for (packs, is_in_use) in [(file.packs, true), (file.packs_to_delete, false)] {
             for pack in packs {
-                if sizes.get(&*pack.id) == Some(&pack.pack_size()) {
+                if sizes.get(&*pack.id) == Some(&pack.pack_size()) && !damaged.contains(&*pack.id) {
                     survey.indexed.insert(*pack.id);
                 } else if is_in_use {
                     survey.lost.insert(*pack.id);
@@ -69,7 +69,8 @@ fn survey(target: &Writable) -> Result<Survey, Fault> {
     target.backend.failure.check().map(|()| survey)
 }
 
-fn rebuild(target: &Writable, survey: Survey, mut unsound: BTreeSet<Id>) -> Result<(), Fault> {
+fn rebuild(target: &Writable, survey: Survey) -> Result<(), Fault> {
+    let mut unsound = BTreeSet::new();
     // rustic would index any pack whose header it can read, also that of a failed upload.
     for pack in target.checked(target.backend.list(FileType::Pack))? {
         if !survey.indexed.contains(&pack) && !is_sound(target, &pack)? {

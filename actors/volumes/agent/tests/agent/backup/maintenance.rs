@@ -113,7 +113,8 @@ fn each_pack_is_read_back_in_its_week_and_a_damaged_one_is_stored_again() {
     };
     let found = (1..=10).map(in_week).find_map(|(_, it)| it.fault).unwrap();
     assert!(found.message.contains("has lost or damaged 1 of"), "{found}");
-    let (backup, maintenance) = in_week(11);
-    assert_eq!(maintenance.fault, None);
-    assert!(fs::read(site.restore(&backup).join("file")).unwrap() == noise(0, 50_000));
+    // The damaged pack stays in the target, and its week comes again.
+    let (backups, maintenance): (Vec<_>, Vec<_>) = (11..=20).map(in_week).unzip();
+    assert_eq!(maintenance.into_iter().find_map(|it| it.fault), None);
+    assert!(fs::read(site.restore(&backups[0]).join("file")).unwrap() == noise(0, 50_000));
 }
