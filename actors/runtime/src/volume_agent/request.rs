@@ -83,6 +83,8 @@ pub(super) fn body(
         image: Some(image.to_owned()),
         entrypoint: texts(&[PROGRAM]),
         cmd: Some(plan.arguments.clone()),
+        // With only the mode `none`, the engine still sets up a sandbox, which doubles the start.
+        network_disabled: Some(true),
         // Otherwise rustic searches for the time zone at each time that it formats.
         env: texts(&["TZ=UTC0"]),
         // As the first process it would ignore SIGTERM, and delay the stop of the engine.

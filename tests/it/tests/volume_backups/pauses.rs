@@ -1,6 +1,6 @@
 //! A pause ends in time when the agent or the daemon dies during it.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{Write, stdout};
 use std::path::Path;
 use std::time::Duration;
@@ -75,6 +75,8 @@ impl FrozenBackup {
             // The agent may have asked for the end of the pause already.
             _ = until("its end", Duration::from_millis(500), || Ok((!is_paused()?).then_some(())));
             if is_paused()? {
+                let devices = fs::read_to_string(format!("/proc/{agent}/net/dev"))?;
+                ensure!(!devices.contains("eth0"), "the agent has a network: {devices}");
                 return Ok(Some(FrozenBackup { operation, agent, container, begun_ms, listed }));
             }
             send(node, "CONT", agent)?;
