@@ -79,6 +79,7 @@ fn prometheus_finds_what_the_rules_and_the_dashboard_use() -> Result<()> {
 
         c.node(other).ok(&["delete", "blog", "--yes"])?;
         holds(&prometheus, r#"absent({service=~"blog/.*"}) and on () sum(up) == 3"#)?;
+        back_up_a_volume(c.node(other), &prometheus)?;
         lose_the_leader(c, leader, &prometheus)?;
         check_rules(&prometheus)?;
         check_dashboard(&prometheus)?;
@@ -144,6 +145,23 @@ fn scrape_outlasts_the_engine(node: &Node, prometheus: &Prometheus) -> Result<()
     holds(prometheus, "sum(jaco_engine_up) == 2")?;
     host.start_engine()?;
     holds(prometheus, "absent(jaco_node_condition)")
+}
+
+fn back_up_a_volume(node: &Node, prometheus: &Prometheus) -> Result<()> {
+    std::fs::create_dir(node.host().path("/srv/backups"))?;
+    node.ok(&["volume", "target", "add", "local", &format!("dir://{}/srv/backups", node.name())])?;
+    let app = probe(json!({
+        "volumes": ["data:/data"],
+        "deploy": { "placement": { "constraints": [format!("node.hostname == {}", node.name())] } },
+        "x-jaco": { "backup": { "to": "local" } },
+    }));
+    let wiki =
+        Stack::new("wiki", json!({ "services": { "app": app }, "volumes": { "data": {} } }))?;
+    node.ok(&["apply", &wiki.path()])?;
+    node.ok(&["volume", "backup", "wiki/app"])?;
+    let age = r#"time() - jaco_volume_backup_timestamp_seconds{group="wiki/app"}"#;
+    holds(prometheus, &format!("count(abs({age}) < 600) == 3"))?;
+    holds(prometheus, "jaco_volume_backup_pause_seconds > 0 <= 10")
 }
 
 /// The two nodes that are left both serve each alarm, and each alert fires once.
