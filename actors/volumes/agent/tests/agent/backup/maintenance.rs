@@ -2,9 +2,12 @@
 
 use super::{NOW, Site, noise, target};
 use jaco_agent_protocol::{BackUpTask, Request, StoreRequest};
+use jaco_lab::Program;
 use jaco_model::spec::Retention;
 use jaco_model::{ErrorCode, Fault, WallMs};
-use std::fs;
+use std::process::Command;
+use std::{env, fs};
+use tempfile::NamedTempFile;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -97,6 +100,36 @@ fn a_prune_repacks_and_marks_packs_but_deletes_none_at_once() {
     }
     let blobs = site.restic(&["list", "blobs"]);
     assert_eq!(blobs.lines().filter(|it| it.starts_with("data")).count(), 2, "{blobs}");
+    site.restic(&["check", "--read-data"]);
+}
+
+/// rustic reads the system's clock, so the test runs itself again under libfaketime.
+#[test]
+fn a_prune_of_the_next_day_deletes_the_marked_packs() {
+    const OFFSET_FILE: &str = "FAKETIME_TIMESTAMP_FILE";
+    let Some(offset) = env::var_os(OFFSET_FILE) else {
+        let library = Program::fetch("faketime", "faketime").unwrap().plug_ins("faketime");
+        let (offset, name) = (NamedTempFile::new().unwrap(), std::thread::current());
+        fs::write(&offset, "+0").unwrap();
+        let mut test = Command::new(env::current_exe().unwrap());
+        test.env("LD_PRELOAD", library.join("libfaketimeMT.so.1")).env(OFFSET_FILE, offset.path());
+        test.envs(["FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC"].map(|it| (it, "1")));
+        let output = test.args(["--exact", name.name().unwrap()]).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed"), "{output:?}");
+        return;
+    };
+    let site = Site::with_file("stays");
+    let back_up = |hours: u64, seed| {
+        fs::write(&offset, format!("+{hours}h")).unwrap();
+        site.write("changes", noise(seed, 100_000));
+        let now = WallMs(NOW.0 + hours * DAY_MS / 24);
+        let task = BackUpTask { is_check_due: true, now, ..on_day(&site, 0, NONE) };
+        let (backup, maintenance) = site.run(task).unwrap();
+        assert_eq!(maintenance.fault, None);
+        assert_eq!(site.restored(&backup, "file"), "stays");
+        site.stored("data").iter().filter(|it| it.metadata().unwrap().len() > 100_000).count()
+    };
+    assert_eq!([back_up(0, 0), back_up(1, 1), back_up(23, 1), back_up(25, 1)], [1, 2, 2, 1]);
     site.restic(&["check", "--read-data"]);
 }
 
