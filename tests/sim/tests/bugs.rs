@@ -10,30 +10,27 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
     (1..=SEEDS_MAX).find_map(|seed| Some((seed, run(seed, Some(bug), Detail::Hash).failure?.what)))
 }
 
+/// Another check could find these bugs first, and so hide that the one of the invariant never fails.
+const INVARIANTS: [(Bug, &str); 5] = [
+    (Bug::AlwaysHealthy, "invariant 141"),
+    (Bug::UnrecordedData, "invariant 29"),
+    (Bug::ForgottenStarts, "invariant 211"),
+    (Bug::SimultaneousHolds, "invariant 244"),
+    (Bug::LostInstancesKept, "invariant 246"),
+];
+
 #[test]
 fn finds_every_injected_bug() {
     let mut missed = Vec::new();
     for bug in Bug::all() {
+        let expected = INVARIANTS.iter().find(|it| it.0 == bug).map_or("", |it| it.1);
         match first_failure(bug) {
-            Some((seed, what)) => println!("{} {seed}: {what}", bug.name()),
-            None => missed.push(bug.name()),
+            Some((seed, what)) if what.contains(expected) => {
+                println!("{} {seed}: {what}", bug.name());
+            }
+            found => missed.push((bug.name(), found)),
         }
     }
     assert!(Bug::all().count() >= 10);
-    assert!(missed.is_empty(), "not found within {SEEDS_MAX} seeds: {missed:?}");
-}
-
-/// Another check could find the bug first, and so hide that this one never fails.
-#[test]
-fn a_bug_is_found_by_the_check_of_its_invariant() {
-    for (bug, name) in [
-        (Bug::AlwaysHealthy, "invariant 141"),
-        (Bug::UnrecordedData, "invariant 29"),
-        (Bug::ForgottenStarts, "invariant 211"),
-        (Bug::SimultaneousHolds, "invariant 244"),
-        (Bug::LostInstancesKept, "invariant 246"),
-    ] {
-        let failure = first_failure(bug);
-        assert!(failure.as_ref().is_some_and(|(_, what)| what.contains(name)), "{failure:?}");
-    }
+    assert!(missed.is_empty(), "not found by their checks within {SEEDS_MAX} seeds: {missed:?}");
 }
