@@ -140,7 +140,7 @@ fn restore(
     // A backup that ends during the question must not take the place of the one that was shown.
     let (backup, node) = (Some(plan.backup.id.clone()), Some(plan.node.clone()));
     let body = RestoreRequest { backup, node, at: None, ..request };
-    let retired_before = retired(client, deployment)?;
+    let retired_before = if detach { BTreeSet::new() } else { retired(client, deployment)? };
     let mut operation = client.call(RestoreVolumes { name, body })?;
     if detach {
         show(globals, &operation, || operations::headline(&operation) + "\n");
