@@ -33,7 +33,7 @@ impl VolumeNames<'_> {
     pub(crate) fn in_specs(self, location: &str) -> String {
         match copy_at(self.state, location, self.node).filter(|it| !it.is_folder()) {
             Some(copy) if copy.role == Role::Primary => copy.key.name.clone(),
-            Some(copy) => format!("{}.c{}", copy.key.name, copy.key.number),
+            Some(copy) => copy.key.numbered(),
             None => location.to_owned(),
         }
     }

@@ -26,7 +26,7 @@ pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
     // The report of the primary starts the service, so it comes last.
     copies.sort_by_key(|it| it.role == Role::Primary);
     for copy in &copies {
-        volumes.own_copies.remove(&note_key(&copy.key)).await?;
+        volumes.own_copies.remove(&copy.key.numbered()).await?;
     }
     match name.starts_with('/') {
         true => rename(volumes, &engine, name, primary, &copies).await?,
@@ -115,7 +115,7 @@ async fn rename(
 
 /// Removes a copy, and reports that it is gone.
 pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault> {
-    let (engine, note) = (volumes.engine().await?, note_key(key));
+    let (engine, note) = (volumes.engine().await?, key.numbered());
     let copy = volumes.state().volume_copies.get(key).cloned();
     let Some(copy) = copy.filter(|it| it.role == Role::Removing) else { return Ok(()) };
     let is_own = !needs_note(&copy) || volumes.own_copies.has(&note).await?;
@@ -134,17 +134,13 @@ pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault
 
 /// Writes down that this node creates a copy, which it may therefore remove.
 pub(crate) async fn note_as_own(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault> {
-    volumes.own_copies.write(&note_key(key), Vec::new()).await
+    volumes.own_copies.write(&key.numbered(), Vec::new()).await
 }
 
 /// Returns true for a copy whose record does not prove that JACO has made what has its name. A
 /// restore fails if that name is taken, perhaps by current data that an older state lacks.
 fn needs_note(copy: &VolumeCopy) -> bool {
     copy.epoch == 0 && copy.key.number > 0
-}
-
-fn note_key(key: &CopyKey) -> String {
-    format!("{}.c{}", key.name, key.number)
 }
 
 async fn change(volumes: &Volumes, mounts: Mounts, actions: Vec<CopyAction>) -> Result<(), Fault> {

@@ -8,7 +8,7 @@ use crate::volumes::{Volumes, engine_fault};
 use jaco_agent_protocol::{RestoreTask, Task};
 use jaco_model::command::DataReport;
 use jaco_model::entity::{
-    CopyKey, DataOperation, DataPhase, Part, PartKind, RestoreWork, VolumeCopy,
+    CopyKey, DataOperation, DataPhase, Part, PartKind, RestoreWork, VolumeCopy, numbered_copy,
 };
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
@@ -52,17 +52,16 @@ async fn check_names(volumes: &Volumes, engine: &Engine, work: &RestoreWork) -> 
     for (_, key) in &work.copies {
         let mut number = key.number;
         while !key.name.starts_with('/')
-            && copies::has_volume(engine, &format!("{}.c{number}", key.name)).await?
+            && copies::has_volume(engine, &numbered_copy(&key.name, number)).await?
         {
             taken.get_or_insert(key);
             number += 1;
         }
         free = free.max(number);
     }
-    let Some(CopyKey { name, number, .. }) = taken else { return Ok(()) };
+    let Some(name) = taken.map(CopyKey::numbered) else { return Ok(()) };
     let host = volumes.host();
-    let message =
-        format!("{host} has a volume {name}.c{number} that this cluster has no record of");
+    let message = format!("{host} has a volume {name} that this cluster has no record of");
     let fault = Fault::new(ErrorCode::RestoreFailed, message).with(FREE_COPY_DETAIL, free);
     Err(fault.with("hint", "repeat the restore, which then fills a copy with another number"))
 }

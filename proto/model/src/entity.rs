@@ -36,7 +36,7 @@ pub use certificate::{
 };
 pub use data::{
     Backup, BackupTarget, Contents, CopyKey, Failures, GroupKey, GroupRecord, Marker, Part,
-    PartKind, Role, VolumeCopy,
+    PartKind, Role, VolumeCopy, numbered_copy,
 };
 pub use data_operation::{DataOperation, DataPhase, DataWork, RestoreWork};
 pub use event::{ClusterEvent, EventId, EventType};

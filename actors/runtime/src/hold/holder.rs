@@ -120,7 +120,7 @@ impl Holder {
     }
 
     fn write_note(&self, runs: HeldRuns) -> Result<Note, Fault> {
-        let deadline = Clock::since_boot().saturating_add(millis(self.limit).0);
+        let deadline = Clock::since_boot().saturating_add(Millis::from(self.limit).0);
         let note = Note { id: self.link.id, is_stop: self.kind == HoldKind::Stop, deadline, runs };
         let watchdog = &self.link.holds.watchdog;
         if let Err(error) = watchdog.notes().write(&note).and_then(|()| watchdog.resume()) {
@@ -179,14 +179,10 @@ fn busy() -> Fault {
 }
 
 fn too_long(limit: Duration) -> Fault {
-    let limit = millis(limit);
+    let limit = Millis::from(limit);
     let message =
         format!("the point was not made within `max_pause` ({limit}); the service goes on");
     let hint =
         "use `capture: {tar: …}` or a dump, put the data on XFS or btrfs, or raise `max_pause`";
     Fault::new(ErrorCode::PauseTooLong, message).with("max_pause", limit).with("hint", hint)
-}
-
-fn millis(duration: Duration) -> Millis {
-    Millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }

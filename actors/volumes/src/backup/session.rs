@@ -89,7 +89,7 @@ impl<'a> BackupSession<'a> {
     async fn resume(&self) -> Result<Millis, Fault> {
         let hold = self.point.lock().await.1.take();
         let held = hold.ok_or_else(|| unexpected(&Request::Resume))?.release().await?;
-        Ok(Millis(held.as_millis() as u64))
+        Ok(held.into())
     }
 
     /// Returns the next bytes of a command's output, or none at its successful end.

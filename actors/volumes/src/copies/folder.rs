@@ -3,7 +3,7 @@
 use crate::agent::Mounts;
 use crate::volumes::engine_fault;
 use jaco_agent_protocol::CopyAction;
-use jaco_model::entity::{CopyKey, Role, VolumeCopy};
+use jaco_model::entity::{CopyKey, Role, VolumeCopy, numbered_copy};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, PathContent, path_content};
 use jaco_state::State;
@@ -22,7 +22,7 @@ impl Folder {
     }
 
     pub(crate) fn numbered(&self, number: u32) -> String {
-        format!("{}.c{number}", self.0)
+        numbered_copy(&self.0, number)
     }
 
     /// Returns the name for a directory that is in the way of a copy, and has no record.

@@ -155,13 +155,25 @@ pub struct CopyKey {
     pub number: u32,
 }
 
+impl CopyKey {
+    /// Returns the name or path with the number, such as `db.c2`.
+    pub fn numbered(&self) -> String {
+        numbered_copy(&self.name, self.number)
+    }
+}
+
+/// Like [`CopyKey::numbered`], for a copy that has no record or is at another path.
+pub fn numbered_copy(name: &str, number: u32) -> String {
+    format!("{name}.c{number}")
+}
+
 impl VolumeCopy {
     /// Returns its name in the engine, or its path. Docker cannot rename a volume, whereas a
     /// directory has the plain name while it is the primary.
     pub fn location(&self) -> String {
         let CopyKey { name, number, .. } = &self.key;
         let is_plain = if self.is_folder() { self.role == Role::Primary } else { *number == 0 };
-        if is_plain { name.clone() } else { format!("{name}.c{number}") }
+        if is_plain { name.clone() } else { self.key.numbered() }
     }
 
     /// Returns true for a host directory, also if a named volume binds it.

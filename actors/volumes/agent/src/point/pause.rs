@@ -82,8 +82,7 @@ pub(crate) fn rehearse(
     // The first pass has written all blocks. Only the second does the work of the pause.
     match live_pass(parts, &is_stored)? {
         (time, bytes) if time > limit.std() => {
-            Err(too_long("would take", limit, bytes)
-                .with("predicted", Millis(time.as_millis() as u64)))
+            Err(too_long("would take", limit, bytes).with("predicted", Millis::from(time)))
         }
         _ => Ok(()),
     }
