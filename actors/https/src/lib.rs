@@ -5,8 +5,10 @@
 #![forbid(unsafe_code)]
 
 mod client;
+mod distrust;
 mod headers;
 mod proxy;
 
 pub use client::{CLIENT_NAME, HttpsClient, client, client_for};
+pub use distrust::is_distrust;
 pub use headers::read_headers;

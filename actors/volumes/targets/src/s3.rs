@@ -167,8 +167,9 @@ impl S3 {
         let silent = |_| Kind::Away.because("the server does not answer");
         let response = tokio::time::timeout(limit, self.client.request(request)).await;
         let response = response.map_err(silent)?.map_err(|error| {
+            let kind = if jaco_https::is_distrust(&error) { Kind::Certificate } else { Kind::Away };
             // The first message only names the step of the client.
-            Kind::Away.because(error_chain(std::error::Error::source(&error).unwrap_or(&error)))
+            kind.because(error_chain(std::error::Error::source(&error).unwrap_or(&error)))
         })?;
         let ((head, mut body), mut bytes) = (response.into_parts(), Vec::new());
         while let Some(frame) = tokio::time::timeout(TIMEOUT, body.frame()).await.map_err(silent)? {

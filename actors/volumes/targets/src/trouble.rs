@@ -29,6 +29,7 @@ pub(crate) enum Kind {
     Denied,
     LoginRefused,
     HostKey,
+    Certificate,
     /// The bucket or the root directory does not exist.
     Missing,
     /// A file is shorter than the requested range, or larger than a payload.
@@ -73,6 +74,12 @@ impl Trouble {
                 TargetUnavailable,
                 "host_key",
                 "if the server's key was replaced on purpose, give the new one with --host-key",
+            ),
+            Kind::Certificate => (
+                TargetUnavailable,
+                "certificate",
+                "the certificate must name the endpoint's host; add a private CA to the trusted \
+                 roots of each node",
             ),
             Kind::Missing => (
                 TargetMissing,

@@ -5,16 +5,21 @@ use bytes::Bytes;
 use jaco_agent_protocol::StoreRequest;
 use jaco_model::spec::SecretText;
 use jaco_targets::{Login, Store, connect, probe};
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
+
+async fn bucket_at(endpoint: &str) -> Arc<dyn Store> {
+    let url = format!("s3://b/p?endpoint={endpoint}").parse().unwrap();
+    let login = Login::S3 { access_key: "key".into(), secret_key: SecretText::new("secret") };
+    connect(&url, &login, None).await.unwrap().0
+}
 
 /// Runs `calls` against a server that gives each request the next status and body. A status may have
 /// headers after it. In a body, `NAME` stands for the last payload. Returns the requests' heads.
 async fn scripted(answers: &[(&str, &str)], calls: impl AsyncFnOnce(&dyn Store)) -> Vec<String> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("s3://b/p?endpoint=http://{}", listener.local_addr().unwrap());
-    let login = Login::S3 { access_key: "key".into(), secret_key: SecretText::new("secret") };
-    let (store, _) = connect(&url.parse().unwrap(), &login, None).await.unwrap();
+    let store = bucket_at(&format!("http://{}", listener.local_addr().unwrap())).await;
     let (mut heads, mut payload) = (Vec::new(), Vec::new());
     let serve = async {
         for (status, body) in answers {
@@ -68,6 +73,24 @@ async fn a_read_returns_only_the_bytes_that_were_asked_for() {
         assert_eq!(reason(read().await), "target_unavailable failed");
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_certificate_of_an_unknown_ca_is_refused_at_the_first_attempt() {
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![own.cert.der().clone()], own.signing_key.into());
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let store = bucket_at(&format!("https://{}", listener.local_addr().unwrap())).await;
+    // A second attempt would find the port closed.
+    let serve = async move { acceptor.accept(listener.accept().await.unwrap().0).await.is_err() };
+    let (is_refused, read) = tokio::join!(serve, store.read("a"));
+    assert_eq!((is_refused, reason(read).as_str()), (true, "target_unavailable certificate"));
 }
 
 #[tokio::test]
