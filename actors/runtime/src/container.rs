@@ -146,9 +146,14 @@ impl Engine {
         crate::mount_points::create_all(crate::mount_points::find(request, &uploads)).await
     }
 
+    /// Returns the host's ids of the root of all containers without `userns_mode: host`.
+    pub async fn remapped_root(&self) -> Result<IdShift, EngineFault> {
+        Ok(self.confinement().await?.shift)
+    }
+
     /// Returns the host's ids of a container's root.
     pub(crate) async fn id_shift(&self, container: &str) -> Result<IdShift, EngineFault> {
-        let shift = self.confinement().await?.shift;
+        let shift = self.remapped_root().await?;
         if shift == IdShift::default() {
             return Ok(shift);
         }

@@ -79,7 +79,7 @@ impl Engine {
         plan: &AgentPlan,
         has_weights: bool,
     ) -> Result<AgentContainer, EngineFault> {
-        let is_remapped = self.confinement().await?.shift != Default::default();
+        let is_remapped = self.remapped_root().await? != Default::default();
         let image = image::name().map_err(|error| image::unreadable(&error))?;
         let body = request::body(plan, image, is_remapped, has_weights);
         let options = CreateContainerOptionsBuilder::new().name(&plan.name).build();

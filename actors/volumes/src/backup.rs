@@ -7,11 +7,11 @@ mod session;
 pub(crate) use hooks::pay_owed_hooks;
 
 use crate::agent::{Agent, Mounts, unexpected};
-use crate::volumes::Volumes;
+use crate::volumes::{Volumes, id_shift};
 use jaco_agent_protocol::{BackUpTask, Outcome, Task};
 use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::{Backup, Contents, DataOperation, DataPhase, GroupRecord, Part};
-use jaco_model::spec::{BackupSpec, Retention};
+use jaco_model::spec::{BackupSpec, IdShift, Retention};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_state::{DataGroup, State};
 use session::BackupSession;
@@ -95,6 +95,7 @@ async fn back_up(
     };
     let mut mounts = Mounts::default();
     let places = parts::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
+    let shift = id_shift(&engine, &state, &group.key).await?;
     hooks::before(volumes, &group.key, spec).await?;
 
     let (now, record) =
@@ -107,7 +108,13 @@ async fn back_up(
         places,
         capture: group.capture.clone(),
         exclude: spec.exclude.clone(),
-        contents: contents(&state, group, spec, parts.iter().map(|it| it.part.clone()).collect()),
+        contents: contents(
+            &state,
+            group,
+            spec,
+            parts.iter().map(|it| it.part.clone()).collect(),
+            shift,
+        ),
         now,
         timezone: spec.timezone.clone(),
         keep: retention(spec.keep, state.find_target(&operation.target)?.prune, record),
@@ -124,7 +131,13 @@ async fn back_up(
     }
 }
 
-fn contents(state: &State, group: &DataGroup, spec: &BackupSpec, parts: Vec<Part>) -> Contents {
+fn contents(
+    state: &State,
+    group: &DataGroup,
+    spec: &BackupSpec,
+    parts: Vec<Part>,
+    id_shift: IdShift,
+) -> Contents {
     let revision = state.current(&group.key.deployment);
     let pin =
         revision.and_then(|it| it.images.get(&group.key.service)).cloned().unwrap_or_default();
@@ -135,6 +148,7 @@ fn contents(state: &State, group: &DataGroup, spec: &BackupSpec, parts: Vec<Part
         image_digest: pin.digest,
         parts,
         dump: spec.dump.as_ref().map(|it| it.name.clone()),
+        id_shift,
     }
 }
 

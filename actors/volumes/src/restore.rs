@@ -4,7 +4,7 @@
 
 use crate::agent::{Agent, Mounts};
 use crate::copies::{self, Folder};
-use crate::volumes::{Volumes, engine_fault};
+use crate::volumes::{Volumes, engine_fault, id_shift};
 use jaco_agent_protocol::{RestoreTask, Task};
 use jaco_model::command::DataReport;
 use jaco_model::entity::{
@@ -40,7 +40,9 @@ pub(crate) async fn fill(
         copies.push(&**copy);
     }
     let marks = copies::marks(&engine, &copies, &mut mounts).await?;
-    let task = RestoreTask { repository, backup: work.backup.id.clone(), marks, places };
+    let id_shifts =
+        (work.backup.contents.id_shift, id_shift(&engine, &state, &operation.group).await?);
+    let task = RestoreTask { repository, backup: work.backup.id.clone(), marks, places, id_shifts };
     Agent::start(volumes, mounts, Task::Restore(task)).await?.run(Some(&*store), &()).await?;
     Ok(DataReport::Filled { operation: id, anonymous: replaced(&engine, &copies).await? })
 }

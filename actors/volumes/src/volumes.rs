@@ -7,6 +7,8 @@ use crate::notes::Notes;
 use crate::reading::READERS_MAX;
 use crate::worker::Worker;
 use jaco_content::Cluster;
+use jaco_model::entity::GroupKey;
+use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_peers::rpc::Handlers;
 use jaco_runtime::{DriverHandle, Engine, EngineFault, engine_unavailable};
@@ -123,6 +125,19 @@ impl fmt::Debug for Volumes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Volumes").field("sockets", &self.sockets).finish_non_exhaustive()
     }
+}
+
+/// Returns the host's ids of the root of a group's containers on this node.
+pub(crate) async fn id_shift(
+    engine: &Engine,
+    state: &State,
+    key: &GroupKey,
+) -> Result<IdShift, Fault> {
+    let service = state.current(&key.deployment).and_then(|it| it.spec.services.get(&key.service));
+    if service.is_some_and(|it| it.container.security.userns_host) {
+        return Ok(IdShift::default());
+    }
+    engine.remapped_root().await.map_err(engine_fault)
 }
 
 pub(crate) fn engine_fault(EngineFault { op, reason, .. }: EngineFault) -> Fault {

@@ -2,7 +2,7 @@
 
 use jaco_model::WallMs;
 use jaco_model::entity::{Contents, Marker, Part};
-use jaco_model::spec::{Capture, Retention, SecretText};
+use jaco_model::spec::{Capture, IdShift, Retention, SecretText};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -82,6 +82,8 @@ pub struct RestoreTask {
     pub marks: Vec<CopyAction>,
     /// Each part of the backup, and a directory that is absent or empty.
     pub places: Vec<(Part, PathBuf)>,
+    /// The containers' root at the backup, and on this node.
+    pub id_shifts: (IdShift, IdShift),
 }
 
 /// A durable change to a copy or its marker.

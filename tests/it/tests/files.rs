@@ -26,6 +26,7 @@ fn no_write_to_a_mounted_path_is_lost() -> Result<()> {
             uploads_arrive_as_compose_mounts_them,
             a_device_is_in_the_project_and_can_be_corrected,
             owners_are_shifted_on_a_remapped_engine,
+            a_backup_keeps_its_owners_between_the_engines,
         ];
         parts.into_iter().try_for_each(|part| part(c))
     })
@@ -253,6 +254,26 @@ fn owners_are_shifted_on_a_remapped_engine(c: &Cluster) -> Result<()> {
     c.node(0).ok(&["apply", &stack.path()])?;
     let owners = run(c, "remapped/app", "stat -c %u:%g /run/secrets/token /file /etc/resolv.conf")?;
     ensure!(owners == "70:71\n0:0\n0:0", "{owners}");
+    Ok(())
+}
+
+fn a_backup_keeps_its_owners_between_the_engines(c: &Cluster) -> Result<()> {
+    let node = c.node(0);
+    let target = node.host().data_dir().join("target");
+    fs::create_dir(&target)?;
+    let url = format!("dir://{}{}", node.name(), target.display());
+    node.ok(&["volume", "target", "add", "local", &url])?;
+    let app = json!({ "volumes": ["data:/data"], "x-jaco": { "backup": { "to": "local" } } });
+    let compose = json!({ "services": { "app": shell(app) }, "volumes": { "data": {} } });
+    node.ok(&["apply", &Stack::new("owned", compose)?.path()])?;
+    run(c, "owned/app", "touch /data/row; chown 70:71 /data/row")?;
+    for _ in 0..2 {
+        let other = c.node(1 - find(c, "owned/app")?.0).name();
+        node.ok(&["volume", "backup", "owned/app"])?;
+        node.ok(&["volume", "restore", "owned/app", "--node", other, "--yes"])?;
+        let owners = run(c, "owned/app", "stat -c %u:%g /data /data/row")?;
+        ensure!(owners == "0:0\n70:71", "{owners} on {other}");
+    }
     Ok(())
 }
 

@@ -85,7 +85,7 @@ pub(super) fn backup(id: &str, time: u64) -> Backup {
         image: "db:1".into(),
         image_digest: "sha256:db:1".into(),
         parts: vec![part],
-        dump: None,
+        ..Contents::default()
     };
     let (id, time) = (format!("{id:0<64}"), WallMs(time));
     Backup { id, time, size: 100, added: 10, paused: None, is_verified: true, contents }

@@ -6,6 +6,7 @@
 
 mod files;
 mod metadata;
+mod owners;
 mod room;
 
 use crate::change;
@@ -13,6 +14,7 @@ use crate::daemon::Daemon;
 use crate::snapshot::{Identity, Snapshot, Step, Walk};
 use files::Files;
 use jaco_agent_protocol::RestoreTask;
+use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
 use rustic_core::repofile::{Node, NodeType};
 use rustix::fs::{self, AtFlags, FileType, Mode, OFlags};
@@ -46,7 +48,7 @@ pub(crate) fn run(daemon: &Daemon, task: &RestoreTask) -> Result<(), Fault> {
     }
     room::check_all(&snapshot, &destinations)?;
     for destination in &destinations {
-        fill(&snapshot, destination)?;
+        fill(&snapshot, destination, task.id_shifts)?;
         fs::syncfs(&destination.root).map_err(failed("sync", Path::new(&destination.name)))?;
     }
     Ok(())
@@ -67,14 +69,21 @@ fn open_directory(parent: impl AsFd, name: &OsStr) -> io::Result<File> {
     Ok(fs::openat(parent, name, flags, Mode::empty())?.into())
 }
 
-fn fill(snapshot: &Snapshot, Destination { name, node, root }: &Destination) -> Result<(), Fault> {
+fn fill(
+    snapshot: &Snapshot,
+    Destination { name, node, root }: &Destination,
+    (from, to): (IdShift, IdShift),
+) -> Result<(), Fault> {
     let shown = |path: &Path| Path::new(name).join(path);
     let mut files = Files::new(snapshot);
     let mut entered: Vec<File> = Vec::new();
     let mut first_names: BTreeMap<Identity, PathBuf> = BTreeMap::new();
     for step in Walk::below(snapshot, node)? {
         let parent = entered.last().unwrap_or(root);
-        match step? {
+        let mut step = step?;
+        let (Step::Enter(_, node) | Step::Leaf(_, node) | Step::Leave(_, node)) = &mut step;
+        owners::shift(node, from, to);
+        match step {
             Step::Enter(path, node) => {
                 let made = make_directory(parent, &node.name());
                 entered.push(made.map_err(failed("create", &shown(&path)))?);

@@ -1,6 +1,7 @@
 //! Data groups, the copies of their volumes, and the targets of their backups.
 
 use super::Slot;
+use crate::spec::IdShift;
 use crate::{ContentId, DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -126,6 +127,8 @@ pub struct Contents {
     pub parts: Vec<Part>,
     /// The name of the file in the directory `dumps`.
     pub dump: Option<String>,
+    /// The files have the owners that they had on the host, where this was the containers' root.
+    pub id_shift: IdShift,
 }
 
 /// One copy of a volume or host directory. Data that was never restored has no such record.

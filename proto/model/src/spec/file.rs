@@ -55,7 +55,7 @@ impl FileMount {
 }
 
 /// The host's ids of a container's root, which differ from 0 on an engine with `userns-remap`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdShift {
     pub uid: u32,
     pub gid: u32,

@@ -1,6 +1,7 @@
 //! Sets the owner, the extended attributes, the mode and the times of an entry, in this order,
 //! because a change of owner clears capabilities and the setuid bit.
 
+use super::owners::ACLS;
 use super::{PRIVATE, failed};
 use crate::snapshot::permissions;
 use jaco_model::Fault;
@@ -13,8 +14,6 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{fchown, lchown};
 use std::path::Path;
-
-const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
 
 /// Makes a root private, and removes the ACLs that it has inherited and would pass on.
 pub(super) fn reset(root: &File) -> io::Result<()> {

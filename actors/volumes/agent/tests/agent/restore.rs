@@ -4,6 +4,7 @@ use crate::daemon::{TestDaemon, repository};
 use crate::forged::forge;
 use crate::trees::{Mount, back_up, create_varied, describe, noise, part};
 use jaco_agent_protocol::{Answer, Request, RestoreTask, StoreRequest, Task};
+use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
 use rustic_core::repofile::NodeType;
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
@@ -12,9 +13,18 @@ use std::os::unix::fs::MetadataExt;
 
 /// Returns the restore of volumes into `new/<key>`.
 fn task(daemon: &TestDaemon, backup: &str, keys: &[&str]) -> Task {
+    shifted_task(daemon, backup, keys, Default::default())
+}
+
+fn shifted_task(
+    daemon: &TestDaemon,
+    backup: &str,
+    keys: &[&str],
+    id_shifts: (IdShift, IdShift),
+) -> Task {
     let places = keys.iter().map(|key| (part(key), daemon.path("new").join(key))).collect();
     let (repository, backup) = (repository(true), backup.to_owned());
-    Task::Restore(RestoreTask { repository, backup, marks: Vec::new(), places })
+    Task::Restore(RestoreTask { repository, backup, marks: Vec::new(), places, id_shifts })
 }
 
 /// Backs up the volume `data` with this many files of that size.
@@ -53,6 +63,41 @@ fn every_kind_of_file_returns_with_its_metadata() {
     }
     let blocks = |path| daemon.path(path).metadata().unwrap().blocks();
     assert!(blocks("new/data/sparse") <= blocks("data/sparse"));
+}
+
+#[test]
+fn owners_acls_and_capabilities_follow_the_range_of_the_engine() {
+    let daemon = TestDaemon::new();
+    let create = |root: &str, IdShift { uid, gid }| {
+        let file = daemon.path(root).join("file");
+        fs::create_dir(daemon.path(root)).unwrap();
+        fs::write(&file, "").unwrap();
+        std::os::unix::fs::chown(&file, Some(uid + 999), Some(gid + 998)).unwrap();
+        let entries = [(1_u32, 0), (2, uid + 5), (4, 0), (8, gid + 6), (0x10, 0), (0x20, 0)];
+        let acl = [2].into_iter().chain(entries.into_iter().flat_map(|it| [it.0 | 4 << 16, it.1]));
+        for (name, words) in [
+            ("system.posix_acl_access", acl.collect()),
+            ("security.capability", vec![0x0300_0001, 1 << 10, 0, 0, 0, uid]),
+        ] {
+            let value = Vec::from_iter(words.into_iter().flat_map(u32::to_le_bytes));
+            rustix::fs::setxattr(&file, name, &value, rustix::fs::XattrFlags::CREATE).unwrap();
+        }
+        // The directory belongs to the host's root, which is in no range.
+        for path in [file, daemon.path(root)] {
+            fs::File::open(path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+    };
+    let shift = |uid, gid| IdShift { uid, gid };
+    let ranges = [shift(100_000, 300_000), shift(0, 0), shift(200_000, 165_536)];
+    create("data", ranges[0]);
+    let backup = back_up(&daemon, &["data"]);
+    for to in [ranges[1], ranges[2]] {
+        create("expected", to);
+        daemon.run(shifted_task(&daemon, &backup, &["data"], (ranges[0], to))).unwrap();
+        let [restored, expected] = ["new/data", "expected"].map(|it| daemon.path(it));
+        assert_eq!(describe(&restored).unwrap(), describe(&expected).unwrap());
+        [restored, expected].iter().try_for_each(fs::remove_dir_all).unwrap();
+    }
 }
 
 #[test]
