@@ -266,7 +266,7 @@ fn a_backup_keeps_its_owners_between_the_engines(c: &Cluster) -> Result<()> {
     let app = json!({ "volumes": ["data:/data"], "x-jaco": { "backup": { "to": "local" } } });
     let compose = json!({ "services": { "app": shell(app) }, "volumes": { "data": {} } });
     node.ok(&["apply", &Stack::new("owned", compose)?.path()])?;
-    run(c, "owned/app", "touch /data/row; chown 70:71 /data/row")?;
+    run(c, "owned/app", ": >/data/row; chown 70:71 /data/row")?;
     for _ in 0..2 {
         let other = c.node(1 - find(c, "owned/app")?.0).name();
         node.ok(&["volume", "backup", "owned/app"])?;
