@@ -16,7 +16,7 @@ use crate::kill_node::Bounds;
 use crate::node::Node;
 use crate::pause::pause;
 use crate::random::Random;
-use crate::stack::{Stack, probe};
+use crate::stack::{Stack, resident};
 use crate::writers::with_writers;
 
 /// Number of concurrent writers.
@@ -106,7 +106,8 @@ fn run(
 ) -> Result<ClusterKillReport> {
     let start = Instant::now();
     let members: Vec<usize> = (0..cluster.nodes().len()).collect();
-    let web = probe(json!({ "deploy": { "replicas": members.len() } }));
+    // A daemon that stays down over several kills would cause a failover.
+    let web = resident(json!({ "deploy": { "replicas": members.len() } }));
     let steady = Stack::new(STEADY, json!({ "services": { "web": web } }))?;
     cluster.node(0).ok(&["apply", &steady.path()])?;
     let untouched = started(cluster)?;
