@@ -4,14 +4,14 @@
 //! nothing above the level is written, and a changed state machine rule applies only from its level
 //! on. Each log entry therefore has the same result on every member.
 //!
-//! Each constant names a feature and gives its level. A cluster has level 1, 5 or 6: levels 2 to 4
-//! were never released, so their files can be read, but they have no rules of their own.
+//! Each constant names a feature and gives its level. A cluster has level 1, 5, 6 or 7: levels 2 to
+//! 4 were never released, so their files can be read, but they have no rules of their own.
 
 use crate::command::ApplyDeployment;
 use crate::spec::{BasicAuth, DnsMethod, RouteTimeouts};
 
 /// The highest level that this version supports.
-pub const NEWEST: u32 = 6;
+pub const NEWEST: u32 = 7;
 
 /// Nodes can be cordoned, drained and labelled, and volumes can be removed.
 pub const MAINTENANCE: u32 = 5;
@@ -169,7 +169,8 @@ pub const MOVED_PORTS: u32 = 6;
 pub const FORWARD_AUTH: u32 = 6;
 
 /// The first version that supports each level.
-const SINCE: [((u32, u32, u32), u32); 3] = [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6)];
+const SINCE: [((u32, u32, u32), u32); 4] =
+    [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];
 
 /// A feature that a command uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -257,6 +258,8 @@ mod tests {
             ("v0.4.0", 1),
             ("v0.5.0", 5),
             ("v0.5.0-rc1", 5),
+            ("v0.6.0", 6),
+            ("v0.7.0", 7),
             ("v1.0.0", NEWEST),
             ("", 1),
         ] {
