@@ -1,4 +1,4 @@
-//! Client of the join API: HTTPS that trusts only the cluster CA pinned by the join token.
+//! Client of the join API: HTTPS that trusts only a pinned cluster CA, or a member's listed key.
 
 use std::io;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::pki::{self, DigestMismatch, PeerId, pinned_client_config};
+use crate::pki::{self, DigestMismatch, member_client_config, pinned_client_config};
 
 /// Applies separately to connecting and to receiving the response.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,7 +28,8 @@ const RESPONSE_MAX: usize = 4 << 20;
 pub struct Pins {
     /// SHA-256 of the SubjectPublicKeyInfo of the cluster CA.
     pub ca: [u8; 32],
-    /// The server's listed key. A node that has not joined yet has no list.
+    /// The server's listed key, which takes the place of the CA. A node that has not joined yet has
+    /// no list.
     pub key: Option<String>,
 }
 
@@ -93,7 +94,11 @@ pub async fn join_call(
 
 /// Connects and verifies the server.
 async fn connect(address: &str, pins: &Pins) -> Result<TlsStream<TcpStream>, JoinError> {
-    let config = pinned_client_config(pins.ca).map_err(JoinError::Setup)?;
+    let config = match &pins.key {
+        Some(key) => member_client_config(key),
+        None => pinned_client_config(pins.ca),
+    };
+    let config = config.map_err(JoinError::Setup)?;
     let connected = TcpStream::connect(address).await;
     let socket =
         connected.map_err(|source| JoinError::Connect { address: address.into(), source })?;
@@ -102,13 +107,7 @@ async fn connect(address: &str, pins: &Pins) -> Result<TlsStream<TcpStream>, Joi
         None => JoinError::Handshake { address: address.into(), source },
     };
     let handshake = TlsConnector::from(config).connect(server_name(address), socket);
-    let stream = handshake.await.map_err(rejected)?;
-    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let key = leaf.and_then(|leaf| PeerId::from_der(leaf).ok()).map(|id| id.key);
-    if pins.key.is_some() && pins.key != key {
-        return Err(rejected(io::Error::other("its key is not listed")));
-    }
-    Ok(stream)
+    handshake.await.map_err(rejected)
 }
 
 /// Returns the name for SNI. Verification uses a different name (see [`pinned_client_config`]).

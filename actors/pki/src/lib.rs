@@ -13,6 +13,7 @@ mod error;
 mod join_token;
 mod peer_id;
 mod pinned_ca;
+mod pinned_key;
 
 pub use ca::{ClusterCa, NODE_LIFETIME, NodeCertificate};
 pub use csr::{NodeKey, csr_key_digest};
@@ -21,3 +22,4 @@ pub use error::Error;
 pub use join_token::{BadToken, JoinToken};
 pub use peer_id::{PeerId, Validity, dns_name, host_names, validity};
 pub use pinned_ca::{DigestMismatch, pinned_client_config};
+pub use pinned_key::{has_key, member_client_config};

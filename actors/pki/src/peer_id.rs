@@ -14,7 +14,7 @@ use crate::error::Error;
 /// Organisational unit (OU) of node certificates.
 pub(crate) const NODE_UNIT: &str = "node";
 
-/// The identity in a node certificate. Trust it only after the chain has been verified.
+/// The identity in a node certificate. Trust it only after the chain or the key has been verified.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PeerId {
     pub cluster_id: ClusterId,

@@ -20,8 +20,14 @@ use crate::{PeerId, dns_name};
 /// # Errors
 /// If `rustls` rejects the protocol version, which does not depend on the argument.
 pub fn pinned_client_config(digest: [u8; 32]) -> Result<Arc<ClientConfig>, crate::Error> {
+    api_client_config(PinnedCa { digest, provider: Arc::new(ring::default_provider()) })
+}
+
+pub(crate) fn api_client_config(
+    policy: impl ServerCertPolicy + 'static,
+) -> Result<Arc<ClientConfig>, crate::Error> {
     let provider = Arc::new(ring::default_provider());
-    let verifier = PolicyVerifier::new(PinnedCa { digest, provider: provider.clone() }, &provider);
+    let verifier = PolicyVerifier::new(policy, &provider);
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .map_err(crate::Error::Tls)?

@@ -1,4 +1,7 @@
 //! Verifies that a certificate belongs to a current cluster member.
+//!
+//! A listed key identifies its member, whoever has issued the certificate and whenever. The chain
+//! to the cluster CA counts only while no keys are listed.
 
 use std::sync::Arc;
 
@@ -9,7 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerified;
 use rustls::{CertificateError, Error, OtherError};
 
-use crate::pki::PeerId;
+use crate::pki::{PeerId, has_key};
 use crate::tls::identity::Identity;
 use crate::tls::roster::{NotAdmitted, Roster};
 
@@ -23,8 +26,14 @@ pub(super) struct MemberVerifier {
 }
 
 impl MemberVerifier {
-    /// Checks the identity against the roster, after the chain was verified. An expired certificate
-    /// is accepted only if the roster lists its key or serial number.
+    /// Returns true if the certificate has the key that is listed for the node that it names.
+    fn has_listed_key(&self, certificate: &CertificateDer<'_>) -> bool {
+        let Ok(peer) = PeerId::from_der(certificate) else { return false };
+        self.roster.key_of(&peer.node_id).is_some_and(|key| has_key(certificate, &key))
+    }
+
+    /// Checks the identity against the roster, after the chain or the key was verified. An expired
+    /// certificate is accepted only if the roster lists its serial number.
     fn admit(
         &self,
         certificate: &CertificateDer<'_>,
@@ -45,7 +54,7 @@ impl MemberVerifier {
             return Err(NotAdmitted::OtherNode { dialled: dialled.clone(), found: peer.node_id });
         }
         self.roster.admit(&peer)?;
-        if date == TimeValidity::Expired && !self.roster.lists(&peer) {
+        if date == TimeValidity::Expired && !self.roster.lists_serial(&peer) {
             return Err(NotAdmitted::Expired { node: peer.node_id, serial: peer.serial });
         }
         if date != TimeValidity::Valid {
@@ -99,6 +108,10 @@ impl ServerCertPolicy for MemberVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if self.has_listed_key(end_entity) {
+            self.check(end_entity, TimeValidity::Valid)?;
+            return Ok(ServerCertVerified::assertion());
+        }
         let servers = &self.identity.loaded().servers;
         let (verified, date) = verify_ignoring_time(now, |at| {
             servers.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, at)
@@ -115,6 +128,10 @@ impl ClientCertPolicy for MemberVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        if self.has_listed_key(end_entity) {
+            self.check(end_entity, TimeValidity::Valid)?;
+            return Ok(ClientCertVerified::assertion());
+        }
         let clients = &self.identity.loaded().clients;
         let (verified, date) = verify_ignoring_time(now, |at| {
             clients.verify_client_cert(end_entity, intermediates, at)

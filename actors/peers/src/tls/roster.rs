@@ -67,11 +67,13 @@ impl Roster {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns true if the certificate's key or serial number is listed for its node.
-    pub(super) fn lists(&self, peer: &PeerId) -> bool {
-        let members = self.members();
-        let Some(entry) = members.get(&peer.node_id) else { return false };
-        entry.key.as_ref() == Some(&peer.key) || entry.serials.contains(&peer.serial)
+    pub(super) fn key_of(&self, node: &NodeId) -> Option<String> {
+        self.members().get(node)?.key.clone()
+    }
+
+    /// Returns true if the certificate's serial number is listed for its node.
+    pub(super) fn lists_serial(&self, peer: &PeerId) -> bool {
+        self.members().get(&peer.node_id).is_some_and(|entry| entry.serials.contains(&peer.serial))
     }
 
     /// Returns the raft id of the member with this certificate. The caller checks the cluster id.

@@ -107,6 +107,16 @@ async fn a_member_gets_the_secret_and_answers() {
 }
 
 #[tokio::test]
+async fn a_server_with_the_pinned_key_may_have_any_issuer() {
+    let ca = Ca::new();
+    let files = ca.issue(1);
+    let pins = Pins { ca: token(&ca).digest, key: Some(files.identity().id().key) };
+    let reissued = Ca::new().renew(&files, WallMs(Clock::new().wall().0));
+    let (status, _) = join_call(&member(&reissued).await, &pins, "/", Vec::new()).await.unwrap();
+    assert_eq!(status, 201);
+}
+
+#[tokio::test]
 async fn a_server_without_the_pinned_key_gets_no_byte() {
     let ca = Ca::new();
     let files = ca.issue(1);

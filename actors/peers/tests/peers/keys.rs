@@ -1,4 +1,4 @@
-//! Tests of a roster that lists keys, against certificates that the cluster's own CA has signed.
+//! Tests of a roster that lists keys, against certificates of the cluster's own CA and of others.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ async fn only_the_listed_key_is_accepted_even_by_a_stale_roster() {
     let foreign = Files { root: member.root.clone(), ..Ca::new().renew(&member, WallMs(now())) };
     for is_current in [true, false] {
         // A renewal needs no entry in the roster, so a lost reply or a crash locks nobody out.
-        for own in [member.clone(), ca.renew(&member, WallMs(now())), ca.renew(&member, long_ago)] {
+        let renewed = ca.renew(&member, WallMs(now()));
+        for own in [member.clone(), renewed, ca.renew(&member, long_ago), foreign.clone()] {
             let node = server(&ca, &member, key(), is_current);
             exchange(client(&own, &node), &node, MALFORMED_FRAME).await.unwrap();
         }
@@ -39,7 +40,7 @@ async fn only_the_listed_key_is_accepted_even_by_a_stale_roster() {
             (ca.forge(&member), "CertificateUnknown"),
             (ca.issue_at(2, long_ago), "CertificateUnknown"),
             (ca.issue(3), "CertificateUnknown"),
-            (foreign.clone(), "DecryptError"),
+            (Files { root: member.root.clone(), ..Ca::new().forge(&member) }, "DecryptError"),
         ] {
             let node = server(&ca, &member, key(), is_current);
             expect_rejection(client(&other, &node), &node, alert).await;
@@ -48,6 +49,20 @@ async fn only_the_listed_key_is_accepted_even_by_a_stale_roster() {
         let node = server(&ca, &member, None, is_current);
         expect_rejection(client(&member, &node), &node, "CertificateUnknown").await;
     }
+}
+
+/// A member that was down while the cluster got a new CA has only the old one.
+#[tokio::test]
+async fn members_with_different_cas_call_each_other_once_their_keys_are_listed() {
+    let (old, new) = (Node::start(1, Ca::new().issue(1)), Node::start(2, Ca::new().issue(2)));
+    for end in [&old, &new] {
+        end.peers.set_roster(vec![old.entry(), new.entry()]);
+    }
+    assert!(old.ping(2).await.is_err() && new.ping(1).await.is_err());
+    for end in [&old, &new] {
+        end.peers.set_roster(vec![listed(&old), listed(&new)]);
+    }
+    wait_for_calls(&old, &new, true).await;
 }
 
 #[tokio::test]
