@@ -45,9 +45,9 @@ impl RaftCore {
             return Vec::new();
         }
         let (kind, peers) = if self.status.role == Role::Leader {
-            (MessageType::MsgHeartbeat, voters.as_slice())
+            (MessageType::MsgHeartbeat, [voters.as_slice(), &self.members.learners].concat())
         } else {
-            (MessageType::MsgHeartbeatResponse, self.status.leader.as_slice())
+            (MessageType::MsgHeartbeatResponse, Vec::from_iter(self.status.leader))
         };
         let message = |&to| Message { msg_type: kind as i32, from, to, term, ..Message::default() };
         peers.iter().filter(|to| **to != from).map(message).collect()

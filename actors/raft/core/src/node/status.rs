@@ -77,6 +77,16 @@ pub(super) fn status_of(node: &RawNode<Log>) -> Status {
         StateRole::Candidate => Role::Candidate,
         StateRole::Leader => Role::Leader,
     };
-    let leader = Some(node.raft.leader_id).filter(|id| *id != raft::INVALID_ID);
-    Status { role, term: node.raft.term, leader }
+    Status { role, term: node.raft.term, leader: leader_of(node) }
+}
+
+/// raft-rs forgets a silent leader only by campaigning, which a learner never does. So a learner
+/// has no leader from the moment at which a voter would campaign.
+fn leader_of(node: &RawNode<Log>) -> Option<u64> {
+    let raft = &node.raft;
+    let is_learner = raft.state == StateRole::Follower && !raft.promotable();
+    if raft.leader_id == raft::INVALID_ID || (is_learner && raft.pass_election_timeout()) {
+        return None;
+    }
+    Some(raft.leader_id)
 }

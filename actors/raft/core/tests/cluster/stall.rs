@@ -1,8 +1,8 @@
-//! Leadership while disk writes stall.
+//! Leadership while disk writes stall, or the leader is silent.
 
 use std::time::Duration;
 
-use jaco_raft_core::Input;
+use jaco_raft_core::{Input, MemberStatus};
 use jaco_raft_core::eraftpb::{Message, MessageType};
 
 use crate::support::Cluster;
@@ -65,6 +65,39 @@ fn a_leader_whose_every_write_stalls_is_replaced() {
             cluster.step_all(old, written.into_iter().collect());
         }
         assert!(cluster.leader().is_some_and(|new| new != old));
+    }
+}
+
+/// Returns a cluster of two: the voter 1 and the learner 2.
+fn pair(seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(&[1], seed, |_| {});
+    cluster.set_status(1, MemberStatus::Ready);
+    cluster.join(2);
+    cluster.advance(8 * SECOND);
+    assert_eq!(cluster.node(2).core.members().learners, [2]);
+    cluster
+}
+
+#[test]
+fn a_learner_has_no_leader_while_the_only_voter_is_silent() {
+    for mut cluster in (0..8).map(pair) {
+        assert_eq!(cluster.node(2).core.status().leader, Some(1));
+        cluster.cut.insert(1);
+        cluster.advance(3 * SECOND);
+        assert_eq!(cluster.node(2).core.status().leader, None);
+        cluster.cut.clear();
+        cluster.advance(SECOND);
+        assert_eq!(cluster.node(2).core.status().leader, Some(1));
+    }
+}
+
+#[test]
+fn a_learner_keeps_a_leader_whose_disk_is_slow() {
+    for mut cluster in (0..8).map(pair) {
+        cluster.stalled.insert(1);
+        cluster.propose(1, "a");
+        cluster.advance(4 * SECOND);
+        assert_eq!(cluster.node(2).core.status().leader, Some(1));
     }
 }
 
