@@ -155,6 +155,7 @@ async fn serve(
         settings,
         sockets: Arc::new(SocketStore::new(http, systemd, network)),
     };
+    jaco_membership::fence_if_duplicate(&daemon.host).await;
     daemon.boot()?;
     daemon.release_unused_sockets();
     let listener = api_socket::listen(&daemon.host.config, api)?;

@@ -10,7 +10,7 @@ use crate::init::{new_node_id, new_raft_id};
 use crate::signing::{cluster_ca, sign};
 use jaco_kit::task;
 use jaco_membership_core::admission::{self, bad_request};
-use jaco_membership_core::messages::{AdmitRequest, MemberList};
+use jaco_membership_core::messages::{AdmitRequest, MemberList, PeerRecord};
 use jaco_model::command::{Command, JoinNode, Reply};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::pki::{self, JoinToken};
@@ -48,7 +48,7 @@ pub async fn admit(cluster: impl Cluster, call: Admit) -> Result<Raw, Fault> {
     let certificate = sign(&cluster, &csr, &node, &request.names).await?;
     let (cluster_id, epoch, cluster_ca) = cluster_ca(&cluster.view().state)?;
     let (cluster_id, ca) = (cluster_id.to_string(), cluster_ca.cert_pem);
-    let peers = member_list(&cluster).peers;
+    let peers = member_list(&cluster, &node).peers;
     let lineage = cluster.view().state.lineage().id;
     let reply = AdmitReply { cluster_id, epoch, lineage, node, raft_id, ca, certificate, peers };
     serde_json::to_vec(&reply).map(Raw).map_err(internal)
@@ -83,12 +83,12 @@ pub async fn readmit(
     let at_rescue =
         cluster.view().state.last_recovery().and_then(|it| it.absent.get(&node).copied());
     let old_raft_id = at_rescue.filter(|_| follows).unwrap_or(old_raft_id);
-    let command = Command::RejoinNode { node, old_raft_id, raft_id };
+    let command = Command::RejoinNode { node: node.clone(), old_raft_id, raft_id };
     let Reply::Joined { raft_id, .. } = propose_as_leader(&cluster, command).await? else {
         return Err(Fault::new(ErrorCode::Internal, "unexpected reply to the rejoin command"));
     };
     let epoch = cluster.view().state.cluster.as_ref().map_or(1, |cluster| cluster.epoch);
-    Ok(RejoinReply { raft_id, epoch, peers: member_list(&cluster).peers })
+    Ok(RejoinReply { raft_id, epoch, peers: member_list(&cluster, &node).peers })
 }
 
 /// Returns this node's member list. A leader also records a changed address of the caller.
@@ -97,20 +97,38 @@ pub async fn list_members(
     node: NodeId,
     ListMembers { address, api_address }: ListMembers,
 ) -> Result<MemberList, Fault> {
-    let list = member_list(&cluster);
-    if let Some(command) = cluster.view().record_move(&node, &address, &api_address) {
-        tracing::info!(%node, address, "a member has moved");
-        actix::spawn(task::connection(async move {
-            if let Err(fault) = propose_as_leader(&cluster, command).await {
-                tracing::warn!(%fault, "the new address of a member was not written");
-            }
-        }));
+    let list = member_list(&cluster, &node);
+    if cluster.view().record_move(&node, &address, &api_address).is_some()
+        && let Some(listed) = list.record_of(&node).cloned()
+    {
+        actix::spawn(task::operation(record_move(cluster, listed, address, api_address)));
     }
     Ok(list)
 }
 
-fn member_list(cluster: &impl Cluster) -> MemberList {
-    cluster.view().member_list(cluster.driver().addresses().map_or("", |own| &own.public_peer))
+/// Records the new addresses of a member, unless it still answers at the listed one. Then the
+/// caller is a duplicate, or a host with several addresses, which reports the change itself.
+async fn record_move(
+    cluster: impl Cluster,
+    listed: PeerRecord,
+    address: String,
+    api_address: String,
+) {
+    let node = &listed.node;
+    if listed.address != address && cluster.driver().reaches(&listed).await {
+        let listed = &listed.address;
+        return tracing::warn!(%node, listed, address, "a member answers at two addresses");
+    }
+    let Some(command) = cluster.view().record_move(node, &address, &api_address) else { return };
+    tracing::info!(%node, address, "a member has moved");
+    if let Err(fault) = propose_as_leader(&cluster, command).await {
+        tracing::warn!(%fault, "the new address of a member was not written");
+    }
+}
+
+fn member_list(cluster: &impl Cluster, asking: &NodeId) -> MemberList {
+    let driver = cluster.driver();
+    cluster.view().member_list_for(asking, driver.addresses().map_or("", |own| &own.public_peer))
 }
 
 /// Handles the join API's request for a node's standing.
@@ -122,5 +140,7 @@ pub fn standing(cluster: &impl Cluster, request: &[u8]) -> Result<Vec<u8>, Fault
 /// Handles the join API's request for this node's lineage.
 pub fn report_lineage(cluster: &impl Cluster, request: &[u8]) -> Result<Vec<u8>, Fault> {
     let StandingRequest { node } = serde_json::from_slice(request).map_err(internal)?;
-    serde_json::to_vec(&cluster.view().lineage_report(&node)).map_err(internal)
+    let mut report = cluster.view().lineage_report(&node);
+    report.daemon = Some(cluster.driver().daemon);
+    serde_json::to_vec(&report).map_err(internal)
 }

@@ -6,7 +6,7 @@ use crate::peer_port::{describe, roster_entry};
 use crate::{Addresses, Host, PeerPort};
 use jaco_endpoints::STANDING_PATH;
 use jaco_kit::{Entropy, Mailbox, task};
-use jaco_membership_core::messages::Standing;
+use jaco_membership_core::messages::{PeerRecord, Standing};
 use jaco_membership_core::{Certificate, Effect, Fence, Input, Lookup, Notice};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::pki::{NodeKey, spki_digest};
@@ -33,6 +33,8 @@ pub enum Exit {
 pub struct Driver {
     pub(crate) host: Rc<Host>,
     pub(crate) rpc: Rpc,
+    /// Tells this daemon from another one with the same key.
+    pub(crate) daemon: u64,
     mailbox: Mailbox<Input>,
     exit: watch::Sender<Option<Exit>>,
     port: Rc<OnceCell<PeerPort>>,
@@ -55,6 +57,7 @@ impl Driver {
         exit: watch::Sender<Option<Exit>>,
     ) -> Self {
         Driver {
+            daemon: Entropy.seed().unwrap_or_else(|_| host.now().0),
             host: Rc::new(host),
             rpc,
             mailbox,
@@ -68,6 +71,7 @@ impl Driver {
     pub fn attach(&self, port: PeerPort) {
         self.mailbox.send(Input::PortsOpened(self.host.node_dir().peers()));
         self.mailbox.send(Input::CertificateChanged(port.certificate.clone()));
+        self.mailbox.send(Input::AddressSet(port.addresses.public_peer.clone()));
         self.mailbox.send(Input::LineageSet(port.lineage));
         self.port.get_or_init(|| port);
     }
@@ -75,6 +79,12 @@ impl Driver {
     /// Returns the addresses in use, or `None` while the ports are closed.
     pub fn addresses(&self) -> Option<&Addresses> {
         self.port.get().map(|port| &port.addresses)
+    }
+
+    /// Returns true if a daemon answers as the node of `record`, at the address of that record.
+    pub(crate) async fn reaches(&self, record: &PeerRecord) -> bool {
+        let Some(port) = self.port.get() else { return false };
+        crate::duplicate::answers(record, &port.roots).await
     }
 
     /// Returns the key from which join tokens derive. It is never stored, because their seeds are in
@@ -121,6 +131,14 @@ impl Driver {
                     let report = crate::lineage::query(&me, &roots, &peer).await;
                     Input::LineageReported(peer.node, report)
                 });
+            }
+            (Effect::QueryDuplicate(listed), Some(port)) => {
+                self.start_operation(query_duplicate(listed, port.roots.clone(), self.daemon));
+            }
+            (Effect::Fence(fence), _) => {
+                tracing::error!(?fence, "another copy of this node's data directory is the member");
+                self.fence(&fence);
+                self.exit.send_replace(Some(Exit::Restart));
             }
             // The router passes it to raft.
             (Effect::AllowCampaign, _) => {}
@@ -189,6 +207,13 @@ async fn new_address(Lookup { name, known, .. }: &Lookup) -> Option<String> {
     let found = tokio::net::lookup_host(format!("{name}:{port}")).await.ok()?;
     let mut others = found.filter(|at| !at.ip().is_loopback()).map(|at| at.to_string());
     others.next().filter(|found| found != known)
+}
+
+/// The listed address may lead to this daemon too, if the host has several.
+async fn query_duplicate(listed: PeerRecord, roots: String, own_daemon: u64) -> Input {
+    let report = crate::lineage::query(&listed.node, &roots, &listed).await;
+    let is_other = report.is_some_and(|report| report.daemon != Some(own_daemon));
+    Input::DuplicateReported(is_other.then_some(listed))
 }
 
 async fn query_standing(

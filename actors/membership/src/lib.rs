@@ -3,6 +3,7 @@
 //! ```text
 //! open, init, join, rejoin       the ways to obtain the storage of a member
 //! rescue, lineage, transition    a lost majority, and the return to a recovered cluster
+//! duplicate                      another host with a copy of this node's files
 //! admit, signing                 the requests of other nodes, and join tokens
 //! peer_port, driver              the transport, and the effects of the core
 //! node_dir, join_key, address    this node's files and addresses
@@ -18,6 +19,7 @@ mod admit;
 pub mod calls;
 mod cluster;
 mod driver;
+mod duplicate;
 mod error;
 mod host;
 mod init;
@@ -39,6 +41,7 @@ pub use address_change::AddressWatcher;
 pub use admit::{admit, list_members, readmit, report_lineage, standing};
 pub use cluster::{Cluster, system_envelope};
 pub use driver::{Driver, Exit};
+pub use duplicate::fence_if_duplicate;
 pub use error::Error;
 pub use host::{Host, node_name};
 pub use init::{create_cluster, first_member, new_lineage};

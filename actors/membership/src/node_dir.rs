@@ -24,7 +24,7 @@ const SETTINGS: &str = "settings.json";
 const LEFT: &str = "left";
 
 /// Exists while this node is fenced. Holds the log index of the finding, optionally followed by
-/// [`OLD_COPY`], or an epoch followed by [`SUPERSEDED`].
+/// [`OLD_COPY`], an epoch followed by [`SUPERSEDED`], or an address followed by [`DUPLICATE`].
 const FENCED: &str = "fenced";
 
 /// The suffix that encodes [`Fence::OldCopy`].
@@ -32,6 +32,9 @@ const OLD_COPY: &str = " old copy";
 
 /// The suffix that encodes [`Fence::Superseded`].
 const SUPERSEDED: &str = " superseded";
+
+/// The suffix that encodes [`Fence::Duplicate`].
+const DUPLICATE: &str = " duplicate";
 
 /// The directory of this node's identity. A missing or corrupt file counts as empty.
 #[derive(Clone, Debug)]
@@ -100,6 +103,7 @@ impl NodeDir {
             Fence::Diverged(index) => index.clone(),
             Fence::OldCopy(index) => format!("{index}{OLD_COPY}"),
             Fence::Superseded(epoch) => format!("{epoch}{SUPERSEDED}"),
+            Fence::Duplicate(address) => format!("{address}{DUPLICATE}"),
         };
         if let Err(error) = write_atomic(&self.0.join(FENCED), text.as_bytes()) {
             tracing::error!(%error, text, "cannot write the fence marker");
@@ -110,6 +114,9 @@ impl NodeDir {
         let text = fs::read_to_string(self.0.join(FENCED)).ok()?;
         if let Some(epoch) = text.strip_suffix(SUPERSEDED) {
             return Some(Fence::Superseded(epoch.parse().unwrap_or_default()));
+        }
+        if let Some(address) = text.strip_suffix(DUPLICATE) {
+            return Some(Fence::Duplicate(address.to_owned()));
         }
         Some(match text.strip_suffix(OLD_COPY) {
             Some(index) => Fence::OldCopy(index.to_owned()),
@@ -155,7 +162,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node_dir = NodeDir(dir.path().to_owned());
         assert_eq!(node_dir.fenced(), None);
-        for why in [Fence::Diverged("7".into()), Fence::OldCopy("8".into()), Fence::Superseded(2)] {
+        for why in [
+            Fence::Diverged("7".into()),
+            Fence::OldCopy("8".into()),
+            Fence::Superseded(2),
+            Fence::Duplicate("[fd00::1]:7001".into()),
+        ] {
             node_dir.fence(&why);
             assert_eq!(node_dir.fenced(), Some(why));
         }

@@ -6,14 +6,15 @@ use crate::error::{internal, storage_failed};
 use crate::join::{PAUSE, TRIES};
 use crate::open::is_single_node;
 use crate::peer_port::{stale_roster, with_temporary_port};
-use crate::{Host, Storage, lineage, node_name, rescue};
+use crate::{Host, Storage, duplicate, lineage, node_name, rescue};
+use futures_util::future::join_all;
 use jaco_kit::error_chain;
 use jaco_membership_core::Fence;
 use jaco_membership_core::lineage::is_superseded;
-use jaco_membership_core::messages::{LineageReport, PeerRecord};
+use jaco_membership_core::messages::{LineageReport, MemberList, PeerRecord};
 use jaco_membership_core::rescue::check_follow;
 use jaco_model::view::JoinView;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::NodeFiles;
 use jaco_peers::rpc::{Call, Payload, Rpc, decode_fault};
 use jaco_peers::transport::{CallError, Peers, Transport};
@@ -55,10 +56,17 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
         discarded = log.as_ref().map_or_else(unknown, |log| log.lacking_in(own, report));
         check_follow(own, report, &discarded, discard)?;
     }
-    let request = Rejoin { old_raft_id: marker.raft_id, follows: successor.is_some() };
+    let follows = successor.is_some();
     let next = successor.map_or(lineage::of(&marker), |it| it.lineage());
     let marker = Marker { epoch: next.epoch, lineage: next.id, ..marker };
-    let ask = async |peers: &Peers| request_rejoin(host, peers, known.clone(), request).await;
+    let roots = files.roots.clone();
+    let ask = async |peers: &Peers| {
+        let mut request = Rejoin { old_raft_id: marker.raft_id, follows };
+        if !follows && let Some(list) = newest_list(host, peers, &known).await? {
+            request.old_raft_id = replaced_raft_id(host, &marker, &roots, &list).await?;
+        }
+        request_rejoin(host, peers, known.clone(), request).await
+    };
     let RejoinReply { raft_id, peers, .. } =
         with_temporary_port(host, (&marker, files), known.clone(), ask).await??;
     let marker = Marker { raft_id, created_at_ms: host.now().0, ..marker };
@@ -113,6 +121,45 @@ async fn find_successor(
     }
 }
 
+/// Returns the newest member list of the peers that respond.
+async fn newest_list(
+    host: &Host,
+    peers: &Peers,
+    known: &[PeerRecord],
+) -> Result<Option<MemberList>, Fault> {
+    let lists = join_all(known.iter().map(|peer| list_members(host, peers, peer))).await;
+    let lists: Vec<Option<MemberList>> = lists.into_iter().collect::<Result<_, _>>()?;
+    Ok(lists.into_iter().flatten().max_by_key(|list| list.applied_index))
+}
+
+/// Returns the member list of a peer, or `None` if it does not respond.
+async fn list_members(
+    host: &Host,
+    peers: &Peers,
+    peer: &PeerRecord,
+) -> Result<Option<MemberList>, Fault> {
+    let own = host.require_addresses()?;
+    let request = ListMembers { address: own.public_peer, api_address: own.public_api };
+    Ok(Rpc::over(peers.clone()).call(&peer.node, request).await.ok())
+}
+
+/// Returns the raft id that the rejoin replaces. It is not this node's own if another copy of its
+/// data directory has rejoined since. Fails while that copy runs.
+async fn replaced_raft_id(
+    host: &Host,
+    marker: &Marker,
+    roots: &str,
+    list: &MemberList,
+) -> Result<u64, Fault> {
+    let me = NodeId::new(marker.node_id.clone());
+    let Some(listed) = list.record_of(&me) else { return Ok(marker.raft_id) };
+    if duplicate::answers(listed, roots).await {
+        return Err(Fence::Duplicate(listed.address.clone()).fault(&node_name(&host.config)));
+    }
+    let is_outdated = list.former_raft_ids.contains(&marker.raft_id);
+    Ok(if is_outdated { listed.raft_id } else { marker.raft_id })
+}
+
 /// Sends the request to each known member in turn until it reaches the leader. It uses the bare
 /// transport, which tells a refusal from a member that does not respond.
 async fn request_rejoin(
@@ -153,10 +200,7 @@ async fn add_newcomers(
     known: &mut Vec<PeerRecord>,
 ) -> Result<(), Fault> {
     let own = host.require_addresses()?;
-    let request = ListMembers { address: own.public_peer.clone(), api_address: own.public_api };
-    let Ok(mut list) = Rpc::over(peers.clone()).call(&peer.node, request).await else {
-        return Ok(());
-    };
+    let Some(mut list) = list_members(host, peers, peer).await? else { return Ok(()) };
     list.peers
         .retain(|new| new.address != own.public_peer && known.iter().all(|it| it.node != new.node));
     known.append(&mut list.peers);

@@ -48,7 +48,7 @@ pub async fn recover(
     }
     let yielded_to = match host.node_dir().fenced() {
         Some(Fence::Superseded(epoch)) => Some(epoch),
-        Some(Fence::Diverged(_) | Fence::OldCopy(_)) | None => None,
+        Some(Fence::Diverged(_) | Fence::OldCopy(_) | Fence::Duplicate(_)) | None => None,
     };
     let next = new_lineage(survey.confirm(request, yielded_to)?).map_err(random_error)?;
     let (raft_id, created_at_ms) = (new_raft_id().map_err(random_error)?, host.now().0);

@@ -38,7 +38,7 @@ impl EffectRouter {
         if let Effect::AllowCampaign = effect {
             return vec![deliver(Delivery::Raft(jaco_raft_core::Input::AllowCampaign))];
         }
-        self.has_yielded |= matches!(effect, Effect::Yield { .. });
+        self.has_yielded |= matches!(effect, Effect::Yield { .. } | Effect::Fence(_));
         vec![Step::Io(Io::Membership(effect))]
     }
 

@@ -1,10 +1,13 @@
-//! Members with a wiped or full disk: their errors and their recovery.
+//! Members with a wiped, cloned or full disk: their errors and their recovery.
 
 use std::fs;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Stack, pause, resident, row_of, with_cluster, with_writers};
+use jaco_it::{
+    Cluster, Container, Run, Stack, pause, resident, row_of, with_cluster, with_writers,
+};
 use jaco_lab::until;
 use serde_json::json;
 
@@ -98,6 +101,72 @@ fn without_anything(c: &mut Cluster, wiped: usize) -> Result<()> {
     // The old node's containers are orphans and must be removed.
     until("three containers", TIMEOUT, || Ok((c.containers("shop")?.len() == 3).then_some(())))
         .with_context(|| format!("{:#?}", c.containers("shop")))
+}
+
+const ORIGINAL: usize = 2;
+const CLONE: usize = 3;
+
+#[test]
+fn of_two_hosts_with_one_disk_the_cluster_keeps_the_one_that_it_has() -> Result<()> {
+    with_cluster("cloned", 4, 3, |c| {
+        clone_the_disk(c)?;
+        c.node(0).ok(&["network", "create", "after-the-clone"])?;
+        let marker = c.node(ORIGINAL).marker()?;
+        c.node_mut(CLONE).daemon().start_again()?;
+        is_fenced_for(c, CLONE, ORIGINAL)?;
+        let refusal = c.node(CLONE).fails(1, &["node", "rejoin"])?;
+        ensure!(refusal["code"] == "node_fenced", "{refusal:#}");
+        c.healthy(&ALL)?;
+        ensure!(c.node(ORIGINAL).marker()? == marker, "the original has rejoined");
+
+        // The user lets the clone take over. Then the original returns, with an intact log.
+        replace(c, ORIGINAL, CLONE)?;
+        c.node_mut(ORIGINAL).daemon().start_again()?;
+        is_fenced_for(c, ORIGINAL, CLONE)?;
+        is_member_at(c, CLONE)?;
+        replace(c, CLONE, ORIGINAL)
+    })
+}
+
+fn clone_the_disk(c: &mut Cluster) -> Result<()> {
+    c.node_mut(CLONE).daemon().kill()?;
+    c.node_mut(ORIGINAL).daemon().stop()?;
+    let (from, to) = (c.node(ORIGINAL).daemon_dir(), c.node(CLONE).daemon_dir());
+    fs::remove_dir_all(&to)?;
+    Run::of(Command::new("cp").arg("-a").args([from, to]))?.exits(0)?;
+    let name = c.node(ORIGINAL).name().to_owned();
+    c.node_mut(CLONE).daemon().set_env("JACO_NODE_NAME", &name);
+    c.node_mut(ORIGINAL).daemon().start_again()?;
+    c.healthy(&ALL).map(drop)
+}
+
+fn is_fenced_for(c: &mut Cluster, fenced: usize, member: usize) -> Result<()> {
+    let error = c.supervise("the fence", |c| {
+        let error = c.node(fenced).api_error("GET", "/v1/status", &json!(null)).ok();
+        Ok(error.filter(|error| error["code"] == "node_fenced"))
+    })?;
+    let message = error["message"].as_str().unwrap_or_default();
+    let address = c.node(member).host().address().to_string();
+    ensure!(message.contains("two hosts") && message.contains(&address), "{error:#}");
+    Ok(())
+}
+
+/// Follows the hint of the fence.
+fn replace(c: &mut Cluster, member: usize, fenced: usize) -> Result<()> {
+    c.node_mut(member).daemon().kill()?;
+    c.leader(&[0, 1])?;
+    c.node(fenced).ok(&["node", "rejoin"])?;
+    is_member_at(c, fenced)
+}
+
+fn is_member_at(c: &Cluster, host: usize) -> Result<()> {
+    let address = format!("{}:7001", c.node(host).host().address());
+    until("the member at its address", TIMEOUT, || {
+        let view = c.node(0).view()?;
+        let row = row_of(&view, c.node(ORIGINAL).name());
+        let is_there = row["status"] == "ready" && row["address"] == address.as_str();
+        Ok((is_there && view["quorum"]["healthy"] == 3).then_some(()))
+    })
 }
 
 /// Time for which the disk stays full.

@@ -1,6 +1,7 @@
 //! [`MembershipCore`]: dispatches inputs to the roster, discovery, renewal and the lineage watch.
 
 use crate::discovery::Discovery;
+use crate::duplicate::DuplicateCheck;
 use crate::lineage::Watch;
 use crate::renewal::Renewal;
 use crate::roster::Roster;
@@ -16,14 +17,20 @@ pub struct MembershipCore {
     discovery: Discovery,
     renewal: Renewal,
     lineage: Watch,
+    duplicate: DuplicateCheck,
 }
 
 impl MembershipCore {
     pub fn new(raft_id: u64) -> MembershipCore {
-        let (roster, discovery, renewal) =
-            (Roster::default(), Discovery::default(), Renewal::new(raft_id));
-        let lineage = Watch::default();
-        MembershipCore { view: None, has_open_ports: false, roster, discovery, renewal, lineage }
+        MembershipCore {
+            view: None,
+            has_open_ports: false,
+            roster: Roster::default(),
+            discovery: Discovery::default(),
+            renewal: Renewal::new(raft_id),
+            lineage: Watch::default(),
+            duplicate: DuplicateCheck::new(raft_id),
+        }
     }
 
     /// Handles an input. Returns true if the roster may have changed.
@@ -39,7 +46,14 @@ impl MembershipCore {
             Input::LineageSet(own) => self.lineage.start(own),
             Input::LineageReported(node, report) => self.lineage.reported(now.mono, node, report),
             Input::EpochSeen(epoch) => self.lineage.epoch_seen(epoch),
-            Input::MembersReported(node, list) => self.discovery.members_reported(node, list),
+            Input::AddressSet(address) => self.duplicate.set_address(address),
+            Input::DuplicateReported(running) => effects.extend(self.duplicate.reported(running)),
+            Input::MembersReported(node, list) => {
+                if let (Some(list), Some(view)) = (&list, &self.view) {
+                    effects.extend(self.duplicate.review(list, view));
+                }
+                self.discovery.members_reported(node, list);
+            }
             Input::LookedUp(found) => {
                 self.roster.set_lookups(found);
                 if let Some(view) = &self.view {

@@ -1,7 +1,7 @@
 //! Effects of the membership core.
 
-use crate::Peer;
 use crate::messages::PeerRecord;
+use crate::{Fence, Peer};
 use jaco_model::{NodeId, NodeName};
 
 /// An action for the driver. The driver gives each query, lookup and renewal one result.
@@ -24,6 +24,10 @@ pub enum Effect {
     },
     /// Request a peer's lineage on its join API.
     QueryLineage(PeerRecord),
+    /// Find out whether another daemon answers as this node, at the join API of this record.
+    QueryDuplicate(PeerRecord),
+    /// Stop voting, scheduling and renewing leases at once. Store the fence and exit.
+    Fence(Fence),
     /// No peer has reported a rescue, so raft may start an election.
     AllowCampaign,
     /// Stop voting, scheduling and renewing leases at once. Fence this node and exit.

@@ -16,6 +16,10 @@ pub enum Input {
     /// The transport uses this certificate: at its start, or as the result of
     /// [`crate::Effect::Renew`].
     CertificateChanged(Certificate),
+    /// The transport advertises this `host:port`.
+    AddressSet(String),
+    /// The result of [`crate::Effect::QueryDuplicate`]: its record, if another daemon has answered.
+    DuplicateReported(Option<PeerRecord>),
     /// The transport belongs to this lineage. Peers are asked for theirs from now on.
     LineageSet(Lineage),
     /// The result of [`crate::Effect::QueryLineage`].
@@ -39,10 +43,12 @@ impl Queued for Input {
             Input::PortsOpened(_) => Policy::Newest("ports"),
             Input::CertificateChanged(_) => Policy::Newest("certificate"),
             Input::LineageSet(_) => Policy::Newest("lineage"),
+            Input::AddressSet(_) => Policy::Newest("address"),
             // The peer dials again.
             Input::EpochSeen(_) => Policy::Drop,
             Input::MembersReported(..)
             | Input::LineageReported(..)
+            | Input::DuplicateReported(_)
             | Input::LookedUp(_)
             | Input::StandingReported(..)
             | Input::RenewalFailed => Policy::Keep,

@@ -1,8 +1,8 @@
 //! Decisions about a node's place in its cluster, as a pure core.
 //!
 //! [`MembershipCore`] chooses the peers that the transport accepts, searches for the members while
-//! there is no leader, finds out that this node was removed or its cluster was rescued, and times the renewal of its
-//! certificate. The requests of other nodes need no memory: [`View`], [`admission`] and [`names`] decide them.
+//! there is no leader, finds out that this node was removed or duplicated or its cluster was
+//! rescued, and times the renewal of its certificate. The requests of other nodes need no memory: [`View`], [`admission`] and [`names`] decide them.
 //! [`rescue`] decides whether a survivor may become the only voter.
 //! [`Life`] is the daemon's state between start and exit.
 //!
@@ -13,6 +13,7 @@
 pub mod admission;
 mod core;
 mod discovery;
+mod duplicate;
 mod effect;
 mod input;
 mod life;

@@ -116,6 +116,9 @@ pub enum Fence {
     /// A rescue has continued the cluster in this epoch. The node follows automatically, unless that
     /// would lose commands.
     Superseded(u64),
+    /// The cluster uses another copy of this node's data directory, at this address. Only a user
+    /// can let this one take its place.
+    Duplicate(String),
 }
 
 impl Fence {
@@ -128,6 +131,7 @@ impl Fence {
                 let fault = Fault::new(ErrorCode::EpochSuperseded, message).with("host", host);
                 return fault.with("current_epoch", epoch).with("hint", hint);
             }
+            Fence::Duplicate(address) => return duplicate_fault(host, address),
             Fence::Diverged(index) => (
                 ErrorCode::StateDivergence,
                 index,
@@ -144,4 +148,15 @@ impl Fence {
         let fault = Fault::new(code, format!("{message} at index {index}"));
         fault.with("host", host).with("index", index).with("hint", hint)
     }
+}
+
+fn duplicate_fault(host: &NodeName, address: &str) -> Fault {
+    let message = format!(
+        "two hosts have the data directory of one node, and the cluster uses the one at {address}"
+    );
+    let hint = "to use this host and its volumes instead, stop the daemon of the other and run \
+                `jaco node rejoin` here. To add this host as a new node, stop its daemon, empty \
+                its data directory, give it its own hostname and join it";
+    let fault = Fault::new(ErrorCode::NodeFenced, message).with("host", host);
+    fault.with("address", address).with("hint", hint)
 }

@@ -38,6 +38,19 @@ pub struct MemberList {
     /// The peer's applied index, or 0 for the file.
     pub applied_index: u64,
     pub peers: Vec<PeerRecord>,
+    /// The raft ids that the asking node had before it rejoined. Versions up to 0.6 send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_raft_ids: Vec<u64>,
+}
+
+impl MemberList {
+    pub fn new(applied_index: u64, peers: Vec<PeerRecord>) -> MemberList {
+        MemberList { applied_index, peers, former_raft_ids: Vec::new() }
+    }
+
+    pub fn record_of(&self, node: &NodeId) -> Option<&PeerRecord> {
+        self.peers.iter().find(|record| record.node == *node)
+    }
 }
 
 /// A node's membership according to one member.
@@ -59,6 +72,9 @@ pub struct LineageReport {
     pub has_leader: bool,
     /// Oldest first, without their lists of members.
     pub recoveries: Vec<Recovery>,
+    /// A random number by which the daemon recognises its own report. Versions up to 0.6 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub daemon: Option<u64>,
 }
 
 impl LineageReport {

@@ -35,7 +35,7 @@ pub(crate) struct Roster {
 
 impl Roster {
     pub(crate) fn set_stored(&mut self, peers: Vec<PeerRecord>) {
-        self.reported = MemberList { applied_index: 0, peers };
+        self.reported = MemberList::new(0, peers);
     }
 
     /// Takes the members from the local log.

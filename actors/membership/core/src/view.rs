@@ -44,7 +44,15 @@ impl View {
             PeerRecord { address: address.to_owned(), ..PeerRecord::of(node) }
         };
         let peers = self.state.nodes.values().map(record).collect();
-        MemberList { applied_index: self.state.applied_index, peers }
+        MemberList::new(self.state.applied_index, peers)
+    }
+
+    /// Like [`View::member_list`], with the former raft ids of the node that asks.
+    pub fn member_list_for(&self, asking: &NodeId, own_address: &str) -> MemberList {
+        let tombstones = self.state.tombstones.values();
+        let former = tombstones.filter(|tombstone| tombstone.node == *asking && tombstone.rejoined);
+        let former_raft_ids = former.map(|tombstone| tombstone.raft_id).collect();
+        MemberList { former_raft_ids, ..self.member_list(own_address) }
     }
 
     /// On the leader, returns the command that records a member's addresses, if they are valid and
@@ -87,6 +95,7 @@ impl View {
             standing: self.standing_of(asking),
             has_leader: self.is_current(),
             recoveries: self.state.recoveries.values().map(public).collect(),
+            daemon: None,
         }
     }
 

@@ -61,7 +61,7 @@ impl World {
                 self.run_daemon(to);
             }
             Call::Members => {
-                let members = process.member.view().member_list("");
+                let members = process.member.view().member_list_for(&sender, "");
                 self.reply(to, from, op, Return::Members(members));
             }
             Call::Probe(word) => {

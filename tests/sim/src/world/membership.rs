@@ -21,6 +21,8 @@ impl World {
             Input::CertificateChanged(Certificate::unnamed(WallMs(0)..=WallMs(u64::MAX)));
         process.cores.push(Delivery::Membership(Input::PortsOpened(stored)));
         process.cores.push(Delivery::Membership(certificate));
+        let address = Input::AddressSet(format!("{}:7001", host.address()));
+        process.cores.push(Delivery::Membership(address));
         process.cores.push(Delivery::Membership(Input::LineageSet(lineage)));
     }
 
@@ -52,6 +54,10 @@ impl World {
             // The router passes it to raft.
             Effect::AllowCampaign => return,
             Effect::Yield { .. } => return self.fence(host),
+            Effect::QueryDuplicate(_) => (self.delay(), Input::DuplicateReported(None)),
+            Effect::Fence(fence) => {
+                return self.violate(format!("{host} has no copy of its disk, but is {fence:?}"));
+            }
             Effect::Leave { .. } => return self.leave(incarnation),
             Effect::Renew { .. } | Effect::Log(_) => {
                 return self.violate(format!("{host} finds its certificate due"));

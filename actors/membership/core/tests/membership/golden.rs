@@ -6,6 +6,9 @@
 //! | `replay INDEX a1 -b2 …` | a view during log replay, with members at port 1 and tombstones |
 //! | `view INDEX LEADER a1 …` | a view after catching up; `-` is no leader |
 //! | `list NODE INDEX a1 …` | a peer's member list, with members at port 3 |
+//! | `rejoined NODE INDEX a1 …` | the same, which has this node's raft id as a former one |
+//! | `address ADDRESS` | the transport advertises this address |
+//! | `duplicate WORD` | another daemon `runs` as this node at port 3, or is `absent` |
 //! | `silent NODE …` | the requests for the member list fail |
 //! | `found NODE …` | the lookups end; these names lead from port 1 to port 4 |
 //! | `standing NODE WORD` | a reply of the join API: `member`, `removed`, `unknown` or `silent` |
@@ -74,9 +77,17 @@ fn inputs(words: &[&str]) -> Vec<Input> {
             Input::Observed(view(number(index), members, true, leader))
         }
         ["list", node, index, members @ ..] => {
-            let list = MemberList { applied_index: number(index), peers: records(members, 3) };
+            let list = MemberList::new(number(index), records(members, 3));
             Input::MembersReported((*node).into(), Some(list))
         }
+        ["rejoined", node, index, members @ ..] => {
+            let mut list = MemberList::new(number(index), records(members, 3));
+            list.former_raft_ids.push(RAFT_ID);
+            Input::MembersReported((*node).into(), Some(list))
+        }
+        ["address", address] => Input::AddressSet((*address).to_owned()),
+        ["duplicate", "runs"] => Input::DuplicateReported(Some(record("a1", 3))),
+        ["duplicate", "absent"] => Input::DuplicateReported(None),
         ["silent", nodes @ ..] => {
             return nodes.iter().map(|node| Input::MembersReported((*node).into(), None)).collect();
         }
@@ -137,6 +148,8 @@ fn describe(effect: &Effect) -> String {
             format!("query the standing at {address}{}", key(pin))
         }
         Effect::QueryLineage(peer) => format!("query the lineage at {}", peer.api_address),
+        Effect::QueryDuplicate(listed) => format!("look for a duplicate at {}", listed.address),
+        Effect::Fence(fence) => format!("fence {fence:?}"),
         Effect::AllowCampaign => "allow a campaign".to_owned(),
         Effect::Yield { epoch, .. } => format!("yield to epoch {epoch}"),
         Effect::Leave { confirmations } => format!("leave after {confirmations} confirmations"),

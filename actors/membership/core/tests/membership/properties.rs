@@ -27,7 +27,7 @@ fn input() -> impl Strategy<Value = Vec<Input>> {
         ),
         1 => records().prop_map(|stored| vec![Input::PortsOpened(stored)]),
         1 => (node(), 0..12_u64, records()).prop_map(|(node, applied_index, peers)| {
-            vec![Input::MembersReported(node, Some(MemberList { applied_index, peers }))]
+            vec![Input::MembersReported(node, Some(MemberList::new(applied_index, peers)))]
         }),
         6 => Just(silence.to_vec()),
         2 => Just(vec![Input::LookedUp(Vec::new())]),

@@ -19,7 +19,8 @@ pub(crate) fn recovery(epoch: u64, index: u64) -> Recovery {
 }
 
 pub(crate) fn report(node: &str, recoveries: Vec<Recovery>) -> LineageReport {
-    LineageReport { node: node.into(), standing: Standing::Member, has_leader: true, recoveries }
+    let standing = Standing::Member;
+    LineageReport { node: node.into(), standing, has_leader: true, recoveries, daemon: None }
 }
 
 fn yields(own: &[Recovery], theirs: &[Recovery]) -> bool {
