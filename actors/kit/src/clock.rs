@@ -1,6 +1,7 @@
 //! The only place where the daemon reads a clock.
 
 use jaco_kit_core::{Mono, Now, Wall};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Source of monotonic and wall-clock time. Copies share the same origin, so their monotonic times
@@ -8,6 +9,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Instant,
+    /// The monotonic time of a [`PausedClock`].
+    paused_at: Option<&'static AtomicU64>,
 }
 
 impl Clock {
@@ -15,7 +18,7 @@ impl Clock {
     #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     #[expect(clippy::new_without_default, reason = "a default that reads a clock would surprise")]
     pub fn new() -> Clock {
-        Clock { start: Instant::now() }
+        Clock { start: Instant::now(), paused_at: None }
     }
 
     pub fn now(&self) -> Now {
@@ -23,13 +26,17 @@ impl Clock {
     }
 
     /// Monotonic milliseconds since this clock was made.
+    #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     pub fn mono(&self) -> Mono {
-        Mono(millis(self.start.elapsed()))
+        self.mono_at(Instant::now())
     }
 
     /// Converts an instant, for callers that also need a finer resolution than milliseconds.
     pub fn mono_at(&self, instant: impl Into<Instant>) -> Mono {
-        Mono(millis(instant.into().saturating_duration_since(self.start)))
+        match self.paused_at {
+            Some(time) => Mono(time.load(Ordering::SeqCst)),
+            None => Mono(millis(instant.into().saturating_duration_since(self.start))),
+        }
     }
 
     /// Milliseconds since the host booted, suspended time included; equal in all its processes.
@@ -50,6 +57,25 @@ impl Clock {
     pub fn wall_nanos() -> u64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+    }
+}
+
+/// A clock whose monotonic time passes only on request, for tests of drivers with real sockets.
+#[derive(Debug)]
+pub struct PausedClock(&'static AtomicU64);
+
+impl PausedClock {
+    /// Leaks eight bytes, so that [`Clock`] can be `Copy`.
+    pub fn at_zero() -> PausedClock {
+        PausedClock(Box::leak(Box::default()))
+    }
+
+    pub fn clock(&self) -> Clock {
+        Clock { paused_at: Some(self.0), ..Clock::new() }
+    }
+
+    pub fn advance(&self, by: Duration) {
+        self.0.fetch_add(millis(by), Ordering::SeqCst);
     }
 }
 

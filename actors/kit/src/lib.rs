@@ -22,7 +22,7 @@ mod tls;
 
 pub use atomic_write::{write_atomic, write_atomic_with};
 pub use child::{Branch, ChildStatus};
-pub use clock::{Clock, Stopwatch};
+pub use clock::{Clock, PausedClock, Stopwatch};
 pub use entropy::{Entropy, host_id};
 pub use error_chain::error_chain;
 pub use mailbox::Mailbox;

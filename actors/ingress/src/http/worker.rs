@@ -39,7 +39,8 @@ pub(crate) fn start(
 ) -> Result<(), Error> {
     let tls = shared.certificates.server(&shared.tickets)?;
     task::event_loop(Branch::Network, "ingress-http", move || {
-        let (pool, routes) = (Rc::new(Pool::default()), RouteCache::default());
+        let pool = Rc::new(Pool::new(shared.config.clock));
+        let routes = RouteCache::default();
         // The state of xorshift must not be zero.
         let random = Cell::new(seed | 1);
         run(Rc::new(Worker { shared, pool, tls, phase, routes, random }), inbox)

@@ -3,6 +3,7 @@
 
 use crate::support::{Proxy, TIMEOUT, certify, echo, read_all, scripted, table};
 use crate::tls;
+use jaco_kit::PausedClock;
 use std::net::Ipv4Addr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -144,7 +145,8 @@ async fn window_updates() {
 /// The parser does not count resets of requests that it has already delivered.
 #[tokio::test]
 async fn requests_that_are_reset_while_they_run() {
-    let proxy = Proxy::start(|_| {});
+    // The guard counts within a window of time, so a slow client would get further.
+    let proxy = Proxy::start(|config| config.clock = PausedClock::at_zero().clock());
     let service = scripted("127.0.0.1:0", |mut stream| async move {
         read_all(&mut stream).await;
     })
@@ -181,6 +183,5 @@ async fn requests_that_are_reset_while_they_run() {
     }
     assert_eq!(last, Some(ENHANCE_YOUR_CALM));
     assert_eq!(proxy.handle.counts().floods, 1);
-    // The guard counts within a window of time, so a slow client gets further.
-    assert!(stream >= 2_000, "1,000 resets are let through: {stream}");
+    assert!((2_000..=2_100).contains(&stream), "1,000 resets are let through: {stream}");
 }

@@ -1,6 +1,7 @@
 //! Reuse of upstream connections that the service may be closing at the same time.
 
 use crate::support::{Proxy, TIMEOUT, read_head, scripted, table};
+use jaco_kit::PausedClock;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -49,7 +50,15 @@ impl Client {
     /// Returns true if the expected response arrives.
     async fn send_request(&mut self, method: &str) -> bool {
         let body = if method == "POST" { "Content-Length: 2\r\n\r\nhi" } else { "\r\n" };
-        let request = format!("{method} / HTTP/1.1\r\nHost: a.test\r\n{body}");
+        self.exchange(&format!("{method} / HTTP/1.1\r\nHost: a.test\r\n{body}")).await
+    }
+
+    /// Returns once the proxy is done with the previous request, and has its connection back.
+    async fn wait_until_released(&mut self) {
+        assert!(!self.exchange("GET / HTTP/1.1\r\nHost: unknown.test\r\n\r\n").await);
+    }
+
+    async fn exchange(&mut self, request: &str) -> bool {
         self.0.write_all(request.as_bytes()).await.unwrap();
         let head = read_head(&mut self.0).await.to_lowercase();
         let length = head.split("content-length: ").nth(1).and_then(|rest| rest.lines().next());
@@ -86,39 +95,36 @@ async fn a_post_takes_no_connection_that_may_be_closing() {
 /// Safe requests reuse any connection; others reuse only one that was just released.
 #[tokio::test]
 async fn connection_reuse_depends_on_the_method() {
-    let proxy = Proxy::start(|_| {});
+    let time = PausedClock::at_zero();
+    let proxy = Proxy::start(|config| config.clock = time.clock());
     let (port, opened) = closing(TIMEOUT, "").await;
     proxy.serve(table(&[LOCALHOST], port, |_| {}));
     let mut client = Client::new(&proxy).await;
-    for _ in 0..3 {
-        assert!(client.send_request("GET").await);
-        sleep(Duration::from_millis(200)).await;
-    }
-    assert_eq!(opened.load(Ordering::SeqCst), 1);
-    assert!(client.send_request("POST").await);
-    assert_eq!(opened.load(Ordering::SeqCst), 2);
-    // On a busy machine, many requests come too late for the previous one's connection.
-    for posts in 2..1_000 {
-        assert!(client.send_request("POST").await);
-        if opened.load(Ordering::SeqCst) <= posts {
-            return;
+    // Method, idle milliseconds before each of 50 requests, and the connections opened so far.
+    for (method, idle_ms, wanted) in [("GET", 200, 1), ("POST", 20, 1), ("POST", 21, 51)] {
+        for _ in 0..50 {
+            client.wait_until_released().await;
+            time.advance(Duration::from_millis(idle_ms));
+            assert!(client.send_request(method).await);
         }
+        assert_eq!(opened.load(Ordering::SeqCst), wanted, "{method} after {idle_ms} ms");
     }
-    panic!("no POST reused a connection");
 }
 
 /// The pool honours the `Keep-Alive` timeout.
 #[tokio::test]
 async fn the_upstream_keep_alive_timeout_is_honoured() {
     for (says, wanted) in [("1", 3), ("2", 1)] {
-        let proxy = Proxy::start(|_| {});
+        let time = PausedClock::at_zero();
+        let proxy = Proxy::start(|config| config.clock = time.clock());
         let more = format!("Connection: keep-alive\r\nKeep-Alive: timeout={says}, max=9\r\n");
         let (port, opened) = closing(TIMEOUT, more.leak()).await;
         proxy.serve(table(&[LOCALHOST], port, |_| {}));
         let mut client = Client::new(&proxy).await;
         for _ in 0..3 {
             assert!(client.send_request("GET").await);
-            sleep(Duration::from_millis(600)).await;
+            client.wait_until_released().await;
+            time.advance(Duration::from_millis(600));
         }
         assert_eq!(opened.load(Ordering::SeqCst), wanted, "{says}");
     }

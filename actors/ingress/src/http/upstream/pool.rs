@@ -7,7 +7,8 @@ use crate::http::util::executor::LocalExecutor;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jaco_ingress_core::Table;
-use jaco_kit::task;
+use jaco_kit::{Clock, task};
+use jaco_kit_core::Mono;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -40,13 +41,13 @@ pub(crate) struct PooledConnection<C> {
 
 struct Idle {
     connection: UpstreamConnection,
-    since: Instant,
+    since: Mono,
     max_idle: Duration,
 }
 
 /// Idle HTTP/1 connections and multiplexed HTTP/2 connections, by upstream.
-#[derive(Default)]
 pub(crate) struct Pool {
+    clock: Clock,
     idle: RefCell<BTreeMap<UpstreamKey, Vec<Idle>>>,
     http2: RefCell<BTreeMap<UpstreamKey, Http2>>,
     /// Addresses of the replicas in the current table.
@@ -76,7 +77,7 @@ impl PoolHandle {
     /// Returns a connection whose request and response are both complete.
     pub(crate) fn release(self, connection: UpstreamConnection) {
         let PoolHandle { pool, key, max_idle } = self;
-        pool.put(key, Idle { connection, since: Instant::now(), max_idle });
+        pool.put(key, Idle { connection, since: pool.clock.mono(), max_idle });
     }
 
     /// Returns the worker's scratch buffers.
@@ -86,6 +87,16 @@ impl PoolHandle {
 }
 
 impl Pool {
+    pub(crate) fn new(clock: Clock) -> Pool {
+        Pool {
+            clock,
+            idle: RefCell::default(),
+            http2: RefCell::default(),
+            known: RefCell::default(),
+            scratch: Scratch::default(),
+        }
+    }
+
     /// Returns an idle HTTP/1 connection or opens a new one. `is_safe` is true if the request may
     /// be retried.
     pub(crate) async fn http1(
@@ -95,7 +106,7 @@ impl Pool {
         now: Instant,
         is_safe: bool,
     ) -> io::Result<PooledConnection<UpstreamConnection>> {
-        if let Some(connection) = self.take(key, now, is_safe) {
+        if let Some(connection) = self.take(key, self.clock.mono_at(now), is_safe) {
             return Ok(PooledConnection { connection, is_reused: true });
         }
         let connection = UpstreamConnection::new(connector.connect(key, false).await?);
@@ -103,12 +114,12 @@ impl Pool {
     }
 
     /// Takes the most recently used connection that is still usable for the request.
-    fn take(&self, key: &UpstreamKey, now: Instant, is_safe: bool) -> Option<UpstreamConnection> {
+    fn take(&self, key: &UpstreamKey, now: Mono, is_safe: bool) -> Option<UpstreamConnection> {
         let mut idle = self.idle.borrow_mut();
         let all = idle.get_mut(key)?;
         while let Some(Idle { connection, since, max_idle }) = all.pop() {
             let max_idle = if is_safe { max_idle } else { NON_RETRYABLE_MAX_IDLE };
-            if now.saturating_duration_since(since) > max_idle {
+            if now.since(since) > max_idle {
                 // The rest are even older. This one is dropped and replaced, so that the pool does
                 // not grow beyond the number of concurrent requests.
                 return None;
@@ -161,12 +172,9 @@ impl Pool {
 
     /// Drops closed and expired connections. Called periodically.
     pub(crate) fn sweep(&self) {
-        let now = Instant::now();
+        let now = self.clock.mono();
         self.idle.borrow_mut().retain(|_, all| {
-            all.retain(|idle| {
-                now.saturating_duration_since(idle.since) <= idle.max_idle
-                    && idle.connection.is_idle()
-            });
+            all.retain(|idle| now.since(idle.since) <= idle.max_idle && idle.connection.is_idle());
             !all.is_empty()
         });
         self.http2.borrow_mut().retain(|_, sender| !sender.is_closed());
