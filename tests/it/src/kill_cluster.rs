@@ -1,7 +1,8 @@
 //! Crash test for a cluster: SIGKILLs one, two or all daemons while clients write through all.
 //!
-//! Each round kills daemons under load, restarts them, and verifies every write. An unchanged
-//! deployment runs on all nodes and must not be touched.
+//! Each round kills daemons under load, restarts them, and verifies every write. Two unchanged
+//! deployments run on all nodes. One waits for lost nodes and must not be touched. The other may
+//! fail over, but only from a node that was away for long enough.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,13 +11,14 @@ use anyhow::{Context, Result, ensure};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
+use crate::absence::with_absences;
 use crate::cluster::Cluster;
 use crate::container::Container;
 use crate::kill_node::Bounds;
 use crate::node::Node;
 use crate::pause::pause;
 use crate::random::Random;
-use crate::stack::{Stack, resident};
+use crate::stack::{Stack, probe, resident};
 use crate::writers::with_writers;
 
 /// Number of concurrent writers.
@@ -38,6 +40,12 @@ const EQUAL_LIMIT: Duration = Duration::from_secs(30);
 
 /// The deployment that never changes.
 const STEADY: &str = "steady";
+
+/// The deployment whose replicas fail over.
+const MOVABLE: &str = "movable";
+
+/// Three failed probes and 1.5 s of suspicion take longer, so a shorter absence loses no node.
+const TOLERATED_ABSENCE: Duration = Duration::from_secs(2);
 
 /// Statistics of a successful cluster crash test.
 #[derive(Debug, Clone, Default)]
@@ -106,10 +114,11 @@ fn run(
 ) -> Result<ClusterKillReport> {
     let start = Instant::now();
     let members: Vec<usize> = (0..cluster.nodes().len()).collect();
-    // A daemon that stays down over several kills would cause a failover.
-    let web = resident(json!({ "deploy": { "replicas": members.len() } }));
-    let steady = Stack::new(STEADY, json!({ "services": { "web": web } }))?;
-    cluster.node(0).ok(&["apply", &steady.path()])?;
+    let replicas = json!({ "deploy": { "replicas": members.len() } });
+    for (name, web) in [(STEADY, resident(replicas.clone())), (MOVABLE, probe(replicas))] {
+        let stack = Stack::new(name, json!({ "services": { "web": web } }))?;
+        cluster.node(0).ok(&["apply", &stack.path()])?;
+    }
     let untouched = started(cluster)?;
     let mut random = Random::new(bounds.seed);
     let mut report = ClusterKillReport {
@@ -122,16 +131,21 @@ fn run(
         let kills = (bounds.kills - report.kills).min(at_most(&mut random, KILLS_MAX));
         let seed = bounds.seed.wrapping_mul(1 << 20).wrapping_add(report.rounds.into());
         let sockets = cluster.sockets();
-        let (writes, ()) = with_writers(&sockets, USERS, seed, || {
-            (0..kills).try_for_each(|_| kill(cluster, &mut random, &mut report))?;
-            members.iter().try_for_each(|node| cluster.node_mut(*node).start_if_stopped())?;
-            pause(AFTER);
-            Ok(())
+        let movable = settled(cluster)?;
+        let (writes, absences) = with_absences(&sockets, || {
+            let (writes, ()) = with_writers(&sockets, USERS, seed, || {
+                (0..kills).try_for_each(|_| kill(cluster, &mut random, &mut report))?;
+                members.iter().try_for_each(|node| cluster.node_mut(*node).start_if_stopped())?;
+                pause(AFTER);
+                Ok(())
+            })?;
+            let recovery_start = Instant::now();
+            // Do not wait for `healthy`: a flapping member takes minutes to become ready again.
+            cluster.caught_up(&members)?;
+            report.slowest = report.slowest.max((recovery_start.elapsed() + AFTER).as_secs_f64());
+            Ok(writes)
         })?;
-        let recovery_start = Instant::now();
-        // Do not wait for `healthy`: a flapping member takes minutes to become ready again.
-        cluster.caught_up(&members)?;
-        report.slowest = report.slowest.max((recovery_start.elapsed() + AFTER).as_secs_f64());
+        check_failovers(&movable, &settled(cluster)?, &absences)?;
         wait_until_equal(cluster)?;
         let verifier = pick(&mut random, members.len());
         writes.verify(cluster, verifier)?;
@@ -206,4 +220,32 @@ fn started(cluster: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
     let containers = cluster.start_times(STEADY)?;
     ensure!(containers.len() == cluster.nodes().len(), "steady: {containers:#?}");
     Ok(containers)
+}
+
+/// Returns the containers of the movable deployment, once no failover is under way.
+fn settled(cluster: &Cluster) -> Result<Vec<(usize, Container, Value)>> {
+    cluster.node(0).ok(&["wait", MOVABLE])?;
+    until("the end of all failovers", EQUAL_LIMIT, || {
+        // A container may go between the list and its inspection.
+        let containers = cluster.start_times(MOVABLE).unwrap_or_default();
+        let all_run = containers.iter().all(|(_, container, _)| container.state == "running");
+        Ok((all_run && containers.len() == cluster.nodes().len()).then_some(containers))
+    })
+}
+
+/// Fails if a container has left a node that was never away for long.
+fn check_failovers(
+    before: &[(usize, Container, Value)],
+    after: &[(usize, Container, Value)],
+    absences: &[Duration],
+) -> Result<()> {
+    for (node, container, _) in before.iter().filter(|started| !after.contains(started)) {
+        let absence = absences[*node];
+        ensure!(
+            absence > TOLERATED_ABSENCE,
+            "{} has left node {node}, which was away for only {absence:?}",
+            container.replica
+        );
+    }
+    Ok(())
 }

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod absence;
 mod availability;
 mod cluster;
 mod container;

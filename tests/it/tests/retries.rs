@@ -20,6 +20,10 @@ fn every_write_answers_its_retry_like_the_first_attempt() -> Result<()> {
             ensure!(response.0 < 300, "{write:?}: {response:?}");
             let again = send(c, 1, key, write)?;
             ensure!(again == response, "at once: {write:?}: {again:?} after {response:?}");
+            if is_revision(write) {
+                c.node(1).ok(&["wait", "shop"])?;
+                has_state(c, key, write, "active")?;
+            }
             first.push(response);
         }
         until("the end of the deployment", Duration::from_secs(90), || {
@@ -30,6 +34,9 @@ fn every_write_answers_its_retry_like_the_first_attempt() -> Result<()> {
         for ((key, write), first) in (1..).zip(&writes).zip(&first) {
             let again = send(c, 1, key, write)?;
             ensure!(again == *first, "later: {write:?}: {again:?} after {first:?}");
+            if is_revision(write) {
+                has_state(c, key, write, "deleted")?;
+            }
         }
         ensure!(c.node(1).ok(&["audit", "--identity", "local"])? == audit, "a retry had an effect");
         let other = ("POST", "/v1/deployments/shop/scale", json!({ "services": { "web": 3 } }));
@@ -93,21 +100,34 @@ fn upload(c: &Cluster, value: &str) -> Result<Value> {
     post("/v1/content", &json!({ "chunks": [post("/v1/content/chunks", value)?] }).to_string())
 }
 
-/// Returns the status and the body, without the fields that describe the moment or the node.
-fn send(c: &Cluster, node: usize, key: u128, (method, path, body): &Write) -> Result<(u16, Value)> {
-    let request = Request { method, path, key: Some(key), body: &body.to_string() };
-    let mut response = call(&c.node(node).socket(), request)?;
-    // An image's copies and users change while the cluster works, and nodes learn of it in turn.
-    for image in response.body.as_array_mut().into_iter().flatten() {
-        if let Some(fields) = image.as_object_mut() {
-            fields.retain(|name, _| name != "nodes" && name != "used_by");
-        }
-    }
-    if let Some(fields) = response.body.as_object_mut() {
-        let of_moment = ["state", "status", "overrides", "duration_seconds"];
-        for name in of_moment.into_iter().chain(["peer", "alternatives", "command"]) {
+/// Returns true for an apply or a rollback, whose response also has current values.
+fn is_revision((method, path, _): &Write) -> bool {
+    *method == "POST" && (*path == "/v1/deployments" || path.ends_with("/rollback"))
+}
+
+/// Checks that the response to a retry has the deployment's current state.
+fn has_state(c: &Cluster, key: u128, write: &Write, state: &str) -> Result<()> {
+    let (_, body) = send_whole(c, 1, key, write)?;
+    ensure!(body["state"] == state && body["status"] == state, "not {state}: {body:#}");
+    Ok(())
+}
+
+/// Returns the status and the body, without the fields that the manual calls current.
+fn send(c: &Cluster, node: usize, key: u128, write: &Write) -> Result<(u16, Value)> {
+    let (status, mut body) = send_whole(c, node, key, write)?;
+    if is_revision(write)
+        && let Some(fields) = body.as_object_mut()
+    {
+        for name in ["state", "status", "overrides", "duration_seconds"] {
             fields.remove(name);
         }
     }
+    Ok((status, body))
+}
+
+fn send_whole(c: &Cluster, node: usize, key: u128, write: &Write) -> Result<(u16, Value)> {
+    let (method, path, body) = write;
+    let request = Request { method, path, key: Some(key), body: &body.to_string() };
+    let response = call(&c.node(node).socket(), request)?;
     Ok((response.status, response.body))
 }

@@ -164,17 +164,14 @@ fn restart_daemon(c: &mut Cluster, followers: &[Follower; 2]) -> Result<()> {
 
 /// While node-3 is cut off, one of its logs is rotated away.
 fn lose_host(c: &Cluster, followers: &[Follower; 2]) -> Result<()> {
-    let [local, remote] = followers;
-    // A slow election may have turned it from node-3 to node-2.
-    let has_turned = remote.warnings()?.matches("logs resumed at").count() > 1;
+    let [local, _] = followers;
+    let on_the_lost_host = follow_through(c, [2, 1])?;
     c.lab().isolate("node-3")?;
     local.wait_for_warning(&["logs of shop-loud-0.g1 on node-3 interrupted at"])?;
     c.node(2).post(8081, "/log?n=500")?;
     let stats = c.node(0).jaco(&["stats", "shop"])?.exits(1)?;
     ensure!(stats.stdout.contains("shop-mute-0") && stats.stderr.contains("2 replicas on node-3"));
-    if !has_turned {
-        remote.wait_for_warning(&["has sent nothing"])?;
-    }
+    on_the_lost_host.wait_for_warning(&["has sent nothing"])?;
     c.lab().heal()?;
     for follower in followers {
         follower.wait_for_warning(&["lines of shop-loud-0.g1 on node-3 may be missing between"])?;
@@ -183,6 +180,19 @@ fn lose_host(c: &Cluster, followers: &[Follower; 2]) -> Result<()> {
     }
     local.wait_for_warning(&["logs of shop-web-0.g3 on node-3 resumed at"])?;
     c.healthy(&[0, 1, 2]).map(drop)
+}
+
+/// Starts a follower with these servers, and waits until the first one has sent a line.
+fn follow_through(c: &Cluster, servers: [usize; 2]) -> Result<Follower> {
+    let token = c.node(0).issue_token("late-reader", &["--scope", "read"])?;
+    c.caught_up(&[0, 1, 2])?;
+    let args = ["logs", "-f", "--tail", "1", WEB, "--request-timeout", "10s"];
+    let mut command = c.node(1).command_with_token(&token, &args);
+    let servers = servers.map(|node| c.node(node).host().address().to_string());
+    command.env("JACO_SERVER", servers.join(","));
+    let follower = Follower::start(command)?;
+    until("a line", TIMEOUT, || Ok(follower.lines()?.pop()))?;
+    Ok(follower)
 }
 
 fn wait_for_run(followers: &[Follower], run: usize) -> Result<()> {
