@@ -41,6 +41,8 @@ const SECOND: Release = Release {
     last: (179, "13268ad945de92ad09ee320f0ae5436fe02b6403ff2635b3d988706676465a77"),
 };
 
+const THIRD: Release = Release { commit: "c8c58d2f", level: 6, last: (0, "HASH") };
+
 impl Release {
     fn path(&self, file: &str) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -69,7 +71,8 @@ impl Release {
 
 /// Returns each member of each release.
 fn members() -> impl Iterator<Item = (&'static Release, TempDir)> {
-    [&FIRST, &SECOND].into_iter().flat_map(|it| it.data_directories().map(|home| (it, home)))
+    let releases = [&FIRST, &SECOND, &THIRD].into_iter();
+    releases.flat_map(|release| release.data_directories().map(|home| (release, home)))
 }
 
 fn open(home: &TempDir) -> Loaded {
@@ -193,7 +196,7 @@ impl jaco_content::Cluster for Alone {
 
 #[tokio::test]
 async fn every_member_opens_its_content_store() {
-    for home in SECOND.data_directories() {
+    for home in [&SECOND, &THIRD].into_iter().flat_map(Release::data_directories) {
         let alone = Alone(watch::Sender::new(Arc::new(replay(open(&home)))));
         let store = jaco_content::Store::new(alone, home.path(), home.path());
         let mut all = Vec::new();

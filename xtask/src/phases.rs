@@ -42,7 +42,7 @@ impl Phases {
     pub(crate) fn test(self, nextest: &mut Command) -> Result<ExitStatus> {
         println!("==> test");
         if io::stderr().is_terminal() {
-            nextest.args(["--color", "always"]);
+            nextest.env("CARGO_TERM_COLOR", "always");
         }
         let mut child = nextest.stderr(Stdio::piped()).spawn().context("cannot start nextest")?;
         let output = BufReader::new(child.stderr.take().context("no output of nextest")?);

@@ -7,11 +7,11 @@ use std::thread;
 use anyhow::{Context, Result, anyhow};
 use argh::FromArgs;
 use jaco_lab::{
-    Artifact, Release, build_binary, build_jaco_and_tests, ensure_test_tools, ensure_tools,
-    probe_binary,
+    Artifact, build_binary, build_jaco_and_tests, ensure_test_tools, ensure_tools, probe_binary,
 };
 
 use crate::phases::Phases;
+use crate::releases::Releases;
 use crate::workspace::{cargo, exit_code};
 
 /// Install missing tools, then build and run all tests of the workspace.
@@ -27,7 +27,7 @@ pub(crate) struct Test {
     /// run the tests with a real S3 server instead; installs SeaweedFS with micromamba
     #[argh(switch)]
     s3: bool,
-    /// run only the compatibility tests with earlier releases
+    /// run only the compatibility tests, and build every earlier release for them
     #[argh(switch)]
     releases: bool,
     /// check the OpenAPI document and a lab node against it instead; installs tools from PyPI
@@ -108,13 +108,13 @@ impl Test {
             Self { s3: true, .. } => &S3,
             _ => &["--workspace"],
         };
-        let mut runner = runner(has_nextest, tests, &self.filters)?;
+        let releases = Releases::choose(self.releases || std::env::var_os("CI").is_some())?;
+        let mut runner = runner(has_nextest, tests, &self.filters, &releases.skipped_tests())?;
         runner.envs(env).env("JACO_TEST_PROBE", probe).env("JACO_TEST_BIN", jaco);
         // Docker starts thousands of short Go processes, which need not collect their garbage.
         runner.env("GOGC", "800");
         if self.filters.is_empty() && !self.s3 || self.releases {
-            println!("==> prepare the earlier releases");
-            Release::ALL.into_iter().try_for_each(|release| release.binary().map(drop))?;
+            releases.prepare()?;
             phases.end("earlier releases");
         }
         if has_nextest {
@@ -131,7 +131,7 @@ fn points() -> Result<ExitCode> {
     let given = std::env::var_os("JACO_TEST_BIN");
     let jaco =
         given.map_or_else(|| build_jaco_and_tests(&[]), |it| Ok(std::path::absolute(it)?))?;
-    let mut runner = runner(false, &POINTS, &["--nocapture".to_owned()])?;
+    let mut runner = runner(false, &POINTS, &["--nocapture".to_owned()], &[])?;
     runner.env("JACO_TEST_PROBE", probe_binary()?).env("JACO_TEST_BIN", jaco);
     Ok(exit_code(runner.status().context("cannot start the test runner")?))
 }
@@ -158,16 +158,20 @@ fn has_nextest() -> Result<bool> {
 }
 
 /// Prefers nextest, which runs each test in its own process.
-fn runner(has_nextest: bool, tests: &[&str], filters: &[String]) -> Result<Command> {
-    if has_nextest {
-        let mut command = cargo(["nextest", "run"])?;
-        command.args(tests).args(filters);
-        return Ok(command);
+fn runner(
+    has_nextest: bool,
+    tests: &[&str],
+    filters: &[String],
+    skipped: &[&str],
+) -> Result<Command> {
+    let mut command =
+        if has_nextest { cargo(["nextest", "run"])? } else { cargo(["test", "--no-fail-fast"])? };
+    // Both take the arguments of libtest after the separator.
+    command.args(tests).arg("--");
+    for word in skipped {
+        command.args(["--skip", word]);
     }
-    let mut command = cargo(["test", "--no-fail-fast"])?;
-    command.args(tests);
-    // libtest takes several filters only after the separator.
-    command.arg("--").args(filters);
+    command.args(filters);
     Ok(command)
 }
 
@@ -178,10 +182,11 @@ mod tests {
     #[test]
     fn filters_reach_both_runners() {
         for has_nextest in [true, false] {
-            let command = runner(has_nextest, &ENGINES, &["one".into(), "two".into()]).unwrap();
-            let args: Vec<_> = command.get_args().collect();
-            assert!(args.ends_with(&["one".as_ref(), "two".as_ref()]), "{args:?}");
-            assert!(args.windows(2).any(|pair| pair == ["--test", "engines"]), "{args:?}");
+            let filters = ["one".into(), "two".into()];
+            let command = runner(has_nextest, &ENGINES, &filters, &["old"]).unwrap();
+            let args: Vec<_> = command.get_args().filter_map(|arg| arg.to_str()).collect();
+            let expected = ["--test", "engines", "--", "--skip", "old", "one", "two"];
+            assert!(args.ends_with(&expected), "{args:?}");
         }
     }
 }

@@ -94,6 +94,7 @@ mod tests {
         for (home, public) in [
             ("a6b64f8/node-1", "A3YIR8Sw5FJRmmuYxgxxY0lPWCLAN7ZhG5o/RbxRChU="),
             ("1049ead8/node-1", "ICxlKp2VgZU8isf6tguAD2IkKM9AE5sRzhWrCkpk/2A="),
+            ("c8c58d2f/node-1", "kl73poxRdB9qALgaxMWckV6XlzfsGgDY2HV3Ky6pRW4="),
         ] {
             assert_eq!(KeyPair::read(&releases.join(home)).unwrap().public.to_string(), public);
         }

@@ -318,11 +318,8 @@ fn a_purge_spares_the_current_context(c: &Cluster, user: &User) -> Result<()> {
 }
 
 #[test]
-fn an_old_cluster_is_used_over_ssh_as_soon_as_one_node_is_upgraded() -> Result<()> {
-    let Some(old) = Release::SECOND.binary()? else {
-        println!("skipped: this clone's history does not reach back to the release");
-        return Ok(());
-    };
+fn a_cluster_of_release_0_5_is_used_over_ssh_as_soon_as_one_node_is_upgraded() -> Result<()> {
+    let old = Release::SECOND.binary()?;
     with_cluster_of(&old, "access-old", 3, 2, |c| {
         let user = User::new(c)?;
         c.node(0).host().serve_ssh(&old)?;

@@ -1,4 +1,4 @@
-//! `jaco cluster upgrade` takes three hosts of 0.5.0 to this version, under load.
+//! `jaco cluster upgrade` takes three hosts of an earlier release to this version, under load.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -20,6 +20,7 @@ const UPGRADE: &str = "--server ssh://root@node-1 cluster upgrade";
 struct Trial<'a> {
     site: Site<'a>,
     publisher: Publisher,
+    release: Release,
 }
 
 impl Trial<'_> {
@@ -87,7 +88,7 @@ fn a_crashing_daemon_is_taken_back_and_the_others_are_untouched(t: &Trial<'_>) -
     ensure!(error["code"] == "upgrade_failed" && error["details"]["gate"] == "start", "{error:#}");
     println!("the failed installation and the way back took {times:?} ms");
     for (server, host) in t.site.servers.iter().enumerate() {
-        ensure!(t.jaco_on(server, "version --full")?["server_version"] == "v0.5.0");
+        ensure!(t.jaco_on(server, "version --full")?["server_version"] == t.release.version);
         if report["nodes"][0]["host"] != host.name() {
             is_unchanged(host, &before[server])?;
         }
@@ -109,7 +110,7 @@ fn a_signed_release_reaches_all_nodes_and_the_leader_last(t: &Trial<'_>) -> Resu
         states(&report)? == ["upgraded"; 3] && report["nodes"][2]["host"] == leader,
         "{report:#}"
     );
-    ensure!(report["from"] == "v0.5.0" && report["to"] == VERSION, "{report:#}");
+    ensure!(report["from"] == t.release.version && report["to"] == VERSION, "{report:#}");
     ensure!(report["way_back"].to_string().contains("can go back"), "{report:#}");
 
     // One node goes back with the old version's own `install`, and the next run repeats only it.
@@ -169,23 +170,41 @@ fn under_load(t: &Trial<'_>, line: &str) -> Result<(jaco_it::Run, Vec<u64>)> {
 }
 
 #[test]
-fn three_nodes_are_upgraded_under_load_or_not_at_all() -> Result<()> {
-    let Some(release) = Release::SECOND.binary()? else {
-        println!("skipped: this clone's history does not reach back to 0.5.0");
-        return Ok(());
-    };
-    let lab = Lab::up(LabOptions::new("rolling-up", 4))?;
-    let t = Trial { site: Site::of(&lab)?, publisher: Publisher::new()? };
+fn three_nodes_of_release_0_6_are_upgraded_under_load_or_not_at_all() -> Result<()> {
+    with_three_nodes_of(Release::THIRD, "rolling-up", |t| {
+        upgrades_touch_no_container(t)?;
+        a_majority_is_given_up_only_on_request_and_is_not_needed(t)
+    })
+}
+
+/// That release has no `cluster upgrade`, and its unit lacks capabilities.
+#[test]
+fn three_nodes_of_release_0_5_are_upgraded_under_load_or_not_at_all() -> Result<()> {
+    with_three_nodes_of(Release::SECOND, "rolling-old", upgrades_touch_no_container)
+}
+
+fn upgrades_touch_no_container(t: &Trial<'_>) -> Result<()> {
+    let containers = t.containers()?;
+    ensure!(containers.len() == 4, "{containers:?}");
+    a_crashing_daemon_is_taken_back_and_the_others_are_untouched(t)?;
+    a_signed_release_reaches_all_nodes_and_the_leader_last(t)?;
+    ensure!(t.containers()? == containers, "a container was restarted or replaced");
+    Ok(())
+}
+
+fn with_three_nodes_of(
+    release: Release,
+    name: &str,
+    test: impl FnOnce(&Trial<'_>) -> Result<()>,
+) -> Result<()> {
+    let binary = release.binary()?;
+    let lab = Lab::up(LabOptions::new(name, 4))?;
+    let t = Trial { site: Site::of(&lab)?, publisher: Publisher::new()?, release };
     let run = || {
         let old = t.publisher.dir().join("old");
-        std::fs::copy(release, &old)?;
+        std::fs::copy(binary, &old)?;
         install_the_release(&t, &old)?;
-        let containers = t.containers()?;
-        ensure!(containers.len() == 4, "{containers:?}");
-        a_crashing_daemon_is_taken_back_and_the_others_are_untouched(&t)?;
-        a_signed_release_reaches_all_nodes_and_the_leader_last(&t)?;
-        ensure!(t.containers()? == containers, "a container was restarted or replaced");
-        a_majority_is_given_up_only_on_request_and_is_not_needed(&t)
+        test(&t)
     };
     run().with_context(|| t.site.logs())?;
     lab.down()

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::image_builds::{build, everywhere};
-use jaco_it::{Cluster, Run, Stack, jaco_binary, probe, with_cluster_of};
+use jaco_it::{Cluster, Run, Stack, jaco_binary, probe, with_cluster, with_cluster_of};
 use jaco_lab::{Laptop, Release, until};
 use serde_json::{Value, json};
 use std::fs::{self, File, Permissions};
@@ -24,27 +24,46 @@ tar c config.json manifest.json | docker load"#;
 
 #[test]
 fn a_project_travels_from_a_laptop() -> Result<()> {
-    let new = jaco_binary()?;
-    // A shallow clone has no older release.
-    let old = Release::SECOND.binary()?.unwrap_or(new.clone());
-    with_cluster_of(&old, "laptop", 3, 2, |c| {
-        c.node(0).host().serve_ssh(&new)?;
-        let laptop = Laptop::new(c.node(LAPTOP).host(), &[c.node(0).host()])?;
+    with_cluster("laptop", 3, 2, |c| {
+        let laptop = connect_laptop(c)?;
         let shop = checkout(0, 0o644)?;
-        an_older_daemon_takes_uploads(c, &shop)?;
-        let containers = c.start_times("shop")?;
-        for node in 0..2 {
-            let daemon = c.node_mut(node).daemon();
-            daemon.stop()?;
-            daemon.set_binary(&new);
-            daemon.start_again()?;
-        }
-        c.healthy(&[0, 1])?;
+        c.node(0).ok(&["apply", &shop.path()])?;
         another_checkout_changes_nothing(&laptop)?;
-        ensure!(c.start_times("shop")? == containers, "a container was replaced");
         only_new_chunks_are_sent(c, &laptop)?;
         images_come_from_the_laptop(c, &laptop)
     })
+}
+
+#[test]
+fn a_daemon_of_release_0_5_takes_uploads_that_outlast_its_upgrade() -> Result<()> {
+    uploads_outlast_an_upgrade(Release::SECOND, "laptop-5")
+}
+
+#[test]
+fn a_daemon_of_release_0_6_takes_uploads_that_outlast_its_upgrade() -> Result<()> {
+    uploads_outlast_an_upgrade(Release::THIRD, "laptop-6")
+}
+
+fn uploads_outlast_an_upgrade(release: Release, name: &str) -> Result<()> {
+    with_cluster_of(&release.binary()?, name, 3, 1, |c| {
+        let laptop = connect_laptop(c)?;
+        let shop = checkout(0, 0o644)?;
+        an_older_daemon_takes_uploads(c, &shop)?;
+        let containers = c.start_times("shop")?;
+        let daemon = c.node_mut(0).daemon();
+        daemon.stop()?;
+        daemon.set_binary(&jaco_binary()?);
+        daemon.start_again()?;
+        c.healthy(&[0])?;
+        another_checkout_changes_nothing(&laptop)?;
+        ensure!(c.start_times("shop")? == containers, "a container was replaced");
+        Ok(())
+    })
+}
+
+fn connect_laptop(c: &Cluster) -> Result<Laptop> {
+    c.node(0).host().serve_ssh(&jaco_binary()?)?;
+    Laptop::new(c.node(LAPTOP).host(), &[c.node(0).host()])
 }
 
 /// Returns a project with uploads and with data in place, as one user has checked it out.

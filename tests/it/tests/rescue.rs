@@ -1,12 +1,13 @@
 //! Rescues by the manual: a lost majority that returns, two rescuers, and the learner of two nodes.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jaco_it::{
     Cluster, Runbook, Stack, jaco_binary, resident, shop, with_cluster, with_cluster_of,
 };
-use jaco_lab::Release;
+use jaco_lab::{Release, until};
 use serde_json::{Value, json};
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -144,12 +145,28 @@ fn a_removed_node_returns(c: &mut Cluster, manual: &Runbook) -> Result<()> {
 }
 
 #[test]
-fn the_learner_of_a_cluster_at_level_5_is_rescued_with_its_daemon_stopped() -> Result<()> {
-    let Some(old) = Release::SECOND.binary()? else {
-        println!("skipped: this clone's history does not reach back to the second release");
-        return Ok(());
-    };
-    with_cluster_of(&old, "home", 2, 2, |c| {
+fn the_learner_of_a_cluster_of_release_0_5_is_rescued_with_its_daemon_stopped() -> Result<()> {
+    rescue_the_learner(Release::SECOND)
+}
+
+#[test]
+fn the_learner_of_a_cluster_of_release_0_6_is_rescued_with_its_daemon_stopped() -> Result<()> {
+    rescue_the_learner(Release::THIRD)
+}
+
+/// The learner names the loss of the only voter, and the way out.
+fn the_learner_misses_its_leader(c: &Cluster, learner: usize) -> Result<()> {
+    until("the learner to miss its leader", Duration::from_secs(60), || {
+        Ok(c.node(learner).view()?["leader"].as_str().is_none_or(str::is_empty).then_some(()))
+    })?;
+    let error = c.node(learner).fails(1, &["network", "create", "refused"])?;
+    ensure!(error["code"] == "quorum_lost", "{error:#}");
+    ensure!(error["details"]["hint"].to_string().contains("jaco cluster recover"), "{error:#}");
+    Ok(())
+}
+
+fn rescue_the_learner(release: Release) -> Result<()> {
+    with_cluster_of(&release.binary()?, "home", 2, 2, |c| {
         let manual = Runbook::new()?;
         apply_shop(c, 2)?;
         let containers = c.start_times("shop")?;
@@ -162,14 +179,16 @@ fn the_learner_of_a_cluster_at_level_5_is_rescued_with_its_daemon_stopped() -> R
         let voter = c.healthy(&[0, 1])?;
         let backup = "jaco backup --images none --output old && jaco restore --check --input old";
         manual.shell(c, voter, backup)?.exits(0)?;
-        [0, 1].into_iter().try_for_each(|node| c.node_mut(node).daemon().kill())?;
         let learner = 1 - voter;
+        c.node_mut(voter).daemon().kill()?;
+        the_learner_misses_its_leader(c, learner)?;
+        c.node_mut(learner).daemon().kill()?;
         manual.run(c, "recovery.md#Lost majority", &[learner, learner])?;
         c.node_mut(learner).daemon().start_again()?;
         c.node(learner).ok(&["network", "create", "alone"])?;
         c.node_mut(voter).daemon().spawn()?;
         reach_epoch(c, &[0, 1], 2)?;
-        ensure!(c.node(voter).view()?["features"]["level"] == Release::SECOND.level);
+        ensure!(c.node(voter).view()?["features"]["level"] == release.level);
         ensure!(c.start_times("shop")? == containers, "containers were replaced");
         Ok(())
     })

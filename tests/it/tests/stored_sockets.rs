@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use jaco_it::{Node, Run, Stack, jaco_binary, probe, with_cluster_of};
+use jaco_it::{Node, Run, Stack, jaco_binary, probe, with_cluster_of, with_node};
 use jaco_lab::{Daemon, FdStore, Release, until};
 use serde_json::{Value, json};
 
@@ -23,31 +23,55 @@ const ANSWER: &[u8] = b"\x80\0\x01\0\x01";
 
 const PORTS: [&str; 3] = ["9000:9000/tcp", "9000:9000/udp", "80:9000/udp"];
 
+/// The number of sockets that this version stores for IPv4.
+const STORED: usize = 7;
+
 #[test]
 fn clients_wait_while_no_daemon_runs() -> Result<()> {
-    // The release creates the cluster, so that it can read the data at the end.
-    let (old, new) = (Release::SECOND.binary()?, jaco_binary()?);
-    with_cluster_of(old.as_ref().unwrap_or(&new), "stored", 1, 1, |c| {
-        let node = c.node_mut(0);
-        let store = FdStore::open(&node.host().run_dir().join("notify.sock"))?;
-        let stack = Stack::new("shop", shop(&PORTS))?;
-        node.ok(&["apply", &stack.path()])?;
-        node.daemon().set_store(&store);
-        start(node, &store, &new, 7)?;
+    with_node("stored", |node| {
+        let (stack, store) = serve_with_a_store(node)?;
         for stop in [Daemon::stop, Daemon::kill] {
             stop(node.daemon())?;
             let clients = send_all(node, "60")?;
             node.daemon().start_again()?;
             clients.into_iter().try_for_each(Client::receive)?;
         }
-        if let Some(old) = &old {
-            start(node, &store, old, 2).context("the way back")?;
-            start(node, &store, &new, 7)?;
-        }
         what_went_away_meanwhile_is_released(node, &store)?;
         a_removed_port_is_released(node, &stack, &store)?;
         a_node_without_a_cluster_releases_all(node, &store)
     })
+}
+
+/// That release keeps only the sockets of routes.
+#[test]
+fn release_0_5_starts_with_the_stored_sockets() -> Result<()> {
+    go_back_and_forth(Release::SECOND, 2)
+}
+
+#[test]
+fn release_0_6_starts_with_the_stored_sockets() -> Result<()> {
+    go_back_and_forth(Release::THIRD, STORED)
+}
+
+fn go_back_and_forth(release: Release, stored_by_release: usize) -> Result<()> {
+    // The release creates the cluster, so that it can read the data later.
+    let old = release.binary()?;
+    with_cluster_of(&old, &format!("stored-{}", release.level), 1, 1, |c| {
+        let node = c.node_mut(0);
+        let (_stack, store) = serve_with_a_store(node)?;
+        start(node, &store, &old, stored_by_release).context("the way back")?;
+        start(node, &store, &jaco_binary()?, STORED)
+    })
+}
+
+/// Applies the shop, and restarts the daemon as this version, with a store for its sockets.
+fn serve_with_a_store(node: &mut Node) -> Result<(Stack, FdStore)> {
+    let store = FdStore::open(&node.host().run_dir().join("notify.sock"))?;
+    let stack = Stack::new("shop", shop(&PORTS))?;
+    node.ok(&["apply", &stack.path()])?;
+    node.daemon().set_store(&store);
+    start(node, &store, &jaco_binary()?, STORED)?;
+    Ok((stack, store))
 }
 
 /// Replaces the daemon, and waits until it serves and the store has `stored` sockets for IPv4.

@@ -14,41 +14,65 @@ use crate::run::run;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Release {
     pub commit: &'static str,
+    pub version: &'static str,
     /// The highest feature level that it supports.
     pub level: u32,
+    /// The word in the name of each test that needs its binary.
+    pub test_word: &'static str,
 }
 
 impl Release {
-    /// Version 0.1.0.
-    pub const FIRST: Self = Self { commit: "a6b64f8", level: 1 };
-    /// Version 0.5.0.
-    pub const SECOND: Self = Self { commit: "1049ead8", level: 5 };
-    pub const ALL: [Self; 2] = [Self::FIRST, Self::SECOND];
+    pub const FIRST: Self =
+        Self { commit: "a6b64f8", version: "v0.1.0", level: 1, test_word: "release_0_1" };
+    pub const SECOND: Self =
+        Self { commit: "1049ead8", version: "v0.5.0", level: 5, test_word: "release_0_5" };
+    pub const THIRD: Self =
+        Self { commit: "c8c58d2f", version: "v0.6.0", level: 6, test_word: "release_0_6" };
+    pub const LATEST: Self = Self::THIRD;
+    pub const ALL: [Self; 3] = [Self::FIRST, Self::SECOND, Self::THIRD];
+
+    /// Returns true if the binary needs no build.
+    pub fn is_at_hand(self) -> Result<bool> {
+        Ok(self.directory()?.join("jaco").try_exists()? || self.packed()?.try_exists()?)
+    }
+
+    /// Returns false in a shallow clone, or without git's files.
+    pub fn can_be_built(self) -> Result<bool> {
+        is_in_history(Path::new(WORKSPACE), self.commit)
+    }
 
     /// Returns the release's binary, which the first call unpacks from an archive or builds from
-    /// the git history. Returns `None` in a shallow clone.
-    pub fn binary(self) -> Result<Option<PathBuf>> {
-        let workspace = Path::new(WORKSPACE).canonicalize()?;
-        let home = workspace.join("target/releases").join(self.commit);
-        let binary = home.join("jaco");
+    /// the git history.
+    pub fn binary(self) -> Result<PathBuf> {
+        let directory = self.directory()?;
+        let binary = directory.join("jaco");
         if binary.try_exists()? {
-            return Ok(Some(binary));
+            return Ok(binary);
         }
-        fs::create_dir_all(&home)?;
-        let new = home.join(format!("jaco.{}", std::process::id()));
-        let packed = workspace.join("../shared/releases").join(self.commit).join("jaco.xz");
+        fs::create_dir_all(&directory)?;
+        let new = directory.join(format!("jaco.{}", std::process::id()));
+        let packed = self.packed()?;
         if packed.try_exists()? {
             let mut unpack = Command::new("xz");
             unpack.args(["--decompress", "--stdout"]).arg(&packed).stdout(File::create(&new)?);
             ensure!(unpack.status().context("cannot start xz")?.success(), "xz cannot unpack it");
             fs::set_permissions(&new, fs::Permissions::from_mode(0o755))?;
-        } else if is_in_history(&workspace, self.commit)? {
-            build(&workspace, self.commit, &home.join("source"), &new)?;
         } else {
-            return Ok(None);
+            let commit = self.commit;
+            ensure!(self.can_be_built()?, "this clone lacks {commit}; run `git fetch --unshallow`");
+            build(&Path::new(WORKSPACE).canonicalize()?, commit, &directory.join("source"), &new)?;
         }
         fs::rename(&new, &binary)?;
-        Ok(Some(binary))
+        Ok(binary)
+    }
+
+    fn directory(self) -> Result<PathBuf> {
+        Ok(Path::new(WORKSPACE).canonicalize()?.join("target/releases").join(self.commit))
+    }
+
+    fn packed(self) -> Result<PathBuf> {
+        let releases = Path::new(WORKSPACE).canonicalize()?.join("../shared/releases");
+        Ok(releases.join(self.commit).join("jaco.xz"))
     }
 }
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use jaco_lab::Release;
 
 use super::guest::{self, Root};
@@ -88,7 +88,7 @@ fn populate_root(root: &Path, system: &System, old: Release) -> Result<()> {
     output(Command::new("chroot").arg(root).args(["depmod", &system.version]))?;
     let legacy = ["update-alternatives", "--set", "iptables", "/usr/sbin/iptables-legacy"];
     output(Command::new("chroot").arg(root).args(legacy))?;
-    let old = old.binary()?.with_context(|| format!("the history lacks {}", old.commit))?;
+    let old = old.binary()?;
     let new = match std::env::var_os("JACO_TEST_BIN") {
         Some(built) => built.into(),
         None => jaco_lab::build_jaco_and_tests(&[])?,

@@ -1,6 +1,9 @@
 //! Upgrades a cluster of each release node by node under load, downgrades it, and upgrades it
 //! permanently.
 
+mod jobs_and_backups;
+mod kept;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,6 +16,8 @@ use jaco_it::{
 };
 use jaco_lab::{Release, until};
 use serde_json::{Value, json};
+
+use crate::jobs_and_backups::Ledger;
 
 const ALL: [usize; 3] = [0, 1, 2];
 /// Members compare state hashes at every log index that is a multiple of this.
@@ -31,26 +36,40 @@ const READS: [&[&str]; 8] = [
     &["get", "networks"],
 ];
 
+/// The same for the commands of feature level 6.
+const READS_OF_LEVEL_6: [&[&str]; 8] = [
+    &["events"],
+    &["get", "jobs"],
+    &["cron", "ls"],
+    &["token", "list"],
+    &["whoami"],
+    &["volume", "ls"],
+    &["volume", "target", "ls"],
+    &["volume", "backups", "ledger/db"],
+];
+
 #[test]
-fn the_first_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
+fn release_0_1_is_upgraded_under_load_and_taken_back() -> Result<()> {
     upgrade(Release::FIRST)
 }
 
 #[test]
-fn the_second_release_is_upgraded_under_load_and_taken_back() -> Result<()> {
+fn release_0_5_is_upgraded_under_load_and_taken_back() -> Result<()> {
     upgrade(Release::SECOND)
 }
 
-#[expect(clippy::print_stdout, reason = "the test says why it is skipped")]
+#[test]
+fn release_0_6_is_upgraded_under_load_and_taken_back() -> Result<()> {
+    upgrade(Release::THIRD)
+}
+
 fn upgrade(release: Release) -> Result<()> {
-    let Some(old) = release.binary()? else {
-        println!("skipped: this clone's history does not reach back to {}", release.commit);
-        return Ok(());
-    };
+    let old = release.binary()?;
     let new = jaco_binary()?;
     with_cluster_of(&old, "upgrade", 3, 3, |c| {
         let trial = Trial::begin(c, release, [old.clone(), new.clone()])?;
-        let fields = json_fields(c, &old)?;
+        let ledger = if release.level >= 6 { Some(Ledger::begin(c)?) } else { None };
+        let fields = json_fields(c, release, &old)?;
 
         replace(c, 2, &new)?;
         trial.nothing_changes(c)?;
@@ -65,13 +84,22 @@ fn upgrade(release: Release) -> Result<()> {
         );
         trial.nothing_changes(c)?;
 
+        if let Some(ledger) = &ledger {
+            ledger.use_before_the_raise(c, &new).context("before the raise")?;
+        }
+
         ALL.iter().try_for_each(|node| replace(c, *node, &old))?;
         trial.nothing_changes(c)?;
+        if let Some(ledger) = &ledger {
+            ledger.use_after_the_way_back(c, &old).context("after the way back")?;
+        }
 
         ALL.iter().try_for_each(|node| restart(c, *node, &new))?;
         c.healthy(&ALL)?;
-        let early = run(c, 1, &new, &ISSUE_TOKEN).err().context("a token below its level")?;
-        ensure!(format!("{early:#}").contains("cluster feature raise"), "{early:#}");
+        if ledger.is_none() {
+            let early = run(c, 1, &new, &ISSUE_TOKEN).err().context("a token below its level")?;
+            ensure!(format!("{early:#}").contains("cluster feature raise"), "{early:#}");
+        }
         // Raising the feature level fails until every member has reported the new version.
         until("a higher level", TIMEOUT, || {
             Ok(c.node(0).api().post("/v1/cluster/features", &Value::Null).ok())
@@ -79,9 +107,12 @@ fn upgrade(release: Release) -> Result<()> {
         c.healthy(&ALL)?;
         trial.nothing_changes(c)?;
         node_identity::check(&ALL.map(|node| c.node(node)))?;
-        a_first_token_works(c, &new)?;
-        let now = json_fields(c, &new)?;
+        let now = json_fields(c, release, &new)?;
         ensure!(fields.is_subset(&now), "gone: {:#?}", fields.difference(&now));
+        match &ledger {
+            Some(ledger) => ledger.use_after_the_raise(c, &new).context("after the raise")?,
+            None => a_first_token_works(c, &new)?,
+        }
         no_way_back(c, &old, &new)?;
         trial.nothing_changes(c)?;
         trial.a_new_revision_repeats_no_init_container(c)?;
@@ -226,10 +257,11 @@ fn run(c: &Cluster, node: usize, client: &Path, args: &[&str]) -> Result<Value> 
     Run::of(&mut command)?.exits(0)?.json()
 }
 
-/// Returns the path of every field in the output of [`READS`].
-fn json_fields(c: &Cluster, client: &Path) -> Result<BTreeSet<String>> {
+/// Returns the path of every field in the output of the reads that `release` has.
+fn json_fields(c: &Cluster, release: Release, client: &Path) -> Result<BTreeSet<String>> {
+    let later = if release.level >= 6 { READS_OF_LEVEL_6.as_slice() } else { &[] };
     let mut open = Vec::new();
-    for args in READS {
+    for args in READS.iter().chain(later) {
         open.push((args.join(" "), run(c, 0, client, args)?));
     }
     let mut paths = BTreeSet::new();
