@@ -22,10 +22,12 @@ mod kernel;
 mod lab;
 mod lines;
 mod phases;
+mod releases;
 mod scripts;
 mod setup;
 mod sim;
 mod soak;
+mod sweep;
 mod test;
 mod tidy;
 mod workspace;
@@ -57,6 +59,7 @@ enum Task {
     Setup(setup::Setup),
     Sim(sim::Sim),
     Soak(soak::Soak),
+    Sweep(sweep::Sweep),
     Test(test::Test),
     Tidy(tidy::Tidy),
 }
@@ -80,6 +83,7 @@ fn main() -> ExitCode {
         Task::Setup(task) => task.run(),
         Task::Sim(task) => task.run(),
         Task::Soak(task) => task.run(),
+        Task::Sweep(task) => task.run(),
         Task::Test(task) => task.run(),
         Task::Tidy(task) => task.run(),
     })

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use jaco_raft_core::{Input, MemberStatus};
 use jaco_raft_core::eraftpb::{Message, MessageType};
+use jaco_raft_core::{Input, MemberStatus};
 
 use crate::support::Cluster;
 

@@ -1,0 +1,42 @@
+# Runs all checks of each change. See CONTRIBUTING.md.
+name: checks
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: checks-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  checks:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # The labs make namespaces and control groups, and keep their engines outside the overlay.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --cgroupns=host --init
+      volumes: [/var/lib/jaco-lab]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The earlier releases are built from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/bin/cargo-nextest
+            target/releases/*/jaco
+          key: tools-${{ hashFiles('tests/lab/src/release.rs', '.config/nextest.toml') }}
+      - run: command -v cargo-nextest || cargo install --locked cargo-nextest
+      - run: bash .ci/run

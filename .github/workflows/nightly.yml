@@ -1,0 +1,49 @@
+# Tries new seeds of the simulator and of the property tests, and fuzzes. See CONTRIBUTING.md.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  sweep:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      # Each night goes on with the corpus of the last.
+      - uses: actions/cache@v4
+        with:
+          path: target/fuzz/runs/*/corpus
+          key: corpus-${{ github.run_id }}
+          restore-keys: corpus-
+      - run: cargo xtask sweep
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failing-inputs
+          path: |
+            target/fuzz/runs
+            !target/fuzz/runs/*/corpus
+
+  properties:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Run the tests of the pure crates with a new seed
+        env:
+          PROPTEST_RNG_SEED: ${{ github.run_id }}
+        run: >
+          cargo test --no-fail-fast --package 'jaco-*-core' --package jaco-state
+          --package jaco-scheduler --package jaco-wire
