@@ -41,7 +41,11 @@ const SECOND: Release = Release {
     last: (179, "13268ad945de92ad09ee320f0ae5436fe02b6403ff2635b3d988706676465a77"),
 };
 
-const THIRD: Release = Release { commit: "c8c58d2f", level: 6, last: (0, "HASH") };
+const THIRD: Release = Release {
+    commit: "c8c58d2f",
+    level: 6,
+    last: (258, "bbe3aebc7963886ea774cbefe9f6eab7be6873f051b5f32a20c92dcc724658b1"),
+};
 
 impl Release {
     fn path(&self, file: &str) -> PathBuf {
