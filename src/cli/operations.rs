@@ -10,6 +10,9 @@ use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
+/// The kind of an operation that switches to a retired copy.
+const PROMOTION: &str = "promotion";
+
 /// The pause between two polls grows, because an operation takes from a second to hours.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -23,8 +26,9 @@ pub(crate) fn follow(globals: &Globals, client: &Client, operation: &mut Operati
     let outcome = client.until_interrupted(poll(globals, client, operation));
     outcome.unwrap_or_else(|| {
         let OperationView { kind, group, .. } = operation;
+        let verb = if kind == PROMOTION { "restore" } else { kind.as_str() };
         eprint_line(&format!(
-            "The {kind} continues; end it with: jaco volume {kind} {group} --cancel"
+            "The {kind} continues; end it with: jaco volume {verb} {group} --cancel"
         ));
         Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
     })
@@ -67,6 +71,7 @@ fn update(operation: &mut OperationView, mut current: OperationView) {
 pub(crate) fn headline(operation: &OperationView) -> String {
     let OperationView { group, node, target, backup, .. } = operation;
     match backup {
+        _ if operation.kind == PROMOTION => format!("Promoting a copy of {group} on {node}"),
         Some(backup) => format!("Restoring {group} on {node} from {} in {target}", name(backup)),
         None => format!("Backing up {group} from {node} to {target}"),
     }

@@ -206,6 +206,7 @@ fn group(state: &State, group: &DataGroup) -> OverviewGroup {
         operation: operation.map(|it| match it.work {
             DataWork::Backup(_) => "backup".to_owned(),
             DataWork::Restore(_) => "restore".to_owned(),
+            DataWork::Promote(_) => "promotion".to_owned(),
         }),
         phase: operation.map(|it| it.phase.as_str().to_owned()),
     }

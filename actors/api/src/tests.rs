@@ -8,6 +8,7 @@ mod jobs;
 mod matrix;
 mod monitoring;
 mod overview;
+mod promotions;
 mod reach;
 mod resources;
 mod restores;

@@ -6,12 +6,16 @@
 //! | `groups` | the data group that a request names, and the right to its data |
 //! | `source` | the repository and the backup that a request selects |
 //! | `restore` | the plan and the start of a restore |
+//! | `promote` | the plan and the start of a promotion |
+//! | `switch` | the consequences of both, for their plans |
 //! | `operations` | backups and restores in progress |
 
 pub(crate) mod groups;
 pub(crate) mod operations;
+mod promote;
 pub(crate) mod restore;
 pub(crate) mod source;
+mod switch;
 pub(crate) mod targets;
 
 use crate::context::{Api, Handle};

@@ -60,6 +60,7 @@ fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
         host: host_of(state, &copy.key.node),
         driver: if copy.is_folder() { PATH_DRIVER } else { "local" }.to_owned(),
         lost: !state.nodes.contains_key(&copy.key.node),
+        unsaved: state.unsaved_files_of(copy).map(|unsaved| unsaved.as_str().to_owned()),
         last_backup: record.and_then(|it| Some(it.last_backup.as_ref()?.time.to_string())),
         ..VolumeView::default()
     };

@@ -69,6 +69,8 @@ mod tests {
                 data_as_of: WallMs(0),
                 changed_at: WallMs(0),
                 is_marked: true,
+                unsaved: None,
+                is_expired: false,
             };
             state.volume_copies.insert(key, copy.into());
         }

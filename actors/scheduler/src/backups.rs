@@ -122,7 +122,7 @@ fn limit_of(state: &State, operation: &DataOperation) -> Option<(WallMs, Fault)>
             (Millis(0), Some((after(operation.changed_at, STOP_LIMIT), fault)))
         }
         // Its duration depends on the size, and a user who waits for it can cancel it.
-        (DataWork::Restore(_), _) => (NODE_GRACE, None),
+        (DataWork::Restore(_) | DataWork::Promote(_), _) => (NODE_GRACE, None),
         (DataWork::Backup(_), phase) => {
             let group = state.group(&operation.group)?;
             let limit = group.backup.as_ref()?.timeout;

@@ -1,4 +1,4 @@
-//! Restores of volumes: holds their slots stopped, and switches once nothing uses the old data.
+//! Restores and promotions: holds their slots stopped, and switches once nothing uses the old data.
 //!
 //! As with `jaco stop`, a service stops after those that depend on it, a job at work is stopped too,
 //! and a one-shot that has done its work stays. An instance whose node cannot report is not

@@ -4,6 +4,7 @@
 
 mod world;
 
+use jaco_fixtures::data::group_key;
 use jaco_model::command::{Command, DataStep, Step};
 use jaco_model::entity::{DataPhase, Desired, NodeStatus, Role};
 use jaco_model::spec::DeploymentSpec;
@@ -35,6 +36,9 @@ enum Action {
     Data(&'static str),
     Restore(usize),
     FirstRestore(usize),
+    Overwrite(usize),
+    /// The position of a set among the retired ones.
+    Promote(usize),
     Fail,
     Stop(bool),
     Down(usize, bool),
@@ -51,6 +55,8 @@ fn any_action() -> impl Strategy<Value = Action> {
         8 => Just(Action::Data("work")),
         5 => (0..3_usize).prop_map(Action::Restore),
         1 => (0..3_usize).prop_map(Action::FirstRestore),
+        1 => (0..3_usize).prop_map(Action::Overwrite),
+        5 => (0..3_usize).prop_map(Action::Promote),
         1 => Just(Action::Fail),
         1 => any::<bool>().prop_map(Action::Stop),
         3 => (0..3_usize, any::<bool>()).prop_map(|(node, down)| Action::Down(node, down)),
@@ -82,6 +88,14 @@ fn perform(world: &mut World, action: &Action) {
         Action::FirstRestore(node) if is_member(node) => {
             run(world, &format!("apply db {} data", HOSTS[node]))
         }
+        Action::Overwrite(node) if is_member(node) => {
+            run(world, &format!("restore db {} data data=overwrite", HOSTS[node]))
+        }
+        Action::Promote(position) => {
+            if let Some(arguments) = retired_set(&world.state, position) {
+                run(world, &format!("promote db {arguments}"));
+            }
+        }
         Action::Fail if is_open => run(world, "fail db"),
         Action::Stop(true) => {
             drop(world.send(Command::Stop { deployment: shop(), services: [].into() }))
@@ -97,6 +111,13 @@ fn perform(world: &mut World, action: &Action) {
         _ => {}
     }
     assert_eq!(world.state.check().err().filter(|it| !BYPASSED.contains(&it.number)), None);
+}
+
+/// Returns the number and the host of a set of retired copies on a member.
+fn retired_set(state: &State, position: usize) -> Option<String> {
+    let sets = state.retired_sets(&state.group(&group_key("shop", "db", 0))?);
+    let set = sets.get(position).or(sets.first())?;
+    Some(format!("{} {}", set.number(), state.nodes.get(set.node)?.name))
 }
 
 fn checked_pass(world: &mut World) {
@@ -162,12 +183,19 @@ proptest! {
     #[test]
     fn no_history_runs_a_service_on_replaced_data(
         first in 0..REVISIONS.len(),
+        restored_on in prop::option::of(0..3_usize),
         history in prop::collection::vec(any_action(), 1..60),
     ) {
         let mut world = World::new(3);
         perform(&mut world, &Action::Data("target"));
         world.apply(revision(first)).unwrap();
         world.converge();
+        if let Some(node) = restored_on {
+            perform(&mut world, &Action::Restore(node));
+            while data::work(&mut world, false) {
+                world.converge();
+            }
+        }
         history.iter().for_each(|it| perform(&mut world, it));
         (0..3).for_each(|node| perform(&mut world, &Action::Down(node, false)));
         world.converge();

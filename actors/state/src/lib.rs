@@ -44,6 +44,7 @@ pub use query::{
 };
 pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
 pub use query::{DataGroup, FREE_COPY_DETAIL, PartSource, RestoreHold, linked_services};
+pub use query::{ForeignPath, PathOwner, RetiredSet};
 pub use query::{LostData, OUTPUT_DETAIL, Preference, missing_volume_fault, stopped_fault};
 pub use query::{ReachItem, beyond_reach};
 pub use record::{AuditLine, Counter, RequestRecord};

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jaco_agent_protocol::{Answer, Outcome, Reply, Request, StoreRequest, Task, VERB};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use jaco_runtime::{AgentContainer, AgentEnd, AgentPlan};
 use jaco_targets::Store;
 use socket::Socket;
@@ -68,8 +68,16 @@ impl Agent {
         let (failure, may_write) = match task {
             Task::BackUp(_) => (ErrorCode::BackupFailed, false),
             Task::List(_) | Task::Export { .. } => (ErrorCode::RestoreFailed, false),
-            Task::Restore(_) | Task::Change(_) => (ErrorCode::RestoreFailed, true),
+            Task::FindWrites { .. } => (ErrorCode::RestoreFailed, false),
+            Task::Restore(_) | Task::Overwrite(_) | Task::Change(_) => {
+                (ErrorCode::RestoreFailed, true)
+            }
             Task::Serve { .. } => (ErrorCode::TargetUnavailable, true),
+        };
+        let has_trusted_attributes = match task {
+            Task::BackUp(_) => volumes.state().feature_level() >= level::TRUSTED_ATTRIBUTES,
+            Task::Restore(_) | Task::Overwrite(_) => true,
+            _ => false,
         };
         let (engine, socket) = (volumes.engine().await?, volumes.sockets.listen()?);
         mounts.socket(socket.path(), SOCKET);
@@ -79,6 +87,7 @@ impl Agent {
             arguments: vec![VERB.to_owned(), SOCKET.to_owned()],
             mounts: mounts.into_list(),
             may_write,
+            has_trusted_attributes,
         };
         let mut container = engine.start_agent(plan).await.map_err(engine_fault)?;
         let greeted = tokio::select! {

@@ -5,6 +5,7 @@ mod parts;
 mod session;
 
 pub(crate) use hooks::pay_owed_hooks;
+pub(crate) use parts::subpath_of;
 
 use crate::agent::{Agent, Mounts, unexpected};
 use crate::volumes::{Volumes, id_shift};

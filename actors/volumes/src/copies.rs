@@ -3,17 +3,23 @@
 //! A volume has its role in a marker. A host directory has it in its name.
 
 mod folder;
+mod neighbours;
 
 pub(crate) use folder::{Folder, look_up};
+pub(crate) use neighbours::{Replaced, check_alone};
 
 use crate::agent::{Agent, Mounts};
 use crate::volumes::{Volumes, engine_fault};
-use jaco_agent_protocol::{CopyAction, Task};
+use jaco_agent_protocol::{CopyAction, Outcome, Task};
 use jaco_model::command::DataReport;
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout};
 use std::collections::BTreeSet;
+
+/// The time after a retirement in which a write counts as one from before it. The clock of the host
+/// may be ahead of the cluster's.
+const CLOCK_ALLOWANCE: Millis = Millis::secs(10);
 
 /// Acts on the new roles of this node's copies of a volume or directory, and reports them.
 pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
@@ -46,7 +52,7 @@ pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
 }
 
 /// Returns true if this node has a copy that is not the primary.
-async fn exists(engine: &Engine, copy: &VolumeCopy) -> Result<bool, Fault> {
+pub(crate) async fn exists(engine: &Engine, copy: &VolumeCopy) -> Result<bool, Fault> {
     if !copy.is_folder() {
         return has_volume(engine, &copy.location()).await;
     }
@@ -86,13 +92,10 @@ async fn rename(
     let folder = Folder::find(engine, name).await?;
     // Only the node that the data has moved to was checked before the switch.
     if primary.is_none()
-        && let Some(point) = folder.mount_point().await
+        && let Some(retired) = unmarked.first()
+        && let Some(obstacle) = obstacle_to_rename(volumes, engine, &folder, retired).await?
     {
-        tracing::warn!(
-            path = name,
-            point,
-            "a replaced directory keeps its name because of a mount"
-        );
+        tracing::warn!(path = name, obstacle, "a replaced directory keeps its name");
         return Ok(());
     }
     let mut present = BTreeSet::new();
@@ -113,11 +116,35 @@ async fn rename(
     }
 }
 
+/// Returns a mount point or another owner's directory in the directory that a copy stands for.
+async fn obstacle_to_rename(
+    volumes: &Volumes,
+    engine: &Engine,
+    folder: &Folder,
+    copy: &VolumeCopy,
+) -> Result<Option<String>, Fault> {
+    if let Some(point) = folder.mount_point().await {
+        return Ok(Some(point));
+    }
+    let CopyKey { name, node, .. } = &copy.key;
+    let replaced = Replaced::find(engine, &volumes.state(), &copy.group, node, name).await?;
+    Ok(replaced.and_then(|mut replaced| replaced.foreign.pop()).map(|(other, _)| other.path))
+}
+
 /// Removes a copy, and reports that it is gone.
 pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault> {
     let (engine, note) = (volumes.engine().await?, key.numbered());
     let copy = volumes.state().volume_copies.get(key).cloned();
     let Some(copy) = copy.filter(|it| it.role == Role::Removing) else { return Ok(()) };
+    // The note keeps a removal that was cut from being taken for a write.
+    if copy.is_expired && !volumes.own_copies.has(&note).await? {
+        if was_written(volumes, &engine, &copy).await? {
+            return volumes.report(DataReport::Kept { copy: key.clone() }).await;
+        }
+        if copy.is_folder() {
+            note_as_own(volumes, key).await?;
+        }
+    }
     let is_own = !needs_note(&copy) || volumes.own_copies.has(&note).await?;
     if is_own && copy.is_folder() {
         let (folder, mut mounts) = (Folder::find(&engine, &key.name).await?, Mounts::default());
@@ -130,6 +157,24 @@ pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault
     }
     volumes.own_copies.remove(&note).await?;
     volumes.report(DataReport::Marked { copy: key.clone(), role: Role::Removing }).await
+}
+
+/// Returns true if a file of a copy has changed since its retirement: by a container that JACO does
+/// not manage, or by the service itself while its node was cut off.
+async fn was_written(volumes: &Volumes, engine: &Engine, copy: &VolumeCopy) -> Result<bool, Fault> {
+    if !exists(engine, copy).await? {
+        return Ok(false);
+    }
+    let source = if copy.is_folder() {
+        AgentSource::Path(Folder::find(engine, &copy.key.name).await?.numbered(copy.key.number))
+    } else {
+        AgentSource::Volume(copy.location())
+    };
+    let mut mounts = Mounts::default();
+    let directory = mounts.readable(source);
+    let since = WallMs(copy.data_as_of.0.saturating_add(CLOCK_ALLOWANCE.0));
+    let agent = Agent::start(volumes, mounts, Task::FindWrites { directory, since }).await?;
+    Ok(matches!(agent.run(None, &()).await?, Outcome::Written))
 }
 
 /// Writes down that this node creates a copy, which it may therefore remove.

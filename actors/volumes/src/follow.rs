@@ -2,7 +2,7 @@
 
 use crate::plan::{Work, is_performed, next_work};
 use crate::volumes::Volumes;
-use crate::{backup, copies, recover, restore};
+use crate::{backup, copies, promote, recover, restore};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jaco_model::command::DataReport;
@@ -64,8 +64,11 @@ impl Volumes {
 
     async fn operate(self, operation: Arc<DataOperation>) -> Result<DataReport, Fault> {
         let (id, mut closing) = (operation.id, self.is_closing.subscribe());
-        let is_wanted =
-            |it: &Arc<DataOperation>| it.phase == DataPhase::Waiting || is_performed(it.phase);
+        let is_wanted = |current: &Arc<DataOperation>| {
+            current.phase == DataPhase::Waiting
+                || is_performed(current.phase)
+                || current.is_overwriting()
+        };
         let stop = async {
             tokio::select! {
                 () = self.until(|state| !state.data_operations.get(&id).is_some_and(is_wanted)) => {
@@ -79,7 +82,11 @@ impl Volumes {
         match &operation.work {
             DataWork::Backup(_) => backup::run(&self, &operation, stop).await,
             DataWork::Restore(work) => tokio::select! {
-                result = restore::fill(&self, &operation, work) => result,
+                result = restore::run(&self, &operation, work) => result,
+                fault = stop => Err(fault),
+            },
+            DataWork::Promote(_) => tokio::select! {
+                result = promote::confirm(&self, &operation) => result,
                 fault = stop => Err(fault),
             },
         }
@@ -107,6 +114,7 @@ impl Volumes {
         let (code, kind) = match operation.work {
             DataWork::Backup(_) => (ErrorCode::BackupFailed, "backup"),
             DataWork::Restore(_) => (ErrorCode::RestoreFailed, "restore"),
+            DataWork::Promote(_) => (ErrorCode::RestoreFailed, "promotion"),
         };
         Fault::new(code, format!("the daemon on {} {cause} during the {kind}", self.host()))
     }

@@ -21,6 +21,7 @@ mod notes;
 mod plan;
 #[cfg(test)]
 mod plan_tests;
+mod promote;
 mod reading;
 mod recover;
 mod report;

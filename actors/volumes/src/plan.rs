@@ -16,7 +16,7 @@ const OPERATIONS_MAX: usize = 2;
 pub(crate) enum Work {
     /// Cleans up after the previous daemon. Operations wait for it.
     Recover,
-    /// Performs a backup, or fills the copies of a restore.
+    /// Performs a backup, prepares the switch of a restore or promotion, or overwrites after it.
     Operate(u64, GroupKey),
     /// Fails an operation that has begun and that nothing performs.
     Abandon(u64),
@@ -51,7 +51,9 @@ pub(crate) fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) ->
         }
         if is_performed(operation.phase) {
             next.insert(Work::Abandon(operation.id));
-        } else if busy.len() < OPERATIONS_MAX && may_begin(state, operation) {
+        } else if is_urgent(state, operation)
+            || busy.len() < OPERATIONS_MAX && may_begin(state, operation)
+        {
             busy.push(&operation.group);
             next.insert(Work::Operate(operation.id, operation.group.clone()));
         }
@@ -63,6 +65,18 @@ pub(crate) fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) ->
 pub(crate) fn is_performed(phase: DataPhase) -> bool {
     use DataPhase::{Capturing, Filling, Uploading, Verifying};
     matches!(phase, Capturing | Uploading | Verifying | Filling)
+}
+
+/// Returns true for work that waits for no other: a promotion moves no data, and the services of an
+/// overwrite are down.
+fn is_urgent(state: &State, operation: &DataOperation) -> bool {
+    if matches!(operation.work, DataWork::Promote(_)) {
+        return operation.phase == DataPhase::Waiting;
+    }
+    // Its report ends the restore, so the marks and renames of the same names come first.
+    let copies = operation.replaced_names().into_iter().flat_map(|name| state.copies_named(name));
+    let mut own = copies.filter(|copy| copy.key.node == operation.node);
+    operation.is_overwriting() && own.all(|copy| copy.is_marked || copy.role == Role::Removing)
 }
 
 fn may_begin(state: &State, operation: &DataOperation) -> bool {

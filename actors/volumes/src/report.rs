@@ -41,8 +41,14 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         // Nothing on this node reads it before the next operation.
         DataReport::Opened { .. } => true,
         DataReport::Filled { operation, .. } => has_reached(operation, DataPhase::Stopping),
-        DataReport::BackedUp { operation, .. } | DataReport::Failed { operation, .. } => {
-            has_reached(operation, DataPhase::Switched)
+        DataReport::BackedUp { operation, .. }
+        | DataReport::Failed { operation, .. }
+        | DataReport::Overwritten { operation } => {
+            let operation = state.data_operations.get(operation);
+            operation.is_none_or(|op| op.phase >= DataPhase::Switched && !op.is_overwriting())
+        }
+        DataReport::Kept { copy } => {
+            state.volume_copies.get(copy).is_none_or(|copy| !copy.is_expired)
         }
         DataReport::Marked { copy, role } => state.volume_copies.get(copy).is_none_or(|it| {
             it.is_marked || it.role != *role && (it.role, *role) != (Role::Retired, Role::Removing)

@@ -1,6 +1,9 @@
-//! Creates the copies of a restore and fills them. Nothing that is in use is written.
+//! Creates the copies of a restore and fills them. Nothing that is in use is written before the
+//! switch, and after it only by `overwrite`.
 //!
 //! After a failure the state has the copies removed. `copies.rs` does that, and acts on the switch.
+
+mod overwrite;
 
 use crate::agent::{Agent, Mounts};
 use crate::copies::{self, Folder};
@@ -15,14 +18,37 @@ use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::{FREE_COPY_DETAIL, State};
 use std::path::PathBuf;
 
-/// Returns the report of copies that are whole and synced.
-pub(crate) async fn fill(
+/// Performs this node's step before the switch, or that after it, and returns its report.
+pub(crate) async fn run(
     volumes: &Volumes,
     operation: &DataOperation,
     work: &RestoreWork,
 ) -> Result<DataReport, Fault> {
     let id = operation.id;
+    if operation.is_overwriting() {
+        overwrite::write(volumes, operation, work).await?;
+        return Ok(DataReport::Overwritten { operation: id });
+    }
     volumes.report(DataReport::Phase { operation: id, phase: DataPhase::Filling }).await?;
+    copies::check_alone(&volumes.engine().await?, &volumes.state(), operation).await?;
+    let mut anonymous = Vec::new();
+    if !work.copies.is_empty() {
+        anonymous = fill(volumes, operation, work).await?;
+    }
+    if !work.overwritten.is_empty() {
+        overwrite::try_out(volumes, operation, work).await?;
+    }
+    // Hours may have passed.
+    copies::check_alone(&volumes.engine().await?, &volumes.state(), operation).await?;
+    Ok(DataReport::Filled { operation: id, anonymous })
+}
+
+/// Makes the copies whole and synced, and returns the anonymous volumes that they replace.
+async fn fill(
+    volumes: &Volumes,
+    operation: &DataOperation,
+    work: &RestoreWork,
+) -> Result<Vec<(Part, String)>, Fault> {
     let (store, repository) =
         volumes.open_repository(&operation.target, &work.repository, false).await?;
     let (engine, state) = (volumes.engine().await?, volumes.state());
@@ -44,7 +70,7 @@ pub(crate) async fn fill(
         (work.backup.contents.id_shift, id_shift(&engine, &state, &operation.group).await?);
     let task = RestoreTask { repository, backup: work.backup.id.clone(), marks, places, id_shifts };
     Agent::start(volumes, mounts, Task::Restore(task)).await?.run(Some(&*store), &()).await?;
-    Ok(DataReport::Filled { operation: id, anonymous: replaced(&engine, &copies).await? })
+    replaced_anonymous(&engine, &copies).await
 }
 
 /// Fails if a volume has the name of a new copy, and tells the next restore which number is free.
@@ -102,7 +128,10 @@ async fn prepare_folder(
 }
 
 /// Returns the anonymous volumes on this node that the copies replace.
-async fn replaced(engine: &Engine, copies: &[&VolumeCopy]) -> Result<Vec<(Part, String)>, Fault> {
+pub(crate) async fn replaced_anonymous(
+    engine: &Engine,
+    copies: &[&VolumeCopy],
+) -> Result<Vec<(Part, String)>, Fault> {
     let mut found = Vec::new();
     for VolumeCopy { key, part, .. } in copies {
         if part.kind == PartKind::Anonymous && copies::has_volume(engine, &key.name).await? {

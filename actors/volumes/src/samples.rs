@@ -32,7 +32,14 @@ pub(crate) fn operation(id: u64, service: &str, phase: DataPhase) -> DataOperati
 
 pub(crate) fn restore(id: u64, service: &str, phase: DataPhase) -> DataOperation {
     let (repository, copies) = (group(service).to_string(), Vec::new());
-    let work = RestoreWork { repository, backup: backup(1), copies, is_first: false };
+    let work = RestoreWork {
+        repository,
+        backup: backup(1),
+        copies,
+        is_first: false,
+        skips_jobs: false,
+        overwritten: Vec::new(),
+    };
     DataOperation { work: DataWork::Restore(work), ..operation(id, service, phase) }
 }
 
@@ -47,5 +54,7 @@ pub(crate) fn copy(name: &str, number: u32, role: Role) -> VolumeCopy {
         data_as_of: WallMs(0),
         changed_at: WallMs(0),
         is_marked: false,
+        unsaved: None,
+        is_expired: false,
     }
 }

@@ -46,6 +46,8 @@ pub struct Volumes {
     pub(crate) owed_hooks: Notes,
     /// The copies that this node has made and that were never the primary.
     pub(crate) own_copies: Notes,
+    /// The restores whose parts this node has overwritten.
+    pub(crate) overwrites: Notes,
     /// True once the daemon stops. Each operation holds a receiver.
     pub(crate) is_closing: watch::Sender<bool>,
 }
@@ -68,6 +70,7 @@ impl Volumes {
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             owed_hooks: Notes(directory.join("owed-hooks")),
             own_copies: Notes(directory.join("own-copies")),
+            overwrites: Notes(directory.join("overwrites")),
             directory: directory.into(),
             is_closing: watch::Sender::new(false),
         }

@@ -4,7 +4,7 @@ use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::endpoint::is_down;
 use crate::replica::in_progress;
-use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupRecord, Slot};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, GroupKey, GroupRecord, Slot};
 use jaco_model::view::ProblemKind;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::DataGroup;
@@ -124,19 +124,27 @@ pub(crate) fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
             "the restore of {key} from {target} has failed, so its services do not start: {}",
             fault.message
         );
-        let fix = format!(
-            "{}; `{again} --target {target}` then tries again, and `{again} --cancel` starts the \
-             services without the data",
-            remedy(fault)
-        );
+        let next = if restore.overwritten().is_empty() {
+            format!(
+                "` then tries again, and `{again} --cancel` starts the services without the data"
+            )
+        } else {
+            " --overwrite` then tries again; until then the files may be incomplete".to_owned()
+        };
+        let fix = format!("{}; `{again} --target {target}{next}", remedy(fault));
         return Err(BrokenLink::new(ProblemKind::RestoreFailed.as_str(), detail, fix));
     }
     let (doing, cancel) = match restore.phase {
+        _ if restore.is_overwriting() => (format!("{host} overwrites its files"), None),
         DataPhase::Switched => (format!("{host} puts the new copies in place"), None),
         DataPhase::Stopping => ("its services stop for the switch".to_owned(), Some(again)),
         _ => (format!("new copies are filled on {host}"), Some(again)),
     };
-    let detail = format!("{key} is being restored from {target}: {doing}");
+    let source = match &restore.work {
+        DataWork::Promote(promotion) => format!("its copy {}", promotion.number),
+        _ => target.clone(),
+    };
+    let detail = format!("{key} is being restored from {source}: {doing}");
     let cancel = cancel.map(|it| format!("; `{it} --cancel` ends the restore")).unwrap_or_default();
     if cx.state.nodes.get(&restore.node).is_none_or(|it| is_down(it)) {
         let fix = format!("bring {host} back{cancel}");

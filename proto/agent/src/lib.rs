@@ -11,7 +11,9 @@ mod task;
 
 pub use frame::{Lengths, PAYLOAD_MAX, encode};
 pub use message::{Answer, Entry, Outcome, Reply, Request, Source, StoreRequest};
-pub use task::{BackUpTask, CopyAction, Place, Repository, RestoreTask, Task};
+pub use task::{
+    BackUpTask, CopyAction, OverwriteTask, OverwrittenPlace, Place, Repository, RestoreTask, Task,
+};
 
 /// The argument of `jacod` that runs the agent. The path of the socket follows.
 pub const VERB: &str = "volume-agent";

@@ -92,4 +92,6 @@ pub enum Outcome {
     BackedUp(Backup, Maintenance),
     /// Oldest first. Empty if the repository does not exist.
     Listed(Vec<Backup>),
+    /// A file has changed.
+    Written,
 }

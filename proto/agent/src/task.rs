@@ -14,6 +14,12 @@ pub enum Task {
     /// Lists the backups of a repository.
     List(Repository),
     Restore(RestoreTask),
+    Overwrite(OverwriteTask),
+    /// Returns [`crate::Outcome::Written`] if a file below the directory has changed after that time.
+    FindWrites {
+        directory: PathBuf,
+        since: WallMs,
+    },
     /// Outputs a backup as a tar, or only its dump.
     Export {
         repository: Repository,
@@ -84,6 +90,36 @@ pub struct RestoreTask {
     pub places: Vec<(Part, PathBuf)>,
     /// The containers' root at the backup, and on this node.
     pub id_shifts: (IdShift, IdShift),
+}
+
+/// Empties directories that are in use, fills them from a backup, and syncs their file systems.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OverwriteTask {
+    pub repository: Repository,
+    /// The snapshot's id.
+    pub backup: String,
+    pub places: Vec<OverwrittenPlace>,
+    /// The files that stay, as in [`jaco_model::spec::BackupSpec::exclude`].
+    pub exclude: Vec<String>,
+    /// The containers' root at the backup, and on this node.
+    pub id_shifts: (IdShift, IdShift),
+    /// Only read all of the backup and check the room, and change no file.
+    pub is_trial: bool,
+}
+
+/// A directory that a part of a backup overwrites.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OverwrittenPlace {
+    pub saved: Part,
+    /// It is created if it is absent.
+    pub directory: PathBuf,
+    /// The path in the group's containers of its directory `subpath`.
+    pub target: String,
+    pub subpath: PathBuf,
+    /// The relative paths of other owners' data, which stays.
+    pub foreign: Vec<PathBuf>,
+    /// The marker of a volume. It says `filling` until the files are whole, and then this.
+    pub marker: Option<(PathBuf, Marker)>,
 }
 
 /// A durable change to a copy or its marker.

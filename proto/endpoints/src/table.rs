@@ -281,7 +281,14 @@ endpoints! {
     /// Starts replacing the data of a group by a backup. The replaced copy stays.
     RestoreVolumes { path: name, body: RestoreRequest } -> Json<OperationView>
         = post("/v1/deployments/{name}/restores", Operate).slow().accepted(), on Deployment(name);
-    /// Ends a restore that has not switched, and lets the services start with the data they have.
+    /// Previews a promotion.
+    PlanPromotion { path: name, body: PromoteRequest } -> Json<PromotionPlanView>
+        = post("/v1/deployments/{name}/promotions/plan", Documents), on Deployment(name);
+    /// Starts replacing the data of a group by a retired copy. The replaced copy stays.
+    Promote { path: name, body: PromoteRequest } -> Json<OperationView>
+        = post("/v1/deployments/{name}/promotions", Operate).accepted(), on Deployment(name);
+    /// Ends a restore or promotion that has not switched, and lets the services start with the data
+    /// they have.
     CancelRestore { path: name, body: GroupRequest } -> Json<OperationView>
         = post("/v1/deployments/{name}/restores/cancel", Operate), on Deployment(name);
     /// Shows a backup or restore of a data group that is in progress, or has recently ended.

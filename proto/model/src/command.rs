@@ -16,7 +16,7 @@ mod resource;
 mod run;
 
 pub use acme::{AcmeChange, AcmeStep};
-pub use data::{DataChange, DataReport, DataStep, Maintenance, NewRestore};
+pub use data::{DataChange, DataReport, DataStep, Maintenance, NewPromotion, NewRestore};
 pub use description::{Description, Proposer};
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};
@@ -338,9 +338,7 @@ impl Command {
             Command::ChangeResource { change } => {
                 user("change_resource").needing(Some(change.feature()))
             }
-            Command::ChangeData { .. } => {
-                user("change_data").since(level::VOLUME_BACKUPS, "a backup of volumes")
-            }
+            Command::ChangeData { change } => user("change_data").needing(Some(change.feature())),
             Command::Resume => user("resume").since(level::RECOVERY, "resuming a cluster"),
             Command::RecordBackup { node, .. } => {
                 user("record_backup").or_node(node).since(level::RECOVERY, "recording a backup")

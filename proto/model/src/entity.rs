@@ -36,9 +36,11 @@ pub use certificate::{
 };
 pub use data::{
     Backup, BackupTarget, Contents, CopyKey, Failures, GroupKey, GroupRecord, Marker, Part,
-    PartKind, Role, VolumeCopy, numbered_copy,
+    PartKind, Role, Unsaved, VolumeCopy, numbered_copy,
 };
-pub use data_operation::{DataOperation, DataPhase, DataWork, RestoreWork};
+pub use data_operation::{
+    DataOperation, DataPhase, DataWork, OverwrittenPart, PromoteWork, RestoreOptions, RestoreWork,
+};
 pub use event::{ClusterEvent, EventId, EventType};
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use incident::{Incident, IncidentPhase};

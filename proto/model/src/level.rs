@@ -168,6 +168,18 @@ pub const MOVED_PORTS: u32 = 6;
 /// Enables [`crate::spec::ForwardAuth`].
 pub const FORWARD_AUTH: u32 = 6;
 
+/// A retired copy can be promoted, and the copies that one restore fills share their number.
+pub const PROMOTIONS: u32 = 7;
+
+/// A restore can skip jobs, and overwrite the data in place.
+pub const RESTORE_OPTIONS: u32 = 7;
+
+/// Enables [`crate::entity::VolumeCopy::unsaved`] and [`crate::entity::VolumeCopy::is_expired`].
+pub const UNSAVED_DATA: u32 = 7;
+
+/// Backups of volumes have `trusted.*` attributes, which the agent of 0.6.0 could not restore.
+pub const TRUSTED_ATTRIBUTES: u32 = 7;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 4] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];

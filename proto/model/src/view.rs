@@ -61,7 +61,8 @@ pub use status::{
 pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
 pub use volume_backup::{
     AcknowledgedView, AddTargetRequest, AddedTargetView, ExportView, GroupRequest, OperationView,
-    RestorePlanView, RestoreRequest, TargetLogin, TargetView, VolumeBackupView, VolumeBackupsView,
+    PromoteRequest, PromotionPlanView, RestartPlanView, RestorePlanView, RestoreRequest,
+    TargetLogin, TargetView, VolumeBackupView, VolumeBackupsView,
 };
 pub use why::{WhyQuestion, WhyStep, WhyView};
 

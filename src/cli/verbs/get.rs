@@ -139,7 +139,9 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
         .optional("DATA_AS_OF", |it| it.data_as_of.as_ref())
         .optional("LAST_BACKUP", |it| it.last_backup.as_ref())
         .optional("NOTE", |it| {
-            it.lost.then_some("node removed").or(it.adopted.then_some("adopted"))
+            let note = it.lost.then_some("node removed").or(it.adopted.then_some("adopted"));
+            let unsaved = it.unsaved.as_ref().map(|files| format!("kept for {files} files"));
+            note.map(str::to_owned).or(unsaved)
         })
         .spare(&["DRIVER", "DATA_AS_OF", "DEPLOYMENT"]);
     show(globals, &rows, || table.fit(globals.width()));

@@ -243,6 +243,9 @@ fn list_volume_backups(list: &mut List) {
     list.read("volume backup --acknowledge", Fill::make::<AcknowledgedView>);
     list.read("volume backups", Fill::make::<VolumeBackupsView>);
     list.read("volume restore", Fill::make::<OperationView>);
+    list.read("promote", Fill::make::<OperationView>);
+    list.read("POST /v1/deployments/{name}/promotions body", Fill::make::<PromoteRequest>);
+    list.read("POST /v1/deployments/{name}/promotions/plan", Fill::make::<PromotionPlanView>);
     list.printed("volume restore --output", Fill::make::<super::volume::export::Exported>);
     list.read("POST /v1/backup-targets body", Fill::make::<AddTargetRequest>);
     list.read("POST /v1/deployments/{name}/backups body", Fill::make::<GroupRequest>);

@@ -4,7 +4,9 @@ mod backup;
 pub(super) mod export;
 mod group;
 pub(crate) mod login;
+pub(super) mod promote;
 mod restore;
+mod switch;
 mod target;
 
 use crate::client::Client;

@@ -47,6 +47,7 @@ pub struct Outcome {
     /// Backups and restores of volumes that have succeeded.
     pub backups: usize,
     pub restores: usize,
+    pub promotions: usize,
     pub failure: Option<Failure>,
 }
 
@@ -99,6 +100,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         ended_incidents,
         backups,
         restores,
+        promotions: world.backups.as_ref().map_or(0, |scenario| scenario.promotions.len()),
         failure: violation.map(|what| Failure { what, lines }),
     }
 }
@@ -127,6 +129,7 @@ fn failed(seed: u64, what: String) -> Outcome {
         ended_incidents: 0,
         backups: 0,
         restores: 0,
+        promotions: 0,
         failure,
     }
 }

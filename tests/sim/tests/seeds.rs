@@ -80,6 +80,7 @@ fn each_time_of_a_schedule_has_one_record_and_at_most_one_start() {
 fn backups_and_restores_end_and_nothing_runs_on_replaced_data() {
     let outcomes = passing((1..=6).map(|seed| BACKUP_SEEDS.start + seed));
     assert!(outcomes.iter().any(|it| it.backups > 0 && it.restores > 0));
+    assert!(outcomes.iter().any(|outcome| outcome.promotions > 0));
 }
 
 /// Invariant 220 is checked only if faults last long enough to raise alerts.

@@ -8,7 +8,7 @@ use crate::response::{ApiResult, not_found};
 use crate::volume_backups::source::{Source, instead};
 use crate::volume_backups::{groups, operations, restore, targets};
 use jaco_model::command::{ApplyDeployment, Command, NewRestore};
-use jaco_model::entity::{DataOperation, DataWork, Role};
+use jaco_model::entity::{DataOperation, DataWork, RestoreOptions, Role};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::view::{OperationView, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, name};
@@ -99,7 +99,14 @@ pub(super) async fn first_restores(
         let own = group.node.clone().filter(|it| state.nodes.contains_key(it));
         let node = own.map_or_else(|| restore::free_node(&state, group, &taken), Ok)?;
         let (group, target) = (group.key.clone(), target.to_owned());
-        restores.push(NewRestore { group, target, from: found.group, backup, node });
+        restores.push(NewRestore {
+            group,
+            target,
+            from: found.group,
+            backup,
+            node,
+            options: RestoreOptions::default(),
+        });
     }
     let restoring = ApplyDeployment { restores: restores.clone(), ..apply.clone() };
     let after = cluster.preview(&Command::Apply(Box::new(restoring)))?;

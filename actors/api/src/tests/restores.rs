@@ -263,6 +263,8 @@ async fn after_a_deletion() -> Server {
         data_as_of: WallMs(0),
         changed_at: WallMs(0),
         is_marked: true,
+        unsaved: None,
+        is_expired: false,
     };
     server.daemon.change(|state| _ = state.volume_copies.insert(copy.key.clone(), copy.into()));
     server

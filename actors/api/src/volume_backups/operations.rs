@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 const BACKUP: &str = "backup";
 const RESTORE: &str = "restore";
+const PROMOTION: &str = "promotion";
 
 impl Handle for GetOperation {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
@@ -63,7 +64,9 @@ async fn cancel(
         let state = api.read(true).await?;
         let group = groups::requested(&state, deployment, body)?.key;
         let operation = state.open_operation(&group).or(state.holding_restore(&group));
-        let Some(operation) = operation.filter(|it| kind(it) == wanted) else {
+        let Some(operation) =
+            operation.filter(|found| found.replaces_data() == (wanted == RESTORE))
+        else {
             let message = format!("no {wanted} of {group} is in progress");
             return Err(not_found("operation", &group.to_string(), message).into());
         };
@@ -96,6 +99,7 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         DataWork::Backup(None) => (None, Vec::new()),
         DataWork::Backup(Some(backup)) => (Some(backup), warnings_after(state, operation, backup)),
         DataWork::Restore(work) => (Some(&work.backup), Vec::new()),
+        DataWork::Promote(_) => (None, Vec::new()),
     };
     OperationView {
         id: operation.id,
@@ -107,6 +111,7 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         ended: operation.phase.has_ended(),
         backup: backup.map(backup_view),
         error: operation.fault.clone(),
+        undo: state.undo_command(operation),
         warnings,
     }
 }
@@ -146,6 +151,7 @@ fn kind(operation: &DataOperation) -> &'static str {
     match operation.work {
         DataWork::Backup(_) => BACKUP,
         DataWork::Restore(_) => RESTORE,
+        DataWork::Promote(_) => PROMOTION,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Plans and starts a restore: selects the backup and the node, and says what differs.
 
 use super::source::{Listing, Source, backup_view};
-use super::{command, groups, operations};
+use super::{command, groups, operations, switch};
 use crate::caller::Caller;
 use crate::context::{Api, Handle};
 use crate::nodes::find_node;
@@ -10,7 +10,9 @@ use crate::response::{ApiResult, invalid_field};
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, DataChange, NewRestore};
-use jaco_model::entity::{Backup, Contents, DataWork, GroupKey, Node, NodeStatus, Part, Slot};
+use jaco_model::entity::{
+    Backup, Contents, DataWork, GroupKey, Node, NodeStatus, Part, RestoreOptions, Slot,
+};
 use jaco_model::spec::{ServiceMode, ServiceSpec};
 use jaco_model::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -65,6 +67,7 @@ async fn plan(
         target: found.target.clone(),
         node: host_of(&state, &node),
         backup: backup_view(&backup),
+        restart: switch::restart_plan(&state, &group, backup.time, request.skip_jobs),
         warnings: Vec::from_iter(image_warning(&state, &group.key, &backup)),
     };
     view.warnings.extend(target_warning(&state, &group, &node));
@@ -77,9 +80,13 @@ async fn plan(
         from: found.group,
         backup,
         node,
+        options: RestoreOptions { skips_jobs: request.skip_jobs, overwrites: request.overwrite },
     };
     let restore = command(DataChange::Restore(new));
-    view.warnings.extend(omissions(&api.checked_preview(&restore)?, &group));
+    let started = api.checked_preview(&restore)?;
+    switch::check_nothing_inside(&started, &group)?;
+    view.warnings.extend(omissions(&started, &group));
+    view.warnings.extend(switch::excluded_warnings(&started, &group));
     Ok((restore, view))
 }
 
@@ -187,21 +194,23 @@ fn services<'a>(state: &'a State, group: &'a DataGroup) -> impl Iterator<Item = 
 /// Warns about the parts that the group's restore in `state` finds on only one side.
 pub(crate) fn omissions(state: &State, group: &DataGroup) -> Vec<Warning> {
     let key = &group.key;
-    let Some(DataWork::Restore(work)) = state.open_operation(key).map(|it| &it.work) else {
-        return Vec::new();
-    };
+    let Some(operation) = state.open_operation(key) else { return Vec::new() };
+    let DataWork::Restore(work) = &operation.work else { return Vec::new() };
     let name = |part: &Part| format!("{} of {}", part.target, part.service);
     let warning =
         |message, hint| Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint);
-    let own = group.parts.iter().filter(|(part, source)| {
-        work.copies.iter().all(|(_, copy)| copy.name != source.copy_name(part))
-    });
+    let replaced = operation.replaced_names();
+    let own = group.parts.iter();
+    let own = own.filter(|(part, source)| !replaced.contains(&source.copy_name(part).as_str()));
     let own = own.map(|(part, _)| {
         let message = format!("{key} gets nothing for {}, which the backup lacks", name(part));
         warning(message, "it stays as it is, or starts empty if the node does not have it")
     });
-    let saved = work.backup.contents.parts.iter();
-    let saved = saved.filter(|part| work.copies.iter().all(|(it, _)| it != *part)).map(|part| {
+    let is_restored = |part: &Part| {
+        work.copies.iter().any(|(saved, _)| saved == part)
+            || work.overwritten.iter().any(|in_place| in_place.saved == *part)
+    };
+    let saved = work.backup.contents.parts.iter().filter(|part| !is_restored(part)).map(|part| {
         let message = format!("{key} has no place for {}, which the backup has", name(part));
         warning(message, "`jaco volume restore --output FILE` writes all of it to a file")
     });

@@ -26,6 +26,8 @@ pub struct AgentPlan {
     pub mounts: Vec<AgentMount>,
     /// It may write the files of other users, and set their owners and modes.
     pub may_write: bool,
+    /// It has `SYS_ADMIN`, without which Linux hides `trusted.*` attributes and refuses to set them.
+    pub has_trusted_attributes: bool,
 }
 
 impl AgentPlan {
@@ -64,6 +66,10 @@ pub(super) fn body(
         (false, true) => &["DAC_READ_SEARCH", "DAC_OVERRIDE"],
         (false, false) => &["DAC_READ_SEARCH"],
     };
+    let mut capabilities = capabilities.to_vec();
+    if plan.has_trusted_attributes {
+        capabilities.push("SYS_ADMIN");
+    }
     let host = HostConfig {
         mounts: Some(plan.mounts.iter().map(mount).collect()),
         network_mode: Some("none".to_owned()),
@@ -72,7 +78,7 @@ pub(super) fn body(
         security_opt: texts(&["no-new-privileges", "label=disable"]),
         userns_mode: Some("host".to_owned()),
         cap_drop: texts(&["ALL"]),
-        cap_add: texts(capabilities),
+        cap_add: texts(&capabilities),
         memory: Some(AgentPlan::MEMORY_MAX.cast_signed()),
         oom_score_adj: Some(OOM_SCORE_ADJUSTMENT),
         cpu_shares: has_weights.then_some(CPU_SHARES),
@@ -123,7 +129,14 @@ mod tests {
     fn only_an_agent_that_writes_can_change_owners() {
         let capabilities = |may_write, is_remapped| {
             let (name, owner) = (String::new(), String::new());
-            let plan = AgentPlan { name, owner, arguments: vec![], mounts: vec![], may_write };
+            let plan = AgentPlan {
+                name,
+                owner,
+                arguments: vec![],
+                mounts: vec![],
+                may_write,
+                has_trusted_attributes: false,
+            };
             let host = body(&plan, "image", is_remapped, true).host_config.unwrap();
             assert_eq!((host.cap_drop.unwrap(), host.binds), (vec!["ALL".to_owned()], None));
             host.cap_add.unwrap().join(" ")

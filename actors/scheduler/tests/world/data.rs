@@ -2,9 +2,12 @@
 
 use super::{World, apply_request};
 use jaco_fixtures::data::{self as fixtures, group_key};
-use jaco_model::command::{Command, DataChange, DataReport, DataStep, Maintenance, NewRestore};
+use jaco_model::command::{
+    Command, DataChange, DataReport, DataStep, Maintenance, NewPromotion, NewRestore,
+};
 use jaco_model::entity::{
-    CopyKey, DataOperation, DataPhase, DataWork, GroupKey, NodeStatus, Part, PartKind, Role,
+    CopyKey, DataOperation, DataPhase, DataWork, GroupKey, NodeStatus, Part, PartKind,
+    RestoreOptions, Role,
 };
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{NodeId, WallMs};
@@ -15,7 +18,10 @@ use jaco_state::host_of;
 /// - `target` adds the target `offsite`
 /// - `backup|cancel|acknowledge <group>`
 /// - `restore <group> <host> [from=<deployment>] [<volume>…]` restores the last backup, or one that
-///   has these volumes
+///   has these volumes; `jobs=skip` and `data=overwrite` are its options
+/// - `promote <group> <number> [<host>] [jobs=skip]`, and `undo` prints the command for the last switch
+/// - `jobs <group>` lists those that a restore of the last backup would run again
+/// - `kept <name> <host> <number>`: the node has found writes in an expired copy
 /// - `apply <group> <host> <volume>…` applies the spec with such a restore
 /// - `work [shrank]`: the nodes take the next step of each operation, and mark their copies
 /// - `phase <group> <phase>` reports a backup's progress, and `turns` lists those that may begin
@@ -39,10 +45,15 @@ pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> Strin
             request.restores.push(new_restore(world, key(group), host, more));
             Command::Apply(Box::new(request))
         }
+        ["promote", group, number, ref more @ ..] => promotion(world, key(group), number, more),
+        ["undo"] => return undo(world),
+        ["jobs", group] => return repeated_jobs(world, &key(group)),
         ["rm", name, host, number] => {
-            let (name, node) = (name.to_owned(), world.node_id(host));
-            let number = number.parse().unwrap();
-            fixtures::change(DataChange::RemoveCopy(CopyKey { name, node, number }))
+            fixtures::change(DataChange::RemoveCopy(copy_key(world, name, host, number)))
+        }
+        ["kept", name, host, number] => {
+            let copy = copy_key(world, name, host, number);
+            fixtures::report(&world.node_id(host), DataReport::Kept { copy })
         }
         ["delete"] => Command::Delete { deployment: spec.name.clone(), volumes: true },
         ["fail", group] => {
@@ -67,6 +78,28 @@ pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> Strin
     world.send(command).err().map(|fault| format!("refused: {fault}\n")).unwrap_or_default()
 }
 
+fn copy_key(world: &World, name: &str, host: &str, number: &str) -> CopyKey {
+    CopyKey { name: name.to_owned(), node: world.node_id(host), number: number.parse().unwrap() }
+}
+
+fn promotion(world: &World, group: GroupKey, number: &str, words: &[&str]) -> Command {
+    let node = words.iter().find(|word| !word.contains('=')).map(|host| world.node_id(host));
+    let skips_jobs = words.contains(&"jobs=skip");
+    let new = NewPromotion { group, number: number.parse().unwrap(), node, skips_jobs };
+    fixtures::change(DataChange::Promote(new))
+}
+
+fn undo(world: &World) -> String {
+    let last = world.state.data_operations.values().rfind(|operation| operation.replaces_data());
+    world.state.undo_command(last.unwrap()).unwrap_or("nothing undoes it".to_owned()) + "\n"
+}
+
+fn repeated_jobs(world: &World, key: &GroupKey) -> String {
+    let point = world.state.data_groups[key].last_backup.as_ref().unwrap().time;
+    let jobs = world.state.repeated_jobs(&world.state.group(key).unwrap(), point);
+    format!("run again: [{}]\n", Vec::from_iter(jobs.iter().map(|job| job.as_str())).join(", "))
+}
+
 fn new_restore(world: &World, group: GroupKey, host: &str, words: &[&str]) -> NewRestore {
     let other = words.iter().find_map(|it| it.strip_prefix("from="));
     let deployment = other.map_or(group.deployment.clone(), Into::into);
@@ -79,7 +112,18 @@ fn new_restore(world: &World, group: GroupKey, host: &str, words: &[&str]) -> Ne
     let parts: Vec<Part> = words.iter().filter(|it| !it.contains('=')).map(volume).collect();
     let last = world.state.data_groups.get(&from).and_then(|it| it.last_backup.clone());
     let backup = last.filter(|_| parts.is_empty()).unwrap_or(fixtures::backup(WallMs(0), parts));
-    NewRestore { group, target: "offsite".to_owned(), from, backup, node: world.node_id(host) }
+    let options = RestoreOptions {
+        skips_jobs: words.contains(&"jobs=skip"),
+        overwrites: words.contains(&"data=overwrite"),
+    };
+    NewRestore {
+        group,
+        target: "offsite".to_owned(),
+        from,
+        backup,
+        node: world.node_id(host),
+        options,
+    }
 }
 
 /// Sends the next report of each operation and copy on a node that is up. Returns false if there is
@@ -87,7 +131,8 @@ fn new_restore(world: &World, group: GroupKey, host: &str, words: &[&str]) -> Ne
 pub(crate) fn work(world: &mut World, has_shrunk: bool) -> bool {
     let (state, now) = (world.state.clone(), WallMs(world.clock().wall.0));
     let mut reports = Vec::new();
-    for DataOperation { id, node, group, work, phase, .. } in state.open_operations() {
+    for open in state.open_operations() {
+        let DataOperation { id, node, group, work, phase, .. } = open;
         let (operation, parts) = (*id, state.group(group).map(|it| it.parts).unwrap_or_default());
         reports.push((
             node,
@@ -109,6 +154,10 @@ pub(crate) fn work(world: &mut World, has_shrunk: bool) -> bool {
                     let anonymous = present.map(|(part, key)| (part.clone(), key.name.clone()));
                     DataReport::Filled { operation, anonymous: anonymous.collect() }
                 }
+                (DataWork::Promote(_), DataPhase::Waiting) => {
+                    DataReport::Filled { operation, anonymous: Vec::new() }
+                }
+                _ if open.is_overwriting() => DataReport::Overwritten { operation },
                 _ => continue,
             },
         ));
@@ -164,7 +213,9 @@ fn list(world: &World) -> String {
     }));
     lines.extend(state.volume_copies.values().map(|it| {
         let (host, unmarked) = (host_of(state, &it.key.node), if it.is_marked { "" } else { "?" });
-        format!("copy {} on {host}: {}{unmarked}", it.location(), it.role.as_str())
+        let unsaved = state.unsaved_files_of(it).map(|files| format!(", {} files", files.as_str()));
+        let unsaved = unsaved.unwrap_or_default();
+        format!("copy {} on {host}: {}{unmarked}{unsaved}", it.location(), it.role.as_str())
     }));
     lines.into_iter().map(|it| it + "\n").collect()
 }

@@ -68,7 +68,7 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "ends" => service.restart.condition = RestartCondition::None,
         "stays" => service.on_node_loss.action = NodeLossAction::Wait,
         "job" => set_job(service, value),
-        "backup" | "dump" | "live" | "anonymous" | "per_replica" => {
+        "backup" | "dump" | "exclude" | "live" | "anonymous" | "per_replica" => {
             set_data(deployment, service, key, value)
         }
         _ => set_placement(service, key, value),
@@ -83,6 +83,7 @@ fn set_data(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &st
                 Dump { command: vec!["dump".to_owned()], name: "all".to_owned(), user: None };
             service.backup.as_mut().expect("a backup").dump = Some(dump);
         }
+        "exclude" => service.backup.as_mut().expect("a backup").exclude.push(value.to_owned()),
         "live" => service.capture = Some(Capture::Live),
         "anonymous" => {
             let (kind, target) = (MountKind::Anonymous, value.to_owned());

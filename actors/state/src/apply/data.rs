@@ -6,22 +6,26 @@
 //! | `targets` | which targets exist, and who may name one |
 //! | `backups` | the start and the result of a backup |
 //! | `restores` | the start of a restore, and its progress up to the switch |
-//! | `destinations` | which copy each part of a backup fills, and on which node that is allowed |
+//! | `promotions` | the start of a promotion, and the copies that it may take |
+//! | `destinations` | which copy each part of a backup fills |
+//! | `switch_checks` | on which node a switch is allowed, and whose data it must not replace |
 //! | `switch` | the change of the primaries, and of the places of the slots |
 //! | `copies` | the removal of copies, also with their volumes and nodes |
 //! | `groups` | the records and operations of groups that another command has changed |
 //! | `reports` | which reports of a node count |
 //!
 //! Tested by `tests/state/data.rs`, and with the scheduler by its scripts `70_backups.txt` to
-//! `73_first_restores.txt` and its `tests/data.rs`.
+//! `77_overwrites.txt` and its `tests/data.rs`.
 
 mod backups;
 pub(super) mod copies;
 mod destinations;
 pub(super) mod groups;
+mod promotions;
 mod reports;
 mod restores;
 mod switch;
+mod switch_checks;
 mod targets;
 
 pub(super) use reports::report;
@@ -29,7 +33,7 @@ pub(super) use restores::start_first;
 
 use super::schedule::stale;
 use super::{Tx, events};
-use crate::query::{DataGroup, command_for, kind_of, restore_of};
+use crate::query::{DataGroup, command_for, kind_of};
 use crate::{State, host_of};
 use jaco_model::command::{DataChange, DataStep, Reply};
 use jaco_model::entity::{AuditType, DataOperation, DataPhase, DataWork, GroupKey, NodeStatus};
@@ -48,6 +52,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &DataChange) -> Result<Reply, Faul
         DataChange::RemoveTarget { name } => targets::remove(tx, name),
         DataChange::BackUp { group } => backups::start_now(tx, group).map(started),
         DataChange::Restore(new) => restores::start(tx, new, false).map(started),
+        DataChange::Promote(new) => promotions::start(tx, new).map(started),
         DataChange::Cancel { group } => cancel(tx, group).map(started),
         DataChange::Acknowledge { group } => backups::acknowledge(tx, group),
         DataChange::RemoveCopy(key) => copies::remove(tx, key),
@@ -67,10 +72,12 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &DataStep) -> Result<(), Fault> {
 }
 
 /// Fails the operations that a rescue or a restore of the cluster has interrupted. Their nodes may
-/// have got further in the entries that are lost.
+/// have got further in the entries that are lost, and a repeated overwrite would destroy newer data.
 pub(super) fn interrupt(tx: &mut Tx<'_>) {
     let state = tx.state.clone();
-    for operation in state.open_operations().filter(|it| it.phase != DataPhase::Switched) {
+    let is_interrupted =
+        |open: &&DataOperation| open.phase != DataPhase::Switched || open.is_overwriting();
+    for operation in state.open_operations().filter(is_interrupted) {
         let message = "the cluster was rescued or restored meanwhile";
         fail(tx, operation, failure(operation, message));
     }
@@ -93,14 +100,15 @@ fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
         let message = format!("no backup or restore of {key} is in progress");
         return Err(Fault::new(ErrorCode::NotFound, message).with("kind", "operation"));
     };
+    let kind = kind_of(&operation);
     if operation.phase == DataPhase::Switched {
-        let message = format!("the restore of {key} has already replaced the data");
-        let fault = Fault::new(ErrorCode::InUse, message).with("operation", "restore");
+        let message = format!("the {kind} of {key} has already replaced the data");
+        let fault = Fault::new(ErrorCode::InUse, message).with("operation", kind);
         return Err(fault.with("hint", "another restore brings other data back"));
     }
     let cause = Fault::new(ErrorCode::RunCanceled, format!("canceled by {}", tx.identity));
     abandon(tx, &operation, cause);
-    audit(tx, AuditType::VolumeCancel, key, &[("operation", kind_of(&operation).to_owned())]);
+    audit(tx, AuditType::VolumeCancel, key, &[("operation", kind.to_owned())]);
     Ok(operation.id)
 }
 
@@ -129,10 +137,22 @@ fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
             format!("bring {host} back, or run `jaco node remove --force {host}`")
         }
         DataPhase::Switched => "wait for its end".to_owned(),
-        _ => format!("wait for its end, or run `{} --cancel`", command_for(kind, key)),
+        _ => {
+            let verb = if open.replaces_data() { "restore" } else { "backup" };
+            format!("wait for its end, or run `{} --cancel`", command_for(verb, key))
+        }
     };
     let message = format!("a {kind} of {key} is in progress on {host}");
     Err(Fault::new(ErrorCode::InUse, message).with("operation", kind).with("hint", hint))
+}
+
+/// Returns the group's backup on a node that is down, and fails if it has any other operation. A
+/// switch is the answer to a lost node, and must not wait for the backup that ran there.
+fn lost_backup(state: &State, key: &GroupKey) -> Result<Option<DataOperation>, Fault> {
+    match state.open_operation(key) {
+        Some(open) if !open.replaces_data() && is_down(state, &open.node) => Ok(Some(open.clone())),
+        _ => check_idle(state, key).map(|()| None),
+    }
 }
 
 fn is_down(state: &State, node: &NodeId) -> bool {
@@ -179,7 +199,7 @@ fn store(tx: &mut Tx<'_>, operation: DataOperation) {
 
 /// Ends an operation with an error. A backup counts as failed and is repeated.
 fn fail(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
-    if restore_of(operation).is_none() {
+    if !operation.replaces_data() {
         backups::record_failure(tx, &operation.group, fault.clone());
     }
     end_with(tx, operation, fault);
@@ -204,7 +224,8 @@ fn end_with(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
 
 /// Builds the general error of an operation's kind.
 fn failure(operation: &DataOperation, message: impl Into<String>) -> Fault {
-    let code = restore_of(operation).map_or(ErrorCode::BackupFailed, |_| ErrorCode::RestoreFailed);
+    let code =
+        if operation.replaces_data() { ErrorCode::RestoreFailed } else { ErrorCode::BackupFailed };
     Fault::new(code, message)
 }
 

@@ -8,7 +8,7 @@
 //! Tested by the scheduler's `tests/testdata/74_backup_turns.txt`.
 
 use super::data_group::DataGroup;
-use super::{Verdict, assess, restore_of};
+use super::{Verdict, assess};
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::WallMs;
@@ -34,7 +34,7 @@ impl State {
         let earlier = self.data_operations.range(..backup.id).map(|(_, it)| it);
         let mut earlier = earlier.filter(|it| {
             (&it.group.deployment, &it.group.service) == (&group.key.deployment, &group.key.service)
-                && restore_of(it).is_none()
+                && !it.replaces_data()
         });
         earlier.try_fold(backup.created_at, |since, it| {
             (it.phase > DataPhase::Capturing).then(|| since.max(it.changed_at))

@@ -14,7 +14,7 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId};
 /// it is never in the message, which logs, events and alerts repeat.
 pub const OUTPUT_DETAIL: &str = "output";
 
-/// A restore that keeps the users of its group's data from running.
+/// A restore or promotion that keeps the users of its group's data from running.
 #[derive(Clone, Debug)]
 pub struct RestoreHold<'a> {
     state: &'a State,
@@ -133,6 +133,14 @@ impl<'a> RestoreHold<'a> {
         let DataOperation { id, group, node, target, fault, .. } = self.operation;
         let host = host_of(self.state, node);
         let reason = match fault {
+            Some(cause) if !self.operation.overwritten().is_empty() => {
+                let message = format!("the restore of its data has failed: {}", cause.message);
+                let restore = command_for("restore", group);
+                let hint = format!(
+                    "its files may be incomplete; `{restore} --target {target} --overwrite` tries again"
+                );
+                Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
+            }
             Some(cause) => {
                 let message = format!("the restore of its data has failed: {}", cause.message);
                 let restore = command_for("restore", group);
@@ -153,31 +161,40 @@ impl<'a> RestoreHold<'a> {
 }
 
 fn holds(operation: &DataOperation) -> bool {
-    restore_of(operation).is_some_and(|restore| match operation.phase {
-        DataPhase::Stopping | DataPhase::Switched => true,
+    match operation.phase {
+        DataPhase::Stopping | DataPhase::Switched => operation.replaces_data(),
         DataPhase::Succeeded => false,
-        _ => restore.is_first,
-    })
+        _ => restore_of(operation).is_some_and(|restore| restore.is_first),
+    }
 }
 
 pub(crate) fn restore_of(operation: &DataOperation) -> Option<&RestoreWork> {
     match &operation.work {
         DataWork::Restore(restore) => Some(restore),
-        DataWork::Backup(_) => None,
+        _ => None,
     }
 }
 
-/// Returns `backup` or `restore`.
+/// Returns `backup`, `restore` or `promotion`.
 pub(crate) fn kind_of(operation: &DataOperation) -> &'static str {
-    restore_of(operation).map_or("backup", |_| "restore")
+    match operation.work {
+        DataWork::Backup(_) => "backup",
+        DataWork::Restore(_) => "restore",
+        DataWork::Promote(_) => "promotion",
+    }
 }
 
 /// Returns the command line of a verb of `jaco volume` for a group.
 pub(crate) fn command_for(verb: &str, group: &GroupKey) -> String {
+    format!("jaco volume {verb} {}", arguments_for(group))
+}
+
+/// Returns the arguments that name a group on the command line.
+pub(super) fn arguments_for(group: &GroupKey) -> String {
     let replica = match &group.slot {
         Slot::Index(0) => String::new(),
         Slot::Index(index) => format!(" --replica {index}"),
         Slot::Node(host) => format!(" --replica {host}"),
     };
-    format!("jaco volume {verb} {}/{}{replica}", group.deployment, group.service)
+    format!("{}/{}{replica}", group.deployment, group.service)
 }

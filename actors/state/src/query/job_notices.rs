@@ -1,10 +1,10 @@
 //! Warnings about rollbacks and work that ends, for the output of `apply` and `rollback`.
 
 use crate::State;
-use jaco_model::entity::{Desired, Instance, InstanceState};
+use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord};
 use jaco_model::spec::{RestartCondition, ServiceSpec};
 use jaco_model::view::Warning;
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
 
 impl State {
     /// Returns the warnings of the current revision if it is a rollback: the routes that it opens
@@ -31,6 +31,7 @@ impl State {
                 && restored != record.hashes.get(service)
                 && record.spec.job(job).is_some()
                 && !job.is_scheduled()
+                && !self.is_skipped_by_restore(record, service)
             {
                 let message = format!(
                     "the rollback does not undo job {service}: its effects from revision {number} stay"
@@ -42,12 +43,29 @@ impl State {
         warnings
     }
 
-    /// Returns the words for a job that counts as done only because a rollback has waived it.
+    /// Returns the words for a job that counts as done only because it is waived.
     pub fn waiver(&self, name: &DeploymentName, service: &ServiceName) -> Option<&'static str> {
-        match self.failed_rollback_of(name, service) {
-            Some(_) => Some("failed in the rollback"),
-            None => self.is_waived(name, service).then_some("skipped by the rollback"),
+        if self.failed_rollback_of(name, service).is_some() {
+            return Some("failed in the rollback");
         }
+        if self.is_skipped_by_restore(self.current(name)?, service) {
+            return Some("skipped by the restore");
+        }
+        self.is_waived(name, service).then_some("skipped by the rollback")
+    }
+
+    /// Returns true for a skipped job of a deployment that was restored, unless a rollback up to
+    /// that revision has skipped it.
+    fn is_skipped_by_restore(&self, record: &RevisionRecord, service: &ServiceName) -> bool {
+        let name = &record.spec.name;
+        let earlier = (1..=record.number.0).rev().map_while(|at| self.revision(name, Revision(at)));
+        let mut skipping = earlier.take_while(|other| other.skipped_jobs.contains(service));
+        record.skipped_jobs.contains(service)
+            && skipping.all(|other| other.restored_from.is_none())
+            && self
+                .data_groups
+                .values()
+                .any(|group| group.key.deployment == *name && group.epoch > 0)
     }
 
     fn failed_job(&self, name: &DeploymentName, service: &ServiceName) -> Option<Warning> {

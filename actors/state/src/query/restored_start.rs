@@ -1,6 +1,6 @@
 //! Judges the start of services on restored data, which no rollout watches.
 
-use super::{Assessment, Verdict, assess, assess_instance, restore_of};
+use super::{Assessment, Verdict, assess, assess_instance};
 use crate::State;
 use jaco_model::entity::{DataOperation, DataPhase, Instance};
 use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
@@ -19,7 +19,7 @@ pub(super) fn failing_replica<'a>(
 ) -> Option<Assessment<'a>> {
     let is_recent = |it: &&DataOperation| {
         (&it.group.deployment, it.phase) == (name, DataPhase::Succeeded)
-            && restore_of(it).is_some()
+            && it.replaces_data()
             && state.cluster_time().0 <= it.changed_at.0.saturating_add(WATCHED_FOR.0)
     };
     let restores = state.data_operations.values().map(AsRef::as_ref).filter(is_recent);

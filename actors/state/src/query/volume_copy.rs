@@ -2,7 +2,7 @@
 
 use super::data_parts::{PartSource, mounted_by, task_of};
 use crate::State;
-use jaco_model::entity::{CopyKey, Instance, PartKind, Role, VolumeCopy};
+use jaco_model::entity::{CopyKey, DataWork, Instance, PartKind, Role, VolumeCopy};
 use jaco_model::{Millis, NodeId, ReplicaId, WallMs, name};
 
 /// The least time for which a retired copy stays.
@@ -47,9 +47,24 @@ impl State {
         })
     }
 
-    /// Returns the time from which a retired copy is removed. It is `None` until a later backup has
-    /// the same part and has not shrunk, and for data that JACO did not create.
+    /// Returns the time from which a retired copy is removed. It is `None` for one with files that
+    /// no backup has, and during its promotion.
     pub fn copy_expires_at(&self, copy: &VolumeCopy) -> Option<WallMs> {
+        if self.unsaved_files_of(copy).is_some() || self.is_being_promoted(&copy.key) {
+            return None;
+        }
+        self.copy_superseded_at(copy)
+    }
+
+    pub(crate) fn is_being_promoted(&self, key: &CopyKey) -> bool {
+        let mut promotions =
+            self.open_operations().filter(|open| matches!(open.work, DataWork::Promote(_)));
+        promotions.any(|promotion| promotion.incoming().contains(&key))
+    }
+
+    /// Returns the time from which backups stand in for a retired copy. It is `None` until a later
+    /// backup has the same part and has not shrunk, and for data that JACO did not create.
+    pub(crate) fn copy_superseded_at(&self, copy: &VolumeCopy) -> Option<WallMs> {
         if copy.role != Role::Retired || !copy.is_marked || self.is_adopted_original(copy) {
             return None;
         }

@@ -9,7 +9,8 @@ use jaco_fixtures::data::{self as data, backup_spec, change, group_key, mount, t
 use jaco_fixtures::{self as fixtures, bind};
 use jaco_model::access::Rights;
 use jaco_model::command::{
-    Command, DataChange, DataReport, DataStep, Maintenance, NewRestore, NewToken, Rescue, Step,
+    Command, DataChange, DataReport, DataStep, Maintenance, NewPromotion, NewRestore, NewToken,
+    Rescue, Step,
 };
 use jaco_model::entity::{
     Backup, BackupTarget, CopyKey, DataPhase, InstanceState, Lineage, LogOutline, Recovery,
@@ -96,7 +97,7 @@ impl World {
     }
 
     /// Returns the outcome of the token's command, which leaves no trace.
-    fn token(&self, command: Command) -> Result<(), ErrorCode> {
+    pub(crate) fn token(&self, command: Command) -> Result<(), ErrorCode> {
         let mut state = self.state().clone();
         let mut envelope = fixture::envelope(u64::MAX, self.0.clock, command);
         (envelope.token, envelope.identity) = (state.tokens.keys().next().cloned(), "ci".into());
@@ -109,13 +110,14 @@ impl World {
         data::backup(WallMs(START + self.0.clock), parts.into_iter().map(|it| it.0).collect())
     }
 
-    fn new_restore(&self, from: &str, target: &str) -> NewRestore {
+    pub(crate) fn new_restore(&self, from: &str, target: &str) -> NewRestore {
         NewRestore {
             group: group_key("shop", "db", 0),
             target: target.to_owned(),
             from: group_key(from, "db", 0),
             backup: self.backup(from),
             node: "n1".into(),
+            options: Default::default(),
         }
     }
 
@@ -148,6 +150,11 @@ fn rights(scope: &str) -> Rights {
 
 pub(crate) fn back_up(deployment: &str) -> Command {
     change(DataChange::BackUp { group: group_key(deployment, "db", 0) })
+}
+
+pub(crate) fn promote(deployment: &str, number: u32) -> Command {
+    let group = group_key(deployment, "db", 0);
+    change(DataChange::Promote(NewPromotion { group, number, node: None, skips_jobs: false }))
 }
 
 pub(crate) fn copy(number: u32) -> CopyKey {

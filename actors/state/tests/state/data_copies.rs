@@ -1,6 +1,7 @@
 //! Tests of the copies that restores leave: their numbers, and who may remove which.
 
-use crate::data::{World, backed_up, copy};
+use crate::data::{World, backed_up, copy, promote, with};
+use crate::feature_level::raise_level;
 use crate::fixture;
 use jaco_fixtures::data::{change, mount};
 use jaco_fixtures::{self as fixtures, bind};
@@ -10,7 +11,7 @@ use jaco_model::command::{
 use jaco_model::entity::{CopyKey, InstanceState, Role, Rollout, RolloutState};
 use jaco_model::spec::{DeploymentSpec, Mount, MountKind};
 use jaco_model::view::WaitFor;
-use jaco_model::{ErrorCode, Fault, Revision, WallMs};
+use jaco_model::{ErrorCode, Fault, Revision, WallMs, level};
 use jaco_state::{Goal, missing_volume_fault};
 
 impl World {
@@ -189,4 +190,53 @@ fn a_missing_volume_with_backups_leads_to_a_restore() {
     world.local(crate::data::back_up("shop"));
     world.report(DataReport::Opened { operation: 1 });
     assert!(names_restore(&world));
+}
+
+#[test]
+fn a_copy_that_level_6_has_retired_is_promoted_from_level_7() {
+    let mut world = World::restored(shop(mount("data")));
+    assert_eq!(world.0.run(promote("shop", 0)).unwrap_err().code, ErrorCode::VersionSkew);
+    let mut skipping = world.new_restore("shop", "offsite");
+    skipping.options.skips_jobs = true;
+    let refusal = world.0.run(change(DataChange::Restore(skipping))).unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::VersionSkew);
+
+    raise_level(&mut world.0, level::PROMOTIONS);
+    world.local(promote("shop", 0));
+    world.report(DataReport::Filled { operation: 2, anonymous: Vec::new() });
+    world.step(DataStep::Switch { operation: 2 });
+    assert_eq!(world.roles(), [(0, Role::Primary), (1, Role::Retired)]);
+}
+
+#[test]
+fn a_promotion_needs_the_rights_of_a_restore() {
+    let mut confined = World::running(mount("data"), "deploy:shop");
+    raise_level(&mut confined.0, level::PROMOTIONS);
+    assert_eq!(confined.token(promote("shop", 0)), Err(ErrorCode::NotFound));
+    assert_eq!(confined.token(promote("blog", 0)), Err(ErrorCode::Forbidden));
+    let mut unprivileged = World::running(bind("/srv/shop"), "deploy");
+    raise_level(&mut unprivileged.0, level::PROMOTIONS);
+    assert_eq!(unprivileged.token(promote("shop", 0)), Err(ErrorCode::PrivilegedRequired));
+}
+
+#[test]
+fn at_level_6_only_the_leader_keeps_a_copy_with_excluded_files() {
+    let mut world = World::restored(with(shop(mount("data")), "db", |db| {
+        db.backup.as_mut().unwrap().exclude.push("uploads".to_owned());
+    }));
+    world.local(crate::data::back_up("shop"));
+    let backup = world.backup("shop");
+    world.report(DataReport::BackedUp {
+        operation: 2,
+        backup,
+        maintenance: Maintenance::default(),
+    });
+    let retired = world.state().volume_copies[&copy(0)].clone();
+    assert_eq!((retired.unsaved, world.state().copy_expires_at(&retired)), (None, None));
+
+    // A leader of 0.6.0 proposes this, and all nodes must apply it alike.
+    world.0.clock += 8 * 86_400_000;
+    world.step(DataStep::Expire(copy(0)));
+    let expired = &world.state().volume_copies[&copy(0)];
+    assert_eq!((expired.role, expired.is_expired), (Role::Removing, false));
 }

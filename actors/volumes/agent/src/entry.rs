@@ -4,7 +4,7 @@
 //! does, whatever the task is blocked on.
 
 use crate::daemon::{Connection, Daemon};
-use crate::{backup, change, export, list, restore, serve};
+use crate::{backup, change, export, list, present, restore, serve};
 use jaco_agent_protocol::{Answer, Outcome, Reply, Request, Task};
 use jaco_kit::Branch;
 use jaco_model::{ErrorCode, Fault};
@@ -86,6 +86,8 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
         Task::BackUp(task) => backup::run(daemon, task),
         Task::List(repository) => list::run(daemon, &repository).map(Outcome::Listed),
         Task::Restore(task) => restore::run(daemon, &task).map(done),
+        Task::Overwrite(task) => restore::overwrite(daemon, &task).map(done),
+        Task::FindWrites { directory, since } => present::find_writes(&directory, since),
         Task::Export { repository, backup, is_dump } => {
             export::run(daemon, &repository, &backup, is_dump).map(done)
         }

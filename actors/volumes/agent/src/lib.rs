@@ -13,6 +13,7 @@ mod entry;
 mod export;
 mod list;
 mod point;
+mod present;
 mod repository;
 mod restore;
 mod retention;

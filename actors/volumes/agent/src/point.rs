@@ -19,10 +19,12 @@ use std::io;
 use std::path::Path;
 
 pub(crate) use entry::{Entry, Stat};
+pub(crate) use exclude::Excludes;
 pub(crate) use pause::{Listing, Part, Spooled, rehearse, under_pause};
 pub(crate) use tar::list as list_tar;
-pub(crate) use tree::Tree;
+pub(crate) use tree::{Tree, open_directory};
 pub(crate) use trust::boot_id;
+pub(crate) use walk::names;
 
 /// Returns the fault for a file of a volume, which is named as in the backup.
 pub(crate) fn unreadable(path: &Path, error: impl Into<io::Error>) -> Fault {

@@ -1,13 +1,16 @@
-//! Fills empty directories from a backup.
+//! Fills empty directories from a backup. `overwrite` empties those that are in use first.
 //!
 //! The restore of rustic_core panics at a failed write and ignores a failed chown, so it only
 //! decodes here, and every error is fatal. Each entry is created anew, by one name, in the
-//! descriptor of a directory that this restore has made. So no link is ever followed.
+//! descriptor of a directory that this restore has made or opened. So no link is ever followed.
 
 mod files;
 mod metadata;
+mod overwrite;
 mod owners;
 mod room;
+
+pub(crate) use overwrite::run as overwrite;
 
 use crate::change;
 use crate::daemon::Daemon;
@@ -18,7 +21,7 @@ use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
 use rustic_core::repofile::{Node, NodeType};
 use rustix::fs::{self, AtFlags, FileType, Mode, OFlags};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -34,6 +37,15 @@ struct Destination {
     name: String,
     node: Node,
     root: File,
+    /// The paths that an overwrite has left in `root`. `None` for a new copy.
+    kept: Option<BTreeSet<PathBuf>>,
+}
+
+impl Destination {
+    /// Returns true for a path whose present entry takes the place of that in the backup.
+    fn keeps(&self, path: &Path) -> bool {
+        self.kept.as_ref().is_some_and(|kept| path.ancestors().any(|above| kept.contains(above)))
+    }
 }
 
 pub(crate) fn run(daemon: &Daemon, task: &RestoreTask) -> Result<(), Fault> {
@@ -44,7 +56,7 @@ pub(crate) fn run(daemon: &Daemon, task: &RestoreTask) -> Result<(), Fault> {
         let name = part.directory();
         let node = snapshot.find(&name)?;
         let root = open_empty(directory).map_err(failed("create", Path::new(&name)))?;
-        destinations.push(Destination { name, node, root });
+        destinations.push(Destination { name, node, root, kept: None });
     }
     room::check_all(&snapshot, &destinations)?;
     for destination in &destinations {
@@ -71,21 +83,32 @@ fn open_directory(parent: impl AsFd, name: &OsStr) -> io::Result<File> {
 
 fn fill(
     snapshot: &Snapshot,
-    Destination { name, node, root }: &Destination,
+    destination: &Destination,
     (from, to): (IdShift, IdShift),
 ) -> Result<(), Fault> {
+    let Destination { name, node, root, kept } = destination;
     let shown = |path: &Path| Path::new(name).join(path);
-    let mut files = Files::new(snapshot);
+    let mut files = Files::new(snapshot, kept.is_none());
     let mut entered: Vec<File> = Vec::new();
     let mut first_names: BTreeMap<Identity, PathBuf> = BTreeMap::new();
     for step in Walk::below(snapshot, node)? {
         let parent = entered.last().unwrap_or(root);
         let mut step = step?;
-        let (Step::Enter(_, node) | Step::Leaf(_, node) | Step::Leave(_, node)) = &mut step;
+        let (Step::Enter(path, node) | Step::Leaf(path, node) | Step::Leave(path, node)) =
+            &mut step;
+        if destination.keeps(path) {
+            continue;
+        }
         owners::shift(node, from, to);
         match step {
             Step::Enter(path, node) => {
-                let made = make_directory(parent, &node.name());
+                let made = match make_directory(parent, &node.name()) {
+                    // It is a mount point, or has something that was kept.
+                    Err(error) if error.kind() == ErrorKind::AlreadyExists && kept.is_some() => {
+                        reuse_directory(parent, &node.name())
+                    }
+                    made => made,
+                };
                 entered.push(made.map_err(failed("create", &shown(&path)))?);
             }
             Step::Leaf(path, node) => {
@@ -119,6 +142,12 @@ fn fill(
 fn make_directory(parent: &File, name: &OsStr) -> io::Result<File> {
     fs::mkdirat(parent, name, PRIVATE)?;
     open_directory(parent, name)
+}
+
+fn reuse_directory(parent: impl AsFd, name: &OsStr) -> io::Result<File> {
+    let directory = open_directory(parent, name)?;
+    metadata::reset(&directory)?;
+    Ok(directory)
 }
 
 /// Gives the entry at `first`, below `root`, a further name.

@@ -92,8 +92,7 @@ pub(super) async fn mount(
                 (mounts.readable(kind(source.clone())), mounts.writable(AgentSource::Volume(work)))
             }
         };
-        let subpath = service_of(state, group, part).and_then(|it| subpath(group, it, part));
-        let subpath = subpath.unwrap_or_default();
+        let subpath = subpath_of(state, group, part);
         places.push(Place { part: part.clone(), directory, subpath, work });
     }
     Ok(places)
@@ -111,6 +110,12 @@ pub(super) fn may_write(service: &ServiceSpec, parts: &[Found]) -> bool {
 
 fn service_of<'a>(state: &'a State, group: &GroupKey, part: &Part) -> Option<&'a ServiceSpec> {
     state.current(&group.deployment)?.spec.services.get(&part.service)
+}
+
+/// Returns the directory of a part that is mounted at its target. Empty for the whole.
+pub(crate) fn subpath_of(state: &State, group: &GroupKey, part: &Part) -> PathBuf {
+    let service = service_of(state, group, part);
+    service.and_then(|service| subpath(group, service, part)).unwrap_or_default()
 }
 
 fn subpath(group: &GroupKey, service: &ServiceSpec, part: &Part) -> Option<PathBuf> {

@@ -21,6 +21,10 @@ impl Folder {
         real.remove(path).map(Folder).ok_or_else(|| refusal(format!("{path} is no directory")))
     }
 
+    pub(crate) fn path(&self) -> &Path {
+        Path::new(&self.0)
+    }
+
     pub(crate) fn numbered(&self, number: u32) -> String {
         numbered_copy(&self.0, number)
     }
@@ -44,7 +48,8 @@ impl Folder {
         new: &CopyKey,
     ) -> Result<(), Fault> {
         if let Some(point) = self.mount_point().await {
-            let hint = "write the backup to a file with `--output`, and unpack it there";
+            let hint = "`jaco volume restore --overwrite` replaces the files in it, and keeps no \
+                        retired copy";
             let message =
                 format!("{} cannot be replaced, because {point} is a mount point", self.0);
             return Err(refusal(message).with("hint", hint));

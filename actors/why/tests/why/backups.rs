@@ -75,7 +75,14 @@ impl World {
 
     fn restore(&self) -> NewRestore {
         let (target, backup) = (TARGET.to_owned(), self.backup(1_000));
-        NewRestore { group: group(), target, from: group(), backup, node: "n2".into() }
+        NewRestore {
+            group: group(),
+            target,
+            from: group(),
+            backup,
+            node: "n2".into(),
+            options: Default::default(),
+        }
     }
 
     fn backup(&self, size: u64) -> Backup {

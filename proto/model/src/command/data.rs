@@ -1,6 +1,9 @@
 //! Changes to backup targets, data operations and copies: by users, the scheduler and nodes.
 
-use crate::entity::{Backup, BackupTarget, CopyKey, DataPhase, GroupKey, Part, Role};
+use crate::entity::{
+    Backup, BackupTarget, CopyKey, DataPhase, GroupKey, Part, RestoreOptions, Role,
+};
+use crate::level::{self, Feature};
 use crate::{Fault, NodeId, WallMs};
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +34,31 @@ pub enum DataChange {
     },
     /// Removes a retired copy.
     RemoveCopy(CopyKey),
+    Promote(NewPromotion),
+}
+
+impl DataChange {
+    pub(crate) fn feature(&self) -> Feature {
+        let (level, name) = match self {
+            DataChange::Promote(_) => (level::PROMOTIONS, "a promotion"),
+            DataChange::Restore(new) if !new.options.is_default() => {
+                (level::RESTORE_OPTIONS, "a restore with --skip-jobs or --overwrite")
+            }
+            _ => (level::VOLUME_BACKUPS, "a backup of volumes"),
+        };
+        Feature { level, name }
+    }
+}
+
+/// A promotion to start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewPromotion {
+    pub group: GroupKey,
+    /// The number of one of the retired copies.
+    pub number: u32,
+    /// Their node. It is required if several have such copies.
+    pub node: Option<NodeId>,
+    pub skips_jobs: bool,
 }
 
 /// A restore to start.
@@ -44,6 +72,8 @@ pub struct NewRestore {
     pub backup: Backup,
     /// The node of the new copies.
     pub node: NodeId,
+    #[serde(default, skip_serializing_if = "RestoreOptions::is_default")]
+    pub options: RestoreOptions,
 }
 
 /// A decision of the scheduler.
@@ -54,7 +84,7 @@ pub enum DataStep {
     BackUp { group: GroupKey, time: Option<WallMs> },
     /// Ends an operation whose node is lost or whose time is over.
     Fail { operation: u64, fault: Fault },
-    /// Makes the copies of a restore the primaries, once the group's services have stopped.
+    /// Makes the copies of a restore or promotion the primaries, once the group's services have stopped.
     Switch { operation: u64 },
     /// Has a retired copy removed that is no longer needed.
     Expire(CopyKey),
@@ -80,8 +110,8 @@ pub enum DataReport {
         backup: Backup,
         maintenance: Maintenance,
     },
-    /// The copies of a restore are whole and synced. `anonymous` has the engine's names of the
-    /// anonymous volumes on this node that they replace.
+    /// The copies of a restore or promotion are whole and synced. `anonymous` has the engine's names
+    /// of the anonymous volumes on this node that they replace.
     Filled {
         operation: u64,
         anonymous: Vec<(Part, String)>,
@@ -94,6 +124,14 @@ pub enum DataReport {
     Marked {
         copy: CopyKey,
         role: Role,
+    },
+    /// The parts that a restore writes in place are whole and synced.
+    Overwritten {
+        operation: u64,
+    },
+    /// An expired copy was written after its retirement, and the node has kept it.
+    Kept {
+        copy: CopyKey,
     },
 }
 

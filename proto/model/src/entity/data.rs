@@ -146,6 +146,33 @@ pub struct VolumeCopy {
     pub changed_at: WallMs,
     /// Its node has written the role into the marker beside the data.
     pub is_marked: bool,
+    /// The reason why a retired copy never expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsaved: Option<Unsaved>,
+    /// It is `removing` because of its age, so its node keeps it if it was written since its
+    /// retirement.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_expired: bool,
+}
+
+/// Files of a retired copy that no backup has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Unsaved {
+    /// Those that `backup.exclude` omits.
+    Excluded,
+    /// Those that something has written since the retirement.
+    Written,
+}
+
+impl Unsaved {
+    /// Returns the serialised name.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Unsaved::Excluded => "excluded",
+            Unsaved::Written => "written",
+        }
+    }
 }
 
 /// Names a copy.
@@ -193,7 +220,7 @@ pub enum Role {
     Primary,
     /// A restore writes it.
     Filling,
-    /// A restore has replaced it.
+    /// A restore or a promotion has replaced it.
     Retired,
     /// Its node must remove it.
     Removing,

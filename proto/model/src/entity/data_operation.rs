@@ -1,16 +1,16 @@
-//! Backups and restores of data groups that are in progress, or have just ended.
+//! Backups, restores and promotions of data groups that are in progress, or have just ended.
 
 use super::{Backup, CopyKey, GroupKey, Part};
 use crate::{Fault, NodeId, WallMs};
 use serde::{Deserialize, Serialize};
 
-/// One backup or restore. A group has at most one that has not ended.
+/// One backup, restore or promotion. A group has at most one that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataOperation {
     /// Never used again in the cluster.
     pub id: u64,
     pub group: GroupKey,
-    /// The name of the target.
+    /// The name of the target. Empty for a promotion.
     pub target: String,
     pub work: DataWork,
     /// The node that performs it.
@@ -23,6 +23,41 @@ pub struct DataOperation {
     pub fault: Option<Fault>,
 }
 
+impl DataOperation {
+    /// Returns true for a restore or a promotion, which stop the group's services for a switch.
+    pub fn replaces_data(&self) -> bool {
+        matches!(self.work, DataWork::Restore(_) | DataWork::Promote(_))
+    }
+
+    /// Returns the copies that the switch makes the primaries.
+    pub fn incoming(&self) -> Vec<&CopyKey> {
+        match &self.work {
+            DataWork::Restore(restore) => restore.copies.iter().map(|(_, key)| key).collect(),
+            DataWork::Promote(promotion) => promotion.copies.iter().collect(),
+            DataWork::Backup(_) => Vec::new(),
+        }
+    }
+
+    /// Returns the parts that a restore writes in place.
+    pub fn overwritten(&self) -> &[OverwrittenPart] {
+        match &self.work {
+            DataWork::Restore(restore) => &restore.overwritten,
+            _ => &[],
+        }
+    }
+
+    /// Returns the names of the volumes and host directories whose data it replaces.
+    pub fn replaced_names(&self) -> Vec<&str> {
+        let copies = self.incoming().into_iter().map(|key| key.name.as_str());
+        copies.chain(self.overwritten().iter().map(|part| part.name.as_str())).collect()
+    }
+
+    /// Returns true while its node deletes the group's files and writes those of the backup.
+    pub fn is_overwriting(&self) -> bool {
+        self.phase == DataPhase::Switched && !self.overwritten().is_empty()
+    }
+}
+
 /// The purpose of a [`DataOperation`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -30,6 +65,7 @@ pub enum DataWork {
     /// Has the result once it has succeeded.
     Backup(Option<Backup>),
     Restore(RestoreWork),
+    Promote(PromoteWork),
 }
 
 /// The source and the destinations of a restore.
@@ -40,9 +76,51 @@ pub struct RestoreWork {
     pub backup: Backup,
     /// Each part of the backup, and the copy that it fills.
     pub copies: Vec<(Part, CopyKey)>,
-    /// The group has no data yet, so its services do not start before the switch, nor after a
-    /// failure.
+    /// The group has no data yet, or it is being overwritten. So its services do not start before
+    /// the end, nor after a failure.
     pub is_first: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_jobs: bool,
+    /// The parts that get no new copy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overwritten: Vec<OverwrittenPart>,
+}
+
+/// A user's choices for a restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreOptions {
+    /// Waive the jobs that would run again.
+    pub skips_jobs: bool,
+    /// Write into the volumes and directories that the node has, instead of into new copies.
+    pub overwrites: bool,
+}
+
+impl RestoreOptions {
+    pub fn is_default(&self) -> bool {
+        *self == RestoreOptions::default()
+    }
+}
+
+/// A volume or host directory that a restore empties and fills after its switch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OverwrittenPart {
+    /// The part of the backup.
+    pub saved: Part,
+    /// The part of the group.
+    pub part: Part,
+    /// As in [`CopyKey::name`].
+    pub name: String,
+}
+
+/// The retired copies that a promotion makes the primaries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PromoteWork {
+    /// The number by which the user has named them.
+    pub number: u32,
+    pub copies: Vec<CopyKey>,
+    /// The time at which they were retired.
+    pub data_as_of: WallMs,
+    pub skips_jobs: bool,
 }
 
 /// The progress of a [`DataOperation`].
@@ -51,8 +129,9 @@ pub struct RestoreWork {
 /// |---|---|
 /// | backup | `waiting`, `capturing`, `uploading`, `verifying`, `succeeded` |
 /// | restore | `waiting`, `filling`, `stopping`, `switched`, `succeeded` |
+/// | promotion | `waiting`, `stopping`, `switched`, `succeeded` |
 ///
-/// Each phase but `switched` can lead to `failed`.
+/// Each phase can lead to `failed`, but `switched` only while parts are overwritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DataPhase {

@@ -374,6 +374,10 @@ pub struct VolumeView {
     /// The time of the newest backup that this cluster has made of a primary. RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<String>,
+    /// Set for a retired copy that never expires, because no backup has some of its files: those
+    /// that are `excluded`, or were `written` after its retirement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsaved: Option<String>,
 }
 
 /// Body of `POST /v1/volumes/{name}/adopt`.

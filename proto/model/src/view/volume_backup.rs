@@ -110,6 +110,59 @@ pub struct RestoreRequest {
     pub at: Option<u64>,
     /// The node of the restored data. Defaults to the one that has the data now.
     pub node: Option<String>,
+    /// Do not run the jobs again whose work the backup lacks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_jobs: bool,
+    /// Delete the present files and write the backup in their place, without a retired copy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub overwrite: bool,
+}
+
+/// Body of `POST /v1/deployments/{name}/promotions`, and of its preview.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PromoteRequest {
+    /// Any of the services that share the data.
+    pub service: String,
+    /// The index of a replica with data of its own, or the node of a global service's replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
+    /// The number of a retired copy. The copies that were retired with it are promoted too.
+    pub copy: u32,
+    /// The node of that copy, if several have one with this number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// Do not run the jobs again whose work the copy lacks.
+    #[serde(default)]
+    pub skip_jobs: bool,
+}
+
+/// The effect that a promotion would have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PromotionPlanView {
+    /// The data group whose data is replaced.
+    pub group: String,
+    /// The services that are stopped for the switch.
+    pub services: Vec<String>,
+    /// The node of the promoted copies.
+    pub node: String,
+    /// Their names in the engine, or their paths.
+    pub copies: Vec<String>,
+    /// The time at which they were retired. RFC 3339.
+    pub data_as_of: String,
+    pub restart: RestartPlanView,
+    pub warnings: Vec<Warning>,
+}
+
+/// The starts that follow the switch of a restore or promotion.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RestartPlanView {
+    /// The jobs that run again.
+    pub jobs: Vec<String>,
+    /// The jobs that would run again, but are skipped.
+    pub skipped_jobs: Vec<String>,
+    /// The group's services and `jobs`, each after those that it depends on.
+    pub order: Vec<String>,
 }
 
 /// A backup of a data group.
@@ -172,6 +225,8 @@ pub struct RestorePlanView {
     /// The node of the restored data.
     pub node: String,
     pub backup: VolumeBackupView,
+    #[serde(default)]
+    pub restart: RestartPlanView,
     pub warnings: Vec<Warning>,
 }
 
@@ -181,10 +236,11 @@ pub struct OperationView {
     pub id: u64,
     /// The data group, such as `shop/db`, or `shop/db@1` for a further replica.
     pub group: String,
-    /// `backup` or `restore`.
+    /// `backup`, `restore` or `promotion`.
     pub kind: String,
     /// The node that performs it.
     pub node: String,
+    /// Empty for a promotion.
     pub target: String,
     /// `waiting`; `capturing`, `uploading` and `verifying` of a backup; `filling`, `stopping` and
     /// `switched` of a restore; `succeeded` or `failed`.
@@ -197,6 +253,9 @@ pub struct OperationView {
     /// The reason why it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Fault>,
+    /// The command that returns to the data which it has replaced, while that is a retired copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo: Option<String>,
     pub warnings: Vec<Warning>,
 }
 

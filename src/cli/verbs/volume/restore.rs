@@ -1,23 +1,18 @@
 //! `jaco volume restore`: replaces the data of a service by a backup, or exports one.
 
 use super::export;
-use super::group::{Group, await_success, show_canceled};
+use super::group::{Group, show_canceled};
+use super::switch::{Switch, require_terminal_or_yes};
 use crate::client::Client;
-use crate::output::{eprint_line, notice, show};
-use crate::progress::{is_target_stopped, reach, wait_for};
-use crate::prompt::{has_terminal, require_yes};
+use crate::progress::parse_timeout;
 use crate::time::{now, parse_time_flag};
-use crate::verbs::apply::print_warning;
 use crate::{Failure, Globals, Outcome, operations};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{CancelRestore, ExportQuery, ListVolumes, PlanRestore, RestoreVolumes};
-use jaco_model::Millis;
-use jaco_model::entity::Role;
-use jaco_model::view::{RestorePlanView, RestoreRequest, WaitFor};
-use std::collections::BTreeSet;
+use jaco_endpoints::{CancelRestore, ExportQuery, PlanRestore, RestoreVolumes};
+use jaco_model::view::{RestorePlanView, RestoreRequest};
 
-/// The time for a service to start on the restored data.
-const START_MAX: Millis = Millis::secs(600);
+/// The default time for a service or job to start on the restored data.
+const START_MAX: &str = "10m";
 
 /// A shorter word that is also a time, such as `30d`, is no id.
 const SHORT_ID_DIGITS: usize = 8;
@@ -45,10 +40,20 @@ pub(super) struct Restore {
     /// put the data on this node, and run the service there
     #[argh(option)]
     node: Option<String>,
+    /// do not run the jobs again that have succeeded since the backup, such as a bad migration
+    #[argh(switch)]
+    skip_jobs: bool,
+    /// delete the present files and write the backup in their place, without a retired copy: for a
+    /// mount point, or a disk without room for both
+    #[argh(switch)]
+    overwrite: bool,
+    /// time to wait for each service and job on the restored data; 0 waits forever (default: 10m)
+    #[argh(option)]
+    timeout: Option<String>,
     /// return once the restore has begun
     #[argh(switch, short = 'd')]
     detach: bool,
-    /// end the restore that is in progress instead
+    /// end the restore or promotion that is in progress instead
     #[argh(switch)]
     cancel: bool,
     /// write a tar to this file and change nothing; - is standard output. Use -o for the format of
@@ -78,9 +83,11 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Restore) -> Outcome
         true => from.clone(),
         false => format!("{deployment}/{from}"),
     });
+    let Restore { skip_jobs, overwrite, .. } = *verb;
     let node = verb.node.clone();
-    let request = RestoreRequest { service, replica, from, target, backup, at, node };
-    restore(globals, client, &deployment, request, verb.detach)
+    let request =
+        RestoreRequest { service, replica, from, target, backup, at, node, skip_jobs, overwrite };
+    restore(globals, client, verb, &deployment, request)
 }
 
 impl Restore {
@@ -89,6 +96,9 @@ impl Restore {
         let of_restore = [
             ("--from", self.from.is_some()),
             ("--node", self.node.is_some()),
+            ("--skip-jobs", self.skip_jobs),
+            ("--overwrite", self.overwrite),
+            ("--timeout", self.timeout.is_some()),
             ("--detach", self.detach),
         ];
         let of_export = [("--output", self.output.is_some()), ("--dump", self.dump)];
@@ -124,80 +134,41 @@ fn parse_at(text: &str, now: u64) -> Result<(Option<String>, Option<u64>), Failu
 fn restore(
     globals: &Globals,
     client: &Client,
+    verb: &Restore,
     deployment: &str,
     request: RestoreRequest,
-    detach: bool,
 ) -> Outcome {
-    if !globals.yes && !has_terminal() {
-        return Err(Failure::usage("volume restore needs --yes without a terminal"));
-    }
+    let limit = parse_timeout(verb.timeout.as_deref().unwrap_or(START_MAX))?;
+    require_terminal_or_yes(globals, "volume restore")?;
     let name = deployment.to_owned();
     let plan = client.call(PlanRestore { name: name.clone(), body: request.clone() })?;
-    plan.warnings.iter().for_each(|warning| print_warning(globals, warning));
-    if !globals.yes {
-        require_yes(&question(&plan)).inspect_err(|_| eprint_line("Nothing was restored."))?;
-    }
-    // A backup that ends during the question must not take the place of the one that was shown.
-    let (backup, node) = (Some(plan.backup.id.clone()), Some(plan.node.clone()));
-    let body = RestoreRequest { backup, node, at: None, ..request };
-    let retired_before = if detach { BTreeSet::new() } else { retired(client, deployment)? };
-    let mut operation = client.call(RestoreVolumes { name, body })?;
-    if detach {
-        show(globals, &operation, || operations::headline(&operation) + "\n");
-        return Ok(());
-    }
-    notice(globals, &operations::headline(&operation));
-    await_success(globals, client, &mut operation)?;
-    // The data is restored, also if a service then fails on it.
-    let (RestorePlanView { group, node, .. }, backup) = (&plan, operations::name(&plan.backup));
-    let started =
-        plan.services.iter().try_for_each(|it| await_start(globals, client, deployment, it));
-    show(globals, &operation, || format!("Restored {group} on {node} from {backup}\n"));
-    started.map_err(|mut failure| {
-        if let Failure::Fault(body) = &mut failure {
-            let all = retired(client, deployment).unwrap_or_default();
-            let replaced = Vec::from_iter(all.difference(&retired_before).cloned());
-            if !replaced.is_empty() {
-                let text =
-                    format!("the data from before the restore is in {}", replaced.join(", "));
-                body.error.details.insert("replaced".to_owned(), text);
-            }
-        }
-        failure
-    })
-}
-
-/// Returns the places of a deployment's retired copies, such as `/srv/db.c0 on node-1`.
-fn retired(client: &Client, deployment: &str) -> Result<BTreeSet<String>, Failure> {
-    let mut rows = client.call(ListVolumes {})?;
-    rows.retain(|it| it.deployment == deployment && it.role == Role::Retired.as_str());
-    let places =
-        rows.into_iter().map(|it| format!("{} on {}", it.location.unwrap_or(it.name), it.host));
-    Ok(places.collect())
-}
-
-fn question(plan: &RestorePlanView) -> String {
-    let RestorePlanView { group, services, from, node, backup, .. } = plan;
+    let RestorePlanView { group, services, from, node, backup, restart, warnings, .. } = &plan;
+    let switch = Switch {
+        deployment,
+        services,
+        restart,
+        overwrites: verb.overwrite,
+        detach: verb.detach,
+        limit,
+    };
+    let backup_name = operations::name(backup);
     let source = if from == group { String::new() } else { format!(" of {from}") };
-    format!(
-        "Replace the data of {group} by {}{source}, on {node}? This restarts {}; the present data \
-         stays as a retired copy.",
-        operations::name(backup),
-        services.join(", ")
+    let question = format!("Replace the data of {group} by {backup_name}{source}, on {node}?");
+    switch.confirm(globals, &question, warnings)?;
+    // A backup that ends during the question must not take the place of the one that was shown.
+    let body = RestoreRequest {
+        backup: Some(backup.id.clone()),
+        node: Some(node.clone()),
+        at: None,
+        ..request
+    };
+    let operation = client.call(RestoreVolumes { name, body })?;
+    switch.follow(
+        globals,
+        client,
+        operation,
+        &format!("Restored {group} on {node} from {backup_name}"),
     )
-}
-
-fn await_start(globals: &Globals, client: &Client, deployment: &str, service: &str) -> Outcome {
-    let mut wanted = wait_for(deployment, WaitFor::Active, None, START_MAX);
-    wanted.query.service = Some(service.to_owned());
-    match reach(globals, client, &wanted) {
-        Err(failure) if failure.fault().is_some_and(is_target_stopped) => {
-            let name = format!("{deployment}/{service}");
-            notice(globals, &format!("{name} is stopped; `jaco start {name}` starts it"));
-            Ok(())
-        }
-        outcome => outcome,
-    }
 }
 
 #[cfg(test)]

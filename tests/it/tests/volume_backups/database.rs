@@ -55,7 +55,7 @@ fn home(c: &Cluster) -> Result<usize> {
 }
 
 /// Runs a statement as soon as the only server accepts it.
-fn sql(c: &Cluster, deployment: &str, statement: &str) -> Result<String> {
+pub(crate) fn sql(c: &Cluster, deployment: &str, statement: &str) -> Result<String> {
     until("the database", TIMEOUT, || {
         let servers = servers(c, deployment);
         ensure!(servers.len() <= 1, "several servers run: {servers:?}");
@@ -75,7 +75,7 @@ fn has_orders(c: &Cluster, deployment: &str, expected: &str) -> Result<()> {
     Ok(())
 }
 
-fn copies(c: &Cluster, node: usize, role: &str) -> Result<Vec<Value>> {
+pub(crate) fn copies(c: &Cluster, node: usize, role: &str) -> Result<Vec<Value>> {
     let volumes = c.node(node).ok(&["volume", "ls"])?;
     let rows = list(&volumes)?.iter();
     Ok(rows.filter(|it| it["name"] == "jaco_shop_data" && it["role"] == role).cloned().collect())

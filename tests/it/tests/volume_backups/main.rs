@@ -2,7 +2,9 @@
 
 mod bad_days;
 mod database;
+mod neighbours;
 mod pauses;
+mod undo;
 
 use std::time::Duration;
 

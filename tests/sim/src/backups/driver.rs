@@ -4,6 +4,7 @@
 //! |---|---|
 //! | a backup | `Begin`, `Prepare`, `Reserve`, perhaps `Stop`, `Hold`, `Resume`, `Transfer`, `Done` |
 //! | a restore | `Begin`, `Prepare`, `Transfer`, `Done` |
+//! | a promotion | `Begin`, `Done` |
 //! | any other | `Begin` until the engine is up, `Done` |
 
 use super::records::backup_of;
@@ -207,6 +208,15 @@ impl World {
     ) -> Result<Next, &'static str> {
         let id = operation.id;
         Ok(match (step, &operation.work) {
+            (_, DataWork::Promote(promotion)) => {
+                let engine = &self.host(host).engine;
+                let mut copies = promotion.copies.iter().map(|key| state.volume_copies.get(key));
+                if !copies.all(|copy| copy.is_some_and(|copy| engine.has_volume(&copy.location())))
+                {
+                    return Err("the copy is gone");
+                }
+                (Step::Done, Some(DataReport::Filled { operation: id, anonymous: Vec::new() }))
+            }
             (Step::Begin, _) => (
                 Step::Prepare,
                 Some(DataReport::Phase { operation: id, phase: DataPhase::Filling }),

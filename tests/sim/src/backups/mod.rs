@@ -19,8 +19,8 @@ use crate::queue::SECOND;
 use crate::random::Random;
 use crate::requests::{Owner, RequestKind};
 use crate::world::World;
-use jaco_model::command::{Command, DataChange, RestartTarget};
-use jaco_model::entity::{DataPhase, NodeStatus, Role};
+use jaco_model::command::{Command, DataChange, NewPromotion, RestartTarget};
+use jaco_model::entity::{DataPhase, DataWork, NodeStatus, Role};
 use jaco_model::spec::Capture;
 use jaco_model::{Millis, NodeId, level};
 use jaco_state::{DataGroup, State};
@@ -47,6 +47,7 @@ pub(crate) struct Backups {
     /// The ids of the operations that have succeeded.
     pub(crate) backups: BTreeSet<u64>,
     pub(crate) restores: BTreeSet<u64>,
+    pub(crate) promotions: BTreeSet<u64>,
 }
 
 impl Backups {
@@ -54,7 +55,13 @@ impl Backups {
         let max_pause = Millis::secs(20);
         let captures = [Capture::Pause { max_pause }, Capture::Stop { max_pause }];
         let (capture, second) = (random.pick(&captures).unwrap_or_default(), random.below(60));
-        Backups { capture, second, backups: BTreeSet::new(), restores: BTreeSet::new() }
+        Backups {
+            capture,
+            second,
+            backups: BTreeSet::new(),
+            restores: BTreeSet::new(),
+            promotions: BTreeSet::new(),
+        }
     }
 
     /// Returns the commands that add the target and the deployment.
@@ -92,9 +99,10 @@ impl World {
         let Some(scenario) = &mut self.backups else { return };
         let state = self.ledger.newest.clone();
         for done in state.data_operations.values().filter(|it| it.phase == DataPhase::Succeeded) {
-            match work::is_backup(done) {
-                true => scenario.backups.insert(done.id),
-                false => scenario.restores.insert(done.id),
+            match done.work {
+                DataWork::Restore(_) => scenario.restores.insert(done.id),
+                DataWork::Promote(_) => scenario.promotions.insert(done.id),
+                _ => scenario.backups.insert(done.id),
             };
         }
         for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
@@ -123,6 +131,11 @@ impl World {
             return self.restore_anywhere(state, &group);
         }
         let group = self.random.pick(&groups)?;
+        if self.random.chance(300)
+            && let Some(promotion) = self.promote_any(state, &groups)
+        {
+            return Some(promotion);
+        }
         let change = match self.random.weighted(&[8, 2, 2, 2, 2, 1]) {
             0 => DataChange::BackUp { group: group.key },
             1 => return Some(restore(state, &group, group.node.clone()?)),
@@ -142,6 +155,20 @@ impl World {
             }
         };
         Some(records::change(change))
+    }
+
+    /// Promotes any retired copy, on whichever node.
+    fn promote_any(&mut self, state: &State, groups: &[DataGroup]) -> Option<Command> {
+        let mut promotions = Vec::new();
+        for group in groups {
+            promotions.extend(state.retired_sets(group).iter().map(|set| NewPromotion {
+                group: group.key.clone(),
+                number: set.number(),
+                node: Some(set.node.clone()),
+                skips_jobs: false,
+            }));
+        }
+        Some(records::change(DataChange::Promote(self.random.pick(&promotions)?)))
     }
 
     /// Restores a group whose node was removed, or is being removed.

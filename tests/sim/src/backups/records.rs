@@ -3,7 +3,7 @@
 use super::{DEPLOYMENT, RING, RING_REPLICAS, SINGLETON};
 use crate::client::{apply, service};
 use jaco_model::command::{Command, DataChange, NewRestore};
-use jaco_model::entity::{Backup, BackupTarget, Contents, ImagePin};
+use jaco_model::entity::{Backup, BackupTarget, Contents, ImagePin, RestoreOptions};
 use jaco_model::spec::{
     BackupSpec, Capture, Mount, MountKind, NodeLossAction, Retention, ServiceMode, ServiceSpec,
     UpdateOrder, VolumeSpec,
@@ -86,7 +86,14 @@ fn backup_spec(second: u64) -> BackupSpec {
 
 pub(super) fn restore(state: &State, group: &DataGroup, node: NodeId) -> Command {
     let (backup, target, key) = (backup_of(state, group), TARGET.to_owned(), &group.key);
-    let new = NewRestore { group: key.clone(), target, from: key.clone(), backup, node };
+    let new = NewRestore {
+        group: key.clone(),
+        target,
+        from: key.clone(),
+        backup,
+        node,
+        options: RestoreOptions::default(),
+    };
     change(DataChange::Restore(new))
 }
 

@@ -126,6 +126,8 @@ pub(super) const CASES: &[Case] = &[
     ("PlanRestore", Deploy, "$", "", GROUP),
     ("RestoreVolumes", Deploy, "$", "", GROUP),
     ("RestoreVolumes", Deploy, "shop", "", r#"{"service": "web", "from": "$/web"}"#),
+    ("PlanPromotion", Deploy, "$", "", r#"{"service": "web", "copy": 0}"#),
+    ("Promote", Deploy, "$", "", r#"{"service": "web", "copy": 0}"#),
     ("CancelRestore", Deploy, "$", "", GROUP),
     ("GetOperation", Observe, "1", "", ""),
     ("ListBackupTargets", Upload, "", "", ""),
@@ -178,7 +180,8 @@ pub(super) const CASES: &[Case] = &[
 ];
 
 /// The endpoints that fail on the test's cluster, after the access check. They need an engine, a
-/// CA, another node, lost keys, a backup or restore in progress, or a node without a cluster.
+/// CA, another node, lost keys, a backup or restore in progress, a retired copy, or a node without a
+/// cluster.
 pub(super) const CANNOT_SUCCEED: &[&str] = &[
     "AdoptVolume",
     "CancelRestore",
@@ -190,6 +193,8 @@ pub(super) const CANNOT_SUCCEED: &[&str] = &[
     "IssueJoinToken",
     "IssueToken",
     "JoinCluster",
+    "PlanPromotion",
+    "Promote",
     "PushImage",
     "RecoverCluster",
     "RejoinCluster",

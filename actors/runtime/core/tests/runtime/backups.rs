@@ -49,6 +49,8 @@ pub(crate) fn copy(world: &mut World, words: &[&str]) {
         data_as_of: WallMs(0),
         changed_at: WallMs(0),
         is_marked: rest != ["unmarked"],
+        unsaved: None,
+        is_expired: false,
     };
     world.engine.volumes.entry(copy.location()).or_default();
     world.state.volume_copies.insert(key, Arc::new(copy));

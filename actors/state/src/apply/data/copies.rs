@@ -3,13 +3,15 @@
 //! A host directory is removed only as a retired copy, never with a deployment.
 
 use super::switch;
-use crate::apply::Tx;
 use crate::apply::schedule::stale;
-use crate::query::{FREE_COPY_DETAIL, restore_of};
+use crate::apply::{Tx, events};
+use crate::query::{FREE_COPY_DETAIL, kind_of, restore_of};
 use crate::{State, host_of};
 use jaco_model::command::Reply;
-use jaco_model::entity::{AuditType, CopyKey, DataOperation, PartKind, Role, Volume, VolumeCopy};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
+use jaco_model::entity::{
+    AuditType, CopyKey, DataOperation, PartKind, Role, Unsaved, Volume, VolumeCopy,
+};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, level};
 
 /// Returns a number above those of the records, and of the copies without one that a node has met.
 pub(super) fn next_number(state: &State, name: &str) -> u32 {
@@ -57,10 +59,17 @@ pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
     };
     let is_member = tx.state.nodes.contains_key(node);
     let obstacle = match (copy.role, tx.state.user_of_copy(&copy)) {
-        (Role::Removing, _) => return Ok(Reply::Done),
+        (Role::Removing, _) => {
+            // The user does not want it kept, whatever its node finds.
+            tx.state.put(VolumeCopy { is_expired: false, ..VolumeCopy::clone(&copy) });
+            return Ok(Reply::Done);
+        }
         (Role::Primary, _) => (tx.state.is_primary_needed(&copy))
             .then(|| "is the one in use; only a retired copy can be removed".to_owned()),
         (Role::Filling, _) => Some("is being filled; cancel the restore instead".to_owned()),
+        (Role::Retired, _) if tx.state.is_being_promoted(key) => {
+            Some("is being promoted".to_owned())
+        }
         (Role::Retired, Some(user)) => Some(format!(
             "is still mounted by a finished container; `jaco restart {}` replaces it",
             user.id.replica
@@ -83,11 +92,37 @@ pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
 }
 
 pub(super) fn expire(tx: &mut Tx<'_>, key: &CopyKey) -> Result<(), Fault> {
-    let is_due = |it: &VolumeCopy| tx.state.copy_expires_at(it).is_some_and(|at| at <= tx.now);
-    let copy = tx.state.volume_copies.get(key).filter(|it| is_due(it)).cloned();
-    let copy = copy.ok_or_else(|| stale(format!("copy {} of {} stays", key.number, key.name)))?;
-    discard(tx, &copy);
+    let stays = || stale(format!("copy {} of {} stays", key.number, key.name));
+    let copy = tx.state.volume_copies.get(key).ok_or_else(stays)?;
+    // Below that level, only the leader holds back the expiry of a copy with unsaved files.
+    let guards_unsaved = tx.state.feature_level() >= level::UNSAVED_DATA;
+    let due = if guards_unsaved {
+        tx.state.copy_expires_at(copy)
+    } else {
+        tx.state.copy_superseded_at(copy)
+    };
+    if due.is_none_or(|due| due > tx.now) {
+        return Err(stays());
+    }
+    let expired = VolumeCopy { is_expired: guards_unsaved, ..VolumeCopy::clone(copy) };
+    discard(tx, &expired);
     Ok(())
+}
+
+/// Takes back the expiry of a copy in which its node has found later writes.
+pub(super) fn keep(tx: &mut Tx<'_>, key: &CopyKey) {
+    let Some(copy) = tx.state.volume_copies.get(key).filter(|copy| copy.is_expired) else { return };
+    let kept = VolumeCopy {
+        role: Role::Retired,
+        changed_at: copy.data_as_of,
+        is_marked: true,
+        unsaved: Some(Unsaved::Written),
+        is_expired: false,
+        ..VolumeCopy::clone(copy)
+    };
+    events::copy_kept(tx, &kept);
+    tx.mark_changed(&kept.group.deployment);
+    tx.state.put(kept);
 }
 
 fn discard(tx: &mut Tx<'_>, copy: &VolumeCopy) {
@@ -119,10 +154,10 @@ fn select(state: &State, is_meant: impl Fn(&VolumeCopy) -> bool) -> Vec<VolumeCo
 
 /// Rejects the removal of a volume that a restore is about to replace, or has just replaced.
 pub(in crate::apply) fn check_not_restoring(state: &State, name: &str) -> Result<(), Fault> {
-    let mut restores = state.open_operations().filter_map(|it| Some((it, restore_of(it)?)));
-    match restores.find(|(_, it)| it.copies.iter().any(|(_, key)| key.name == name)) {
-        Some((operation, _)) => {
-            let message = format!("a restore of {} uses volume \"{name}\"", operation.group);
+    match state.open_operations().find(|open| open.replaced_names().contains(&name)) {
+        Some(operation) => {
+            let (kind, group) = (kind_of(operation), &operation.group);
+            let message = format!("a {kind} of {group} uses volume \"{name}\"");
             let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
             Err(fault.with("name", name).with("by", &operation.group))
         }

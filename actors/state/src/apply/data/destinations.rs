@@ -1,4 +1,4 @@
-//! Matches the parts of a backup with those of a group, and checks the node of a restore.
+//! Matches the parts of a backup with those of a group.
 //!
 //! | a part of the backup | fills |
 //! |---|---|
@@ -7,16 +7,11 @@
 //! | is anonymous, and its service mounts nothing there | the volume that the image declares |
 //! | any other | nothing; it is refused if the group also has a part without a match |
 
-use crate::apply::node::unknown_node;
+use super::switch_checks;
+use crate::State;
 use crate::ownership::is_specific_data;
-use crate::query::{
-    DataGroup, PartSource, command_for, mounted_by, reaches, replica_in, restore_of, task_of,
-};
-use crate::{State, assess_instance, host_of};
-use jaco_model::entity::{
-    Backup, DataOperation, Instance, InstanceState, Node, NodeStatus, Part, PartKind, Slot,
-};
-use jaco_model::spec::{Constraint, ServiceSpec};
+use crate::query::{DataGroup, PartSource, command_for, replica_in};
+use jaco_model::entity::{Backup, Part, PartKind, RestoreWork};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use std::path::Path;
 
@@ -31,7 +26,7 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    fn new(saved: &Part, (part, source): (Part, PartSource)) -> Destination {
+    pub(super) fn new(saved: &Part, (part, source): (Part, PartSource)) -> Destination {
         Destination { saved: saved.clone(), name: source.copy_name(&part), part, source }
     }
 }
@@ -45,23 +40,20 @@ pub(super) fn of(
 ) -> Result<Vec<Destination>, Fault> {
     let destinations = match_parts(state, group, backup)?;
     destinations.iter().try_for_each(|it| check_replaceable(state, group, it))?;
-    let node = state.nodes.get(node).ok_or_else(|| unknown_node(node))?;
-    check_placement(state, group, &destinations, node)?;
-    check_other_users(state, group, &destinations, node)?;
-    check_singletons(state, group, node)?;
-    if let Some(old) = group.node.as_ref().filter(|it| **it != node.id) {
-        check_left_behind(state, group, &destinations, old)?;
-    }
+    switch_checks::check(state, group, &destinations, node)?;
     Ok(destinations)
 }
 
-/// Returns true if the backup of a restore still maps to the copies that it fills.
-pub(super) fn still_fit(state: &State, group: &DataGroup, operation: &DataOperation) -> bool {
-    restore_of(operation).is_some_and(|restore| {
-        let filled = restore.copies.iter().map(|(part, key)| (part.clone(), key.name.clone()));
-        match_parts(state, group, &restore.backup)
-            .is_ok_and(|all| all.into_iter().map(|it| (it.saved, it.name)).eq(filled))
-    })
+/// Returns true if the backup of a restore still maps to the data that it replaces.
+pub(super) fn still_fit(state: &State, group: &DataGroup, restore: &RestoreWork) -> bool {
+    let Ok(matched) = match_parts(state, group, &restore.backup) else { return false };
+    let (in_place, copied): (Vec<_>, Vec<_>) = matched
+        .iter()
+        .map(|to| (&to.saved, &to.name))
+        .partition(|(_, name)| restore.overwritten.iter().any(|part| part.name == **name));
+    let filled = restore.copies.iter().map(|(saved, key)| (saved, &key.name));
+    let overwritten = restore.overwritten.iter().map(|part| (&part.saved, &part.name));
+    copied.into_iter().eq(filled) && in_place.into_iter().eq(overwritten)
 }
 
 fn match_parts(
@@ -143,132 +135,4 @@ fn refusal(group: &DataGroup, reason: &str) -> Fault {
         .with("field", "backup")
         .with("reason", "conflict")
         .with("hint", format!("`{restore} --output FILE` writes the backup to a file"))
-}
-
-/// Rejects a node on which the group's services could not start.
-fn check_placement(
-    state: &State,
-    group: &DataGroup,
-    destinations: &[Destination],
-    node: &Node,
-) -> Result<(), Fault> {
-    // The switch lifts the constraints that an apply has added for data which the node then has.
-    let is_lifted = |it: &Constraint| match it.equal {
-        _ if it.data.is_empty() => false,
-        true => state.nodes.values().all(|node| node.name.as_str() != it.value),
-        false => {
-            it.data.iter().all(|path| destinations.iter().any(|to| to.source.is_reached_by(path)))
-        }
-    };
-    let is_excluded = |(service, slot): &(&ServiceSpec, Slot)| {
-        let mut placement = service.placement.clone();
-        placement.constraints.retain(|it| !is_lifted(it));
-        matches!(slot, Slot::Index(_)) && !placement.admits(node)
-    };
-    let is_global_elsewhere = matches!(&group.key.slot, Slot::Node(host) if *host != node.name);
-    let reason = match state.group_slots(group).into_iter().find(is_excluded) {
-        _ if node.status != NodeStatus::Ready => format!("it is {}", node.status.as_str()),
-        _ if !node.schedulable => "it is cordoned or drained".to_owned(),
-        _ if is_global_elsewhere => "the replica belongs to another node".to_owned(),
-        Some((service, _)) => format!("the placement of {} excludes it", service.name),
-        None => return Ok(()),
-    };
-    let message = format!("{} cannot be restored on {}: {reason}", group.key, node.name);
-    let fault = Fault::new(ErrorCode::Unschedulable, message).with("host", &node.name);
-    Err(fault.with("hint", "choose a node on which its services can run with --node"))
-}
-
-/// Rejects a restore that would replace or take away data of anything but the group.
-fn check_other_users(
-    state: &State,
-    group: &DataGroup,
-    destinations: &[Destination],
-    node: &Node,
-) -> Result<(), Fault> {
-    let (key, members) = (&group.key, state.group_instances(group));
-    let is_move = group.node.as_ref() != Some(&node.id);
-    let is_affected = |other: &NodeId| *other == node.id || Some(other) == group.node.as_ref();
-    let others = state.groups_of(&key.deployment);
-    for Destination { name, part, source, .. } in destinations {
-        let parts = [(part.clone(), source.clone())];
-        let instances = state.instances.values().filter(|it| is_affected(&it.node));
-        let mut instances = instances.filter(|it| !state.is_finished(it)).filter(|it| {
-            members.iter().all(|member| member.id != it.id)
-                && state.specs_of(it).is_some_and(|(spec, service)| {
-                    reaches(&mounted_by(spec, task_of(spec, service, &it.slot)), &parts)
-                })
-        });
-        let has_part =
-            |it: &&DataGroup| !source.is_anonymous() && it.parts.iter().any(|it| it.1 == *source);
-        let mut groups = others
-            .iter()
-            .filter(has_part)
-            .filter(|it| is_move && it.key != *key && it.node.as_ref().is_some_and(is_affected));
-        let mut restores =
-            state.open_operations().filter(|it| it.group != *key && it.node == node.id);
-        let fills = |it: &&DataOperation| {
-            restore_of(it).is_some_and(|it| it.copies.iter().any(|(_, copy)| copy.name == *name))
-        };
-        let owner = state.volumes.get(&(name.clone(), node.id.clone())).map(|it| &it.deployment);
-        let owner =
-            owner.filter(|it| **it != key.deployment && state.deployments.contains_key(*it));
-        // The caller may not read other deployments, so they are not named.
-        let user = match instances.next().map(|it| (&it.deployment, &it.id.replica)) {
-            Some((deployment, replica)) if *deployment == key.deployment => {
-                Some(replica.to_string())
-            }
-            found => found.map(|it| it.0).or(owner).map(|_| "another deployment".to_owned()),
-        };
-        let other = groups.next().map(|it| &it.key).or(restores.find(fills).map(|it| &it.group));
-        let other = other.map(|it| match it.deployment == key.deployment {
-            true => it.to_string(),
-            false => "another deployment".to_owned(),
-        });
-        if let Some(user) = user.or(other) {
-            let message =
-                format!("{key} cannot be restored on {}: {user} also uses {name}", node.name);
-            let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
-            return Err(fault.with("name", name).with("by", user));
-        }
-    }
-    Ok(())
-}
-
-/// Rejects a move away from a singleton that nothing can stop. It would run beside its successor.
-fn check_singletons(state: &State, group: &DataGroup, node: &Node) -> Result<(), Fault> {
-    let may_run = |it: &&Instance| {
-        (it.node != node.id && state.nodes.contains_key(&it.node) && !it.status.leased)
-            && state.spec_of(it).is_some_and(|it| it.singleton)
-            && assess_instance(state, it).0 == InstanceState::Lost
-    };
-    let Some(old) = state.group_instances(group).into_iter().find(may_run) else { return Ok(()) };
-    let (key, host, name) = (&group.key, host_of(state, &old.node), &old.service);
-    let message = format!("{key} cannot leave {host}: the singleton {name} may still run there");
-    let hint =
-        format!("bring {host} back, or turn it off and run `jaco node remove --force {host}`");
-    Err(Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint))
-}
-
-/// Rejects a move away from a member that would keep some of the group's data, and so its slots.
-fn check_left_behind(
-    state: &State,
-    group: &DataGroup,
-    destinations: &[Destination],
-    old: &NodeId,
-) -> Result<(), Fault> {
-    let is_left = |(_, source): &&(Part, PartSource)| {
-        destinations.iter().all(|it| it.source != *source)
-            && state.records_of(source).iter().any(|(node, _)| *node == old)
-    };
-    let parts = group.parts.iter().filter(is_left).map(|(part, source)| source.copy_name(part));
-    let slots = state.group_slots(group);
-    let files = slots.iter().flat_map(|it| state.written_files_of(&group.key.deployment, it.0));
-    let mut left = parts.chain(files.filter(|it| it.node == *old).map(|it| it.key.clone()));
-    let Some(name) = left.next().filter(|_| state.nodes.contains_key(old)) else { return Ok(()) };
-    let host = host_of(state, old);
-    let message = format!("{} cannot leave {host}: the backup lacks {name}", group.key);
-    let hint =
-        format!("restore on {host}, or give that data up with `jaco node remove --force {host}`");
-    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume").with("name", name);
-    Err(fault.with("host", host).with("hint", hint))
 }

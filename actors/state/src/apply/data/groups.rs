@@ -3,7 +3,7 @@
 //! Groups follow from the spec and the slots, which many commands change. So every command ends
 //! with [`follow_changes`], instead of each handler knowing about backups.
 
-use super::{abandon, copies, destinations, fail, restores};
+use super::{abandon, copies, fail, restores};
 use crate::State;
 use crate::apply::Tx;
 use crate::apply::node::invalid;
@@ -156,16 +156,13 @@ fn sync_records(tx: &mut Tx<'_>, groups: &[DataGroup], records: &[GroupRecord]) 
 /// Ends an operation whose group is gone, or has another target or other parts.
 fn follow_group(tx: &mut Tx<'_>, operation: &DataOperation, group: Option<&DataGroup>) {
     let cause = restores::changed(operation);
-    match (group, restore_of(operation)) {
-        (Some(group), None)
-            if group.backup.as_ref().is_some_and(|it| it.to == operation.target) => {}
-        (None, _) | (_, None) => abandon(tx, operation, cause),
-        (Some(group), Some(_)) => {
-            if !operation.phase.has_ended() && !destinations::still_fit(tx.state, group, operation)
-            {
-                fail(tx, operation, cause);
-            }
+    let Some(group) = group else { return abandon(tx, operation, cause) };
+    if operation.replaces_data() {
+        if !operation.phase.has_ended() && !restores::still_fits(tx.state, group, operation) {
+            fail(tx, operation, cause);
         }
+    } else if group.backup.as_ref().is_none_or(|backup| backup.to != operation.target) {
+        abandon(tx, operation, cause);
     }
 }
 

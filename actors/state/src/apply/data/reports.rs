@@ -6,7 +6,6 @@ use super::{advance, backups, copies, fail, restores, targets};
 use crate::apply::Tx;
 use crate::apply::node::unknown_node;
 use crate::apply::schedule::not_found;
-use crate::query::restore_of;
 use jaco_model::command::{DataReport, Reply};
 use jaco_model::entity::{DataOperation, DataPhase};
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -28,7 +27,13 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
             copies::marked(tx, copy, *role);
             return Ok(());
         }
+        DataReport::Kept { copy } => {
+            check_sender(node, &copy.node)?;
+            copies::keep(tx, copy);
+            return Ok(());
+        }
         DataReport::Phase { operation, .. }
+        | DataReport::Overwritten { operation }
         | DataReport::Opened { operation }
         | DataReport::BackedUp { operation, .. }
         | DataReport::Filled { operation, .. }
@@ -43,7 +48,7 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
 
 fn follow(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataReport) {
     use DataPhase::{Capturing, Filling, Stopping, Succeeded, Switched, Uploading, Verifying};
-    let (is_backup, reached) = (restore_of(operation).is_none(), operation.phase);
+    let (is_backup, reached) = (!operation.replaces_data(), operation.phase);
     match report {
         DataReport::Phase { phase, .. } if *phase > reached => match (is_backup, phase) {
             (true, Capturing | Uploading | Verifying) | (false, Filling) => {
@@ -61,7 +66,10 @@ fn follow(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataReport) {
         DataReport::Filled { anonymous, .. } if !is_backup && reached < Stopping => {
             restores::filled(tx, operation, anonymous);
         }
-        DataReport::Failed { fault, .. } if reached < Switched => {
+        DataReport::Overwritten { .. } if operation.is_overwriting() => {
+            restores::overwritten(tx, operation);
+        }
+        DataReport::Failed { fault, .. } if reached < Switched || operation.is_overwriting() => {
             fail(tx, operation, fault.clone())
         }
         _ => {}

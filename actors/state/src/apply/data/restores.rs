@@ -1,17 +1,17 @@
 //! Starts restores, and follows them until their copies are whole.
 
 use super::destinations::{self, Destination};
-use super::{abandon, advance, audit, begin, check_idle, copies, fail, find, is_down, targets};
+use super::{abandon, advance, audit, begin, copies, fail, find, lost_backup, promotions, targets};
 use crate::apply::Tx;
 use crate::apply::restart::request_replacement;
-use crate::query::{DataGroup, command_for, replica_in, restore_of};
+use crate::query::{DataGroup, PartSource, command_for, replica_in, restore_of};
 use crate::{State, host_of};
 use jaco_model::command::NewRestore;
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, Part, PartKind, RestoreWork,
-    Role, VolumeCopy,
+    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, OverwrittenPart, Part,
+    PartKind, RestoreWork, Role, VolumeCopy,
 };
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, level};
 
 /// Starts the restores of an apply, whose revision is current already.
 pub(in crate::apply) fn start_first(
@@ -61,39 +61,73 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result
     if !tx.rights().privileged {
         tx.state.check_unprivileged_restore(&group)?;
     }
-    // A restore is the answer to a lost node, and must not wait for the backup that ran there.
-    let open = tx.state.open_operation(key);
-    let lost = open.filter(|it| restore_of(it).is_none() && is_down(tx.state, &it.node)).cloned();
-    if lost.is_none() {
-        check_idle(tx.state, key)?;
-    }
+    let lost = lost_backup(tx.state, key)?;
     let destinations = destinations::of(tx.state, &group, &new.backup, node)?;
 
     let failed_first = tx.state.holding_restore(key).cloned();
     for earlier in lost.iter().chain(&failed_first) {
         abandon(tx, earlier, Fault::new(ErrorCode::RunCanceled, "a restore has taken its place"));
     }
+    let (in_place, copied): (Vec<_>, Vec<_>) = destinations
+        .into_iter()
+        .partition(|to| new.options.overwrites && can_overwrite(tx.state, &group, to, node));
     let work = RestoreWork {
         repository: new.from.to_string(),
         backup: new.backup.clone(),
-        copies: destinations.into_iter().map(|it| add_copy(tx, new, it)).collect(),
+        copies: add_copies(tx, new, copied),
         is_first: is_first || failed_first.is_some(),
+        skips_jobs: new.options.skips_jobs,
+        overwritten: in_place.into_iter().map(overwritten_part).collect(),
     };
     targets::record_repository(tx, &new.target, work.repository.clone());
     let id = begin(tx, key, &new.target, node, DataWork::Restore(work));
-    let facts = [
+    let mut facts = vec![
         ("target", new.target.clone()),
         ("from", new.from.to_string()),
         ("backup", new.backup.id.clone()),
         ("host", host_of(tx.state, node)),
     ];
+    if new.options.skips_jobs {
+        facts.push(("skip_jobs", "true".to_owned()));
+    }
+    if new.options.overwrites {
+        facts.push(("overwrite", "true".to_owned()));
+    }
     audit(tx, AuditType::VolumeRestore, key, &facts);
     Ok(id)
 }
 
-fn add_copy(tx: &mut Tx<'_>, new: &NewRestore, destination: Destination) -> (Part, CopyKey) {
-    let Destination { saved, part, name, .. } = destination;
-    let number = copies::next_number(tx.state, &name);
+/// Returns false for a volume that the node does not have. It gets a new copy.
+fn can_overwrite(state: &State, group: &DataGroup, to: &Destination, node: &NodeId) -> bool {
+    let is_at_home = group.node.as_ref() == Some(node);
+    match &to.source {
+        PartSource::Folder(_) => true,
+        PartSource::Anonymous(_) => is_at_home,
+        PartSource::Volume { name, .. } => {
+            let volume = state.volumes.get(&(name.clone(), node.clone()));
+            is_at_home && volume.is_some_and(|volume| !volume.removing && !state.is_missing(volume))
+        }
+    }
+}
+
+fn overwritten_part(Destination { saved, part, name, .. }: Destination) -> OverwrittenPart {
+    OverwrittenPart { saved, part, name }
+}
+
+fn add_copies(tx: &mut Tx<'_>, new: &NewRestore, copied: Vec<Destination>) -> Vec<(Part, CopyKey)> {
+    let mut shared = None;
+    if tx.state.feature_level() >= level::PROMOTIONS {
+        shared = copied.iter().map(|to| copies::next_number(tx.state, &to.name)).max();
+    }
+    let add = |to: Destination| {
+        let number = shared.unwrap_or_else(|| copies::next_number(tx.state, &to.name));
+        add_copy(tx, new, to, number)
+    };
+    copied.into_iter().map(add).collect()
+}
+
+fn add_copy(tx: &mut Tx<'_>, new: &NewRestore, to: Destination, number: u32) -> (Part, CopyKey) {
+    let Destination { saved, part, name, .. } = to;
     let key = CopyKey { name, node: new.node.clone(), number };
     tx.state.put(VolumeCopy {
         key: key.clone(),
@@ -104,6 +138,8 @@ fn add_copy(tx: &mut Tx<'_>, new: &NewRestore, destination: Destination) -> (Par
         data_as_of: new.backup.time,
         changed_at: tx.now,
         is_marked: false,
+        unsaved: None,
+        is_expired: false,
     });
     (saved, key)
 }
@@ -122,21 +158,49 @@ pub(super) fn filled(tx: &mut Tx<'_>, operation: &DataOperation, anonymous: &[(P
             && !tx.state.volume_copies.contains_key(&key)
             && tx.state.primary_copy(&key.name, &key.node).is_none()
         {
-            tx.state.put(VolumeCopy { key, role: Role::Primary, is_marked: true, ..copy });
+            tx.state.put(VolumeCopy {
+                key,
+                role: Role::Primary,
+                epoch: 0,
+                is_marked: true,
+                ..copy
+            });
         }
     }
     advance(tx, operation, DataPhase::Stopping);
 }
 
-/// Repeats the checks of the start, and returns the group.
-pub(super) fn check_again(state: &State, operation: &DataOperation) -> Result<DataGroup, Fault> {
-    let group =
-        state.group(&operation.group).filter(|it| destinations::still_fit(state, it, operation));
-    let (Some(group), Some(restore)) = (group, restore_of(operation)) else {
-        return Err(changed(operation));
-    };
-    destinations::of(state, &group, &restore.backup, &operation.node)?;
-    Ok(group)
+/// Ends a restore whose node has written the parts in place.
+pub(super) fn overwritten(tx: &mut Tx<'_>, operation: &DataOperation) {
+    let Some(restore) = restore_of(operation) else { return };
+    for part in &restore.overwritten {
+        if let Some(primary) = tx.state.primary_copy(&part.name, &operation.node).cloned() {
+            tx.state.put(VolumeCopy { data_as_of: restore.backup.time, ..primary });
+        }
+    }
+    advance(tx, operation, DataPhase::Succeeded);
+}
+
+/// Repeats the checks of the start of a restore or promotion.
+pub(super) fn check_again(state: &State, operation: &DataOperation) -> Result<(), Fault> {
+    let group = state.group(&operation.group).filter(|group| still_fits(state, group, operation));
+    let group = group.ok_or_else(|| changed(operation))?;
+    match &operation.work {
+        DataWork::Restore(restore) => {
+            destinations::of(state, &group, &restore.backup, &operation.node).map(drop)
+        }
+        DataWork::Promote(work) => promotions::check_switch(state, &group, work, &operation.node),
+        _ => Err(changed(operation)),
+    }
+}
+
+/// Returns true if a restore or promotion would still replace the same parts of its group.
+pub(super) fn still_fits(state: &State, group: &DataGroup, operation: &DataOperation) -> bool {
+    match &operation.work {
+        DataWork::Restore(restore) => destinations::still_fit(state, group, restore),
+        DataWork::Promote(work) => promotions::destinations(state, group, work).is_some(),
+        _ => false,
+    }
 }
 
 /// Builds the error of an operation whose group has other data by now, or none.
@@ -144,19 +208,26 @@ pub(super) fn changed(operation: &DataOperation) -> Fault {
     super::failure(operation, format!("{} was changed or removed meanwhile", operation.group))
 }
 
-/// Returns the copies that an operation fills, as far as they still exist.
+/// Returns the copies that an operation makes the primaries, as far as they still exist.
 pub(super) fn copies_of(state: &State, operation: &DataOperation) -> Vec<VolumeCopy> {
-    let keys = restore_of(operation).into_iter().flat_map(|it| &it.copies).map(|(_, key)| key);
-    keys.filter_map(|key| state.volume_copies.get(key)).map(|it| VolumeCopy::clone(it)).collect()
+    let copies = operation.incoming().into_iter().filter_map(|key| state.volume_copies.get(key));
+    copies.map(|copy| VolumeCopy::clone(copy)).collect()
 }
 
-/// Has the copies of a restore removed that ends before its switch.
+/// Undoes an operation that ends before its switch. The copies of a restore are removed, and those
+/// of a promotion stay retired.
 pub(super) fn undo(tx: &mut Tx<'_>, operation: &DataOperation) {
-    for copy in copies_of(tx.state, operation).iter().filter(|it| it.role == Role::Filling) {
-        copies::set_role(tx, copy, Role::Removing);
-        // The record from `filled`: the original has no marker, and stays in use.
-        let original = tx.state.primary_copy(&copy.key.name, &copy.key.node);
-        if let Some(key) = original.filter(|it| it.key.number == 0).map(|it| it.key.clone()) {
+    for copy in copies_of(tx.state, operation) {
+        match copy.role {
+            Role::Filling => copies::set_role(tx, &copy, Role::Removing),
+            Role::Retired if operation.phase < DataPhase::Switched => {}
+            _ => continue,
+        }
+        // The record from `filled`: the original has no marker, and stays in use. One that was
+        // promoted has an epoch.
+        let primary = tx.state.primary_copy(&copy.key.name, &copy.key.node);
+        let original = primary.filter(|primary| primary.key.number == 0 && primary.epoch == 0);
+        if let Some(key) = original.map(|original| original.key.clone()) {
             tx.state.take::<VolumeCopy>(&key);
         }
     }

@@ -1,4 +1,4 @@
-//! The switch of a restore: one entry that makes its copies the group's data.
+//! The switch of a restore or promotion: one entry that makes its copies the group's data.
 //!
 //! It ends the instances whose nodes cannot stop them. They are then in no route, and a node that
 //! returns removes their containers as orphans. So no instance of an older data epoch is ever in
@@ -6,26 +6,25 @@
 
 use super::{advance, audit, copies, fail, groups, restores};
 use crate::apply::report::end_instance;
-use crate::apply::restart::{request_replacement, slots};
+use crate::apply::restart::request_replacement;
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, data_constraints, folders};
 use crate::injected_bugs::{InjectedBug, is_injected};
-use crate::query::{DataGroup, PartSource, replica_in, restore_of};
+use crate::query::{DataGroup, PartSource, replica_in};
 use crate::{State, host_of};
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, DataPhase, Desired, GroupRecord, Instance, InstanceState,
-    PartKind, Replica, Role, Slot, Volume, VolumeCopy,
+    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, GroupRecord, Instance,
+    InstanceState, Part, PartKind, Replica, Role, Slot, Unsaved, Volume, VolumeCopy,
 };
-use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
+use std::sync::Arc;
 
 pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), Fault> {
     let (before, key) = (tx.state.clone(), &operation.group);
     let hold =
         before.restore_holds(&key.deployment).into_iter().find(|it| it.operation == operation);
     let hold = hold.filter(|it| it.instances().iter().all(|instance| it.is_lost(instance)));
-    let (Some(hold), Some(restore), DataPhase::Stopping) =
-        (hold, restore_of(operation), operation.phase)
-    else {
+    let (Some(hold), DataPhase::Stopping) = (hold, operation.phase) else {
         return Err(stale(format!("the services of {key} have not stopped for a restore")));
     };
     if let Err(fault) = restores::check_again(&before, operation) {
@@ -37,16 +36,17 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
         end_lost(tx, instance);
     }
     restores::request_start(tx, group);
-    repeat_jobs(tx, group, restore.backup.time);
-    let filled = restores::copies_of(&before, operation);
-    let epoch = raise_epoch(tx, group, &filled);
-    for copy in &filled {
-        retire_replaced(tx, group, copy);
-        copies::set_role(tx, &VolumeCopy { epoch, ..copy.clone() }, Role::Primary);
-    }
-    move_volumes(tx, group, &filled, node);
+    decide_jobs(tx, &before, group, operation);
+    let epoch = raise_epoch(tx, group, operation);
+    swap_roles(tx, group, operation, epoch);
+    move_volumes(tx, group, &operation.replaced_names(), node);
     move_slots(tx, &before, group, node);
-    advance(tx, operation, DataPhase::Switched);
+    let mut switched = operation.clone();
+    // An overwrite leaves no data to go back to, so its failure must hold the services.
+    if let DataWork::Restore(restore) = &mut switched.work {
+        restore.is_first |= !restore.overwritten.is_empty();
+    }
+    advance(tx, &switched, DataPhase::Switched);
     let facts = [("epoch", epoch.to_string()), ("host", host_of(&before, node))];
     audit(tx, AuditType::VolumeSwitch, key, &facts);
     Ok(())
@@ -64,81 +64,145 @@ fn end_lost(tx: &mut Tx<'_>, instance: &Instance) {
     end_instance(tx, ended, instance.status.state);
 }
 
-/// Requests the jobs again that mount the group's data or depend on its services, and whose work
-/// the point lacks.
+/// Repeats or waives the jobs whose work the new data lacks.
+fn decide_jobs(tx: &mut Tx<'_>, before: &State, group: &DataGroup, operation: &DataOperation) {
+    let (point, skips_jobs) = match &operation.work {
+        DataWork::Restore(restore) => (restore.backup.time, restore.skips_jobs),
+        DataWork::Promote(promotion) => (promotion.data_as_of, promotion.skips_jobs),
+        _ => return,
+    };
+    if !skips_jobs {
+        return repeat_jobs(tx, group, point);
+    }
+    if let Some(mut record) =
+        before.current(&group.key.deployment).cloned().map(Arc::unwrap_or_clone)
+    {
+        record.skipped_jobs.extend(before.repeated_jobs(group, point));
+        tx.state.put(record);
+    }
+}
+
+/// Requests the jobs again that have succeeded after the point, or are at work. Those that the
+/// switch has stopped are requested already.
 fn repeat_jobs(tx: &mut Tx<'_>, group: &DataGroup, point: WallMs) {
-    let (state, name) = (tx.state.clone(), &group.key.deployment);
-    let Some(spec) = state.live_spec(name) else { return };
-    let jobs = spec.services.values().filter(|it| spec.job(it).is_some());
-    for job in jobs.filter(|it| !state.is_waived(name, &it.name)) {
-        let depends = spec.prerequisites_of(&job.name).iter().any(|it| group.services.contains(it));
-        for slot in slots(tx, name, &job.name) {
-            let home = state.home_of(name, &job.name, &slot.slot);
-            let is_later = |it: &Instance| match it.status.state {
-                _ if it.desired == Desired::Stop || it.restart_nonce < slot.restart_nonce => false,
-                InstanceState::Completed => it.status.since > point,
-                other => other.has_process(),
-            };
-            if (depends || state.uses_group(group, spec, job, &slot.slot, home))
-                && state.newest_instance(&slot).is_some_and(is_later)
-            {
-                request_replacement(tx, &slot);
-            }
+    let state = tx.state.clone();
+    for slot in state.job_slots_of(group) {
+        let Some(last) = state.newest_instance(slot.replica) else { continue };
+        if last.desired == Desired::Stop || last.restart_nonce < slot.replica.restart_nonce {
+            continue;
+        }
+        let is_later = match last.status.state {
+            InstanceState::Completed => last.status.since > point,
+            other => other.has_process(),
+        };
+        if is_later {
+            request_replacement(tx, slot.replica);
         }
     }
 }
 
-fn raise_epoch(tx: &mut Tx<'_>, group: &DataGroup, filled: &[VolumeCopy]) -> u64 {
+fn raise_epoch(tx: &mut Tx<'_>, group: &DataGroup, operation: &DataOperation) -> u64 {
     let record = tx.state.data_groups.get(&group.key).map(|it| GroupRecord::clone(it));
     let record = record.unwrap_or_else(|| groups::new_record(&group.key, tx.now));
     // The copies outlive the record of a group that is renamed, or deleted and applied again.
-    let earlier = filled.iter().flat_map(|it| tx.state.copies_named(&it.key.name));
-    let epoch = earlier.map(|it| it.epoch).fold(record.epoch, u64::max).saturating_add(1);
+    let names = operation.replaced_names();
+    let earlier = names.iter().flat_map(|name| tx.state.copies_named(name));
+    let epoch = earlier.map(|copy| copy.epoch).fold(record.epoch, u64::max).saturating_add(1);
     tx.state.put(GroupRecord { epoch, ..record });
     epoch
 }
 
-/// Retires the data that `new` replaces, on the group's node and on its own.
-fn retire_replaced(tx: &mut Tx<'_>, group: &DataGroup, new: &VolumeCopy) {
-    let name = &new.key.name;
-    for node in group.node.iter().filter(|it| **it != new.key.node).chain([&new.key.node]) {
-        if !tx.state.nodes.contains_key(node) {
-            copies::forget(tx, name, node);
-            continue;
+/// Makes the incoming copies the primaries, and retires the data that they replace: on their own
+/// node, and on the one that the group leaves.
+fn swap_roles(tx: &mut Tx<'_>, group: &DataGroup, operation: &DataOperation, epoch: u64) {
+    let node = &operation.node;
+    let left = group.node.as_ref().filter(|old| *old != node);
+    for copy in restores::copies_of(tx.state, operation) {
+        // The service of a promoted copy may have another name by now.
+        let part = match &operation.work {
+            DataWork::Promote(_) => group.part_of(&copy).map(|(part, _)| part),
+            _ => None,
+        };
+        let part = part.unwrap_or_else(|| copy.part.clone());
+        for node in left.into_iter().chain([node]) {
+            let replaced = CopyKey { node: node.clone(), number: 0, ..copy.key.clone() };
+            retire(tx, group, &part, replaced, Some(node) == left);
         }
-        let primary = tx.state.primary_copy(name, node).cloned();
-        if let Some(old) = primary.or_else(|| original(tx.state, group, new, node)) {
-            copies::set_role(tx, &VolumeCopy { data_as_of: tx.now, ..old }, Role::Retired);
+        let primary = VolumeCopy { group: group.key.clone(), part, epoch, unsaved: None, ..copy };
+        copies::set_role(tx, &primary, Role::Primary);
+    }
+    let Some(left) = left else { return };
+    for overwritten in operation.overwritten() {
+        let replaced = CopyKey { name: overwritten.name.clone(), node: left.clone(), number: 0 };
+        retire(tx, group, &overwritten.part, replaced, true);
+    }
+    // 0.6.0 kept no record of an anonymous volume on the node to which a promotion returns.
+    if matches!(operation.work, DataWork::Promote(_)) {
+        let state = tx.state.clone();
+        let primaries = state.copies_of_group(group).filter(|copy| copy.role == Role::Primary);
+        for copy in primaries.filter(|copy| copy.key.node == *left) {
+            retire(tx, group, &copy.part, copy.key.clone(), true);
         }
     }
+}
+
+/// Retires the data that has the name of `key` on its node. `is_left` is true if the group leaves
+/// that node.
+fn retire(tx: &mut Tx<'_>, group: &DataGroup, part: &Part, key: CopyKey, is_left: bool) {
+    if !tx.state.nodes.contains_key(&key.node) {
+        return copies::forget(tx, &key.name, &key.node);
+    }
+    let primary = tx.state.primary_copy(&key.name, &key.node).cloned();
+    let Some(old) = primary.or_else(|| original(tx, group, part, key, is_left)) else { return };
+    let has_excluded =
+        tx.state.feature_level() >= level::UNSAVED_DATA && !group.excluded_from(part).is_empty();
+    let unsaved = has_excluded.then_some(Unsaved::Excluded);
+    copies::set_role(tx, &VolumeCopy { data_as_of: tx.now, unsaved, ..old }, Role::Retired);
 }
 
 /// Returns a record for the data that has the plain name on a node, if there may be any. A directory
 /// that was never the group's gets none, and so never expires.
 fn original(
-    state: &State,
+    tx: &Tx<'_>,
     group: &DataGroup,
-    new: &VolumeCopy,
-    node: &NodeId,
+    part: &Part,
+    key: CopyKey,
+    is_left: bool,
 ) -> Option<VolumeCopy> {
-    let key = CopyKey { name: new.key.name.clone(), node: node.clone(), number: 0 };
-    let mut old = VolumeCopy { key, ..new.clone() };
-    let name = &new.key.name;
-    if !new.is_folder() {
-        let volume = state.volumes.get(&(name.clone(), node.clone()))?;
-        return (!volume.removing && !state.volume_copies.contains_key(&old.key)).then_some(old);
+    let state = &*tx.state;
+    let mut old = VolumeCopy {
+        key,
+        group: group.key.clone(),
+        part: part.clone(),
+        role: Role::Primary,
+        epoch: 0,
+        data_as_of: tx.now,
+        changed_at: tx.now,
+        is_marked: false,
+        unsaved: None,
+        is_expired: false,
+    };
+    if !old.is_folder() {
+        let volume = state.volumes.get(&(old.key.name.clone(), old.key.node.clone()));
+        // On the node that keeps the group, `Filled` has told if there is an anonymous volume.
+        let may_be_anonymous = is_left
+            && part.kind == PartKind::Anonymous
+            && state.feature_level() >= level::PROMOTIONS;
+        let may_exist = may_be_anonymous || volume.is_some_and(|volume| !volume.removing);
+        return (may_exist && !state.volume_copies.contains_key(&old.key)).then_some(old);
     }
     // Its new name must be free even on a host that has been a member before. The epoch tells it
     // from a copy that was never filled.
-    if state.copies_named(name).any(|it| it.epoch > 0 || it.role == Role::Retired) {
-        (old.key.number, old.epoch) = (copies::next_number(state, name), 1);
+    if state.copies_named(&old.key.name).any(|copy| copy.epoch > 0 || copy.role == Role::Retired) {
+        old.key.number = copies::next_number(state, &old.key.name);
+        old.epoch = 1;
     }
-    (group.node.as_ref() == Some(node)).then_some(old)
+    (group.node.as_ref() == Some(&old.key.node)).then_some(old)
 }
 
 /// Moves the records of the group's volumes to `node`. Those on a removed node that the backup lacks
 /// are given up.
-fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, filled: &[VolumeCopy], node: &NodeId) {
+fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, replaced: &[&str], node: &NodeId) {
     let deployment = &group.key.deployment;
     let Some(spec) = tx.state.current(deployment).map(|it| it.spec.clone()) else { return };
     for (part, source) in &group.parts {
@@ -148,7 +212,7 @@ fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, filled: &[VolumeCopy], node:
             PartSource::Volume { name, .. } => name.clone(),
             PartSource::Folder(_) | PartSource::Anonymous(_) => declared.name_for(&group.key.slot),
         };
-        let is_filled = filled.iter().any(|it| it.key.name == source.copy_name(part));
+        let is_filled = replaced.contains(&source.copy_name(part).as_str());
         let old = group.node.as_ref().filter(|it| is_filled || !tx.state.nodes.contains_key(*it));
         let old = old.and_then(|old| tx.state.take::<Volume>(&(name.clone(), old.clone())));
         if !is_filled {
@@ -196,12 +260,14 @@ fn move_slots(tx: &mut Tx<'_>, before: &State, group: &DataGroup, node: &NodeId)
     }
 }
 
-/// Ends the switched restores that have no unmarked primary left, which releases their slots.
+/// Ends the switched operations that have no unmarked primary left, which releases their slots. One
+/// that overwrites ends with its node's report.
 pub(super) fn complete(tx: &mut Tx<'_>) {
     let state = tx.state.clone();
     for operation in state.open_operations().filter(|it| it.phase == DataPhase::Switched) {
         let copies = restores::copies_of(&state, operation);
-        if copies.iter().all(|it| it.is_marked || it.role != Role::Primary) {
+        let is_marked = copies.iter().all(|copy| copy.is_marked || copy.role != Role::Primary);
+        if is_marked && !operation.is_overwriting() {
             advance(tx, operation, DataPhase::Succeeded);
         }
     }

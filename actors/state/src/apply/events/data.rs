@@ -3,28 +3,42 @@
 use super::{caused_by, event, record};
 use crate::apply::Tx;
 use crate::host_of;
-use crate::query::{kind_of, restore_of};
+use crate::query::kind_of;
 use jaco_model::Fault;
-use jaco_model::entity::{ClusterEvent, DataOperation, DataPhase, EventType, GroupKey};
+use jaco_model::entity::{
+    ClusterEvent, DataOperation, DataPhase, DataWork, EventType, GroupKey, PromoteWork, VolumeCopy,
+};
 
-/// Records the end of an operation, and the start of a restore.
+/// Records the end of an operation, and the start of a restore or promotion.
 pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
     if tx.state.data_operations.get(&new.id).is_some_and(|old| old.phase == new.phase) {
         return;
     }
     let (group, target, kind) = (&new.group, &new.target, kind_of(new));
-    let (to, message) = match (new.phase, restore_of(new).map(|it| it.backup.time)) {
-        (DataPhase::Succeeded, None) => ("backed_up", format!("{group} backed up to {target}")),
-        (DataPhase::Waiting, Some(time)) => {
-            ("restoring", format!("restoring {group} from {target}, as of {time}"))
+    let (to, message) = match (new.phase, &new.work) {
+        (DataPhase::Succeeded, DataWork::Backup(_)) => {
+            ("backed_up", format!("{group} backed up to {target}"))
         }
-        (DataPhase::Succeeded, Some(time)) => {
-            ("restored", format!("{group} restored as of {time}"))
+        (DataPhase::Waiting, DataWork::Restore(restore)) => {
+            ("restoring", format!("restoring {group} from {target}, as of {}", restore.backup.time))
         }
-        (DataPhase::Failed, time) => (
-            time.map_or("backup_failed", |_| "restore_failed"),
-            format!("{kind} of {group} failed"),
-        ),
+        (DataPhase::Succeeded, DataWork::Restore(restore)) => {
+            ("restored", format!("{group} restored as of {}", restore.backup.time))
+        }
+        (DataPhase::Waiting, DataWork::Promote(PromoteWork { number, data_as_of, .. })) => {
+            ("promoting", format!("promoting copy {number} of {group}, as of {data_as_of}"))
+        }
+        (DataPhase::Succeeded, DataWork::Promote(PromoteWork { number, .. })) => {
+            ("promoted", format!("copy {number} of {group} promoted"))
+        }
+        (DataPhase::Failed, work) => {
+            let to = match work {
+                DataWork::Restore(_) => "restore_failed",
+                DataWork::Promote(_) => "promotion_failed",
+                _ => "backup_failed",
+            };
+            (to, format!("{kind} of {group} failed"))
+        }
         _ => return,
     };
     let host = Some(host_of(tx.state, &new.node).as_str().into());
@@ -36,6 +50,15 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
 pub(in crate::apply) fn backup_not_started(tx: &mut Tx<'_>, group: &GroupKey, cause: &Fault) {
     let event = of_group(tx, group, "backup_failed", format!("backup of {group} failed"));
     record(tx, caused_by(event, Some(cause)));
+}
+
+/// Records that a retired copy does not expire after all.
+pub(in crate::apply) fn copy_kept(tx: &mut Tx<'_>, copy: &VolumeCopy) {
+    let host = host_of(tx.state, &copy.key.node);
+    let message =
+        format!("{} on {host} stays, because it was written after its retirement", copy.location());
+    let event = of_group(tx, &copy.group, "copy_kept", message);
+    record(tx, ClusterEvent { host: Some(host.as_str().into()), ..event });
 }
 
 fn of_group(tx: &Tx<'_>, group: &GroupKey, to: &str, message: String) -> ClusterEvent {

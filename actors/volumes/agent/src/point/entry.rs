@@ -41,7 +41,7 @@ impl Stat {
     }
 
     /// Returns the status of a link, not of its target.
-    pub(super) fn at(directory: impl AsFd, name: &OsStr) -> rustix::io::Result<Stat> {
+    pub(crate) fn at(directory: impl AsFd, name: &OsStr) -> rustix::io::Result<Stat> {
         let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::EMPTY_PATH;
         let stat = rustix::fs::statx(directory, name, flags, StatxFlags::BASIC_STATS)?;
         let nanos =
@@ -75,7 +75,7 @@ impl Stat {
     }
 
     /// Returns the same value for all hard links of a file.
-    pub(super) fn identity(&self) -> (u64, u64) {
+    pub(crate) fn identity(&self) -> (u64, u64) {
         (self.device, self.inode)
     }
 

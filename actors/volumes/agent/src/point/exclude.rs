@@ -12,7 +12,7 @@ const OPTIONS: MatchOptions = MatchOptions {
 
 /// The files of a part that a backup omits.
 #[derive(Debug)]
-pub(super) struct Excludes {
+pub(crate) struct Excludes {
     /// The path in the container of the part's directory `subpath`.
     target: PathBuf,
     subpath: PathBuf,
@@ -21,7 +21,7 @@ pub(super) struct Excludes {
 }
 
 impl Excludes {
-    pub(super) fn new(
+    pub(crate) fn new(
         patterns: &[String],
         target: &str,
         subpath: &Path,
@@ -40,7 +40,7 @@ impl Excludes {
     }
 
     /// Returns true if a pattern matches this path below the part's root, or a directory above it.
-    pub(super) fn matches(&self, path: &Path) -> bool {
+    pub(crate) fn matches(&self, path: &Path) -> bool {
         let matches = |pattern: &Pattern, path: &Path| {
             path.ancestors().any(|it| pattern.matches_with(&it.to_string_lossy(), OPTIONS))
         };

@@ -99,7 +99,7 @@ impl Tree {
     }
 }
 
-pub(super) fn open_directory(parent: impl AsFd, name: &OsStr) -> rustix::io::Result<File> {
+pub(crate) fn open_directory(parent: impl AsFd, name: &OsStr) -> rustix::io::Result<File> {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     openat(parent, name, flags, Mode::empty()).map(File::from)
 }

@@ -18,6 +18,9 @@ const XATTR_BYTES_MAX: usize = 64 << 10;
 /// The label belongs to the host's policy. Another host assigns its own, or cannot store one.
 const SELINUX_LABEL: &str = "security.selinux";
 
+/// XFS shows each ACL to an administrator a second time, under a name with this beginning.
+const XFS_ACL_PREFIX: &str = "trusted.SGI_ACL_";
+
 /// An iterator over entries. It omits sockets, which are useless without their process.
 pub(super) struct Walk {
     tree: Arc<Tree>,
@@ -89,7 +92,7 @@ fn visit(parent: &File, name: &OsStr, path: &Path) -> SystemResult<(Entry, Optio
     Ok((entry, directory))
 }
 
-fn names(directory: &File) -> SystemResult<Vec<OsString>> {
+pub(crate) fn names(directory: &File) -> SystemResult<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
         match entry?.file_name().to_bytes() {
@@ -114,7 +117,8 @@ fn xattrs(parent: &File, name: &OsStr) -> SystemResult<Vec<(String, Vec<u8>)>> {
     // restic's format has no other names.
     let names = String::from_utf8(buffer[..length].to_vec()).map_err(|_| Errno::ILSEQ)?;
     let mut xattrs = Vec::new();
-    for name in names.split_terminator('\0').filter(|name| *name != SELINUX_LABEL) {
+    let is_stored = |name: &&str| *name != SELINUX_LABEL && !name.starts_with(XFS_ACL_PREFIX);
+    for name in names.split_terminator('\0').filter(is_stored) {
         match lgetxattr(&path, name, &mut buffer[..]) {
             Err(Errno::NODATA) => {}
             length => xattrs.push((name.to_owned(), buffer[..length?].to_vec())),

@@ -29,6 +29,8 @@ const WRITE_BACK_MIN: u64 = 256 << 10;
 /// Files that are created but not complete.
 pub(super) struct Files<'a> {
     snapshot: &'a Snapshot,
+    /// True if services go on writing to the disk, so that a tenth of it must stay free.
+    leaves_room: bool,
     pieces: Vec<(Piece, Arc<NewFile>)>,
     bytes: u64,
     /// The files that have no further pieces.
@@ -42,8 +44,8 @@ struct NewFile {
 }
 
 impl<'a> Files<'a> {
-    pub(super) fn new(snapshot: &'a Snapshot) -> Files<'a> {
-        Files { snapshot, pieces: Vec::new(), bytes: 0, collected: Vec::new() }
+    pub(super) fn new(snapshot: &'a Snapshot, leaves_room: bool) -> Files<'a> {
+        Files { snapshot, leaves_room, pieces: Vec::new(), bytes: 0, collected: Vec::new() }
     }
 
     /// Creates a file, which is complete after [`Files::complete`] at the latest.
@@ -66,8 +68,11 @@ impl<'a> Files<'a> {
     }
 
     pub(super) fn complete(&mut self) -> Result<(), Fault> {
-        if let Some((_, new)) = self.pieces.first() {
-            room::check(&new.file, std::mem::take(&mut self.bytes), &new.path)?;
+        let bytes = std::mem::take(&mut self.bytes);
+        if self.leaves_room
+            && let Some((_, new)) = self.pieces.first()
+        {
+            room::check(&new.file, bytes, &new.path)?;
         }
         self.snapshot.read(std::mem::take(&mut self.pieces), |piece, new, bytes| {
             write(&new.file, piece.offset, bytes).map_err(failed("write", &new.path))

@@ -15,7 +15,7 @@ const BLOCK: u64 = 4096;
 /// Checks before the first write that each file system has room for all its parts.
 pub(super) fn check_all(snapshot: &Snapshot, destinations: &[Destination]) -> Result<(), Fault> {
     let mut by_device = BTreeMap::new();
-    for Destination { name, node, root } in destinations {
+    for Destination { name, node, root, .. } in destinations {
         let device = root.metadata().map_err(failed("examine", Path::new(name)))?.dev();
         let bytes = by_device.entry(device).or_insert(0);
         *bytes += size_below(snapshot, node)?;
@@ -25,7 +25,7 @@ pub(super) fn check_all(snapshot: &Snapshot, destinations: &[Destination]) -> Re
 }
 
 /// Returns the bytes on a disk, without holes and further links.
-fn size_below(snapshot: &Snapshot, directory: &Node) -> Result<u64, Fault> {
+pub(super) fn size_below(snapshot: &Snapshot, directory: &Node) -> Result<u64, Fault> {
     let (mut bytes, mut seen) = (0, BTreeSet::new());
     for step in Walk::below(snapshot, directory)? {
         match step? {
@@ -57,6 +57,7 @@ pub(super) fn check(file: &File, bytes: u64, shown: &Path) -> Result<(), Fault> 
         bytes.div_ceil(1 << 20),
         room >> 20,
     );
-    let hint = "make room, or choose another node with `--node`";
+    let hint = "make room, choose another node with `--node`, or replace the present data for good \
+                with `--overwrite`";
     Err(Fault::new(ErrorCode::NoSpace, message).with("hint", hint))
 }

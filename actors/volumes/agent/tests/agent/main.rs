@@ -8,5 +8,6 @@ mod daemon;
 mod entry;
 mod export;
 mod forged;
+mod overwrite;
 mod restore;
 mod trees;

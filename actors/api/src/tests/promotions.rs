@@ -1,0 +1,122 @@
+//! Promotions, and what the plan of a restore says about jobs and about files that no backup has.
+
+use super::volume_backups::{cluster, report, shop, start, stock, target};
+use super::{Server, runs};
+use jaco_endpoints::*;
+use jaco_fixtures as fixtures;
+use jaco_model::ErrorCode;
+use jaco_model::command::{DataReport, DataStep, Step};
+use jaco_model::entity::{InstanceState, NodeStatus};
+use jaco_model::view::*;
+use std::sync::Arc;
+
+fn plan(body: RestoreRequest) -> PlanRestore {
+    PlanRestore { name: "shop".into(), body }
+}
+
+fn of_db() -> RestoreRequest {
+    RestoreRequest { service: "db".into(), ..Default::default() }
+}
+
+fn set_status(server: &Server, node: &str, status: NodeStatus) {
+    server.daemon.change(|state| Arc::make_mut(state.nodes.get_mut(node).unwrap()).status = status);
+}
+
+/// Lets an operation on `node` switch, and both nodes mark their copies.
+fn finish(server: &Server, node: &str, operation: u64) {
+    report(server, node, DataReport::Filled { operation, anonymous: Vec::new() });
+    let switch = Step::Data { change: DataStep::Switch { operation } };
+    server.daemon.commit(fixtures::schedule(vec![switch])).unwrap();
+    for copy in server.daemon.state().volume_copies.values() {
+        let marked = DataReport::Marked { copy: copy.key.clone(), role: copy.role };
+        report(server, copy.key.node.as_str(), marked);
+    }
+}
+
+#[actix_web::test]
+async fn a_restore_names_the_promotion_that_undoes_it() {
+    let server = shop().await;
+    set_status(&server, "a", NodeStatus::Down);
+    let body = RestoreRequest { node: Some("b".into()), ..of_db() };
+    let restore = server.call(RestoreVolumes { name: "shop".into(), body }).await.unwrap().id;
+    finish(&server, "b", restore);
+    let undo = async |id: u64| server.call(GetOperation { id: id.to_string() }).await.unwrap().undo;
+    assert_eq!(undo(restore).await.unwrap(), "jaco promote shop/db --copy 0");
+
+    let body = PromoteRequest { service: "db".into(), copy: 0, ..Default::default() };
+    let preview = || PlanPromotion { name: "shop".into(), body: body.clone() };
+    assert_eq!(server.refusal(preview()).await, ErrorCode::NodeLost);
+    set_status(&server, "a", NodeStatus::Ready);
+    let before = server.daemon.state();
+    let view = server.call(preview()).await.unwrap();
+    assert_eq!((&*view.node, view.copies), ("a", vec!["shopdata".to_owned()]));
+    assert_eq!(server.daemon.state(), before);
+
+    let promotion = server.call(Promote { name: "shop".into(), body }).await.unwrap();
+    assert_eq!(promotion.kind, "promotion");
+    finish(&server, "a", promotion.id);
+    assert_eq!(undo(promotion.id).await.unwrap(), "jaco promote shop/db --copy 1");
+    assert_eq!(undo(restore).await, None);
+}
+
+#[actix_web::test]
+async fn the_plan_names_the_jobs_and_the_excluded_files() {
+    let server = cluster().await;
+    let compose = "
+services:
+  app: {image: app, volumes: ['data:/data:ro'], depends_on: {migrate: {condition: service_completed_successfully}}}
+  db: {image: 'db:1', volumes: ['data:/data'], x-jaco: {backup: {to: offsite, exclude: [uploads]}}}
+  migrate: {image: app, restart: 'no', depends_on: [db]}
+volumes: {data: {name: shopdata}}
+";
+    runs::apply(&server, compose).await;
+    start(&server, "shop", "db", "shopdata");
+    let slot = fixtures::add_replica("shop", "migrate", 0);
+    server.daemon.commit(fixtures::schedule(vec![slot])).unwrap();
+    stock(&server, "shop/db");
+
+    let view = server.call(plan(of_db())).await.unwrap();
+    assert_eq!(view.restart.jobs, ["migrate"]);
+    assert_eq!(view.restart.order, ["db", "migrate", "app"]);
+    assert!(view.warnings.iter().any(|found| found.message.contains("match uploads")), "{view:?}");
+
+    let in_place = RestoreRequest { skip_jobs: true, overwrite: true, ..of_db() };
+    let view = server.call(plan(in_place)).await.unwrap();
+    assert_eq!(view.restart.skipped_jobs, ["migrate"]);
+    assert_eq!(view.restart.order, ["db", "app"]);
+    assert!(view.restart.jobs.is_empty() && view.warnings.is_empty(), "{view:?}");
+}
+
+#[actix_web::test]
+async fn a_directory_with_a_target_or_another_deployment_in_it_is_only_overwritten() {
+    let server = cluster().await;
+    let site = "services: {db: {image: 'db:1', volumes: ['/srv/site:/data'], x-jaco: {backup: {to: offsite}}}}";
+    runs::apply(&server, site).await;
+    start(&server, "shop", "db", "unused");
+    stock(&server, "shop/db");
+    let refusal = async || server.call(plan(of_db())).await.err().map(|fault| fault.message);
+    assert_eq!(refusal().await, None);
+
+    let add_target = async |name: &str, url: &str| {
+        let mut request = target(name, url);
+        request.body.login = TargetLogin::None;
+        server.call(request).await.unwrap();
+    };
+    add_target("elsewhere", "dir://b/srv/site/backups").await;
+    add_target("beside", "dir://a/srv/site2").await;
+    assert_eq!(refusal().await, None);
+    let without_target = server.daemon.state();
+    add_target("inside", "dir://a/srv/site/backups").await;
+    assert!(refusal().await.unwrap().ends_with("contains the backup target inside"));
+    server.call(plan(RestoreRequest { overwrite: true, ..of_db() })).await.unwrap();
+
+    server.daemon.change(|state| *state = (*without_target).clone());
+    let mut wiki = fixtures::deployment("wiki", &[]);
+    let mut service = fixtures::service("db", &[]);
+    service.container.mounts.push(fixtures::bind("/srv/site/wiki"));
+    wiki.services.insert(service.name.clone(), service);
+    server.daemon.commit(fixtures::apply(wiki)).unwrap();
+    start(&server, "wiki", "db", "unused-too");
+    runs::report(&server, "wiki-db-0.g1", InstanceState::Stopped, None);
+    assert!(refusal().await.unwrap().ends_with("contains /srv/site/wiki of another deployment"));
+}

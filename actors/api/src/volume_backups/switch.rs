@@ -1,0 +1,86 @@
+//! The consequences of a restore or promotion that its plan must name: the jobs that run again,
+//! and the files that no backup has.
+//!
+//! `started` is a preview of the state with the group's new operation.
+
+use jaco_model::entity::Part;
+use jaco_model::view::{RestartPlanView, Warning};
+use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
+use jaco_state::{DataGroup, PathOwner, State};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// Returns the starts that follow a switch to data of the time `point`.
+pub(super) fn restart_plan(
+    state: &State,
+    group: &DataGroup,
+    point: WallMs,
+    skips_jobs: bool,
+) -> RestartPlanView {
+    let Some(spec) = state.current(&group.key.deployment).map(|record| &record.spec) else {
+        return RestartPlanView::default();
+    };
+    let names =
+        |services: &BTreeSet<ServiceName>| services.iter().map(ToString::to_string).collect();
+    let repeated = state.repeated_jobs(group, point);
+    let mut view = RestartPlanView::default();
+    let mut started = BTreeSet::from_iter(&group.services);
+    if skips_jobs {
+        view.skipped_jobs = names(&repeated);
+    } else {
+        view.jobs = names(&repeated);
+        started.extend(&repeated);
+    }
+    // A service has all the prerequisites of its prerequisites, and so more than each of them.
+    let mut order = Vec::from_iter(started);
+    order.sort_by_key(|service| spec.prerequisites_of(service).len());
+    view.order = order.into_iter().map(ToString::to_string).collect();
+    view
+}
+
+/// Refuses to retire a host directory with a target or another deployment's data in it. The state
+/// machine cannot, because level 6 allows it; the node checks again, with the real paths.
+pub(super) fn check_nothing_inside(started: &State, group: &DataGroup) -> Result<(), Fault> {
+    let Some(operation) = started.open_operation(&group.key) else { return Ok(()) };
+    for other in started.foreign_paths(&group.key, &operation.node) {
+        for outer in operation.incoming().into_iter().map(|key| &key.name) {
+            let is_inside = Path::new(&other.path).starts_with(outer);
+            let is_endangered = match other.owner {
+                PathOwner::Target(_) => is_inside,
+                PathOwner::Deployment => is_inside && other.path != *outer,
+                PathOwner::Former => false,
+            };
+            if is_endangered {
+                return Err(other.refusal(&group.key, outer));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Warns about each part whose excluded files go into the retired copy.
+pub(super) fn excluded_warnings(started: &State, group: &DataGroup) -> Vec<Warning> {
+    // A group without a node has no files yet.
+    if group.node.is_none() {
+        return Vec::new();
+    }
+    let Some(operation) = started.open_operation(&group.key) else { return Vec::new() };
+    let copies = operation.incoming().into_iter().filter_map(|key| started.volume_copies.get(key));
+    copies.filter_map(|copy| excluded_warning(group, &copy.part)).collect()
+}
+
+fn excluded_warning(group: &DataGroup, part: &Part) -> Option<Warning> {
+    let patterns = group.excluded_from(part);
+    if patterns.is_empty() {
+        return None;
+    }
+    let message = format!(
+        "no backup has the files in {} of {} that match {}; the present ones stay only in the \
+         retired copy, which therefore never expires",
+        part.target,
+        part.service,
+        patterns.join(", ")
+    );
+    let hint = "copy back those that are needed, then remove it with `jaco volume rm --copy`";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
+}

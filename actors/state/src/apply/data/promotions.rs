@@ -1,0 +1,138 @@
+//! Starts promotions: switches to copies that an earlier switch has retired.
+//!
+//! A promotion fills nothing. Its node only confirms that it still has the copies, and the stop and
+//! the switch are those of a restore.
+
+use super::destinations::Destination;
+use super::{abandon, audit, begin, find, lost_backup, switch_checks};
+use crate::apply::Tx;
+use crate::query::{DataGroup, RetiredSet, command_for};
+use crate::{State, host_of};
+use jaco_model::command::NewPromotion;
+use jaco_model::entity::{
+    AuditType, DataWork, GroupKey, NodeStatus, PartKind, PromoteWork, Role, VolumeCopy,
+};
+use jaco_model::{ErrorCode, Fault, NodeId};
+
+pub(super) fn start(tx: &mut Tx<'_>, new: &NewPromotion) -> Result<u64, Fault> {
+    let (state, key) = (tx.state.clone(), &new.group);
+    let group = find(tx, key)?;
+    if !tx.rights().privileged {
+        state.check_unprivileged_restore(&group)?;
+    }
+    let lost = lost_backup(&state, key)?;
+    check_not_held(&state, key)?;
+    let set = state.find_retired_set(&group, new.number, new.node.as_ref())?;
+    check_available(&state, key, &set)?;
+    check_whole(&state, &group, &set)?;
+    let work = PromoteWork {
+        number: new.number,
+        copies: set.copies.iter().map(|copy| copy.key.clone()).collect(),
+        data_as_of: set.retired_at,
+        skips_jobs: new.skips_jobs,
+    };
+    check_switch(&state, &group, &work, set.node)?;
+
+    if let Some(backup) = lost {
+        abandon(tx, &backup, Fault::new(ErrorCode::RunCanceled, "a promotion has taken its place"));
+    }
+    let id = begin(tx, key, "", set.node, DataWork::Promote(work));
+    let mut facts = vec![("copy", new.number.to_string()), ("host", host_of(&state, set.node))];
+    if new.skips_jobs {
+        facts.push(("skip_jobs", "true".to_owned()));
+    }
+    audit(tx, AuditType::VolumePromote, key, &facts);
+    Ok(id)
+}
+
+/// Rejects a group that waits for a restore. A failed promotion would let it start without data.
+fn check_not_held(state: &State, key: &GroupKey) -> Result<(), Fault> {
+    if state.holding_restore(key).is_none() {
+        return Ok(());
+    }
+    let message = format!("{key} waits for a restore that has failed");
+    let restore = command_for("restore", key);
+    let hint =
+        format!("stop its services, give the restore up with `{restore} --cancel`, and try again");
+    Err(Fault::new(ErrorCode::InUse, message).with("operation", "restore").with("hint", hint))
+}
+
+/// Rejects copies that their node cannot switch to now.
+fn check_available(state: &State, key: &GroupKey, set: &RetiredSet<'_>) -> Result<(), Fault> {
+    let host = host_of(state, set.node);
+    let copy = format!("copy {} of {key} is on {host}", set.number());
+    let (code, obstacle, hint) = match state.nodes.get(set.node) {
+        None => (ErrorCode::NodeLost, "was removed", "let that host join again".to_owned()),
+        Some(node) if node.status == NodeStatus::Down => {
+            (ErrorCode::NodeLost, "is down", format!("bring {host} back"))
+        }
+        Some(node) if !node.schedulable => {
+            let hint = format!("run `jaco node uncordon {host}` first");
+            (ErrorCode::Unschedulable, "is cordoned or drained", hint)
+        }
+        // The services may still run on it.
+        Some(_) if set.copies.iter().any(|copy| !copy.is_marked) => {
+            (ErrorCode::InUse, "has yet to retire it", "try again in a moment".to_owned())
+        }
+        Some(_) => return Ok(()),
+    };
+    Err(Fault::new(code, format!("{copy}, which {obstacle}")).with("host", host).with("hint", hint))
+}
+
+/// Rejects a set that lacks a part, because the services would start on data of two times. A part
+/// that nothing has replaced since stays as it is.
+fn check_whole(state: &State, group: &DataGroup, set: &RetiredSet<'_>) -> Result<(), Fault> {
+    let is_lacking = |name: &String| set.copies.iter().all(|copy| copy.key.name != *name);
+    let needed: Vec<String> = if group.node.as_ref() == Some(set.node) {
+        let is_replacement = |copy: &&VolumeCopy| {
+            copy.role == Role::Primary
+                && copy.key.node == *set.node
+                && copy.changed_at >= set.retired_at
+        };
+        let replacements = state.copies_of_group(group).filter(is_replacement);
+        replacements.map(|copy| copy.key.name.clone()).collect()
+    } else {
+        // 0.6.0 has left anonymous volumes on the old node without a record.
+        let named = group.parts.iter().filter(|(part, _)| part.kind != PartKind::Anonymous);
+        let existing = named.filter(|(_, source)| !state.records_of(source).is_empty());
+        existing.map(|(part, source)| source.copy_name(part)).collect()
+    };
+    let Some(name) = needed.into_iter().find(is_lacking) else { return Ok(()) };
+    let message = format!("copy {} of {} lacks {name}", set.number(), group.key);
+    let hint =
+        format!("`{}` brings all parts back from a backup", command_for("restore", &group.key));
+    let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "copy");
+    Err(fault.with("name", name).with("hint", hint))
+}
+
+/// Checks the node of a promotion, as for a restore.
+pub(super) fn check_switch(
+    state: &State,
+    group: &DataGroup,
+    work: &PromoteWork,
+    node: &NodeId,
+) -> Result<(), Fault> {
+    let destinations = destinations(state, group, work).unwrap_or_default();
+    switch_checks::check(state, group, &destinations, node).map_err(|mut fault| {
+        fault.message = fault.message.replace("cannot be restored on", "cannot run on");
+        if fault.code == ErrorCode::Unschedulable {
+            return fault.with("hint", "the copy stays on its node, so let the services run there");
+        }
+        fault
+    })
+}
+
+/// Returns the parts that the copies replace, or `None` if one of them is no longer a retired copy
+/// of the group.
+pub(super) fn destinations(
+    state: &State,
+    group: &DataGroup,
+    work: &PromoteWork,
+) -> Option<Vec<Destination>> {
+    let mut destinations = Vec::new();
+    for key in &work.copies {
+        let copy = state.volume_copies.get(key).filter(|copy| copy.role == Role::Retired)?;
+        destinations.push(Destination::new(&copy.part, group.part_of(copy)?));
+    }
+    Some(destinations)
+}

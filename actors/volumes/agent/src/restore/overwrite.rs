@@ -1,0 +1,171 @@
+//! Restores into directories that are in use: for a disk without room for a second copy, and for
+//! a directory that cannot be renamed.
+//!
+//! Nothing undoes this. So a trial comes first, while the services still run: it reads and verifies
+//! all of the backup, and checks that it fits. The files that no backup has are never removed.
+
+use super::{Destination, failed, fill, metadata, open_directory, room};
+use crate::change;
+use crate::daemon::Daemon;
+use crate::point::Excludes;
+use crate::present::{Found, visit_below};
+use crate::snapshot::{Snapshot, Step, Walk};
+use jaco_agent_protocol::{CopyAction, OverwriteTask, OverwrittenPlace};
+use jaco_model::entity::{Marker, Role};
+use jaco_model::{ErrorCode, Fault};
+use rustix::fs::{self, AtFlags};
+use rustix::io::Errno;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The most pieces that a trial collects before it reads them.
+const PIECES_MAX: usize = 4096;
+
+/// A directory to overwrite, and the rule for the files that stay in it.
+struct Place<'a> {
+    destination: Destination,
+    excludes: Excludes,
+    foreign: &'a [PathBuf],
+}
+
+pub(crate) fn run(daemon: &Daemon, task: &OverwriteTask) -> Result<(), Fault> {
+    let snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
+    let places = task.places.iter().map(|place| Place::open(&snapshot, place, &task.exclude));
+    let mut places = places.collect::<Result<Vec<_>, _>>()?;
+    if task.is_trial {
+        check_room(&snapshot, &places)?;
+        return places.iter().try_for_each(|place| read_all(&snapshot, &place.destination));
+    }
+    mark(task, Role::Filling)?;
+    // All are emptied first, because one part may need the room of another.
+    for place in &mut places {
+        let emptied = place.empty();
+        emptied.map_err(failed("empty", Path::new(&place.destination.name)))?;
+    }
+    for Place { destination, .. } in &places {
+        fill(&snapshot, destination, task.id_shifts)?;
+        fs::syncfs(&destination.root).map_err(failed("sync", Path::new(&destination.name)))?;
+    }
+    mark(task, Role::Primary)
+}
+
+/// Gives the volumes a role. No container starts on one that is `filling`, whatever the state says.
+fn mark(task: &OverwriteTask, role: Role) -> Result<(), Fault> {
+    let markers = task.places.iter().filter_map(|place| place.marker.clone());
+    let action = |(file, marker)| CopyAction::Mark { file, marker: Marker { role, ..marker } };
+    change::run(&Vec::from_iter(markers.map(action)))
+}
+
+impl<'a> Place<'a> {
+    fn open(
+        snapshot: &Snapshot,
+        place: &'a OverwrittenPlace,
+        exclude: &[String],
+    ) -> Result<Place<'a>, Fault> {
+        let name = place.saved.directory();
+        let node = snapshot.find(&name)?;
+        let root = std::fs::create_dir_all(&place.directory)
+            .and_then(|()| open_directory(fs::CWD, place.directory.as_os_str()))
+            .map_err(failed("open", Path::new(&name)))?;
+        Ok(Place {
+            destination: Destination { name, node, root, kept: None },
+            excludes: Excludes::new(exclude, &place.target, &place.subpath)?,
+            foreign: &place.foreign,
+        })
+    }
+
+    fn stays(&self, path: &Path) -> bool {
+        self.foreign.iter().any(|foreign| foreign == path) || self.excludes.matches(path)
+    }
+
+    /// Returns the bytes on the disk that [`Place::empty`] would free.
+    fn bytes_freed(&self) -> io::Result<u64> {
+        let (mut bytes, mut linked) = (0, BTreeSet::new());
+        let mut count = |found: &Found<'_>| {
+            if found.stat.links <= 1 || linked.insert(found.stat.identity()) {
+                bytes += found.stat.allocated;
+            }
+            Ok(())
+        };
+        visit_below(
+            &self.destination.root,
+            Path::new(""),
+            &mut |path| self.stays(path),
+            &mut count,
+        )?;
+        Ok(bytes)
+    }
+
+    /// Removes all entries but those that stay, the directories above them, and mount points.
+    fn empty(&mut self) -> io::Result<()> {
+        let mut kept = BTreeSet::new();
+        let mut mounted_files = Vec::new();
+        let mut is_kept = |path: &Path| self.stays(path) && kept.insert(path.to_owned());
+        let mut remove = |found: &Found<'_>| {
+            let flags = if found.is_directory() { AtFlags::REMOVEDIR } else { AtFlags::empty() };
+            match fs::unlinkat(found.parent, found.name, flags) {
+                Err(Errno::NOTEMPTY | Errno::EXIST | Errno::BUSY) if found.is_directory() => {}
+                Err(Errno::BUSY) => mounted_files.push(found.path.to_owned()),
+                removed => removed?,
+            }
+            Ok(())
+        };
+        visit_below(&self.destination.root, Path::new(""), &mut is_kept, &mut remove)?;
+        kept.extend(mounted_files);
+        self.destination.kept = Some(kept);
+        metadata::reset(&self.destination.root)
+    }
+}
+
+/// Checks that each file system has room for its parts once their present files are gone.
+fn check_room(snapshot: &Snapshot, places: &[Place<'_>]) -> Result<(), Fault> {
+    let mut by_device: BTreeMap<u64, (&Destination, u64, u64)> = BTreeMap::new();
+    for place in places {
+        let destination = &place.destination;
+        let shown = Path::new(&destination.name);
+        let device = destination.root.metadata().map_err(failed("examine", shown))?.dev();
+        let (_, needed, freed) = by_device.entry(device).or_insert((destination, 0, 0));
+        *needed += room::size_below(snapshot, &destination.node)?;
+        *freed += place.bytes_freed().map_err(failed("examine", shown))?;
+    }
+    by_device.into_values().try_for_each(|(destination, needed, freed)| {
+        check_disk(&destination.root, needed, freed, Path::new(&destination.name))
+    })
+}
+
+fn check_disk(root: &File, needed: u64, freed: u64, shown: &Path) -> Result<(), Fault> {
+    let disk = fs::fstatvfs(root).map_err(failed("examine the disk of", shown))?;
+    let room = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(freed);
+    // Some file systems, such as those of FUSE, report no size.
+    if needed <= room || disk.f_blocks == 0 {
+        return Ok(());
+    }
+    let message = format!(
+        "the restore of {shown:?} needs {} MiB, and its disk has {} MiB even without the present data",
+        needed.div_ceil(1 << 20),
+        room >> 20,
+    );
+    let hint = "make room, or choose another node with `--node`";
+    Err(Fault::new(ErrorCode::NoSpace, message).with("hint", hint))
+}
+
+/// Reads and verifies the data of each file of a part.
+fn read_all(snapshot: &Snapshot, destination: &Destination) -> Result<(), Fault> {
+    let mut wanted = Vec::new();
+    for step in Walk::below(snapshot, &destination.node)? {
+        let Step::Leaf(_, node) = step? else { continue };
+        if !node.is_file() {
+            continue;
+        }
+        for piece in snapshot.pieces(&node)?.into_iter().filter(|piece| !piece.is_hole) {
+            wanted.push((piece, ()));
+            if wanted.len() >= PIECES_MAX {
+                snapshot.read(std::mem::take(&mut wanted), |_, (), _| Ok(()))?;
+            }
+        }
+    }
+    snapshot.read(wanted, |_, (), _| Ok(()))
+}

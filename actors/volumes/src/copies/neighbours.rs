@@ -1,0 +1,127 @@
+//! Finds what a switch would take away from others: their directories inside the data that it
+//! replaces, and the containers that would go on writing to the retired copy.
+
+use super::look_up;
+use crate::volumes::engine_fault;
+use jaco_model::entity::{DataOperation, GroupKey};
+use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_runtime::{Engine, PathContent, volume_location};
+use jaco_state::ownership::DataMount;
+use jaco_state::{ForeignPath, PathOwner, State};
+use jaco_targets::Location;
+use std::path::{Path, PathBuf};
+
+/// A volume or host directory as this node has it now.
+#[derive(Debug)]
+pub(crate) struct Replaced {
+    /// The engine's name of the volume, or the path.
+    pub(crate) source: String,
+    /// The path of its files without links.
+    real: PathBuf,
+    /// The data of others in it, each with its relative path.
+    pub(crate) foreign: Vec<(ForeignPath, PathBuf)>,
+}
+
+impl Replaced {
+    /// Returns `None` if the node has only retired copies of that name.
+    pub(crate) async fn find(
+        engine: &Engine,
+        state: &State,
+        group: &GroupKey,
+        node: &NodeId,
+        name: &str,
+    ) -> Result<Option<Replaced>, Fault> {
+        let source = if name.starts_with('/') {
+            Some(name.to_owned())
+        } else {
+            volume_location(state, name, node)
+        };
+        let Some(source) = source else { return Ok(None) };
+        let mut candidates = state.foreign_paths(group, node);
+        candidates.iter_mut().for_each(|other| decode_target_path(state, other));
+        let paths = candidates.iter().map(|other| other.path.clone()).chain([source.clone()]);
+        let real_paths = engine.real_paths(paths.collect()).await.map_err(engine_fault)?;
+        let Some(real) = real_paths.get(&source).map(PathBuf::from) else { return Ok(None) };
+        let mut foreign = Vec::new();
+        for other in candidates {
+            let other_real = real_paths.get(&other.path).map(Path::new);
+            let Some(inner) = other_real.and_then(|path| path.strip_prefix(&real).ok()) else {
+                continue;
+            };
+            // Deployments that name the same directory share it on purpose.
+            let is_shared = inner == Path::new("") && !matches!(other.owner, PathOwner::Target(_));
+            if !is_shared && look_up(engine, &other.path).await? == PathContent::Present {
+                foreign.push((other, inner.to_owned()));
+            }
+        }
+        Ok(Some(Replaced { source, real, foreign }))
+    }
+
+    /// Fails if it has data of others that a switch would retire, or an overwrite could not leave.
+    fn check_own(&self, group: &GroupKey, is_overwritten: bool) -> Result<(), Fault> {
+        let is_endangered = |inner: &Path| !is_overwritten || inner == Path::new("");
+        match self.foreign.iter().find(|(_, inner)| is_endangered(inner)) {
+            Some((other, _)) => Err(other.refusal(group, &self.source)),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns true for a mount of its own files. A mount of a directory above sees the new ones.
+    fn is_written_through(&self, mount: &DataMount) -> bool {
+        let Ok(inner) = Path::new(&mount.real).strip_prefix(&self.real) else {
+            return mount.source == self.source;
+        };
+        self.foreign.iter().all(|(_, foreign)| !inner.starts_with(foreign))
+    }
+}
+
+/// Fails unless the data that an operation replaces on its node is the group's alone.
+pub(crate) async fn check_alone(
+    engine: &Engine,
+    state: &State,
+    operation: &DataOperation,
+) -> Result<(), Fault> {
+    let DataOperation { group, node, .. } = operation;
+    let cluster_id = state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string());
+    let writers =
+        engine.writers(&cluster_id.unwrap_or_default(), None).await.map_err(engine_fault)?;
+    for name in operation.replaced_names() {
+        let Some(replaced) = Replaced::find(engine, state, group, node, name).await? else {
+            continue;
+        };
+        replaced.check_own(group, operation.overwritten().iter().any(|part| part.name == name))?;
+        // The state has the containers of the cluster stopped, or refuses because of them.
+        let mut foreign = writers.iter().filter(|writer| writer.instance.is_none());
+        if let Some(writer) = foreign
+            .find(|writer| writer.mounts.iter().any(|mount| replaced.is_written_through(mount)))
+        {
+            return Err(foreign_writer(&writer.name, &replaced.source));
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the path of a target by the one that its URL means, which may have escapes.
+fn decode_target_path(state: &State, other: &mut ForeignPath) {
+    if let PathOwner::Target(name) = &other.owner
+        && let Ok(target) = state.find_target(name)
+        && let Ok(Location::Directory { path, .. }) = target.url.parse()
+    {
+        other.path = path.display().to_string();
+    }
+}
+
+fn foreign_writer(container: &str, source: &str) -> Fault {
+    let message = format!(
+        "container {container} writes to {source}, and would go on writing to the replaced data"
+    );
+    let hint = if source.starts_with('/') {
+        format!("run `docker stop {container}` first, and start it again afterwards")
+    } else {
+        format!(
+            "run `docker stop {container}` first, and afterwards give it the volume that is the \
+             primary in `jaco volume ls`"
+        )
+    };
+    Fault::new(ErrorCode::ForeignWriter, message).with("by", container).with("hint", hint)
+}

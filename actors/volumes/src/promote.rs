@@ -1,0 +1,42 @@
+//! Confirms that this node can switch to retired copies. It changes nothing, so that the services
+//! stop only for copies that are still there.
+
+use crate::copies::{self, Folder};
+use crate::restore::replaced_anonymous;
+use crate::volumes::Volumes;
+use jaco_model::command::DataReport;
+use jaco_model::entity::{DataOperation, VolumeCopy};
+use jaco_model::{ErrorCode, Fault};
+
+/// Returns the report that lets the services stop.
+pub(crate) async fn confirm(
+    volumes: &Volumes,
+    operation: &DataOperation,
+) -> Result<DataReport, Fault> {
+    let (engine, state) = (volumes.engine().await?, volumes.state());
+    let mut promoted = Vec::new();
+    for key in operation.incoming() {
+        let copy = state.volume_copies.get(key).ok_or_else(|| {
+            Fault::new(ErrorCode::RestoreFailed, format!("{} was removed meanwhile", key.name))
+        })?;
+        if !copies::exists(&engine, copy).await? {
+            return Err(gone(&volumes.host(), copy));
+        }
+        if copy.is_folder() {
+            Folder::find(&engine, &key.name).await?.check_replaceable(&engine, &state, key).await?;
+        }
+        promoted.push(&**copy);
+    }
+    copies::check_alone(&engine, &state, operation).await?;
+    let anonymous = replaced_anonymous(&engine, &promoted).await?;
+    Ok(DataReport::Filled { operation: operation.id, anonymous })
+}
+
+fn gone(host: &str, copy: &VolumeCopy) -> Fault {
+    let message = format!("{host} no longer has {}", copy.location());
+    let hint = format!(
+        "`jaco volume restore` brings a backup back, and `jaco volume rm {} --copy {}` forgets the copy",
+        copy.key.name, copy.key.number
+    );
+    Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
+}

@@ -1,0 +1,112 @@
+//! Overwrites the volumes and host directories that a restore gives no new copy: as a trial before
+//! the services stop, and for good after the switch.
+
+use crate::agent::{Agent, Mounts};
+use crate::backup::subpath_of;
+use crate::copies::{self, Folder, Replaced};
+use crate::volumes::{Volumes, engine_fault, id_shift};
+use jaco_agent_protocol::{OverwriteTask, OverwrittenPlace, Task};
+use jaco_model::entity::{DataOperation, Marker, OverwrittenPart, RestoreWork, Role};
+use jaco_model::{ErrorCode, Fault};
+use jaco_runtime::{AgentSource, Engine, VolumeLayout};
+use jaco_state::State;
+
+/// Fails if the backup cannot be read in full, or does not fit.
+pub(super) async fn try_out(
+    volumes: &Volumes,
+    operation: &DataOperation,
+    work: &RestoreWork,
+) -> Result<(), Fault> {
+    run_agent(volumes, operation, work, true).await
+}
+
+/// Replaces the files, unless this node has done so. A daemon that restarts may see the switch
+/// again, long after the services have started.
+pub(super) async fn write(
+    volumes: &Volumes,
+    operation: &DataOperation,
+    work: &RestoreWork,
+) -> Result<(), Fault> {
+    let state = volumes.state();
+    let lineage = state.cluster.as_ref().map(|meta| format!("{}/{}", meta.cluster_id, meta.epoch));
+    let note = format!("{}/{}/{}", lineage.unwrap_or_default(), operation.id, work.backup.id);
+    if volumes.overwrites.has(&note).await? {
+        return Ok(());
+    }
+    copies::check_alone(&volumes.engine().await?, &state, operation).await?;
+    run_agent(volumes, operation, work, false).await?;
+    volumes.overwrites.write(&note, Vec::new()).await
+}
+
+async fn run_agent(
+    volumes: &Volumes,
+    operation: &DataOperation,
+    work: &RestoreWork,
+    is_trial: bool,
+) -> Result<(), Fault> {
+    let (store, repository) =
+        volumes.open_repository(&operation.target, &work.repository, false).await?;
+    let (engine, state) = (volumes.engine().await?, volumes.state());
+    // Without its revision, nothing tells which files must stay.
+    let group = state.group(&operation.group).ok_or_else(|| {
+        let message = format!("{} was changed or removed meanwhile", operation.group);
+        Fault::new(ErrorCode::RestoreFailed, message)
+    })?;
+    let mut mounts = Mounts::default();
+    let mut places = Vec::new();
+    for part in &work.overwritten {
+        places.push(mount(&engine, &state, operation, part, &mut mounts).await?);
+    }
+    let task = OverwriteTask {
+        repository,
+        backup: work.backup.id.clone(),
+        places,
+        exclude: group.backup.map(|backup| backup.exclude).unwrap_or_default(),
+        id_shifts: (work.backup.contents.id_shift, id_shift(&engine, &state, &group.key).await?),
+        is_trial,
+    };
+    let agent = Agent::start(volumes, mounts, Task::Overwrite(task)).await?;
+    agent.run(Some(&*store), &()).await.map(drop)
+}
+
+async fn mount(
+    engine: &Engine,
+    state: &State,
+    operation: &DataOperation,
+    OverwrittenPart { saved, part, name }: &OverwrittenPart,
+    mounts: &mut Mounts,
+) -> Result<OverwrittenPlace, Fault> {
+    let DataOperation { group, node, .. } = operation;
+    let replaced = Replaced::find(engine, state, group, node, name).await?;
+    let Replaced { source, foreign, .. } = replaced.ok_or_else(|| missing(name))?;
+    let mut marker = None;
+    let directory = if name.starts_with('/') {
+        Folder::find(engine, name).await?.mount(engine, mounts).await?.path().to_owned()
+    } else {
+        match engine.volume_layout(&source).await.map_err(engine_fault)? {
+            None => return Err(missing(name)),
+            Some(VolumeLayout::Below(above)) => {
+                // Only this mount keeps `docker volume prune` from deleting files under the agent.
+                mounts.readable(AgentSource::Volume(source));
+                let above = mounts.writable(AgentSource::Path(above));
+                let epoch = state.primary_copy(name, node).map_or(0, |primary| primary.epoch);
+                marker = Some((above.join(Marker::FILE), Marker { role: Role::Primary, epoch }));
+                above.join(VolumeLayout::FILES)
+            }
+            Some(_) => mounts.writable(AgentSource::Volume(source)),
+        }
+    };
+    Ok(OverwrittenPlace {
+        saved: saved.clone(),
+        directory,
+        target: part.target.clone(),
+        subpath: subpath_of(state, group, part),
+        foreign: foreign.into_iter().map(|(_, inner)| inner).collect(),
+        marker,
+    })
+}
+
+fn missing(name: &str) -> Fault {
+    Fault::new(ErrorCode::RestoreFailed, format!("there is no {name} to overwrite"))
+        .with("hint", "a restore without --overwrite fills a new copy")
+}

@@ -1,0 +1,152 @@
+//! The steps that `volume restore` and `promote` share: the question, and the wait for the switch
+//! and for the services and jobs on the new data.
+
+use super::group::await_success;
+use crate::client::Client;
+use crate::output::{eprint_line, notice, show};
+use crate::progress::{is_target_stopped, reach, wait_for};
+use crate::prompt::{has_terminal, require_yes};
+use crate::verbs::apply::print_warning;
+use crate::{Failure, Globals, Outcome, operations};
+use jaco_model::view::{OperationView, RestartPlanView, WaitFor, Warning};
+use jaco_model::{ErrorCode, Millis};
+
+/// A planned restore or promotion.
+pub(super) struct Switch<'a> {
+    pub(super) deployment: &'a str,
+    /// The services of the data group.
+    pub(super) services: &'a [String],
+    pub(super) restart: &'a RestartPlanView,
+    /// True if the present data is deleted, instead of retired.
+    pub(super) overwrites: bool,
+    pub(super) detach: bool,
+    /// The time for each service and job to start on the new data.
+    pub(super) limit: Millis,
+}
+
+/// Fails if there is nobody to ask.
+pub(super) fn require_terminal_or_yes(globals: &Globals, command: &str) -> Outcome {
+    if globals.yes || has_terminal() {
+        return Ok(());
+    }
+    Err(Failure::usage(format!("{command} needs --yes without a terminal")))
+}
+
+impl Switch<'_> {
+    /// Prints the warnings and the consequences, and asks unless `--yes` has answered.
+    pub(super) fn confirm(
+        &self,
+        globals: &Globals,
+        question: &str,
+        warnings: &[Warning],
+    ) -> Outcome {
+        warnings.iter().for_each(|warning| print_warning(globals, warning));
+        let consequences = self.consequences();
+        if globals.yes {
+            notice(globals, &consequences);
+            return Ok(());
+        }
+        require_yes(&format!("{question} {consequences}"))
+            .inspect_err(|_| eprint_line("Nothing was changed."))
+    }
+
+    fn consequences(&self) -> String {
+        let data = if self.overwrites {
+            "the present data is deleted, and only a backup brings it back"
+        } else {
+            "the present data stays as a retired copy"
+        };
+        let mut text = format!("This restarts {}; {data}.", self.services.join(", "));
+        let RestartPlanView { jobs, skipped_jobs, .. } = self.restart;
+        if !jobs.is_empty() {
+            text +=
+                &format!(" Jobs that run again, unless you add --skip-jobs: {}.", jobs.join(", "));
+        }
+        if !skipped_jobs.is_empty() {
+            text += &format!(" Jobs that are skipped: {}.", skipped_jobs.join(", "));
+        }
+        text
+    }
+
+    /// Follows an operation that has started, and prints `result` once the data is replaced.
+    pub(super) fn follow(
+        &self,
+        globals: &Globals,
+        client: &Client,
+        mut operation: OperationView,
+        result: &str,
+    ) -> Outcome {
+        if self.detach {
+            show(globals, &operation, || operations::headline(&operation) + "\n");
+            return Ok(());
+        }
+        notice(globals, &operations::headline(&operation));
+        await_success(globals, client, &mut operation)?;
+        // A daemon of 0.6.0 plans no order.
+        let order = if self.restart.order.is_empty() { self.services } else { &self.restart.order };
+        let mut started = order.iter().try_for_each(|name| self.await_start(globals, client, name));
+        // The data is replaced, also if a service or job then fails on it.
+        show(globals, &operation, || match &operation.undo {
+            Some(undo) => format!("{result}\nTo undo it: {undo}\n"),
+            None => format!("{result}\n"),
+        });
+        if let (Err(Failure::Fault(body)), Some(undo)) = (&mut started, &operation.undo) {
+            let text = format!("the data from before is a retired copy; `{undo}` returns to it");
+            body.error.details.insert("replaced".to_owned(), text);
+        }
+        started
+    }
+
+    fn await_start(&self, globals: &Globals, client: &Client, service: &str) -> Outcome {
+        let mut wanted = wait_for(self.deployment, WaitFor::Active, None, self.limit);
+        wanted.query.service = Some(service.to_owned());
+        let outcome = reach(globals, client, &wanted);
+        let Some(fault) = outcome.as_ref().err().and_then(Failure::fault) else { return outcome };
+        let name = format!("{}/{service}", self.deployment);
+        if is_target_stopped(fault) {
+            notice(globals, &format!("{name} is stopped; `jaco start {name}` starts it"));
+        } else if fault.code == ErrorCode::Stopped
+            && self.restart.jobs.iter().any(|job| job == service)
+        {
+            notice(
+                globals,
+                &format!("{name} runs once the services that it depends on are started"),
+            );
+        } else {
+            return outcome;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_question_names_the_jobs_and_the_fate_of_the_data() {
+        let (services, jobs) = (["db".to_owned()], vec!["migrate".to_owned(), "seed".to_owned()]);
+        let consequences = |restart: RestartPlanView, overwrites| {
+            let (restart, limit) = (&restart, Millis(0));
+            Switch {
+                deployment: "shop",
+                services: &services,
+                restart,
+                overwrites,
+                detach: false,
+                limit,
+            }
+            .consequences()
+        };
+        assert_eq!(
+            consequences(RestartPlanView { jobs: jobs.clone(), ..Default::default() }, false),
+            "This restarts db; the present data stays as a retired copy. Jobs that run again, unless \
+             you add --skip-jobs: migrate, seed."
+        );
+        assert_eq!(
+            consequences(RestartPlanView { skipped_jobs: jobs, ..Default::default() }, true),
+            "This restarts db; the present data is deleted, and only a backup brings it back. Jobs \
+             that are skipped: migrate, seed."
+        );
+    }
+}
