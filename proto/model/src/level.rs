@@ -180,6 +180,18 @@ pub const UNSAVED_DATA: u32 = 7;
 /// Backups of volumes have `trusted.*` attributes, which the agent of 0.6.0 could not restore.
 pub const TRUSTED_ATTRIBUTES: u32 = 7;
 
+/// A confined token may regain the reach that it has just dropped, and earlier auth services.
+pub const REGAINED_REACH: u32 = 7;
+
+/// The state machine requires the privileged right to change when a privileged service runs.
+pub const PRIVILEGED_TIMING: u32 = 7;
+
+/// A scheduled run that still waits takes each new revision of its deployment.
+pub const WAITING_RUNS_FOLLOW: u32 = 7;
+
+/// Enables [`crate::entity::Node::OPEN_FILES_EXHAUSTED`].
+pub const OPEN_FILES: u32 = 7;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 4] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];

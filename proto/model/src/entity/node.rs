@@ -289,6 +289,9 @@ impl Node {
     /// The condition of a node whose engine does not respond.
     pub const ENGINE_UNAVAILABLE: &str = "engine_unavailable";
 
+    /// The condition of a node whose daemon cannot open another file or socket.
+    pub const OPEN_FILES_EXHAUSTED: &str = "open_files_exhausted";
+
     /// The condition of a node whose runtime keeps failing, so that nothing watches its containers.
     pub const RUNTIME_FAILING: &str = "runtime_failing";
 

@@ -67,6 +67,9 @@ pub struct ApplyRequest {
     /// The target whose newest backups fill the data groups that have no data in this cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<String>,
+    /// Let requests reach a service without a guard that they had, instead of rejecting the change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drop_guards: bool,
 }
 
 /// Body of `POST /v1/plan`.
@@ -94,6 +97,9 @@ pub struct RollbackRequest {
     /// Reject the request unless this is the current revision.
     #[serde(default)]
     pub expect_revision: Option<u64>,
+    /// Let requests reach a service without a guard that they had, instead of rejecting the change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drop_guards: bool,
 }
 
 /// Body of `POST /v1/deployments/{name}/scale`.
