@@ -14,7 +14,7 @@ use std::cell::RefCell;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub(crate) const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
@@ -92,7 +92,18 @@ fn names_where(headers: &HeaderMap, select: impl Fn(&str) -> bool) -> Vec<Header
 
 /// Returns the client address, honouring `X-Forwarded-For` from trusted proxies.
 pub(crate) fn client(headers: &HeaderMap, peer: IpAddr, trusted: &[IpNet]) -> IpAddr {
-    header_values::client(text_values(headers, X_FORWARDED_FOR), peer, trusted)
+    header_values::client(forwarded_for(headers), peer, trusted)
+}
+
+/// Returns the entries of `X-Forwarded-For`. A proxy appends to the client's line, so bytes that
+/// are no text must spoil only their own entry.
+pub(crate) fn forwarded_for(headers: &HeaderMap) -> impl DoubleEndedIterator<Item = &str> {
+    let lines = headers.get_all(X_FORWARDED_FOR).into_iter();
+    let entries = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    entries.map(|entry| match str::from_utf8(entry) {
+        Ok(text) if text.is_ascii() => text.trim(),
+        Ok(_) | Err(_) => "unknown",
+    })
 }
 
 /// The scheme and port that the client itself connected to.
@@ -262,7 +273,7 @@ fn chain(headers: &HeaderMap, origin: &Origin<'_>) -> Option<String> {
         return None;
     }
     let mut chain = String::new();
-    for value in text_values(headers, X_FORWARDED_FOR) {
+    for value in forwarded_for(headers) {
         chain.push_str(value);
         chain.push_str(", ");
     }

@@ -178,6 +178,50 @@ async fn a_refusal_reaches_the_client_and_send_headers_limits_the_question() {
 }
 
 #[tokio::test]
+async fn behind_a_trusted_proxy_the_client_does_not_choose_its_address() {
+    let trusted = ["127.0.0.1/32", "10.0.0.0/8"].map(|network| network.parse().unwrap());
+    let proxy = Proxy::start(|config| config.trusted_proxies = trusted.into());
+    let auth = Auth::start().await;
+    proxy.serve(guarded(1, settings(auth.port)));
+    for (received, chain) in [
+        ("192.168.1.5, 203.0.113.9", "203.0.113.9, 127.0.0.1"),
+        ("10.1.1.1, 203.0.113.9:4711, 10.0.0.2", "203.0.113.9, 10.0.0.2, 127.0.0.1"),
+        ("192.168.1.5\r\nX-Forwarded-For: é, 203.0.113.9", "203.0.113.9, 127.0.0.1"),
+        ("192.168.1.5, 203.0.113.9\r\nConnection: x-forwarded-for", "203.0.113.9, 127.0.0.1"),
+    ] {
+        proxy.send_request("GET", "/app", &format!("X-Forwarded-For: {received}\r\n")).await;
+        let chain = format!("x-forwarded-for: {chain}\r");
+        check(&auth.last(), &[&chain, "x-real-ip: 203.0.113.9\r"], &["192.168.1.5"]);
+    }
+}
+
+#[tokio::test]
+async fn the_address_headers_of_other_proxies_are_sent_only_if_they_are_named() {
+    let (proxy, auth) = start_with_echo().await;
+    let claims = "CF-Connecting-IP: 10.0.0.1\r\nTrue_Client_IP: 10.0.0.2\r\nX.Real.IP: 10.0.0.3\r\n\
+        X-Envoy-External-Address: 10.0.0.4\r\n";
+    proxy.send_request("GET", "/app", claims).await;
+    check(&auth.last(), &[], &["10.0.0."]);
+
+    let send_headers = vec!["cf-connecting-ip".into(), "x-*".into()];
+    proxy.serve(guarded(1, ForwardAuth { send_headers, ..settings(auth.port) }));
+    proxy.send_request("GET", "/app", claims).await;
+    check(&auth.last(), &["cf-connecting-ip: 10.0.0.1"], &["10.0.0.2", "10.0.0.3", "10.0.0.4"]);
+}
+
+#[tokio::test]
+async fn the_auth_service_gets_the_port_of_the_host_and_the_application_does_not() {
+    let (proxy, auth) = start_with_echo().await;
+    for (host, wanted) in [("A.test.:8443", "a.test:8443"), ("a.test:080", "a.test")] {
+        let request =
+            format!("GET /app HTTP/1.1\r\nHost: {host}\r\n{SESSION}Connection: close\r\n\r\n");
+        check(&proxy.raw(&request).await, &["x-forwarded-host: a.test\n"], &[]);
+        let lines = [format!("\nhost: {wanted}\r"), format!("x-forwarded-host: {wanted}\r")];
+        check(&auth.last(), &[&lines[0], &lines[1]], &[]);
+    }
+}
+
+#[tokio::test]
 async fn proxy_authentication_is_left_to_the_auth_service() {
     let ((proxy, auth), password) = (start_with_echo().await, "proxy-authorization: Basic YTpi");
     let response = proxy.send_request("GET", "/app", &format!("{SESSION}{password}\r\n")).await;

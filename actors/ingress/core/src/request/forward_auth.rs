@@ -18,8 +18,32 @@ const SEPARATORS: [&str; 3] = ["%2F", "%5C", "%3B"];
 const KEPT_PERCENT: &str = "\0";
 
 /// Headers that describe the client's body, or from which auth services take the request's address.
-const WITHHELD: [&str; 6] =
-    ["content-length", "expect", "te", "trailer", "x-forwarded-*", "x-original-*"];
+const WITHHELD: [&str; 7] =
+    ["content-length", "expect", "te", "trailer", "x-forwarded-*", "x-original-*", "x-real-ip"];
+
+/// Headers in which other proxies name the client or the requested address. An auth service may be
+/// set up to trust one, so it receives only those that `send_headers` names in full.
+const PROXY_CLAIMS: [&str; 19] = [
+    "cf-connecting-ip",
+    "cf-connecting-ipv6",
+    "client-ip",
+    "cloudfront-viewer-address",
+    "fastly-client-ip",
+    "fly-client-ip",
+    "forwarded-for",
+    "true-client-ip",
+    "x-azure-clientip",
+    "x-client-ip",
+    "x-cluster-client-ip",
+    "x-envoy-*",
+    "x-forwarded",
+    "x-host",
+    "x-originating-ip",
+    "x-proxyuser-ip",
+    "x-remote-addr",
+    "x-remote-ip",
+    "x-rewrite-url",
+];
 
 /// Returns the distinct readings of a path as received, the normalised one first. Returns `None` if
 /// there are too many, or if one has a `..` segment, which browsers never send.
@@ -53,7 +77,12 @@ pub fn is_listed(patterns: &[String], name: &str) -> bool {
 
 /// Returns true if the auth service receives the client's end-to-end header `name`.
 pub fn is_sent(auth: &ForwardAuth, name: &str) -> bool {
-    (auth.send_headers.is_empty() || is_listed(&auth.send_headers, name))
+    let is_wanted = if PROXY_CLAIMS.iter().any(|pattern| matches_header(pattern, name)) {
+        auth.send_headers.iter().any(|listed| listed == name)
+    } else {
+        auth.send_headers.is_empty() || is_listed(&auth.send_headers, name)
+    };
+    is_wanted
         && !WITHHELD.iter().any(|pattern| matches_header(pattern, name))
         && !auth.vouched_headers().any(|pattern| matches_header(pattern, name))
 }

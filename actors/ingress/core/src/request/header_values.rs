@@ -41,6 +41,11 @@ pub fn host_of(authority: &str) -> Option<Cow<'_, str>> {
     })
 }
 
+/// Returns the port of a URI authority, if it names one.
+pub fn port_of(authority: &str) -> Option<u16> {
+    authority.rsplit_once(':')?.1.parse().ok()
+}
+
 /// Returns true if `host` is an IP address. No route has such a domain, so it refers to this node.
 pub fn is_address(host: &str) -> bool {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
@@ -63,19 +68,35 @@ pub fn client<'a>(
     peer: IpAddr,
     trusted: &[IpNet],
 ) -> IpAddr {
-    let is_trusted = |address: &IpAddr| trusted.iter().any(|net| net.contains(address));
-    let mut client = peer;
-    if !is_trusted(&peer) {
-        return client;
-    }
-    for value in forwarded.rev().flat_map(|value| value.rsplit(',')) {
-        let Some(address) = address_in(value.trim()) else { break };
-        client = address;
-        if !is_trusted(&address) {
-            break;
+    hops(forwarded, peer, trusted).last().unwrap_or(peer)
+}
+
+/// Returns a value of `X-Forwarded-For` that begins with the [`client`]. The entries before it are
+/// the client's own claims.
+pub fn verified_chain<'a>(
+    forwarded: impl DoubleEndedIterator<Item = &'a str>,
+    peer: IpAddr,
+    trusted: &[IpNet],
+) -> String {
+    let mut chain: Vec<String> =
+        hops(forwarded, peer, trusted).map(|hop| hop.to_string()).collect();
+    chain.reverse();
+    chain.join(", ")
+}
+
+/// Returns `peer`, and then each address that a trusted proxy has named as its own peer.
+fn hops<'a>(
+    forwarded: impl DoubleEndedIterator<Item = &'a str>,
+    peer: IpAddr,
+    trusted: &[IpNet],
+) -> impl Iterator<Item = IpAddr> {
+    let mut entries = forwarded.rev().flat_map(|value| value.rsplit(','));
+    std::iter::successors(Some(peer), move |hop| {
+        if !trusted.iter().any(|network| network.contains(hop)) {
+            return None;
         }
-    }
-    client
+        address_in(entries.next()?.trim())
+    })
 }
 
 /// Parses an address that may have brackets or a port.

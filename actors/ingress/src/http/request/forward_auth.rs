@@ -17,10 +17,12 @@ use hyper::header::{
     ALT_SVC, HOST, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
     SET_COOKIE,
 };
+use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, StatusCode, Version};
 use jaco_ingress_core::Route;
 use jaco_ingress_core::request::forward_auth::{is_listed, is_sent, readings};
-use jaco_model::spec::ForwardAuth;
+use jaco_ingress_core::request::header_values::{Origin, port_of, verified_chain};
+use jaco_model::spec::{ForwardAuth, PortSpec};
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -90,15 +92,19 @@ impl RequestContext {
         strip_hop_by_hop_except(&mut received, PROXY_AUTHORIZATION);
         let fields = request.headers_mut();
         for (name, value) in &received {
-            // `forwarded` replaces this one, and keeps the chain of a trusted proxy.
-            if is_sent(auth, name.as_str()) || name == "x-forwarded-for" {
+            if is_sent(auth, name.as_str()) {
                 fields.append(name, value.clone());
             }
         }
         headers::join_cookies(fields);
-        let cache = &self.downstream.forwarding_cache;
-        headers::forwarded(fields, &self.origin(), &self.reply_ctx.id, cache, false);
-        headers::set(fields, HOST, &self.host);
+        let (cache, authority) = (&self.downstream.forwarding_cache, self.authority(client));
+        let origin = Origin { host: &authority, ..self.origin() };
+        headers::forwarded(fields, &origin, &self.reply_ctx.id, cache, false);
+        // Authelia and others take the first entry for the client.
+        let trusted = &self.shared().config.trusted_proxies;
+        let chain = verified_chain(headers::forwarded_for(client), origin.peer, trusted);
+        headers::set(fields, headers::X_FORWARDED_FOR, &chain);
+        headers::set(fields, HOST, &authority);
         // A WebSocket handshake uses CONNECT in HTTP/2 but GET in HTTP/1.1 (RFC 8441, 4).
         let method = if self.method == Method::CONNECT { "GET" } else { self.method.as_str() };
         headers::set(fields, X_FORWARDED_METHOD, method);
@@ -106,6 +112,18 @@ impl RequestContext {
         let uri = HeaderValue::try_from(uri).map_err(|_| LocalReply::bad_request("bad_path"))?;
         fields.insert(X_FORWARDED_URI, uri);
         Ok(request)
+    }
+
+    /// Returns the requested host with its port, from which an auth service builds the address to
+    /// return to. The scheme's own port is left out, so that it cannot evade a rule for the host.
+    fn authority(&self, client: &HeaderMap) -> String {
+        let in_target = self.uri.authority().map(Authority::as_str);
+        let requested = in_target.unwrap_or_else(|| headers::header_str(client, HOST.as_str()));
+        let default = if self.entrypoint.is_https { PortSpec::HTTPS } else { PortSpec::HTTP };
+        match port_of(requested) {
+            Some(port) if port != default => format!("{}:{port}", self.host),
+            Some(_) | None => self.host.clone(),
+        }
     }
 
     /// Sends `request` to a replica of the auth service, with the pool and the retries of any route.
