@@ -3,15 +3,16 @@
 //! | run | step |
 //! |---|---|
 //! | waits, and can start | place it, or assign it to a replica |
-//! | waits, and cannot start | explain why |
+//! | waits, and cannot start, or is scheduled and lacks a dependency | explain why |
 //! | cannot have started by its starting deadline | stop it as missed |
 //! | is past its `active_deadline`, or on a node that is drained by force | stop it |
 //! | may have started on a down node | none, unless it was canceled: then it is given up |
 //!
 //! A lost run is never repeated here. Only the slot of a job does that.
 //!
-//! Tested by `tests/testdata/60_runs.txt`.
+//! Tested by `tests/testdata/60_runs.txt` and `61_run_dependencies.txt`.
 
+mod dependencies;
 mod placement;
 
 use crate::pass::Pass;
@@ -66,10 +67,7 @@ impl<'a> Pass<'a> {
             }
             self.requeue_at_cluster_time(WallMs(start_by.0.saturating_add(1)));
         }
-        let step = self.await_earlier(run).and_then(|()| match run.in_replica {
-            true => self.assign_run(run),
-            false => self.place_run(deployment, run),
-        });
+        let step = self.starting_step(deployment, run);
         self.contends |= step.is_err();
         let change = match step {
             Ok(step) => step,
@@ -77,6 +75,16 @@ impl<'a> Pass<'a> {
             Err(waiting) => RunStep::Explain { run: run.id.clone(), waiting },
         };
         self.push(Step::Run { change });
+    }
+
+    /// Returns the step that starts a run, or the reason why it waits.
+    fn starting_step(&mut self, deployment: &'a Deployment, run: &Run) -> Result<RunStep, Fault> {
+        self.await_earlier(run)?;
+        if run.in_replica {
+            return self.assign_run(run);
+        }
+        dependencies::check_new_container(self.state, run)?;
+        self.place_run(deployment, run)
     }
 
     /// Fails while a run that this one replaces has not stopped.
@@ -102,6 +110,8 @@ impl<'a> Pass<'a> {
         let instance =
             ready.min_by_key(|it| (it.revision != run.revision, self.is_drained(&it.node)));
         let none = || format!("no replica of {} is ready", run.service);
+        // A dependency that holds back the replicas is the better explanation.
+        dependencies::check_in_replica(state, run, instance.map(AsRef::as_ref))?;
         let instance = instance.ok_or_else(|| Fault::new(ErrorCode::Unschedulable, none()))?;
         Ok(RunStep::Assign { run: run.id.clone(), instance: instance.id.clone() })
     }

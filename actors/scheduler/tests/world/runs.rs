@@ -9,8 +9,10 @@ use jaco_model::{Millis, Revision};
 /// Runs what follows `runs` in a script:
 ///
 /// - `start <service> [plain] [attached] [node=<host>] [deadline=<seconds>]`
-/// - `cron <service> new|replica` adds the yearly schedule `tidy`, and `now <service>` runs it
-/// - `disable <service>`, `cancel <run>`, `list`
+/// - `cron <service> new|replica` adds the yearly schedule `tidy`, and `command <service> <program>`
+///   changes its command
+/// - `now <service>` runs the first schedule of the service
+/// - `disable <service>`, `cancel <run>`, `revision <run>`, `list`
 pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     let change = match words[..] {
@@ -18,10 +20,9 @@ pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> S
             RunChange::Start(new_run(world, spec, service, options))
         }
         ["now", service] => {
+            let name = spec.services[service].schedules[0].name.clone();
             let (deployment, service) = (spec.name.clone(), service.into());
-            RunChange::RunSchedule {
-                schedule: ScheduleKey { deployment, service, name: "tidy".into() },
-            }
+            RunChange::RunSchedule { schedule: ScheduleKey { deployment, service, name } }
         }
         ["cancel", run] => RunChange::Cancel { run: run.into() },
         ["cron", service, place] => {
@@ -32,7 +33,13 @@ pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> S
             spec.disabled.extend(spec.services.remove_entry(service));
             return String::new();
         }
+        ["command", service, program] => {
+            let schedule = &mut spec.services.get_mut(service).unwrap().schedules[0];
+            schedule.command = Some(vec![program.to_owned()]);
+            return String::new();
+        }
         ["list"] => return list(world),
+        ["revision", run] => return format!("revision {}\n", world.state.runs[run].revision),
         _ => panic!("no such command: {text}"),
     };
     let result = world.send(Command::ChangeRuns { change: Box::new(change) });

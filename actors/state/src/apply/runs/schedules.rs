@@ -8,7 +8,7 @@ use crate::apply::schedule::{not_found, stale};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{RevisionRecord, Run, RunState, ScheduleKey, ScheduleRecord, Trigger};
 use jaco_model::spec::{Concurrency, RunOptions, Schedule};
-use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs, level};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -50,6 +50,7 @@ pub(in crate::apply) fn sync_schedules(tx: &mut Tx<'_>, name: &DeploymentName) {
         }
     }
     miss_held(tx, name);
+    follow_revision(tx, current);
     for run in tx.state.clone().active_runs_of(name) {
         let was_started = run.schedule().and_then(|key| before.schedules.get(&key));
         if was_started.is_some_and(|it| !it.stopped) && deployment.stopped.contains(&run.service) {
@@ -70,6 +71,39 @@ pub(super) fn miss_held(tx: &mut Tx<'_>, name: &DeploymentName) {
             stop(tx, run, Fault::new(ErrorCode::RunMissed, message));
         }
     }
+}
+
+/// Gives the current revision to the scheduled runs that still wait. After a rollback, they would
+/// otherwise start the code that has just been taken back.
+fn follow_revision(tx: &mut Tx<'_>, current: &RevisionRecord) {
+    if tx.state.feature_level() < level::WAITING_RUNS_FOLLOW {
+        return;
+    }
+    let before = tx.state.clone();
+    for run in before.active_runs_of(&current.spec.name) {
+        if run.instance.is_some() || run.revision == current.number {
+            continue;
+        }
+        let Some(schedule) = run.schedule().and_then(|key| declared(current, &key)) else {
+            continue;
+        };
+        let job = current.spec.services.get(&run.service).and_then(|service| service.job);
+        let mut run = Run {
+            revision: current.number,
+            image: current.images.get(&run.service).cloned().unwrap_or_default(),
+            active_deadline: job.and_then(|job| job.active_deadline),
+            ..Run::clone(run)
+        };
+        take_settings(&mut run, schedule);
+        store(tx, run);
+    }
+}
+
+fn take_settings(run: &mut Run, schedule: &Schedule) {
+    let Schedule { command, user, in_replica, active_deadline, .. } = schedule.clone();
+    run.active_deadline = active_deadline.or(run.active_deadline);
+    run.options = RunOptions { command, user, ..RunOptions::default() };
+    run.in_replica = in_replica;
 }
 
 fn declared<'a>(record: &'a RevisionRecord, key: &ScheduleKey) -> Option<&'a Schedule> {
@@ -173,12 +207,8 @@ fn scheduled_run(
     let mut run =
         new_run(tx, revision, &key.service, Trigger::Schedule { name: key.name.clone(), time });
     run.start_by = Some(start_by);
-    if let Some(Schedule { command, user, in_replica, active_deadline, .. }) =
-        declared(revision, key).cloned()
-    {
-        run.active_deadline = active_deadline.or(run.active_deadline);
-        run.options = RunOptions { command, user, ..RunOptions::default() };
-        run.in_replica = in_replica;
+    if let Some(schedule) = declared(revision, key) {
+        take_settings(&mut run, schedule);
     }
     run
 }
