@@ -7,6 +7,7 @@ use crate::socket_store::SocketStore;
 use ipnet::IpNet;
 use jaco_ingress::ListenHost;
 use jaco_ingress_core::{ListenKey, ListenKind};
+use jaco_kit::descriptors::Purpose;
 use jaco_kit::{Branch, Clock, Entropy, error_chain, task};
 use jaco_model::entity::MeshKind;
 use jaco_model::name::MESH_INTERFACE;
@@ -101,6 +102,9 @@ impl NetworkSetup<'_> {
         config.proxy_protocol = networks(&keys.proxy_protocol);
         config.connections.node = connections(keys.max_connections);
         config.connections.client = keys.connections_per_client;
+        if keys.max_connections == 0 {
+            config.connections.leave_room_for_other_clients();
+        }
         config.header_timeout = Duration::from_millis(keys.header_timeout);
         config.idle_timeout = Duration::from_millis(keys.idle_timeout);
         config.proxy_idle_timeout = config.proxy_idle_timeout.max(config.idle_timeout);
@@ -238,12 +242,13 @@ fn started<T>(driver: &str, result: Result<T, impl Error>) -> Option<T> {
         .ok()
 }
 
-/// Returns the configured limit, or three quarters of `RLIMIT_NOFILE`. The rest is left for
-/// upstream connections and other files.
+/// Returns the configured limit, or three quarters of the ingress's descriptors. The rest is left
+/// for upstream connections.
 fn connections(configured: usize) -> usize {
-    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    let max = || files.and_then(|files| usize::try_from(files / 4 * 3).ok());
-    Some(configured).filter(|max| *max > 0).or_else(max).unwrap_or(usize::MAX)
+    if configured > 0 {
+        return configured;
+    }
+    usize::try_from(Purpose::Ingress.ceiling() / 4 * 3).unwrap_or(usize::MAX)
 }
 
 /// Parses networks and single addresses that the configuration has already validated.

@@ -69,6 +69,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Runs a daemon until a signal, a fatal error or `stop` ends it. Returns the exit code.
 pub fn run(config: Config, options: Options) -> u8 {
     crate::hardening::protect_memory();
+    if let Err(error) = jaco_kit::descriptors::raise_limit() {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
     let clock = Clock::new();
     let system = actix::System::new();
     let outcome = system.block_on(async move {

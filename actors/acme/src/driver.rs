@@ -84,10 +84,7 @@ impl AcmeDriver {
                 let (deliver, client) = (deliver.clone(), client.clone());
                 tokio::task::spawn_local(task::operation(async move {
                     let span = spans::start(&call);
-                    let limited = tokio::time::timeout(CALL_TIMEOUT, client.perform(at, call));
-                    let result = limited.await.unwrap_or_else(|_| {
-                        Err(transport_error("the request timed out after one minute".to_owned()))
-                    });
+                    let result = contain(client.perform(at, call)).await;
                     spans::end(span, &result);
                     deliver(op, result);
                 }));
@@ -102,6 +99,17 @@ impl AcmeDriver {
         if self.calls.send((op, at, call)).is_err() {
             tracing::error!(op = op.0, "acme thread has stopped");
         }
+    }
+}
+
+/// Turns a call that hangs or panics into one that has failed, which the core repeats.
+async fn contain(
+    call: impl Future<Output = Result<CallResponse, CallFailure>>,
+) -> Result<CallResponse, CallFailure> {
+    match tokio::time::timeout(CALL_TIMEOUT, task::attempt(call)).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(panicked)) => Err(transport_error(panicked.to_string())),
+        Err(_) => Err(transport_error("the request timed out after one minute".to_owned())),
     }
 }
 
@@ -309,5 +317,16 @@ fn classify_error(error: &Error, recorded: RecordedResponse) -> CallFailure {
             let retry_after = recorded.retry_after.filter(|_| is_fault);
             CallFailure::Transport { detail, retry_after }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_fails_the_call_like_an_unreachable_ca() {
+        let failure = contain(async { panic!("a bug in a response") }).await.unwrap_err();
+        assert_eq!(failure, transport_error(task::Panicked.to_string()));
     }
 }

@@ -6,9 +6,10 @@
 
 use actix_web::HttpRequest;
 use actix_web::rt::net::{TcpStream, UnixStream};
+use jaco_kit::descriptors::Purpose;
 use std::any::Any;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::rc::Rc;
 use tokio::io::Interest;
 
@@ -19,21 +20,22 @@ pub(crate) struct ClientSocket {
     /// The direction whose end shows that the client is gone. TCP reports a closed connection like
     /// a half-closed one.
     direction: Interest,
+    purpose: Purpose,
 }
 
 impl ClientSocket {
-    /// Duplicates the socket when a connection opens.
+    /// Duplicates the socket when a connection opens, unless descriptors are short.
     pub(crate) fn of_connection(connection: &dyn Any) -> Option<ClientSocket> {
-        let (socket, direction) = match connection.downcast_ref::<UnixStream>() {
-            Some(unix) => (unix.as_fd(), Interest::WRITABLE),
-            None => (connection.downcast_ref::<TcpStream>()?.as_fd(), Interest::READABLE),
-        };
-        Some(ClientSocket { socket: Rc::new(socket.try_clone_to_owned().ok()?), direction })
+        let (socket, purpose) = socket_of(connection)?;
+        let direction =
+            if purpose == Purpose::LocalApi { Interest::WRITABLE } else { Interest::READABLE };
+        let duplicate = purpose.admit(socket.try_clone_to_owned().ok()?).ok()?;
+        Some(ClientSocket { socket: Rc::new(duplicate), direction, purpose })
     }
 
     async fn wait_until_closed(&self) -> io::Result<()> {
         // Only readiness is used, which is the same for all stream sockets.
-        let socket = UnixStream::from_std(self.socket.try_clone()?.into())?;
+        let socket = UnixStream::from_std(self.purpose.admit(self.socket.try_clone()?)?.into())?;
         loop {
             let ready = socket.ready(self.direction).await?;
             if ready.is_read_closed() || ready.is_write_closed() {
@@ -43,6 +45,14 @@ impl ClientSocket {
             let _ =
                 socket.try_io(self.direction, || Err::<(), _>(io::ErrorKind::WouldBlock.into()));
         }
+    }
+}
+
+/// Returns the socket of a connection that actix has accepted.
+pub(crate) fn socket_of(connection: &dyn Any) -> Option<(BorrowedFd<'_>, Purpose)> {
+    match connection.downcast_ref::<UnixStream>() {
+        Some(unix) => Some((unix.as_fd(), Purpose::LocalApi)),
+        None => Some((connection.downcast_ref::<TcpStream>()?.as_fd(), Purpose::RemoteApi)),
     }
 }
 

@@ -4,14 +4,15 @@ use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
 use crate::context::Api;
 use crate::dispatch::Router;
-use crate::hangup::ClientSocket;
+use crate::hangup::{ClientSocket, socket_of};
 use crate::response::unknown_endpoint;
 use actix_web::dev::{Extensions, Server};
 use actix_web::{App, HttpServer, web};
 use jaco_endpoints::{GetHealth, GetMetrics, GetReadiness, Visit, visit_all};
 use jaco_model::access::TokenScope;
+use socket2::SockRef;
 use std::any::Any;
-use std::net::TcpListener;
+use std::net::{Shutdown, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,10 +49,18 @@ pub fn serve(cluster: Cluster, listener: UnixListener) -> Result<Server, Error> 
 /// Stores the facts about a new connection that its requests need.
 pub(crate) fn describe_connection(connection: &dyn Any, extensions: &mut Extensions) {
     extensions.insert(Caller::of_connection(connection));
-    watch_for_hangup(connection, extensions);
+    admit_connection(connection, extensions);
 }
 
-fn watch_for_hangup(connection: &dyn Any, extensions: &mut Extensions) {
+/// Ends a connection that takes from the reserve of descriptors, and watches any other for a hangup.
+fn admit_connection(connection: &dyn Any, extensions: &mut Extensions) {
+    if let Some((socket, purpose)) = socket_of(connection)
+        && purpose.admit(socket).is_err()
+    {
+        // actix owns the socket, and closes it when it reads the end.
+        let _ = SockRef::from(&socket).shutdown(Shutdown::Both);
+        return;
+    }
     if let Some(socket) = ClientSocket::of_connection(connection) {
         extensions.insert(socket);
     }
@@ -80,7 +89,7 @@ pub(crate) fn serve_tcp(
         App::new().configure(&*routes).default_service(web::to(unknown_endpoint))
     })
     .workers(1)
-    .on_connect(watch_for_hangup)
+    .on_connect(admit_connection)
     .max_connections(connections_max)
     .tcp_nodelay(true)
     .shutdown_timeout(1)

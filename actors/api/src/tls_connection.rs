@@ -53,16 +53,28 @@ impl Connections {
             reader: Cell::default(),
             displaced: Notify::new(),
         });
+        self.0.borrow_mut().push(Rc::downgrade(&connection));
+        self.displace(PENDING_MAX);
+        connection
+    }
+
+    /// Closes a connection without a token. Returns false if there is none.
+    pub(crate) fn displace_one(&self) -> bool {
+        self.displace(0)
+    }
+
+    /// Closes a connection without a token if there are more than `most`, or too many of one source.
+    fn displace(&self, most: usize) -> bool {
         let mut open = self.open();
-        open.push(connection.clone());
         let pending: Vec<_> = open.iter().filter(|it| it.is_pending()).cloned().collect();
         let sources: Vec<IpAddr> = pending.iter().map(|it| it.source).collect();
-        if let Some(victim) = choose_displaced(&sources).and_then(|at| pending.get(at)) {
+        let victim = choose_displaced(&sources, most).and_then(|at| pending.get(at));
+        if let Some(victim) = victim {
             victim.displaced.notify_one();
             open.retain(|it| !Rc::ptr_eq(it, victim));
         }
         self.0.replace(open.iter().map(Rc::downgrade).collect());
-        connection
+        victim.is_some()
     }
 
     fn open(&self) -> Vec<Rc<Connection>> {
@@ -79,13 +91,13 @@ fn source_of(address: IpAddr) -> IpAddr {
 }
 
 /// Returns the index of the oldest connection of the busiest source, if a limit is exceeded.
-fn choose_displaced(sources: &[IpAddr]) -> Option<usize> {
+fn choose_displaced(sources: &[IpAddr], total_max: usize) -> Option<usize> {
     let mut counts = BTreeMap::<IpAddr, usize>::new();
     for source in sources {
         *counts.entry(*source).or_default() += 1;
     }
     let most = counts.values().copied().max()?;
-    let is_over = most > PENDING_PER_ADDRESS || sources.len() > PENDING_MAX;
+    let is_over = most > PENDING_PER_ADDRESS || sources.len() > total_max;
     sources.iter().position(|source| is_over && counts.get(source) == Some(&most))
 }
 
@@ -194,12 +206,21 @@ mod tests {
         assert!(!is_closed(&with_token) && !is_closed(&other));
     }
 
+    #[actix_web::test]
+    async fn a_lack_of_descriptors_displaces_only_a_connection_without_a_token() {
+        let all = Rc::<Connections>::default();
+        let (with_token, idle) = (all.admit(address(1)), all.admit(address(2)));
+        with_token.authenticated("t".into()).unwrap();
+        assert!(all.displace_one() && is_closed(&idle));
+        assert!(!all.displace_one() && !is_closed(&with_token));
+    }
+
     #[test]
     fn at_the_total_limit_the_busiest_source_gives_way() {
         let mut sources: Vec<_> = (0..PENDING_MAX).map(address).collect();
-        assert_eq!(choose_displaced(&sources), None);
+        assert_eq!(choose_displaced(&sources, PENDING_MAX), None);
         sources.push(address(7));
-        assert_eq!(choose_displaced(&sources), Some(7));
+        assert_eq!(choose_displaced(&sources, PENDING_MAX), Some(7));
         let of = |text: &str| source_of(text.parse().unwrap());
         assert_eq!(of("2001:db8::1"), of("2001:db8::ffff:2"));
         assert_ne!(of("::ffff:192.0.2.1"), of("::ffff:192.0.2.2"));

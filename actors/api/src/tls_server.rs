@@ -21,6 +21,7 @@ use actix_web::dev::{
 use actix_web::rt::net::TcpStream;
 use actix_web::{App, web};
 use jaco_endpoints::visit_all;
+use jaco_kit::descriptors::Purpose;
 use socket2::{SockRef, TcpKeepalive};
 use std::cell::OnceCell;
 use std::io;
@@ -108,6 +109,10 @@ async fn serve_connection(
     let peer = socket.peer_addr()?;
     socket.set_nodelay(true)?;
     SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
+    // Idle callers must not lock out one with a token, so one of them makes room if it can.
+    if Purpose::RemoteApi.admit(&socket).is_err() && !connections.displace_one() {
+        return Ok(());
+    }
     let connection = connections.admit(peer.ip());
     let handshake = tls.accept(Metered { socket, connection: connection.clone() });
     let served = async {

@@ -4,6 +4,7 @@ use crate::counters::count;
 use crate::handler::{Outcome, QueryHandler};
 use crate::udp::client_address;
 use jaco_dns_core::Transport;
+use jaco_kit::descriptors::Purpose;
 use jaco_kit::task;
 use std::future::poll_fn;
 use std::net::Ipv4Addr;
@@ -44,6 +45,10 @@ pub(crate) async fn serve(handler: Rc<QueryHandler>, listener: TcpListener) {
         };
         let Some(source) = client_address(peer).filter(|source| handler.is_known(*source)) else {
             count(&handler.counters.ignored);
+            continue;
+        };
+        let Ok(stream) = Purpose::Dns.admit(stream) else {
+            count(&handler.counters.connections_refused);
             continue;
         };
         let Some(permit) = ConnectionPermit::acquire(&handler, source) else {

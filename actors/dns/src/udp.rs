@@ -105,7 +105,10 @@ impl Batch {
             let (peer, client) = (SocketAddr::V4(*peer), SockaddrIn::from(*peer));
             let Some(source) = client_address(peer) else { continue };
             let out = &mut self.answers[self.clients.len()];
-            match handler.handle(source, &packet[..*length], Transport::Udp, out) {
+            // The listener is essential, so a panic must cost only the query that has caused it.
+            let handled =
+                task::catch(|| handler.handle(source, &packet[..*length], Transport::Udp, out));
+            match handled.unwrap_or(Outcome::Ignore) {
                 Outcome::Ignore => {}
                 Outcome::Answered => self.clients.push(Some(client)),
                 Outcome::Forward(forward) => {

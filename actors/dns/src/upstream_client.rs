@@ -1,11 +1,12 @@
 //! Sends one query to one upstream resolver, over UDP with fallback to TCP.
 
 use jaco_dns_core::{Query, Reply, ReplyError, Transport};
+use jaco_kit::descriptors::Purpose;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::{TcpSocket, UdpSocket};
 use tokio::time::timeout;
 
 /// Size of the receive buffer; larger than the advertised EDNS size.
@@ -41,7 +42,7 @@ pub(crate) async fn send_query(
 /// Returns the first message that belongs to the query. A new connected socket per query gets a
 /// random source port, and the kernel drops packets from other senders.
 async fn query_udp(upstream: SocketAddr, query: &Query) -> io::Result<Result<Reply, ReplyError>> {
-    let socket = UdpSocket::bind(any_port(upstream)).await?;
+    let socket = Purpose::Dns.admit(UdpSocket::bind(any_port(upstream)).await?)?;
     socket.connect(upstream).await?;
     socket.send(query.as_bytes()).await?;
     let mut packet = [0; PACKET_MAX];
@@ -55,7 +56,8 @@ async fn query_udp(upstream: SocketAddr, query: &Query) -> io::Result<Result<Rep
 }
 
 async fn query_tcp(upstream: SocketAddr, query: &Query) -> io::Result<Reply> {
-    let mut stream = TcpStream::connect(upstream).await?;
+    let socket = if upstream.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let mut stream = Purpose::Dns.admit(socket?)?.connect(upstream).await?;
     let length = u16::try_from(query.as_bytes().len()).map_err(|_| malformed())?;
     stream.write_all(&[&length.to_be_bytes()[..], query.as_bytes()].concat()).await?;
     let length = stream.read_u16().await?;

@@ -1,5 +1,5 @@
 //! The tree of supervisors and its children, which are shells, tasks and threads; and process-wide
-//! utilities: clock, randomness, real paths, atomic file writes and the TLS certificate verifier.
+//! utilities: clock, randomness, file descriptors, real paths, atomic file writes and the TLS certificate verifier.
 //!
 //! A [`Shell`] reads the clock, steps its core, performs the effects in order and arms one timer.
 //! Retries, timeouts and all decisions on domain data belong in the core.
@@ -9,6 +9,7 @@
 mod atomic_write;
 mod child;
 mod clock;
+pub mod descriptors;
 mod entropy;
 mod error_chain;
 mod mailbox;

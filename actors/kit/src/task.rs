@@ -7,6 +7,9 @@
 //! | [`operation`] | short | the daemon exits |
 //! | [`connection`] | short | only the task ends |
 //!
+//! Work on outside input must not end the daemon, because the next leader would get the same input.
+//! Within any form, [`attempt`] turns its panic into an error.
+//!
 //! The long-lived ones are named children of [`Supervisor::current`]. One that returns or is
 //! aborted has finished its work and leaves the tree. Without a supervisor, as in the tests of a
 //! driver, a panic ends only the task. `cargo xtask tidy` rejects a spawn without one of these.
@@ -95,6 +98,20 @@ pub fn operation(task: impl Future<Output = ()>) -> impl Future<Output = ()> {
     }
 }
 
+/// The error of an [`attempt`]. It lacks the message of the panic, which may quote a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the attempt has hit a bug; see the daemon's log")]
+pub struct Panicked;
+
+/// Runs work that may fail and be repeated, such as a request to another system.
+///
+/// # Errors
+/// Fails if the work panics. It must leave no shared value half changed.
+pub fn attempt<T>(work: impl Future<Output = T>) -> impl Future<Output = Result<T, Panicked>> {
+    let work = catch_async(work);
+    async move { work.await.map_err(|_| Panicked) }
+}
+
 /// Marks a short task that serves one connection or request. The runtime catches its panic and
 /// drops its sockets, so that no client can end the daemon.
 pub fn connection<F: Future>(task: F) -> F {
@@ -138,7 +155,7 @@ pub fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     })
 }
 
-fn catch_async(task: impl Future<Output = ()>) -> impl Future<Output = Result<(), String>> {
+fn catch_async<T>(task: impl Future<Output = T>) -> impl Future<Output = Result<T, String>> {
     // Without the box, each wrapper would double the size of the future.
     let mut task = Box::pin(task);
     std::future::poll_fn(move |context| match catch(|| task.as_mut().poll(context)) {

@@ -235,6 +235,17 @@ async fn a_panic_in_an_essential_task_an_operation_or_a_thread_ends_the_daemon()
 }
 
 #[actix::test]
+async fn a_panic_in_an_attempt_is_the_result_of_its_operation() {
+    let supervisor = Supervisor::new(Clock::new());
+    let outcome = Rc::new(Cell::new(None));
+    let reported = outcome.clone();
+    let operation = async move { reported.set(Some(task::attempt(explode()).await)) };
+    actix::spawn(task::operation(operation)).await.unwrap();
+    assert_eq!(outcome.get(), Some(Err(task::Panicked)));
+    assert_eq!(supervisor.check_health().await, Ok(()));
+}
+
+#[actix::test]
 async fn a_restarting_task_begins_again_and_leaves_the_tree_when_it_returns() {
     let supervisor = Supervisor::new(Clock::new());
     let (runs, may_end) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(false)));

@@ -28,9 +28,7 @@ pub async fn send(name: String, channel: Channel, message: Message) -> Result<()
             Channel::Email(email) => smtp::send(email, message).await,
         }
     };
-    let too_slow = |_| Err(format!("not delivered within {}s", TIMEOUT.as_secs()));
-    let result = timeout(TIMEOUT, Box::pin(attempt)).await.unwrap_or_else(too_slow);
-    let result = result.map_err(|error| line(&error, ERROR_MAX));
+    let result = contain(attempt).await.map_err(|error| line(&error, ERROR_MAX));
     match &result {
         Ok(()) => tracing::info!(channel = name, title, "alert sent"),
         Err(error) => tracing::warn!(channel = name, title, error, "cannot send an alert"),
@@ -38,6 +36,15 @@ pub async fn send(name: String, channel: Channel, message: Message) -> Result<()
     let outcome = if result.is_ok() { "sent" } else { "failed" };
     metrics::counter!("jaco_alert_deliveries_total", "result" => outcome).increment(1);
     result
+}
+
+/// Turns a delivery that hangs or panics into one that has failed, which the core repeats.
+async fn contain(delivery: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+    match timeout(TIMEOUT, task::attempt(delivery)).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(panicked)) => Err(panicked.to_string()),
+        Err(_) => Err(format!("not delivered within {}s", TIMEOUT.as_secs())),
+    }
 }
 
 /// Returns a digest that is equal on nodes whose channel has the same settings and whose files have
@@ -63,4 +70,15 @@ pub fn fingerprint(channel: &Channel) -> Result<String, String> {
     };
     let text = format!("{}\0{}", channel.kind(), parts.join("\0"));
     Ok(blake3::hash(text.as_bytes()).to_hex().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_fails_the_delivery_and_its_message_is_not_passed_on() {
+        let delivery = task::blocking(|| panic!("a bug at https://example.com/secret"));
+        assert_eq!(contain(delivery).await, Err(task::Panicked.to_string()));
+    }
 }

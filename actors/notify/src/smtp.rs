@@ -17,10 +17,19 @@ use tokio::sync::oneshot;
 /// The limit for the connection and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Uses a thread of its own, because a daemon that stops would wait for one of tokio's.
 pub(crate) async fn send(email: Email, message: Message) -> Result<(), String> {
+    on_own_thread(move || submit(&email, &message)).await
+}
+
+/// Uses a thread of its own, because a daemon that stops would wait for one of tokio's.
+async fn on_own_thread(
+    work: impl FnOnce() -> Result<(), String> + Send + 'static,
+) -> Result<(), String> {
     let (result_tx, result) = oneshot::channel();
-    let attempt = move || drop(result_tx.send(submit(&email, &message)));
+    let attempt = move || {
+        let outcome = task::catch(work).unwrap_or_else(|_| Err(task::Panicked.to_string()));
+        drop(result_tx.send(outcome));
+    };
     task::thread(Branch::Control, "smtp", attempt)
         .map_err(|error| format!("cannot start a thread: {error}"))?;
     result.await.map_err(|_| "the attempt was aborted")?
@@ -70,4 +79,15 @@ fn tls_parameters(email: &Email) -> Result<TlsParameters, String> {
             parameters.certificate_store(CertificateStore::None).add_root_certificate(roots);
     }
     parameters.build_rustls().map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_does_not_leave_the_thread() {
+        let result = on_own_thread(|| panic!("a bug in a reply")).await;
+        assert_eq!(result, Err(task::Panicked.to_string()));
+    }
 }

@@ -254,19 +254,20 @@ impl Inner {
                     let engine = self.engine("exec")?;
                     engine.cutting_copies(&container, engine.exec(&container, &hook, timeout)).await
                 };
-                Input::Executed { op, result: request.await }
+                Input::Executed { op, result: contain("exec", request).await }
             }
             Effect::Probe { op, address, check, timeout, container } => {
-                Input::Probed { op, result: self.probe(&address, check, timeout, &container).await }
+                let probed = task::attempt(self.probe(&address, check, timeout, &container)).await;
+                Input::Probed { op, result: probed.unwrap_or_else(|bug| Err(bug.to_string())) }
             }
             Effect::CountConnections { op, container, ports, from, outside } => {
                 let is_outside = |peer: Ipv4Addr| outside.is_some_and(|it| !it.contains(&peer));
-                let result = self.count_connections(&container, &ports, &from, is_outside).await;
-                Input::Counted { op, result }
+                let request = self.count_connections(&container, &ports, &from, is_outside);
+                Input::Counted { op, result: contain("count connections", request).await }
             }
             Effect::ListPorts { op, container } => {
                 let request = async { self.engine("list ports")?.open_ports(&container).await };
-                Input::PortsListed { op, result: request.await }
+                Input::PortsListed { op, result: contain("list ports", request).await }
             }
             Effect::RemoveNetwork { op, name } => {
                 let removed = async { self.engine("remove network")?.remove_network(&name).await };
@@ -359,4 +360,14 @@ pub fn engine_unavailable() -> Fault {
 
 fn misrouted() -> Fault {
     Fault::new(ErrorCode::Internal, "a proposal was routed to the engine driver")
+}
+
+/// Turns the panic of a request that reads what a container has produced into a failure.
+async fn contain<T>(
+    op: &'static str,
+    request: impl Future<Output = Result<T, EngineFault>>,
+) -> Result<T, EngineFault> {
+    let failed =
+        |bug: task::Panicked| Err(EngineFault { op, reason: bug.to_string(), retry: true });
+    task::attempt(request).await.unwrap_or_else(failed)
 }

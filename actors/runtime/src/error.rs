@@ -2,6 +2,7 @@
 
 use crate::engine::ApiVersion;
 use bollard::errors::Error as ClientError;
+use jaco_kit::descriptors::is_shortage;
 use jaco_runtime_core::EngineFault;
 use std::error::Error as _;
 
@@ -37,8 +38,18 @@ pub(crate) fn error_message(error: &ClientError) -> String {
         ClientError::DockerResponseServerError { message, .. } => message.trim().to_owned(),
         ClientError::DockerStreamError { error } => error.trim().to_owned(),
         ClientError::RequestTimeoutError => "the engine did not answer in time".to_owned(),
+        other if lacks_descriptors(other) => EngineFault::NO_DESCRIPTORS.to_owned(),
         other => innermost(other),
     }
+}
+
+/// Returns true if this process, and not the engine, has run out of file descriptors.
+fn lacks_descriptors(error: &ClientError) -> bool {
+    if let ClientError::IOError { err } = error {
+        return is_shortage(err);
+    }
+    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+    causes.any(|cause| cause.downcast_ref().is_some_and(is_shortage))
 }
 
 /// The root cause. bollard's own layers add nothing useful.

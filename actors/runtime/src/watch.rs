@@ -5,7 +5,7 @@ use crate::error::error_message;
 use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
-use jaco_runtime_core::{EngineEvent, Health, Input};
+use jaco_runtime_core::{EngineEvent, EngineFault, Health, Input};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -30,7 +30,8 @@ pub(crate) async fn watch(
     current: watch::Sender<Option<Engine>>,
     deliver: Deliver,
 ) {
-    let mut is_down_reported = false;
+    // Set once an outage is reported, to true if its cause was a lack of descriptors.
+    let mut reported = None;
     loop {
         let reason = match attach(&docker_host).await {
             Ok((engine, facts, since)) => {
@@ -39,14 +40,15 @@ pub(crate) async fn watch(
                 deliver(Input::EngineUp(facts));
                 let reason = follow(&engine, &cluster_id, since, &deliver).await;
                 current.send_replace(None);
-                is_down_reported = false;
+                reported = None;
                 reason
             }
             Err(reason) => reason,
         };
-        if !is_down_reported {
+        let lacks_descriptors = reason.contains(EngineFault::NO_DESCRIPTORS);
+        if reported != Some(lacks_descriptors) {
             deliver(Input::EngineDown { reason });
-            is_down_reported = true;
+            reported = Some(lacks_descriptors);
         }
         tokio::time::sleep(RECONNECT).await;
     }

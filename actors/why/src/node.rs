@@ -110,6 +110,18 @@ pub(crate) fn backup_link(cx: Context<'_>, node: &Node) -> Option<Link> {
 
 /// Returns the link of a node that reports its engine as unavailable.
 pub(crate) fn engine_down_link(node: &Node) -> Link {
+    if node.has_condition(Node::OPEN_FILES_EXHAUSTED) {
+        let detail = format!(
+            "the daemon of {} has run out of open files, and cannot manage its containers",
+            node.name
+        );
+        let fix = format!(
+            "raise `LimitNOFILE` of jaco.service on {}, or the host's `fs.file-max`, and restart \
+             the daemon",
+            node.name
+        );
+        return broken(Node::OPEN_FILES_EXHAUSTED, detail, fix);
+    }
     let detail = format!("the Docker Engine of {} does not respond", node.name);
     let fix = format!("check Docker on {}: `systemctl status docker`, and its log", node.name);
     broken(Node::ENGINE_UNAVAILABLE, detail, fix)
@@ -122,7 +134,8 @@ fn engine(node: &Node) -> Link {
         !matches!(word.as_str(), "port_in_use" | DISK_PRESSURE | "witness_missing")
     };
     let conditions: Vec<_> = facts.conditions.iter().filter(is_fault).collect();
-    if node.lacks_engine() && conditions.len() == 1 {
+    let lacks_files = node.has_condition(Node::OPEN_FILES_EXHAUSTED);
+    if lacks_files || (node.lacks_engine() && conditions.len() == 1) {
         return engine_down_link(node);
     }
     if let Some(first) = conditions.first() {

@@ -10,6 +10,7 @@ use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
 use jaco_model::ErrorCode;
+use jaco_model::entity::Node;
 use jaco_model::view::{CertificateView, ClusterView, NodeView};
 use serde::Serialize;
 use std::time::Duration;
@@ -202,6 +203,11 @@ fn engine(node: &NodeView) -> Check {
         _ if is_unreported(node) => {
             Check::warn("engine", "the node has not reported its engine yet", "jaco node list")
         }
+        _ if conditions.contains(&Node::OPEN_FILES_EXHAUSTED) => Check::fail(
+            "engine",
+            "the daemon has run out of open files",
+            "raise LimitNOFILE of jaco.service, and restart the daemon",
+        ),
         (true, _) => Check::fail(
             "engine",
             "Docker Engine does not answer",

@@ -7,6 +7,7 @@ use super::telemetry::counters::{decrement, increment};
 use super::upstream::pool::Pool;
 use super::upstream::registry::RouteCache;
 use jaco_ingress_core::{ListenKey, ListenKind};
+use jaco_kit::descriptors::Purpose;
 use jaco_kit::{Branch, task};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -123,6 +124,7 @@ async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net
     match listener.accept().await {
         Ok((stream, from)) => {
             // No await may follow: cancellation would drop the accepted connection.
+            let Ok(stream) = Purpose::Ingress.admit(stream) else { return };
             let node_permit = limiter.acquire_node();
             let _ = configure_socket(&stream, worker.shared.config.send_timeout);
             let worker = worker.clone();

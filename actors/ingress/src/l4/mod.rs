@@ -16,12 +16,12 @@ mod udp;
 use counters::Counters;
 pub use counters::PortCounts;
 use jaco_ingress_core::{ListenKey, ListenKind, SessionGroup, Table};
+use jaco_kit::descriptors::Purpose;
 use jaco_kit::{Branch, Entropy, task};
 use jaco_model::spec::{PortSpec, Protocol};
 use listener::Listener;
 use node::NodePorts;
 use rustix::io::Errno;
-use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -87,8 +87,8 @@ enum Command {
 }
 
 impl L4 {
-    /// Starts the thread. Connections need two file descriptors each and may use half of the
-    /// process's limit.
+    /// Starts the thread. Connections need two file descriptors each and may use half of
+    /// those of the ingress.
     ///
     /// # Errors
     /// Fails if the thread or runtime cannot be created, or randomness is unavailable.
@@ -183,7 +183,7 @@ impl L4 {
 }
 
 fn default_limit() -> u64 {
-    getrlimit(Resource::Nofile).current.map_or(u64::MAX, |files| files / 4)
+    Purpose::Ingress.ceiling() / 4
 }
 
 /// The state of the balancer's thread.

@@ -8,6 +8,7 @@ use super::sys::set_client_option;
 use crate::hold::hold_while;
 use crate::tcp_socket::{self, reset};
 use jaco_ingress_core::{ConnectionAddrs, PortTarget, Service, idle_timeout};
+use jaco_kit::descriptors::Purpose;
 use jaco_kit::task;
 use jaco_model::spec::Protocol;
 use socket2::{SockRef, TcpKeepalive};
@@ -43,6 +44,10 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
     loop {
         match socket.accept().await {
             Ok((stream, client)) => {
+                let Ok(stream) = Purpose::Ingress.admit(stream) else {
+                    add(&listener.counters.refused, 1);
+                    continue;
+                };
                 let Ok(local) = stream.local_addr() else { continue };
                 let addrs = ConnectionAddrs { client, local };
                 tokio::task::spawn_local(task::connection(proxy_connection(
@@ -150,7 +155,7 @@ async fn connect(
 }
 
 async fn dial(replica: SocketAddr, client_option: &[u8]) -> io::Result<TcpStream> {
-    let socket = TcpSocket::new_v4()?;
+    let socket = Purpose::Ingress.admit(TcpSocket::new_v4()?)?;
     set_client_option(&socket, client_option);
     let stream = socket.connect(replica).await?;
     // Connection tracking has recorded the client, and packets with options miss the kernel's fast

@@ -5,6 +5,7 @@ use super::listener::{ConnectionPermit, Listener};
 use super::proxy_protocol::encode_header;
 use super::traffic::Traffic;
 use jaco_ingress_core::{SessionGroup, SessionKey, idle_timeout};
+use jaco_kit::descriptors::Purpose;
 use jaco_kit::task;
 use jaco_model::spec::{Protocol, ProxyVersion};
 use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
@@ -107,7 +108,8 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: UdpSocket) {
         }
         for _ in 0..YIELD_AFTER {
             match port.receive(&mut packet) {
-                Ok((length, Some(key))) => port.forward(key, &packet[..length]),
+                // The listener is essential, so a panic must cost only the datagram.
+                Ok((length, Some(key))) => _ = task::catch(|| port.forward(key, &packet[..length])),
                 Ok((_, None)) => {}
                 Err(_) => break,
             }
@@ -270,7 +272,7 @@ fn address_of(from: &SockaddrStorage) -> Option<SocketAddr> {
 }
 
 fn connected(to: SocketAddrV4) -> io::Result<UdpSocket> {
-    let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    let socket = Purpose::Ingress.admit(std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?)?;
     // A connected socket drops datagrams from other senders.
     socket.connect(to)?;
     enlarge_buffers(&socket);

@@ -1,6 +1,6 @@
 //! Accepts and authenticates connections from peers.
 
-use jaco_kit::task;
+use jaco_kit::{descriptors, task};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +40,10 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener, config: Arc<
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
+        };
+        let Ok(socket) = descriptors::Purpose::Peers.admit(socket) else {
+            count(&shared.counters.over_handshake_limit);
+            continue;
         };
         // An IPv4-mapped IPv6 address shares the limit of its IPv4 address.
         let host = address.ip().to_canonical();

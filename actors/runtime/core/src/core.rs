@@ -23,7 +23,7 @@ use crate::{
 use jaco_kit_core::{Core, Mono, Now, OpId, Restart};
 use jaco_model::command::VolumeReport;
 use jaco_model::entity::NodeStatus;
-use jaco_model::{ErrorCode, Fault, InstanceId};
+use jaco_model::{ErrorCode, Fault, InstanceId, level};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -138,10 +138,7 @@ impl RuntimeCore {
                 self.outage.had_live_restore = facts.has_live_restore;
                 self.node.engine_up(now.mono, facts);
             }
-            Input::EngineDown { reason: _ } => {
-                self.forget_engine_state();
-                self.node.engine_down(now.mono);
-            }
+            Input::EngineDown { reason } => self.handle_engine_down(now, &reason),
             Input::Event { container, event } => self.handle_event(now, &container, &event),
             Input::Proposed { op, result: _ } => match self.ops.complete(op) {
                 Some(Subject::Report) => self.reporter.proposed(now.mono, op),
@@ -269,6 +266,14 @@ impl RuntimeCore {
         let has = |task: &&Task| task.container.as_ref().is_some_and(|c| c.id == container);
         let Some(id) = self.tasks.values().find(has).map(|task| task.id().clone()) else { return };
         self.with_task(now, &id, |task, cx| task.handle_event(event, cx));
+    }
+
+    fn handle_engine_down(&mut self, now: Now, reason: &str) {
+        self.forget_engine_state();
+        self.node.engine_down(now.mono);
+        let lacks_descriptors = reason.contains(EngineFault::NO_DESCRIPTORS)
+            && self.state.as_ref().is_some_and(|state| state.feature_level() >= level::OPEN_FILES);
+        self.node.set_condition(Condition::OpenFilesExhausted, lacks_descriptors);
     }
 
     /// Discards the pending engine operations and everything observed of the engine.

@@ -358,6 +358,9 @@ impl EngineFault {
 }
 
 impl EngineFault {
+    /// The `reason` if the daemon could not open a connection, so that the engine was never asked.
+    pub const NO_DESCRIPTORS: &str = "JACO's daemon has too many open files; raise its LimitNOFILE";
+
     /// The `op` of a start that the engine did not answer.
     pub const CONNECT: &str = InstanceStatus::CONNECT;
 

@@ -30,6 +30,8 @@ pub enum Condition {
     IptablesFailed,
     /// Another name server has port 53 on the bridges.
     DnsPortInUse,
+    /// The daemon cannot reach its engine because it has no file descriptor left.
+    OpenFilesExhausted,
 }
 
 impl Condition {
@@ -43,6 +45,7 @@ impl Condition {
             Condition::WitnessMissing => "witness_missing",
             Condition::IptablesFailed => "iptables_failed",
             Condition::DnsPortInUse => "dns_port_in_use",
+            Condition::OpenFilesExhausted => Node::OPEN_FILES_EXHAUSTED,
         }
     }
 }
@@ -106,6 +109,7 @@ impl NodeMonitor {
         self.observation = None;
         self.observe_at = now;
         self.down_since = None;
+        self.conditions.remove(&Condition::OpenFilesExhausted);
         self.retry.reset();
     }
 

@@ -10,13 +10,14 @@ use bollard::models::CreateImageInfo;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use jaco_kit::task;
 use jaco_model::InstanceId;
 use jaco_model::entity::ImagePin;
 use jaco_model::image::{canonical_repository, familiar};
 use jaco_model::name::repository;
 use jaco_model::spec::PullPolicy;
 use jaco_model::view::Login;
-use jaco_runtime_core::PullFault;
+use jaco_runtime_core::{PullFault, PullReason};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -161,10 +162,15 @@ impl PullTable {
                 let pull = Pull { engine: engine.clone(), image, progress: progress.clone() };
                 let (table, instance, ended) = (self.clone(), instance.clone(), key.clone());
                 let run = async move {
-                    let outcome = match &table.sources {
-                        Some(sources) => pull.try_all(sources.as_ref(), &instance).await,
-                        None => pull.download(&[]).await,
-                    };
+                    let download = task::attempt(async {
+                        match &table.sources {
+                            Some(sources) => pull.try_all(sources.as_ref(), &instance).await,
+                            None => pull.download(&[]).await,
+                        }
+                    });
+                    let outcome = download.await.unwrap_or_else(|panicked| {
+                        Err(PullFault::new(PullReason::Network, panicked.to_string()))
+                    });
                     table.lock().running.remove(&ended);
                     outcome
                 };

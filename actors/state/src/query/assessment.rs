@@ -223,6 +223,11 @@ impl<'a> Assessor<'a> {
                 let host = &node.name;
                 if instance.status.state.has_ended() {
                     return None;
+                } else if node.has_condition(Node::OPEN_FILES_EXHAUSTED) {
+                    let message = format!(
+                        "the daemon of {host} has run out of open files; see `jaco why node {host}`"
+                    );
+                    (&**node, ErrorCode::Internal, message)
                 } else if node.lacks_engine() {
                     let message = format!("the Docker Engine of {host} does not respond");
                     (&**node, ErrorCode::DockerError, message)

@@ -30,6 +30,13 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// Lowers the default limit per client if one client could otherwise fill the node.
+    pub fn leave_room_for_other_clients(&mut self) {
+        if self.client == 0 {
+            self.client = self.per_client().min(self.node / 3 * 2);
+        }
+    }
+
     fn per_client(&self) -> usize {
         if self.client == 0 { (node_limit(*self) / 4).max(MIN_PER_CLIENT) } else { self.client }
     }

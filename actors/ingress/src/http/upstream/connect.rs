@@ -1,6 +1,7 @@
 //! Opens TCP and TLS connections to upstreams.
 
 use hyper_rustls::ConfigBuilderExt;
+use jaco_kit::descriptors::Purpose;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use std::io;
@@ -8,7 +9,7 @@ use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
@@ -115,7 +116,8 @@ impl Connector<'_> {
     }
 
     async fn connect_inner(self, key: &UpstreamKey, is_http2: bool) -> io::Result<MaybeTlsStream> {
-        let stream = TcpStream::connect(key.to).await?;
+        let socket = if key.to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+        let stream = Purpose::Ingress.admit(socket?)?.connect(key.to).await?;
         stream.set_nodelay(true)?;
         let Some(tls) = &key.tls else { return Ok(Either::Left(stream)) };
         let name = match ServerName::try_from(tls.name.clone()) {

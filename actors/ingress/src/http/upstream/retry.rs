@@ -309,7 +309,10 @@ fn connect_failed(
     error: &io::Error,
 ) -> AttemptError {
     tracing::debug!(upstream = %key.to, %error, "cannot reach a replica");
-    load.record_connect_failure(ctx.worker.shared.config.clock.mono());
+    // A lack of descriptors on this node says nothing about the replica.
+    if !jaco_kit::descriptors::is_shortage(error) {
+        load.record_connect_failure(ctx.worker.shared.config.clock.mono());
+    }
     AttemptError::Unsent
 }
 

@@ -391,6 +391,7 @@ impl Script {
                 self.world.engine.end_all();
             }
             ["is", version] => (*version).clone_into(&mut self.world.engine_facts.version),
+            ["out-of-files"] => self.world.run_out_of_files(),
             ["killed"] => self.world.engine_down(true),
             ["live-restore"] => self.world.engine_facts.has_live_restore = true,
             other => panic!("unknown engine command {other:?}"),

@@ -464,6 +464,13 @@ impl World {
         self.deliver(Input::EngineDown { reason: "connection reset".to_owned() });
     }
 
+    /// Cuts the daemon off from an engine that keeps working.
+    pub(crate) fn run_out_of_files(&mut self) {
+        self.engine_down(false);
+        let reason = jaco_runtime_core::EngineFault::NO_DESCRIPTORS.to_owned();
+        self.deliver(Input::EngineDown { reason });
+    }
+
     pub(crate) fn connect(&mut self) {
         if !self.engine_up {
             self.engine_up = true;
