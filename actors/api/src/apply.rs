@@ -157,6 +157,9 @@ async fn stage(
     cluster.require_majority().await?;
     let Prepared { state, mut command, pins, mut warnings, bound_files, writers, image_ports } =
         prepare(cluster, &request.caller, wanted.documents, wanted.resolve_image).await?;
+    if !wanted.drop_guards {
+        jaco_state::check_guards_kept(&warnings)?;
+    }
     warnings.extend(writers.admit(wanted.share_data)?);
     let ports =
         image_ports::resolve(cluster, &state, &mut command, &image_ports, (&pins.caller, true));

@@ -11,6 +11,7 @@ use crate::volumes;
 use jaco_endpoints::{
     Apply, DeleteDeployment, GetDeployment, GetHistory, ListDeployments, Plan, Rollback, Scale,
 };
+use jaco_model::access::Rights;
 use jaco_model::command::{self, Command, Reply};
 use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionRecord};
 use jaco_model::spec::{PlacementPolicy, REPLICAS_MAX, ServiceMode, ServiceSpec};
@@ -19,8 +20,8 @@ use jaco_model::view::{
     ScaledService, ScaledView, ServiceSummary, Warning,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, WallMs};
-use jaco_state::State;
-use std::collections::BTreeMap;
+use jaco_state::{Candidate, State, check_guards_kept};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Handle for Apply {
@@ -104,6 +105,7 @@ impl Handle for GetHistory {
 impl Handle for Rollback {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
         let started = api.now();
+        let request = request.with_body(&self.body);
         let prepare = async {
             let state = api.state()?;
             let deployment = find_deployment(&state, &self.name)?;
@@ -117,14 +119,37 @@ impl Handle for Rollback {
                 expected_revision: self.body.expect_revision.map(Revision),
             });
             let after = api.preview(&command)?;
+            if let (Some(current), Some(restored)) =
+                (state.current(&deployment), after.current(&deployment))
+            {
+                check_restored_privileges(&api, &request.caller.rights, restored)?;
+                if !self.body.drop_guards {
+                    check_guards_kept(&state.guard_warnings(&current.spec, &restored.spec))?;
+                }
+            }
             let mut warnings = restored_versions(&after, &deployment);
             warnings.extend(after.rollback_warnings(&deployment));
             Ok((command, (deployment, warnings)))
         };
-        let (reply, (deployment, warnings)) =
-            api.write(&request.with_body(&self.body), prepare).await?;
+        let (reply, (deployment, warnings)) = api.write(&request, prepare).await?;
         applied(&api, &deployment, reply, warnings, started)
     }
+}
+
+/// Holds a rollback to the rules that the state machine applies only from a later feature level.
+fn check_restored_privileges(
+    api: &Api,
+    rights: &Rights,
+    restored: &RevisionRecord,
+) -> Result<(), Fault> {
+    if rights.privileged {
+        return Ok(());
+    }
+    api.states.unfiltered().check_unprivileged(Candidate {
+        spec: &restored.spec,
+        images: Some(&restored.images),
+        privileged_volumes: &BTreeSet::new(),
+    })
 }
 
 /// Warns of each external secret and config that the current revision has taken back to an earlier

@@ -104,7 +104,8 @@ impl Reader {
         let later = state.events.range((Excluded(after), Unbounded)).map(|(_, it)| it.as_ref());
         let events = later.filter(|it| it.ts >= since && self.concerns(it));
         let events = events.filter(|it| self.kinds.is_empty() || self.kinds.contains(&it.kind));
-        let events = events.map(EventView::from).collect();
+        let events = events.map(|event| EventView::from(&state.shown_event(&self.rights, event)));
+        let events = events.collect();
         let position = self.after.insert(after.max(newest(state))).to_string();
         EventPage { events, position, gap, stale }
     }

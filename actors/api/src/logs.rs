@@ -11,6 +11,7 @@ use crate::stream::LineStream;
 use crate::target::Target;
 use futures_util::StreamExt;
 use jaco_endpoints::{GetLogs, LogEvent, LogsQuery, LogsRequest, StreamLogs};
+use jaco_model::access::Rights;
 use jaco_model::view::{ErrorBody, LogItem};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
@@ -19,17 +20,26 @@ use std::future::ready;
 use std::sync::Arc;
 
 impl Handle for StreamLogs {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<LogEvent>> {
-        open(api, self.body).await
+    async fn handle(
+        self,
+        api: Arc<Api>,
+        context: RequestContext,
+    ) -> ApiResult<LineStream<LogEvent>> {
+        open(api, context.caller.rights, self.body).await
     }
 }
 
 impl Handle for GetLogs {
-    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<LogItem>> {
+    async fn handle(
+        self,
+        api: Arc<Api>,
+        context: RequestContext,
+    ) -> ApiResult<LineStream<LogItem>> {
         let LogsQuery { target, follow, since, until, tail, previous } = self.query;
         let targets = vec![target];
         let request = LogsRequest { targets, follow, since, until, tail, previous, resume: None };
-        let items = open(api, request).await?.filter_map(move |event| ready(item(event, follow)));
+        let events = open(api, context.caller.rights, request).await?;
+        let items = events.filter_map(move |event| ready(item(event, follow)));
         // A followed stream of this endpoint ends at the limit of streams.
         let items = futures_util::stream::unfold(Some(items), move |items| async move {
             let mut items = items?;
@@ -57,7 +67,11 @@ fn item(event: LogEvent, is_followed: bool) -> Option<LogItem> {
     }
 }
 
-async fn open(api: Arc<Api>, mut request: LogsRequest) -> ApiResult<LineStream<LogEvent>> {
+async fn open(
+    api: Arc<Api>,
+    rights: Rights,
+    mut request: LogsRequest,
+) -> ApiResult<LineStream<LogEvent>> {
     if request.previous && request.follow {
         let message = "previous cannot be combined with follow";
         return Err(invalid_field("previous", "conflict", message).into());
@@ -69,10 +83,11 @@ async fn open(api: Arc<Api>, mut request: LogsRequest) -> ApiResult<LineStream<L
     let is_current = request.resume.is_none() || merge::catch_up(&api).await;
     let state = api.state()?;
     let targets = targets(&state, &request)?;
+    targets.iter().try_for_each(|target| run_logs::check_named(&state, &rights, target))?;
     let roster = match request.resume.take() {
-        Some(positions) => Roster::resumed(targets, positions),
-        None if request.previous => Roster::of_previous_runs(targets, &state),
-        None => Roster::new(targets, &state),
+        Some(positions) => Roster::resumed(targets, rights, positions),
+        None if request.previous => Roster::of_previous_runs(targets, rights, &state),
+        None => Roster::new(targets, rights, &state),
     };
     let may_wait = request.follow && (roster.is_resumed || !roster.is_exhausted());
     if !may_wait && !roster.has_container(&state) {

@@ -14,6 +14,7 @@
 mod backup;
 mod data;
 mod difference;
+mod timing;
 
 use crate::State;
 use data::{Access, Data};
@@ -22,7 +23,7 @@ use jaco_model::spec::{
     DeploymentSpec, FileMount, Isolation, Mount, MountKind, NetworkMode, ServiceSpec, VolumeSpec,
     is_free_bind, privileged_volume_field,
 };
-use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_model::{ErrorCode, Fault, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The cluster setting with the host directories that any token may bind.
@@ -46,6 +47,15 @@ pub struct Candidate<'a> {
 impl State {
     /// Rejects a revision that needs the privileged right.
     pub fn check_unprivileged(&self, new: Candidate<'_>) -> Result<(), Fault> {
+        self.check_unprivileged_at(level::NEWEST, new)
+    }
+
+    /// Like [`State::check_unprivileged`], by the rules of a feature level, which all members share.
+    pub(crate) fn check_unprivileged_at(
+        &self,
+        feature_level: u32,
+        new: Candidate<'_>,
+    ) -> Result<(), Fault> {
         let judge = Judge::new(self, new.privileged_volumes);
         let current = self.current(&new.spec.name).map(AsRef::as_ref);
         let kept = current.map(|it| judge.project_paths(&it.spec)).unwrap_or_default();
@@ -53,7 +63,12 @@ impl State {
         let granted = current.map(|it| judge.unprivileged_access(it, &kept)).unwrap_or_default();
         let mut refused = Vec::new();
         for service @ ServiceSpec { name, .. } in new.spec.all_services() {
-            let Some(change) = difference::of(current, new, service) else { continue };
+            let mut change = difference::of(current, new, service);
+            if change.is_none() && feature_level >= level::PRIVILEGED_TIMING {
+                let old = current.and_then(|record| record.spec.runnable(name.as_str()));
+                change = old.and_then(|old| timing::difference(service, old));
+            }
+            let Some(change) = change else { continue };
             let fields = privileges.remove(name).unwrap_or_else(|| {
                 let wanted = Access::of(new.spec, service, current);
                 wanted.iter().filter_map(|it| judge.lacking_grant(it, &granted)).collect()

@@ -209,7 +209,7 @@ impl World {
                 "--adopt-volumes" => project.volumes = Some(VolumeChoice::Adopt),
                 "--new-volumes" => project.volumes = Some(VolumeChoice::New),
                 "--rebind" => project.volumes = Some(VolumeChoice::Rebind),
-                "--yes" => wanted.share_data = true,
+                "--yes" => (wanted.share_data, wanted.drop_guards) = (true, true),
                 "--resolve-image=changed" => wanted.resolve_image = ResolveImage::Changed,
                 _ => panic!("no such flag: {flag}"),
             }

@@ -4,6 +4,7 @@ use super::run_logs;
 use crate::runs::log_id;
 use crate::target::Target;
 use jaco_endpoints::{LogPosition, LogPositions};
+use jaco_model::access::Rights;
 use jaco_model::entity::{Instance, InstanceState, Replica};
 use jaco_model::{Fault, InstanceId};
 use jaco_state::State;
@@ -14,6 +15,7 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub(super) struct Roster {
     targets: Vec<Target>,
+    rights: Rights,
     positions: BTreeMap<InstanceId, LogPosition>,
     /// The positions come from an earlier request.
     pub(super) is_resumed: bool,
@@ -22,7 +24,7 @@ pub(super) struct Roster {
 impl Roster {
     /// Selects the present instances. An ended one is read only if a target names it, or it is the
     /// last one of a stopped replica, or a run of a scheduled service that a target names.
-    pub(super) fn new(targets: Vec<Target>, state: &State) -> Roster {
+    pub(super) fn new(targets: Vec<Target>, rights: Rights, state: &State) -> Roster {
         let position = |instance: &Instance| {
             let run = run_logs::beside_replicas(state, &instance.id);
             let is_named = targets.iter().any(|target| match (target, run) {
@@ -37,12 +39,12 @@ impl Roster {
             }
         };
         let positions =
-            selected(&targets, state).map(|it| (it.id.clone(), position(&it))).collect();
-        Roster { targets, positions, is_resumed: false }
+            selected(&targets, &rights, state).map(|it| (it.id.clone(), position(&it))).collect();
+        Roster { targets, rights, positions, is_resumed: false }
     }
 
     /// Selects for each replica the newest instance with a run that has ended.
-    pub(super) fn of_previous_runs(targets: Vec<Target>, state: &State) -> Roster {
+    pub(super) fn of_previous_runs(targets: Vec<Target>, rights: Rights, state: &State) -> Roster {
         let mut newest: BTreeMap<_, &InstanceId> = BTreeMap::new();
         for instance in of_replicas(&targets, state).filter(|it| has_container(it)) {
             if !is_present(state, &instance.id) || has_earlier_run(instance) {
@@ -51,13 +53,13 @@ impl Roster {
             }
         }
         let positions = newest.into_values().map(|id| (id.clone(), LogPosition::Tail)).collect();
-        Roster { targets, positions, is_resumed: false }
+        Roster { targets, rights, positions, is_resumed: false }
     }
 
-    pub(super) fn resumed(targets: Vec<Target>, positions: LogPositions) -> Roster {
+    pub(super) fn resumed(targets: Vec<Target>, rights: Rights, positions: LogPositions) -> Roster {
         let parse = |(id, position): (String, _)| Some((id.parse().ok()?, position));
         let positions = positions.into_iter().filter_map(parse).collect();
-        Roster { targets, positions, is_resumed: true }
+        Roster { targets, rights, positions, is_resumed: true }
     }
 
     pub(super) fn positions(&self) -> LogPositions {
@@ -120,11 +122,11 @@ impl Roster {
         let open = self.positions.iter().filter(|(_, position)| **position != LogPosition::End);
         let found = open.filter_map(|(id, position)| Some((find(state, id)?, position)));
         found.filter(|(it, _)| {
-            let is_selected = |target: &Target| match run_logs::beside_replicas(state, &it.id) {
-                Some(run) => run_logs::includes(state, target, run),
-                None => target.selects(it),
+            let is_selected = match run_logs::beside_replicas(state, &it.id) {
+                Some(run) => run_logs::is_read(state, &self.rights, &self.targets, run),
+                None => self.targets.iter().any(|target| target.selects(it)),
             };
-            has_container(it) && self.targets.iter().any(is_selected)
+            has_container(it) && is_selected
         })
     }
 
@@ -144,7 +146,7 @@ impl Roster {
         let replicas = state.replicas.values();
         let mut gaps: Vec<Fault> = replicas.filter_map(|it| self.skipped_generations(it)).collect();
         let mut changed = LogPositions::new();
-        for instance in selected(&self.targets, state) {
+        for instance in selected(&self.targets, &self.rights, state) {
             let position = match (self.positions.get(&instance.id), is_present(state, &instance.id))
             {
                 // A deployment that is deleted and applied again uses the same ids.
@@ -205,9 +207,13 @@ fn removed(id: &InstanceId, position: &LogPosition) -> Fault {
 }
 
 /// Returns the present and the ended instances of the targets, and those of their runs.
-fn selected<'s>(targets: &[Target], state: &'s State) -> impl Iterator<Item = Cow<'s, Instance>> {
+fn selected<'s>(
+    targets: &[Target],
+    rights: &Rights,
+    state: &'s State,
+) -> impl Iterator<Item = Cow<'s, Instance>> {
     let runs = state.runs.values();
-    let runs = runs.filter(|run| targets.iter().any(|it| run_logs::includes(state, it, run)));
+    let runs = runs.filter(|run| run_logs::is_read(state, rights, targets, run));
     let runs = runs.filter_map(|run| find(state, &log_id(run)));
     of_replicas(targets, state).map(Cow::Borrowed).chain(runs)
 }
@@ -310,7 +316,8 @@ mod tests {
 
     /// Follows `before`, and resumes at `after`.
     fn resume(before: &State, after: &State) -> (Vec<(u64, LogPosition)>, Vec<String>) {
-        let mut roster = Roster::resumed(shop(), Roster::new(shop(), before).positions());
+        let positions = Roster::new(shop(), Rights::local(), before).positions();
+        let mut roster = Roster::resumed(shop(), Rights::local(), positions);
         let (_, gaps) = roster.update(after, |_| false);
         assert_eq!(roster.update(after, |_| false), Default::default(), "nothing is said twice");
         (unread(&roster, after), gaps.into_iter().map(|gap| gap.message).collect())
@@ -340,7 +347,8 @@ mod tests {
 
     #[test]
     fn the_previous_run_is_in_the_same_container_after_a_crash() {
-        let previous = |state| unread(&Roster::of_previous_runs(shop(), &state), &state);
+        let previous =
+            |state| unread(&Roster::of_previous_runs(shop(), Rights::local(), &state), &state);
         assert_eq!(previous(state(1..=1, 0)), []);
         assert_eq!(previous(state(1..=3, 0)), [(2, LogPosition::Tail)]);
         assert_eq!(previous(state(1..=3, 1)), [(3, LogPosition::Tail)]);
@@ -350,7 +358,8 @@ mod tests {
     fn a_follow_is_unreadable_only_if_no_replica_is_left_to_wait_for() {
         let state = state(1..=2, 0);
         let is_unreadable = |targets, failed: u64| {
-            Roster::new(targets, &state).is_unreadable(&state, |id| id.generation.0 == failed)
+            Roster::new(targets, Rights::local(), &state)
+                .is_unreadable(&state, |id| id.generation.0 == failed)
         };
         assert!(is_unreadable(shop(), 2));
         assert!(!is_unreadable(shop(), 1));

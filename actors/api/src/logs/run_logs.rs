@@ -5,15 +5,28 @@
 
 use crate::runs::log_id;
 use crate::target::Target;
-use jaco_model::InstanceId;
+use jaco_model::access::Rights;
 use jaco_model::entity::{
     Desired, Instance, InstanceState, InstanceStatus, Run, RunState, Slot, Trigger,
 };
+use jaco_model::{Fault, InstanceId};
 use jaco_state::State;
+
+/// Refuses a target that names a run whose log the caller may not read.
+pub(super) fn check_named(state: &State, rights: &Rights, target: &Target) -> Result<(), Fault> {
+    let Target::Run(id, _) = target else { return Ok(()) };
+    state.runs.get(id).map_or(Ok(()), |run| state.check_run_output(rights, run))
+}
+
+/// Returns true if one of the targets includes the log of a run, and the caller may read it.
+pub(super) fn is_read(state: &State, rights: &Rights, targets: &[Target], run: &Run) -> bool {
+    targets.iter().any(|target| includes(state, target, run))
+        && state.check_run_output(rights, run).is_ok()
+}
 
 /// Returns true if the logs of a target include those of a run. A deployment or a lasting service
 /// has those of its schedules, and not those of `jaco run`.
-pub(super) fn includes(state: &State, target: &Target, run: &Run) -> bool {
+fn includes(state: &State, target: &Target, run: &Run) -> bool {
     let is_by_schedule = matches!(run.trigger, Trigger::Schedule { .. });
     match target {
         Target::Run(id, _) => *id == run.id,

@@ -33,8 +33,8 @@ async fn apply(server: &Server, documents: &DocumentsRequest) -> Result<(), Faul
     server.call(Apply { body }).await.map(drop)
 }
 
-/// Shows that the token can neither plan nor apply `wanted`, that it keeps and drops it once the
-/// socket has applied it, and that no rollback brings it back.
+/// Shows that the token can neither plan nor apply `wanted`, that it keeps, drops and regains it
+/// once the socket has applied it, and that it regains nothing that the socket has taken away.
 async fn needs_one_apply(
     (socket, token): &(Server, Server),
     wanted: DocumentsRequest,
@@ -54,6 +54,8 @@ async fn needs_one_apply(
     apply(token, &DocumentsRequest { compose, ..wanted }).await.unwrap();
     apply(token, &documents("shop", PLAIN)).await.unwrap();
     let rollback = || Rollback { name: "shop".into(), body: Default::default() };
+    token.call(rollback()).await.unwrap();
+    apply(socket, &documents("shop", PLAIN)).await.unwrap();
     assert_eq!(token.call(rollback()).await.unwrap_err().detail("reason"), Some("reach"));
     socket.call(rollback()).await.unwrap();
 }

@@ -9,7 +9,7 @@ use jaco_model::command::{Command, ExecReport, RunStep};
 use jaco_model::entity::InstanceState;
 use jaco_model::view::LogItem;
 
-fn logs(target: &str, follow: bool) -> GetLogs {
+pub(super) fn logs(target: &str, follow: bool) -> GetLogs {
     GetLogs { query: LogsQuery { target: target.into(), follow, ..Default::default() } }
 }
 
@@ -23,7 +23,7 @@ async fn texts(mut lines: super::Lines<LogItem>) -> Vec<String> {
     texts
 }
 
-async fn read(server: &Server, target: &str, follow: bool) -> Vec<String> {
+pub(super) async fn read(server: &Server, target: &str, follow: bool) -> Vec<String> {
     texts(server.lines(logs(target, follow)).await).await
 }
 

@@ -146,7 +146,8 @@ fn check_privileges(
         return Ok(());
     }
     let privileged_volumes = &BTreeSet::new();
-    tx.state.check_unprivileged(Candidate { spec, images: Some(images), privileged_volumes })
+    let candidate = Candidate { spec, images: Some(images), privileged_volumes };
+    tx.state.check_unprivileged_at(tx.state.feature_level(), candidate)
 }
 
 fn audit_privileged(tx: &mut Tx<'_>, request: &ApplyDeployment, revision: Revision) {

@@ -1,5 +1,6 @@
 //! The reach of a deployment: what its current revision names outside itself. A confined token, one
-//! that deploys only some deployments, may keep or drop each item but add none.
+//! that deploys only some deployments, may keep or drop each item but add none. It may take back
+//! what it has just dropped, so that it can undo its own mistake.
 //!
 //! | file | decides |
 //! |---|---|
@@ -15,12 +16,14 @@ use crate::State;
 use jaco_model::access::Rights;
 use jaco_model::entity::RevisionRecord;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision};
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
 use std::collections::BTreeSet;
 use std::fmt;
 
 /// Items that an error lists. A port range alone can add thousands.
 const LISTED_MAX: usize = 20;
+
+const AUTH_SERVICE: &str = "auth service";
 
 /// One thing outside a deployment, such as a volume or a domain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +41,14 @@ impl ReachItem {
 
     fn backup_target(name: &str) -> ReachItem {
         ReachItem::new("backup target", name)
+    }
+
+    fn auth_service(owner: &DeploymentName, service: &ServiceName) -> ReachItem {
+        ReachItem::new(AUTH_SERVICE, format!("{owner}/{service}"))
+    }
+
+    fn is_auth_service(&self) -> bool {
+        self.kind == AUTH_SERVICE
     }
 
     fn with(self, settings: &dyn fmt::Debug) -> ReachItem {
@@ -124,8 +135,39 @@ impl State {
     }
 
     fn added_reach(&self, spec: &DeploymentSpec) -> BTreeSet<ReachItem> {
-        let held = self.current(&spec.name).map(|it| self.reach(&it.spec)).unwrap_or_default();
-        &self.reach(spec) - &held
+        let mut added = self.reach(spec);
+        for held in self.held_records(&spec.name) {
+            added = &added - &self.reach(&held.spec);
+        }
+        // Nothing may keep a route from getting its guard back. The owner of an auth service can
+        // still withdraw its consent.
+        let adds_auth_service = added.iter().any(ReachItem::is_auth_service);
+        if adds_auth_service && self.feature_level() >= level::REGAINED_REACH {
+            for earlier in self.kept_records(&spec.name) {
+                let reach = self.reach(&earlier.spec);
+                added.retain(|item| !(item.is_auth_service() && reach.contains(item)));
+            }
+        }
+        added
+    }
+
+    /// Returns the revisions whose reach a confined token may use: the current one, and the one
+    /// before if such a token has replaced it. What a caller with more rights takes away stays away.
+    fn held_records(&self, name: &DeploymentName) -> Vec<&RevisionRecord> {
+        let Some(current) = self.current(name) else { return Vec::new() };
+        let mut held = vec![&**current];
+        if self.feature_level() >= level::REGAINED_REACH && self.is_by_confined_token(current) {
+            let previous = self.deployments.get(name).and_then(|deployment| deployment.previous);
+            held.extend(previous.and_then(|number| self.revision(name, number)).map(AsRef::as_ref));
+        }
+        held
+    }
+
+    /// A revision has only the name of its token, which another token may have had before or since.
+    fn is_by_confined_token(&self, record: &RevisionRecord) -> bool {
+        let mut named = self.tokens.values().filter(|token| token.identity == record.identity);
+        let first = named.next();
+        first.is_some() && first.into_iter().chain(named).all(|token| token.rights.is_confined())
     }
 
     /// Returns the content of a deployment's own files, secrets, configs and images. That of cluster

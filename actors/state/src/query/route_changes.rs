@@ -1,11 +1,27 @@
 //! Describes how a new spec changes routes, and warns where it opens or closes one.
 
-use super::route::{DeploymentRoute, route_of_path, routed_specs, select_by_host};
+use super::lost_guards::{has_same_address, lost_guards};
+use super::route::routed_specs;
 use crate::State;
 use jaco_model::entity::NodeStatus;
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
 use jaco_model::view::{RouteChange, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
+
+/// The `reason` of a warning or error about a lost guard.
+const GUARD_LOST: &str = "guard_lost";
+
+/// Refuses a change whose `warnings` name a lost guard. The caller can repeat it with `drop_guards`.
+pub fn check_guards_kept(warnings: &[Warning]) -> Result<(), Fault> {
+    let lost = warnings.iter().filter(|warning| warning.detail("reason") == Some(GUARD_LOST));
+    let lost: Vec<&str> = lost.map(|warning| warning.message.as_str()).collect();
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let hint =
+        "keep the guard, or confirm with --yes (jaco 0.7 or later; in the API, `drop_guards`)";
+    Err(warning(GUARD_LOST, lost.join("; ")).with("confirm", "drop_guards").with("hint", hint))
+}
 
 /// Lists the routes that `after` adds, changes and removes.
 pub fn route_changes(before: Option<&DeploymentSpec>, after: &DeploymentSpec) -> Vec<RouteChange> {
@@ -34,7 +50,7 @@ impl State {
     /// cannot learn of new ones.
     pub fn guard_warnings(&self, before: &DeploymentSpec, after: &DeploymentSpec) -> Vec<Warning> {
         let lost = lost_guards(before, after).into_iter();
-        let mut warnings: Vec<Warning> = lost.map(|it| warning("guard_lost", it)).collect();
+        let mut warnings: Vec<Warning> = lost.map(|it| warning(GUARD_LOST, it)).collect();
         if !lost_guards(after, before).is_empty() {
             for node in self.nodes.values().filter(|node| node.status == NodeStatus::Down) {
                 let message = format!(
@@ -87,55 +103,13 @@ fn warning(reason: &str, message: String) -> Warning {
     Fault::new(ErrorCode::ValidationFailed, message).with("reason", reason)
 }
 
-fn has_same_address(a: &RouteSpec, b: &RouteSpec) -> bool {
-    (&a.domain, &a.path) == (&b.domain, &b.path)
-}
-
-/// Describes each route of `before` whose requests reach its service with fewer guards in `after`.
-fn lost_guards(before: &DeploymentSpec, after: &DeploymentSpec) -> Vec<String> {
-    let all: Vec<DeploymentRoute<'_>> = after.routes.iter().map(|route| (after, route)).collect();
-    let mut found = Vec::new();
-    for old in before.routes.iter().filter(|old| is_guarded(old)) {
-        let routes = select_by_host(&all, &old.domain);
-        // Three paths tell the values of `path_match` apart. No route has a `*` in its path.
-        let samples = [("", ""), ("/*", " below it"), ("*", " for longer names")];
-        found.extend(samples.into_iter().find_map(|(rest, place)| {
-            let path = format!("{}{rest}", old.path);
-            let is_covered = old.path.is_empty() || old.options.covers(&old.path, &path);
-            let (_, new) = route_of_path(&routes, &path).filter(|_| is_covered)?;
-            let lost = missing(old, new);
-            let address = format!("{}{}", old.domain, old.path);
-            (!lost.is_empty()).then(|| format!("{address} loses {}{place}", lost.join(" and ")))
-        }));
-    }
-    found
-}
-
-fn is_guarded(route: &RouteSpec) -> bool {
-    route.options.has_guards() || !route.options.vouched_headers.is_empty()
-}
-
-/// Names the protections of `old` that `new` lacks, if it leads to the same place.
-fn missing(old: &RouteSpec, new: &RouteSpec) -> Vec<String> {
-    let Some(target) = &new.target else { return Vec::new() };
-    let has_same_service = old.target.as_ref().is_some_and(|it| it.service == target.service);
-    if !has_same_service && !has_same_address(old, new) {
-        return Vec::new();
-    }
-    // Maintenance is meant to end.
-    let is_kept =
-        |name: &&str| *name == "maintenance" || new.options.guards().any(|it| it == *name);
-    let guards = old.options.guards().filter(|it| !is_kept(it)).map(str::to_owned);
-    let headers = old.options.vouched_headers.iter();
-    let headers = headers.filter(|it| !new.options.vouched_headers.contains(it));
-    guards.chain(headers.map(|it| format!("the protection of the header {it}"))).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use jaco_fixtures as fixtures;
-    use jaco_model::spec::{BasicAuth, RouteTarget, TlsMode, UpstreamProtocol};
+    use jaco_model::spec::{
+        BasicAuth, ForwardAuth, PortSpec, RouteTarget, TlsMode, UpstreamProtocol,
+    };
 
     /// Builds routes from `DOMAIN[/PATH] SERVICE [OPTION…]`, separated by commas.
     fn spec(routes: &str) -> DeploymentSpec {
@@ -147,6 +121,10 @@ mod tests {
             route.target = Some(RouteTarget { service, port: 80, protocol, verify: false });
             let options = &mut route.options;
             options.basic_auth = words.contains(&"password").then(BasicAuth::default);
+            let value = |key| words.iter().find_map(|word| word.strip_prefix(key));
+            let networks = value("allow=").into_iter().flat_map(|list| list.split('+'));
+            options.ip_allow = networks.map(|network| network.parse().unwrap()).collect();
+            options.forward_auth = value("auth=").map(auth_service);
             options.matches_exactly = words.contains(&"exact");
             options.matches_characters = words.contains(&"characters");
             options.vouched_headers.extend(words.contains(&"vouches").then(|| "user".to_owned()));
@@ -154,6 +132,69 @@ mod tests {
         };
         let routes = routes.split(',').filter(|it| !it.is_empty()).map(route).collect();
         DeploymentSpec { routes, ..fixtures::deployment("shop", &[]) }
+    }
+
+    /// Parses `SERVICE/PATH`.
+    fn auth_service(text: &str) -> Box<ForwardAuth> {
+        let (service, path) = text.split_at(text.find('/').unwrap());
+        Box::new(ForwardAuth {
+            deployment: None,
+            service: service.into(),
+            port: 9091,
+            path: path.to_owned(),
+            copy_headers: Vec::new(),
+            send_headers: Vec::new(),
+            timeout: jaco_model::Millis::secs(1),
+        })
+    }
+
+    #[test]
+    fn a_guard_is_also_lost_by_emptying_it_or_by_a_way_around_it() {
+        let (password, lan) = ("a.test web password", "a.test web allow=10.0.0.0/8");
+        let (asks, other_auth) =
+            ("a.test web auth=sso/check", "a.test loses its forward_auth to sso:9091");
+        for (before, after, lost) in [
+            (lan, "a.test web allow=10.0.0.0/8+192.0.2.7/32", ""),
+            (lan, "a.test web allow=0.0.0.0/0", "a.test loses ip_allow"),
+            (lan, "a.test web allow=0.0.0.0/1+128.0.0.0/1", "a.test loses ip_allow"),
+            ("a.test web allow=0.0.0.0/0", "a.test web", ""),
+            (asks, "a.test web auth=web/check", other_auth),
+            (asks, "a.test web auth=sso/health", other_auth),
+            (asks, "a.test web auth=sso/check, a.test/oauth2 sso", ""),
+            (password, "a.test web password, a.test/api web", "a.test/api loses basic_auth"),
+            ("*.test web password", "*.test web password, a.test web", "a.test loses basic_auth"),
+            (password, "b.test web", "b.test reaches web without basic_auth"),
+            (password, "b.test web password", ""),
+            (
+                "a.test web password, b.test app",
+                "b.test web",
+                "b.test reaches web without basic_auth",
+            ),
+            ("a.test web password, b.test web", "c.test web", ""),
+        ] {
+            assert_eq!(lost_guards(&spec(before), &spec(after)).join("; "), lost, "{after}");
+        }
+    }
+
+    #[test]
+    fn a_published_port_bypasses_the_guards_of_its_routes() {
+        let with_port = |port: Option<PortSpec>| {
+            let mut web = fixtures::service("web", &[]);
+            web.ports.extend(port);
+            DeploymentSpec {
+                services: [(web.name.clone(), web)].into(),
+                ..spec("a.test web password")
+            }
+        };
+        let open = fixtures::port(80, Some(8080));
+        let lost = lost_guards(&with_port(None), &with_port(Some(open.clone())));
+        assert_eq!(lost, ["the published port 8080 reaches web without basic_auth"]);
+        let local = PortSpec { host_ip: Some([127, 0, 0, 1].into()), ..open.clone() };
+        for (before, after) in
+            [(None, local), (None, fixtures::port(22, Some(2222))), (Some(open.clone()), open)]
+        {
+            assert_eq!(lost_guards(&with_port(before), &with_port(Some(after))), [""; 0]);
+        }
     }
 
     #[test]

@@ -24,6 +24,7 @@ impl State {
         let mut view = if rights.reads_all() { State::clone(self) } else { self.part_of(rights) };
         view.hide_labels(rights);
         view.hide_target_secrets();
+        view.hide_one_off_errors(rights);
         Arc::new(view)
     }
 

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod levels;
+
 use crate::feature_level::raise_level;
 use crate::fixture::{self, Harness};
 use crate::runs;
@@ -462,7 +464,7 @@ fn a_new_command_for_a_privileged_service_needs_the_right() {
     };
     world.local(apply("shop", privileged));
     let changes: [(Change, bool); 4] = [
-        (|it| web(it).schedules[0].expression = "@daily".into(), true),
+        (|it| web(it).schedules.clear(), true),
         (|it| web(it).schedules[0].command = Some(vec!["sh".into()]), false),
         (|it| web(it).schedules[0].user = Some("root".into()), false),
         (

@@ -151,3 +151,36 @@ async fn a_new_digest_of_a_privileged_service_needs_the_right() {
     }
     assert_eq!(run(world, &["apply --resolve-image=changed"]).await, "revision 1, unchanged");
 }
+
+#[tokio::test]
+async fn the_times_at_which_a_privileged_service_runs_need_the_right() {
+    const NIGHTLY: &str = "x-jaco: {schedule: '@daily'}";
+    const CRON: &str = "x-jaco: {cron: [{name: a, schedule: '@daily', command: [a]}]}";
+    const ONCE: &str = "restart: 'no'";
+    const SCHEDULE: Option<&str> = Some("change the schedule of");
+    const START: Option<&str> = Some("change the start conditions of");
+    for (before, after, change) in [
+        (NIGHTLY, "x-jaco: {schedule: '* * * * *'}", SCHEDULE),
+        (NIGHTLY, "x-jaco: {schedule: '@daily', schedule_timezone: Asia/Tokyo}", SCHEDULE),
+        (NIGHTLY, "x-jaco: {}", SCHEDULE),
+        (NIGHTLY, "x-jaco: {schedule: '@daily', job: {active_deadline: 1s}}", START),
+        (CRON, "x-jaco: {cron: [{name: a, schedule: '@hourly', command: [a]}]}", SCHEDULE),
+        (CRON, "x-jaco: {}", None),
+        (ONCE, "restart: always", START),
+        (ONCE, "restart: 'no', deploy: {mode: global}", START),
+        (ONCE, "restart: 'no', deploy: {replicas: 2}", None),
+    ] {
+        let service = |keys| compose("web", &format!("privileged: true, {keys}"));
+        let world = &mut World::new(&["a"]);
+        assert_eq!(run(world, &[&service(before), "apply"]).await, "revision 1, new");
+        let applied = run(world, &[&service(after), "token", "apply"]).await;
+        let Some(change) = change else {
+            assert_eq!(applied, "revision 2, new", "{after}");
+            continue;
+        };
+        assert!(applied.ends_with(&format!("{change} service web with privileged")), "{applied}");
+        assert_eq!(run(world, &["token privileged", "apply"]).await, "revision 2, new");
+        let rolled_back = run(world, &["token", "rollback"]).await;
+        assert!(rolled_back.starts_with("refused: privileged_required"), "{after}: {rolled_back}");
+    }
+}

@@ -82,8 +82,8 @@ impl State {
         self.kept_records(name).flat_map(|it| it.images.values())
     }
 
-    /// Returns the repository of an image, if there is a stored credential for it and the current
-    /// revision pulls nothing from there.
+    /// Returns the repository of an image, if there is a stored credential for it and the
+    /// deployment pulls nothing from there.
     pub fn withheld_credential(
         &self,
         deployment: &DeploymentName,
@@ -95,9 +95,9 @@ impl State {
                 && is_under(reference, &key.registry)
         });
         // A build can have any name, so it proves nothing about the repository.
-        let mut current = self.current(deployment).into_iter().flat_map(|it| it.images.values());
-        let is_used =
-            current.any(|it| !it.local && canonical_repository(&it.reference) == repository);
+        let held = self.held_records(deployment);
+        let mut pins = held.iter().flat_map(|record| record.images.values());
+        let is_used = pins.any(|it| !it.local && canonical_repository(&it.reference) == repository);
         let is_official = is_under(reference, "docker.io/library");
         (is_stored && !is_used && !is_official)
             .then(|| ReachItem::new("stored credential for", familiar(&repository)))

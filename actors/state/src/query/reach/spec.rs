@@ -257,7 +257,7 @@ impl Walk<'_> {
         if let Some(auth) = &options.forward_auth
             && let Some(owner) = auth.deployment.as_ref().filter(|it| **it != self.spec.name)
         {
-            let item = ReachItem::new("auth service", format!("{owner}/{}", auth.service));
+            let item = ReachItem::auth_service(owner, &auth.service);
             // The copied headers may hold the users' tokens.
             self.found.insert(item.with(&(auth.port, &auth.path, &auth.copy_headers)));
         }

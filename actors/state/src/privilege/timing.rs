@@ -1,0 +1,51 @@
+//! Decides whether a new revision changes when, how often or for how long a service runs.
+//!
+//! A command that is harmless once a night may not be so every minute, without end, or twice at once.
+
+use jaco_model::spec::{BackupSpec, ServiceSpec};
+use std::mem::discriminant;
+
+/// Returns the verb for the change from `old` to `new`, or `None` if the service runs as before.
+pub(super) fn difference(new: &ServiceSpec, old: &ServiceSpec) -> Option<&'static str> {
+    #[rustfmt::skip]
+    let ServiceSpec {
+        mode, restart, job, depends_on, singleton, on_node_loss, partition_grace, schedules,
+        capture, backup,
+        // `difference.rs` compares these.
+        name: _, container: _, probe: _, ports: _, labels: _, placement: _,
+        // These only pace the replacement of its containers, which `restart` may ask for.
+        start_limit: _, drain_timeout: _, update: _, rollback: _, rebalance: _,
+    } = new;
+    // An entry of `cron` may go. Without its own schedule, the service would run all the time.
+    let keeps_schedules = schedules.iter().all(|schedule| old.schedules.contains(schedule))
+        && new.is_scheduled() == old.is_scheduled();
+    if !keeps_schedules {
+        return Some("change the schedule of");
+    }
+    if let Some(backup) = backup
+        && (*capture != old.capture || !keeps_backup(backup, old.backup.as_deref()))
+    {
+        return Some("change the backup of");
+    }
+    // The number of replicas is free, as it is for `scale`.
+    let runs_as_before = discriminant(mode) == discriminant(&old.mode)
+        && *restart == old.restart
+        && *job == old.job
+        && *depends_on == old.depends_on
+        && *singleton == old.singleton
+        && *on_node_loss == old.on_node_loss
+        && *partition_grace == old.partition_grace;
+    if runs_as_before { None } else { Some("change the start conditions of") }
+}
+
+/// A backup runs commands in the service, and its retention deletes the service's data.
+fn keeps_backup(new: &BackupSpec, old: Option<&BackupSpec>) -> bool {
+    old.is_some_and(|old| {
+        new.schedule == old.schedule
+            && new.timezone == old.timezone
+            && new.keep == old.keep
+            && new.files == old.files
+            && new.exclude == old.exclude
+            && new.timeout == old.timeout
+    })
+}

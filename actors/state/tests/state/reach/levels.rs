@@ -1,0 +1,38 @@
+//! The rules for tokens that begin with feature level 7. Entries of level 6 keep their results.
+
+use super::*;
+
+#[test]
+fn a_token_regains_what_it_has_just_dropped_from_level_7_on() {
+    let routed = || apply("shop", |spec| spec.routes.push(route("example.com", "")));
+    let scaled = || apply("shop", |spec| *web(spec) = fixture::service("web", 3));
+    let mut world = World::new();
+    world.local(routed());
+    world.token(apply("shop", |_| {})).unwrap();
+    assert_eq!(world.additions(rollback(1)), "domain example.com");
+    raise_level(&mut world.0, level::REGAINED_REACH);
+    assert_eq!(world.additions(routed()), "");
+
+    world.token(apply("shop", |_| {})).unwrap();
+    world.token(scaled()).unwrap();
+    assert_eq!(world.additions(routed()), "domain example.com");
+}
+
+#[test]
+fn the_state_machine_guards_the_schedule_of_a_privileged_service_from_level_7_on() {
+    let with_schedule = |expression: &str| {
+        apply("shop", |spec| {
+            container(spec).security.privileged = true;
+            runs::set(web(spec), "cron", "tidy");
+            web(spec).schedules[0].expression = expression.to_owned();
+        })
+    };
+    let mut world = World::new();
+    world.local(with_schedule("@daily"));
+    let token = world.0.state.tokens.keys().next().cloned().unwrap();
+    std::sync::Arc::make_mut(&mut world.0.state.tokens[&token]).rights.privileged = false;
+    world.token(with_schedule("@hourly")).unwrap();
+    raise_level(&mut world.0, level::PRIVILEGED_TIMING);
+    let refusal = world.token(with_schedule("* * * * *")).unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::PrivilegedRequired);
+}
