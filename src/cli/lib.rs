@@ -22,6 +22,7 @@ mod docker_proxies;
 mod failed_revision;
 mod failure;
 mod globals;
+mod guards;
 #[cfg_attr(not(all(feature = "host", target_os = "linux")), path = "host/absent.rs")]
 mod host;
 mod input_flags;

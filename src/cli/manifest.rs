@@ -2,9 +2,10 @@
 //! them for the API.
 
 use super::client::Client;
+use super::guards::print_warning_line;
 use super::input_flags::InputFlags;
 use super::notices::Notices;
-use super::output::{eprint_line, notice};
+use super::output::eprint_line;
 use super::{Failure, Globals, upload_checks};
 use jaco_endpoints::GetCluster;
 use jaco_manifest::node::Position;
@@ -29,6 +30,8 @@ pub(crate) struct Checked {
     pub(crate) documents: DocumentsRequest,
     /// The uploaded paths that have a [`jaco_archive::Survey::fingerprint`].
     pub(crate) fingerprints: BTreeMap<String, String>,
+    /// `--strict` is set.
+    pub(crate) is_strict: bool,
 }
 
 /// Implements [`Files`] on the local file system. The path `-` is standard input.
@@ -113,7 +116,7 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
         configs,
     };
     loaded.notices.extend_from_slice(&outcome.notices);
-    Ok(Checked { loaded, outcome, documents, fingerprints })
+    Ok(Checked { loaded, outcome, documents, fingerprints, is_strict: flags.strict })
 }
 
 /// Describes the project directory to the daemon, including the kind of each relative path in
@@ -410,6 +413,6 @@ pub(crate) fn warn_from_server(globals: &Globals, local: &Problems, warnings: &[
         })
     };
     for warning in warnings.iter().filter(|warning| !is_printed(warning)) {
-        notice(globals, &format!("warning: {}", warning.message));
+        print_warning_line(globals, warning, &format!("warning: {}", warning.message));
     }
 }

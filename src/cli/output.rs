@@ -1,10 +1,12 @@
 //! Output formatting. Tables, JSON and YAML go to standard output, the rest to standard error.
 
+mod destination;
 mod file;
 pub(crate) mod screen;
 mod table;
 mod width;
 
+pub(crate) use destination::{Destination, Stream};
 pub(crate) use file::OutputFile;
 pub(crate) use table::Table;
 pub(crate) use width::wrap_message;

@@ -8,7 +8,9 @@ use crate::notices::Notices;
 use crate::output::{eprint_line, notice, print, show};
 use crate::progress::{follow, parse_timeout, reach, wait_for};
 use crate::prompt::{has_terminal, require_yes};
-use crate::{Failure, Format, Globals, Outcome, addresses, build, operations, origin, upload};
+use crate::{
+    Failure, Format, Globals, Outcome, addresses, build, guards, operations, origin, upload,
+};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{ListReplicas, ListRoutes, ReplicasQuery, Restart};
 use jaco_model::entity::Origin;
@@ -112,6 +114,7 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
         share_data: false,
         discard_writes: verb.discard_writes,
         restore_from: verb.restore_from.clone(),
+        drop_guards: false,
     };
     let name = &checked.documents.name;
     let before = if verb.force_recreate { replicas(&client, name)? } else { Vec::new() };
@@ -220,6 +223,10 @@ pub(crate) fn send(
         };
         if !request.share_data && confirm_sharing(globals, &failure)? {
             request.share_data = true;
+            continue;
+        }
+        if !request.drop_guards && guards::confirm_loss(globals, &failure, checked.is_strict)? {
+            request.drop_guards = true;
             continue;
         }
         if missing_image(&failure).is_some() {
@@ -354,7 +361,7 @@ pub(crate) fn finish(
 /// Prints a warning with its hint.
 pub(super) fn print_warning(globals: &Globals, warning: &Fault) {
     let hint = warning.detail("hint").map(|hint| format!(" ({hint})")).unwrap_or_default();
-    notice(globals, &format!("warning: {}{hint}", warning.message));
+    guards::print_warning_line(globals, warning, &format!("warning: {}{hint}", warning.message));
 }
 
 /// Asks for confirmation if a name derived from the directory would replace another project's

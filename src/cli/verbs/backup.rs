@@ -86,11 +86,12 @@ fn download(globals: &Globals, client: &Client, file: String, body: BackupReques
         let warning = "warning: the backup is not encrypted, and has every secret and the cluster's \
                        CA; `jaco cluster recovery-key create` encrypts the next ones";
         notice(globals, warning);
+        notice(globals, &super::advice_on_tokens("This file"));
     }
     warn_if_stale(globals, &view);
     let (missing, line) = (missing_parts(&view), format!("Wrote {bytes} bytes to {file}"));
     let BackupView { snapshot_index, cluster_id, recipients, .. } = view;
-    if file == "-" {
+    if target.is_standard_output() {
         notice(globals, &format!("Wrote {bytes} bytes to standard output"));
     } else {
         let encrypted = !recipients.is_empty();

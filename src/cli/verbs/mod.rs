@@ -52,6 +52,7 @@ mod why;
 
 pub(crate) use backup::file_fault;
 pub(crate) use cluster::Initialized;
+pub(crate) use token::advice_on_tokens;
 
 use super::{Globals, Outcome, host};
 use crate::client::Client;

@@ -95,6 +95,9 @@ fn request_plan(
             }
         }
     };
+    if checked.is_strict {
+        crate::guards::check_strict(&plan.warnings)?;
+    }
     warn_from_server(globals, &checked.outcome.problems, &plan.warnings);
     crate::overrides::announce(globals, &plan.deployment, &plan.started, &plan.overrides);
     Ok(plan)

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::show;
 use crate::progress::{notify_stopped, parse_timeout};
 use crate::verbs::apply::{finish, print_warning};
-use crate::{Failure, Globals, Outcome, project};
+use crate::{Failure, Globals, Outcome, guards, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetHistory;
 use jaco_model::ErrorCode;
@@ -45,9 +45,19 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
     if verb.dry_run {
         return preview(globals, client, name, verb.to);
     }
-    let body =
-        RollbackRequest { to: verb.to, expect_revision: None, discard_writes: verb.discard_writes };
-    let applied = client.call(jaco_endpoints::Rollback { name: name.to_owned(), body })?;
+    let send = |drop_guards| {
+        let body = RollbackRequest {
+            to: verb.to,
+            expect_revision: None,
+            discard_writes: verb.discard_writes,
+            drop_guards,
+        };
+        client.call(jaco_endpoints::Rollback { name: name.to_owned(), body })
+    };
+    let applied = match send(false) {
+        Err(failure) if guards::confirm_loss(globals, &failure, false)? => send(true)?,
+        outcome => outcome?,
+    };
     let restored = applied.restored_revision.unwrap_or_default();
     let headline =
         format!("Rolled back to revision: {restored} (now revision {})", applied.revision);

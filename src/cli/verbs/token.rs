@@ -116,6 +116,15 @@ fn list(globals: &Globals, client: &Client) -> Outcome {
     Ok(())
 }
 
+/// Returns the advice for whatever has the cluster's state, which keys the dashboard's cookies.
+pub(crate) fn advice_on_tokens(holder: &str) -> String {
+    format!(
+        "{holder} is enough to log in to the dashboard as any token of that time. If it may be in \
+         the wrong hands, revoke all tokens (`jaco token list`, `jaco token revoke NAME`) and issue \
+         new ones."
+    )
+}
+
 fn revoked(view: &RevokedTokenView) -> String {
     let mut issued = view.issued_tokens.clone();
     match view.issued_join_tokens {

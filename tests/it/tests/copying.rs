@@ -44,6 +44,7 @@ fn files_are_copied_whole_or_not_at_all() -> Result<()> {
         client.ok(&["apply", &stack.path()])?;
         shell(client, TREE)?;
         both_ways(client, server)?;
+        streams(client)?;
         several_replicas(client)?;
         refusals(client)?;
         full_disks(client, server)?;
@@ -78,6 +79,22 @@ fn both_ways(client: &Node, server: &Node) -> Result<()> {
     ensure!(links == "../large\n0 750", "{links}");
     let owner = shell(server, "stat -c '%u %s' data/followed; ls -A data")?;
     ensure!(owner == "0 5000000\ncontents\nfollowed\ntree", "{owner}");
+    Ok(())
+}
+
+/// Nothing that a descriptor, a pipe or a link stands for is replaced.
+fn streams(client: &Node) -> Result<()> {
+    let found = shell(
+        client,
+        "tool=shop/app:/data/tree/tool; echo old >log
+        $JACO cp $tool /dev/stdout >>log
+        $JACO cp $tool /dev/fd/3 3>>log
+        $JACO cp $tool /dev/stdout | cat >>log
+        ln -s absent pending; $JACO cp $tool pending; cat absent >>log
+        cat log
+        $JACO backup -q --output /dev/stdout | gzip -t",
+    )?;
+    ensure!(found.trim() == "old\nrun\nrun\nrun\nrun", "{found}");
     Ok(())
 }
 

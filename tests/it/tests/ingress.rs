@@ -1,7 +1,8 @@
 //! Ingress: every node serves routes and published ports, wherever the replicas run.
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -126,18 +127,31 @@ fn an_auth_service_of_another_deployment_decides(c: &Cluster) -> Result<()> {
     let why = c.node(1).jaco(&["why", "wiki"])?;
     ensure!(why.stdout.contains("sso does not share auth with wiki"), "{why:?}");
     share(json!(["wiki"]))?;
-    a_lost_guard_is_reported(c)
+    a_guard_is_lost_only_with_a_yes(c)
 }
 
 /// `wiki` loses its guard by an apply, gets it back, and loses it again by a rollback.
-fn a_lost_guard_is_reported(c: &Cluster) -> Result<()> {
+fn a_guard_is_lost_only_with_a_yes(c: &Cluster) -> Result<()> {
     let routes = json!([{ "domain": "yes.test", "port": 8080, "tls": "off" }]);
     let open = Stack::new("wiki", json!({ "services": { "web": routed(json!({}), routes) } }))?;
     let plan = c.node(1).ok(&["plan", &open.path()])?;
     ensure!(plan["routes"][0]["action"] == "change", "{plan:#}");
-    let applied = c.node(1).ok(&["apply", &open.path()])?;
+    let path = open.path();
+    for refused in [
+        &["apply", &path][..],
+        &["apply", "--strict", "--yes", &path],
+        &["plan", "--strict", &path],
+    ] {
+        let error = c.node(1).fails(1, refused)?;
+        ensure!(error["details"]["reason"] == "guard_lost", "{refused:?}: {error:#}");
+    }
+    let quiet = c.node(1).json(&["apply", "-q", "--yes", &path])?.exits(0)?;
+    ensure!(quiet.stderr.contains("warning: yes.test loses forward_auth"), "{quiet:?}");
+    let applied = quiet.json()?;
     c.node(1).ok(&["rollback", "wiki"])?;
-    let undone = c.node(1).ok(&["rollback", "wiki", "--to", &applied["revision"].to_string()])?;
+    let revision = applied["revision"].to_string();
+    c.node(1).fails(1, &["rollback", "wiki", "--to", &revision])?;
+    let undone = c.node(1).ok(&["rollback", "wiki", "--yes", "--to", &revision])?;
     for response in [plan, applied, undone] {
         let warnings = response["warnings"].to_string();
         ensure!(warnings.contains("yes.test loses forward_auth"), "{response:#}");
@@ -191,7 +205,7 @@ fn a_custom_certificate_is_served_on_every_node() -> Result<()> {
 
 /// Writes `shop.crt`, and `shop.pem` with the certificate followed by its key.
 fn self_signed(dir: &Path, name: &str) -> Result<()> {
-    let mut command = std::process::Command::new("openssl");
+    let mut command = Command::new("openssl");
     let subject = format!("/CN={name}");
     let names = format!("subjectAltName=DNS:{name}");
     command.current_dir(dir).args(["req", "-x509", "-newkey", "ec"]);
@@ -341,5 +355,51 @@ fn a_stopping_daemon_drains_its_clients() -> Result<()> {
         node.daemon().start_again()?;
         wait_for_status(node, "shop.test", "/", 200)?;
         Ok(())
+    })
+}
+
+/// Opens idle connections to the ingress, a published port and the TLS port, from many addresses.
+/// Prints a line once they are open, and holds them until its input ends.
+const IDLE_CLIENTS: &str = r#"
+import resource, socket, sys
+resource.setrlimit(resource.RLIMIT_NOFILE, (4096, 4096))
+held = []
+for server in [("127.0.0.1", 80), ("127.0.0.1", 8081), (sys.argv[1], 7000)]:
+    for number in range(800):
+        client = socket.socket()
+        client.bind((f"127.0.1.{number % 200 + 1}", 0))
+        client.settimeout(5)
+        if client.connect_ex(server) == 0:
+            held.append(client)
+print(len(held), flush=True)
+sys.stdin.read()
+"#;
+
+#[test]
+fn idle_clients_do_not_take_the_last_open_files() -> Result<()> {
+    with_node("idle", |node| {
+        let routes = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
+        let web = routed(json!({ "ports": ["8081:8080"] }), routes);
+        let shop = Stack::new("shop", json!({ "services": { "web": web } }))?;
+        node.ok(&["apply", &shop.path()])?;
+        let pid = node.process().pid().context("no daemon")?.to_string();
+        Run::of(Command::new("prlimit").args(["--nofile=1024:1024", "--pid", &pid]))?.exits(0)?;
+
+        let mut python = node.host().command("python3");
+        python.args(["-c", IDLE_CLIENTS, &node.host().address().to_string()]);
+        let mut clients = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut count = String::new();
+        BufReader::new(clients.stdout.take().context("no output")?).read_line(&mut count)?;
+        ensure!(count.trim().parse::<u32>()? > 1_024, "only {count} clients");
+
+        let blog = Stack::new("blog", json!({ "services": { "web": probe(json!({})) } }))?;
+        let applied = node.ok(&["apply", "--timeout", "2m", &blog.path()]);
+        let log = std::fs::read_to_string(node.process().log())?;
+        drop(clients.stdin.take());
+        clients.wait()?;
+        applied?;
+        ensure!(!log.contains("Too many open files"), "{}", node.log_tail());
+        ensure!(log.contains("open files are short"), "no client was refused");
+        wait_for_status(node, "shop.test", "/", 200).map(drop)
     })
 }

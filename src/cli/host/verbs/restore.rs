@@ -210,11 +210,16 @@ fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
     let data = "Replicas wait for this data until its host is a member. `jaco volume adopt` takes \
                 a copy, and `jaco volume rm` starts empty";
     let resume = if is_paused { "Nothing runs until: jaco cluster resume\n" } else { "" };
+    let mut advice = String::new();
+    if !report.tokens.is_empty() {
+        advice = crate::verbs::advice_on_tokens("The backup, or the data of an old host,") + "\n";
+    }
     [
         format!("Restored as {name}, the only node, in epoch {}.\n", report.epoch),
         list(data, waiting),
         list("These services have anonymous volumes, which start empty", &report.starts_empty),
         list("These tokens are valid, also if they were revoked after the backup", &report.tokens),
+        advice,
         list("The old hosts had these settings, which no backup restores", &report.settings),
         format!("Start the daemon: systemctl start jaco\n{resume}"),
     ]

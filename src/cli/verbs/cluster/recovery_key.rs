@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::output::{eprint_line, show};
 use crate::prompt::{has_terminal, read_hidden};
-use crate::verbs::file_fault;
+use crate::verbs::{advice_on_tokens, file_fault};
 use crate::{Failure, Globals, Outcome};
 use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
@@ -92,6 +92,9 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: RecoveryKey) -> Outc
     text.extend(
         previous.iter().map(|old| format!("Earlier backups still need the key of {old}\n")),
     );
+    if previous.is_some() {
+        text += &(advice_on_tokens("The old key with an earlier backup") + "\n");
+    }
     show(globals, &Recorded { public_key, previous }, || text);
     Ok(())
 }

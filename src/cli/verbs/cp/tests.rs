@@ -1,12 +1,16 @@
 //! Tests of packing, relaying and unpacking.
 
 use super::archive::relay;
+use super::download::to_stream;
 use super::pack::pack;
 use super::unpack::unpack;
+use crate::output::Destination;
 use jaco_endpoints::{CopySource, CopyTarget};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 use tar::{Builder, EntryType, Header};
@@ -196,4 +200,34 @@ fn a_colon_marks_a_target_unless_the_path_is_clearly_local() {
     let arguments = ["shop/web:/a:b", "web:a", "./a:b", "/a:b", "file", "-"];
     let expected = [Some(("shop/web", "/a:b")), Some(("web", "a")), None, None, None, None];
     assert_eq!(arguments.map(super::remote), expected);
+}
+
+#[test]
+fn a_file_is_appended_to_a_descriptor_and_a_directory_is_refused() {
+    let root = tempdir().unwrap();
+    let (source, log) = (root.path().join("f"), root.path().join("log"));
+    fs::write(&source, "new").unwrap();
+    fs::write(&log, "old ").unwrap();
+    let appending = File::options().append(true).open(&log).unwrap();
+    let path = format!("/dev/fd/{}", appending.as_raw_fd());
+    let Ok(Destination::Stream(stream)) = Destination::of(path.as_ref()) else { panic!("{path}") };
+
+    let file = CopySource::new("top", false);
+    to_stream(&mut &*packed(&source, None), &file, &stream).unwrap();
+    let link = root.path().join("link");
+    symlink("f", &link).unwrap();
+    to_stream(&mut &*packed(&link, None), &file, &stream).unwrap_err();
+    to_stream(&mut &*archive(&[]), &CopySource::new("top", true), &stream).unwrap_err();
+    assert_eq!(fs::read_to_string(&log).unwrap(), "old new");
+}
+
+#[test]
+fn a_socket_in_the_destination_is_not_replaced() {
+    let destination = tempdir().unwrap();
+    let socket = destination.path().join("control");
+    let _listener = UnixListener::bind(&socket).unwrap();
+    let files = archive(&[(EntryType::Regular, "top/control", "")]);
+    let error = unpack_as(&files, destination.path()).unwrap_err();
+    assert!(error.to_string().ends_with("cannot replace this pipe, socket or device"), "{error}");
+    assert!(!socket.is_file());
 }

@@ -171,6 +171,9 @@ impl Tree {
             (false, Some(found)) if found.is_dir() => {
                 return conflict("a file cannot replace this directory");
             }
+            (false, Some(found)) if !found.is_file() && !found.is_symlink() => {
+                return conflict("a file cannot replace this pipe, socket or device");
+            }
             _ => moves.push(name),
         }
         Ok(())

@@ -2,9 +2,10 @@
 
 use super::list::members;
 use crate::client::Client;
-use crate::output::{list, show};
+use crate::output::{list, notice, show};
 use crate::prompt::ask_to_remove;
 use crate::time::parse_duration_flag;
+use crate::verbs::advice_on_tokens;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::RemoveNode;
@@ -67,5 +68,6 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
     let title = "Its volumes stay on it (see `jaco volume ls`), and so do these retired copies";
     let copies = list(title, &response.abandoned_copies);
     show(globals, &response, || format!("{done} node {host}\n{copies}"));
+    notice(globals, &advice_on_tokens(&format!("A copy of the data of {host}")));
     Ok(())
 }

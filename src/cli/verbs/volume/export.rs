@@ -41,7 +41,7 @@ pub(super) fn write(
     output.finish().map_err(failed)?;
     let form = if dump { "the dump" } else { "a tar" };
     let line = format!("Wrote {form} of {group}, {}, {bytes} bytes", operations::name(&backup));
-    if file == "-" {
+    if output.is_standard_output() {
         notice(globals, &format!("{line}, to standard output"));
     } else {
         let exported = Exported { file: file.to_owned(), bytes, group, target, backup, dump };

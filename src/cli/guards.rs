@@ -1,0 +1,50 @@
+//! The client's side of a change by which a route loses a guard: the question and the warning.
+
+use crate::output::{eprint_line, notice};
+use crate::prompt::{has_terminal, require_yes};
+use crate::{Failure, Globals};
+use jaco_model::view::Warning;
+use jaco_model::{ErrorCode, Fault};
+
+/// Returns true if the daemon has refused to drop guards, and the user agrees to drop them.
+pub(crate) fn confirm_loss(
+    globals: &Globals,
+    failure: &Failure,
+    is_strict: bool,
+) -> Result<bool, Failure> {
+    let Some(fault) = failure.fault().filter(|fault| is_loss(fault)) else { return Ok(false) };
+    if is_strict {
+        return Err(refused_by_strict(&fault.message));
+    }
+    if globals.yes || !has_terminal() {
+        return Ok(globals.yes);
+    }
+    require_yes(&format!("{}. Continue?", fault.message)).map(|()| true)
+}
+
+/// Fails a preview under `--strict`, as the apply would fail.
+pub(crate) fn check_strict(warnings: &[Warning]) -> Result<(), Failure> {
+    let lost = warnings.iter().filter(|warning| is_loss(warning));
+    let lost: Vec<&str> = lost.map(|warning| warning.message.as_str()).collect();
+    if lost.is_empty() { Ok(()) } else { Err(refused_by_strict(&lost.join("; "))) }
+}
+
+/// Prints the line for a daemon's warning. `--quiet` does not hide a lost guard.
+pub(crate) fn print_warning_line(globals: &Globals, warning: &Warning, line: &str) {
+    if is_loss(warning) {
+        eprint_line(line);
+    } else {
+        notice(globals, line);
+    }
+}
+
+fn is_loss(fault: &Fault) -> bool {
+    fault.detail("reason") == Some("guard_lost")
+}
+
+fn refused_by_strict(message: &str) -> Failure {
+    Fault::new(ErrorCode::ValidationFailed, message)
+        .with("reason", "guard_lost")
+        .with("hint", "keep the guard, or apply once with --yes and without --strict")
+        .into()
+}
