@@ -93,7 +93,7 @@ groups:
         expr: cluster:jaco_alarm:max{code="backup_maintenance_failed"}
         labels: {severity: warning}
         annotations:
-          summary: The hook, prune or check after a backup of {{ $labels.subject }} has failed.
+          summary: The backups of {{ $labels.subject }} are damaged, or the hook or prune after one has failed.
           command: jaco why {{ $labels.deployment }}
       - alert: JacoRestoreFailed
         expr: cluster:jaco_alarm:max{code="restore_failed"}

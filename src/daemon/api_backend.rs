@@ -18,8 +18,9 @@ use jaco_inspect::{
 use jaco_kit::{Clock, Supervisor};
 use jaco_membership::Host;
 use jaco_model::access::Rights;
+use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{Backup, BackupSchedule, BackupTarget, ClusterMeta, GroupKey, Instance};
+use jaco_model::entity::{BackupSchedule, BackupTarget, ClusterMeta, GroupKey, Instance};
 use jaco_model::spec::SecretText;
 use jaco_model::view::{
     AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
@@ -189,12 +190,12 @@ impl Backend for DaemonBackend {
         Box::pin(self.volumes.clone().open_target(request, new_password, nodes))
     }
 
-    fn list_backups(
-        &self,
-        target: &str,
-        group: &GroupKey,
-    ) -> BoxFuture<Result<Vec<Backup>, Fault>> {
+    fn list_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
         Box::pin(self.volumes.clone().list_backups(target.to_owned(), group.clone()))
+    }
+
+    fn check_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
+        Box::pin(self.volumes.clone().check_backups(target.to_owned(), group.clone()))
     }
 
     fn export_backup(

@@ -5,8 +5,9 @@ use jaco_endpoints::ChannelResult;
 use jaco_images::{Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
 use jaco_model::access::Rights;
+use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{Backup, BackupSchedule, BackupTarget, GroupKey, Instance};
+use jaco_model::entity::{BackupSchedule, BackupTarget, GroupKey, Instance};
 use jaco_model::spec::SecretText;
 use jaco_model::view::{
     AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
@@ -128,10 +129,12 @@ pub trait Backend: Send + Sync + 'static {
         nodes: Vec<NodeId>,
     ) -> BoxFuture<Result<(BackupTarget, bool), Fault>>;
 
-    /// Reads the backups of a data group from a target, oldest first. A group that has no
-    /// repository there has none.
-    fn list_backups(&self, target: &str, group: &GroupKey)
-    -> BoxFuture<Result<Vec<Backup>, Fault>>;
+    /// Reads the backups of a data group from a target. A group that has no repository there has
+    /// none.
+    fn list_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>>;
+
+    /// Like `list_backups`, after reading all their data. Damage raises the group's alert.
+    fn check_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>>;
 
     /// Reads the backup with this full id as a tar, or only its dump. A failure cuts the stream
     /// with an error.

@@ -129,6 +129,10 @@ impl Handle for Rollback {
             }
             let mut warnings = restored_versions(&after, &deployment);
             warnings.extend(after.rollback_warnings(&deployment));
+            if let Some(revision) = after.current(&deployment) {
+                let forecast = crate::volume_backups::forecast::of_revision;
+                warnings.extend(forecast(&api, &state, &revision.spec).await);
+            }
             Ok((command, (deployment, warnings)))
         };
         let (reply, (deployment, warnings)) = api.write(&request, prepare).await?;

@@ -58,8 +58,13 @@ fn status_view(
     (api, caller): (&Api, &Caller),
 ) -> StatusView {
     let (state, stale) = api.shown(state);
+    let of = target.and_then(|target| target.deployment(&state));
+    let mut backup_problems = jaco_why::backup_problems(&state, api.backend.cluster_time());
+    if target.is_some() {
+        let own = of.as_ref().map(ToString::to_string);
+        backup_problems.retain(|problem| problem.deployment == own);
+    }
     let state = &*state;
-    let of = target.and_then(|target| target.deployment(state));
     let deployments =
         state.deployments.values().filter(|it| target.is_none() || of.as_ref() == Some(&it.name));
     let of_service =
@@ -79,6 +84,7 @@ fn status_view(
         written_files: crate::files::written(state, of.as_ref()),
         certs: certificates::visible_rows(api, of.as_ref()),
         backups: crate::recovery::backup_rows(api, state, caller),
+        backup_problems,
         warnings: stale.into_iter().chain(problems).collect(),
         schedules,
     }

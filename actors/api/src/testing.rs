@@ -9,6 +9,7 @@ use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
+use jaco_model::catalog::{Catalog, Notes};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{
     Backup, BackupSchedule, BackupTarget, GroupKey, ImagePin, Instance, Node,
@@ -38,6 +39,8 @@ pub(crate) struct TestDaemon {
     pub(crate) suspects: Mutex<BTreeSet<NodeId>>,
     /// The backups in every target, by the path of their repository.
     pub(crate) backups: Mutex<BTreeMap<String, Vec<Backup>>>,
+    /// By the id of the backup.
+    pub(crate) backup_notes: Mutex<BTreeMap<String, Notes>>,
     /// The number of consistent reads.
     pub(crate) reads: AtomicUsize,
 }
@@ -55,6 +58,7 @@ impl TestDaemon {
             hosts: Mutex::default(),
             suspects: Mutex::default(),
             backups: Mutex::default(),
+            backup_notes: Mutex::default(),
             reads: AtomicUsize::default(),
         })
     }
@@ -188,9 +192,14 @@ impl Backend for TestDaemon {
         Box::pin(ready(Ok((target, request.password.is_none()))))
     }
 
-    fn list_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Vec<Backup>, Fault>> {
+    fn list_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
         let backups = self.backups.lock().unwrap().get(&group.to_string()).cloned();
-        Box::pin(ready(Ok(backups.unwrap_or_default())))
+        let notes = self.backup_notes.lock().unwrap().clone();
+        Box::pin(ready(Ok(Catalog { notes, ..Catalog::of(backups.unwrap_or_default()) })))
+    }
+
+    fn check_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
+        self.list_backups(target, group)
     }
 
     /// The bytes say what was exported.

@@ -1,5 +1,6 @@
 //! Tests of the handlers: requests pass the real routes to a [`TestDaemon`], without a socket.
 
+mod backup_lists;
 mod dashboard;
 mod deployments;
 mod events;

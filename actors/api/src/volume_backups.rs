@@ -4,13 +4,17 @@
 //! |---|---|
 //! | `targets` | the places that hold backups |
 //! | `groups` | the data group that a request names, and the right to its data |
-//! | `source` | the repository and the backup that a request selects |
+//! | `source` | the repository that a request reads |
+//! | `listing` | the backup that it selects there, and the doubts about it |
+//! | `forecast` | the backups that the next one forgets |
 //! | `restore` | the plan and the start of a restore |
 //! | `promote` | the plan and the start of a promotion |
 //! | `switch` | the consequences of both, for their plans |
 //! | `operations` | backups and restores in progress |
 
+pub(crate) mod forecast;
 pub(crate) mod groups;
+mod listing;
 pub(crate) mod operations;
 mod promote;
 pub(crate) mod restore;
@@ -23,9 +27,16 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
 use crate::stream::Downloading;
 use futures_util::{StreamExt, TryStreamExt};
-use jaco_endpoints::{AcknowledgeBackups, BackUpVolumes, ExportVolumeBackup, ListVolumeBackups};
+use jaco_endpoints::{
+    AcknowledgeBackups, BackUpVolumes, BackupsQuery, CheckVolumeBackups, ExportVolumeBackup,
+    ListVolumeBackups,
+};
 use jaco_model::command::{Command, DataChange};
-use jaco_model::view::{AcknowledgedView, ExportView, OperationView, VolumeBackupsView};
+use jaco_model::view::{
+    AcknowledgedView, ExportView, OperationView, VolumeBackupView, VolumeBackupsView,
+};
+use jaco_model::{ErrorCode, Fault};
+use listing::Listing;
 use source::{Source, backup_view};
 use std::sync::Arc;
 
@@ -40,7 +51,11 @@ impl Handle for BackUpVolumes {
             let warning = group.node.as_ref().and_then(|node| {
                 targets::same_node_warning(&whole, target, &group.key.to_string(), node)
             });
-            Ok((command(DataChange::BackUp { group: group.key }), Vec::from_iter(warning)))
+            let mut warnings = Vec::from_iter(warning);
+            if whole.lacks_backup_container(&group) {
+                warnings.extend(operations::omission(&group));
+            }
+            Ok((command(DataChange::BackUp { group: group.key }), warnings))
         };
         let (reply, warnings) = api.write(&request, prepare).await?;
         operations::replied(&api, &reply, warnings)
@@ -51,10 +66,14 @@ impl Handle for AcknowledgeBackups {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AcknowledgedView> {
         let prepare = async {
             let state = api.read(true).await?;
-            let group = groups::requested(&state, &self.name, &self.body)?.key;
-            let shrank_from = state.data_groups.get(&group).and_then(|it| it.shrank_from);
-            let view = AcknowledgedView { group: group.to_string(), shrank_from };
-            Ok((command(DataChange::Acknowledge { group }), view))
+            let group = groups::requested(&state, &self.name, &self.body)?;
+            let shrank_from = state.data_groups.get(&group.key).and_then(|it| it.shrank_from);
+            let mut warnings = Vec::new();
+            if shrank_from.is_some() {
+                warnings.extend(forecast::of_group(&api, &state, &group).await);
+            }
+            let view = AcknowledgedView { group: group.key.to_string(), shrank_from, warnings };
+            Ok((command(DataChange::Acknowledge { group: group.key }), view))
         };
         Ok(api.write(&request.with_body(&self.body), prepare).await?.1)
     }
@@ -62,17 +81,50 @@ impl Handle for AcknowledgeBackups {
 
 impl Handle for ListVolumeBackups {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<VolumeBackupsView> {
-        let ListVolumeBackups { name, query } = self;
-        let (replica, target) = (query.replica.as_deref(), query.target.as_deref());
-        let source = Source::named(&api, &name, &query.service, replica, target)?;
-        let found = source.list(&api, &request.caller, &name.as_str().into(), None).await?;
-        found.check_name()?;
-        Ok(VolumeBackupsView {
-            group: found.group.to_string(),
-            backups: found.backups.iter().map(backup_view).collect(),
-            target: found.target,
-        })
+        let found = list(&api, &request, &self.name, &self.query).await?;
+        Ok(list_view(&api, &found))
     }
+}
+
+impl Handle for CheckVolumeBackups {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<VolumeBackupsView> {
+        let mut found = list(&api, &request, &self.name, &self.body).await?;
+        found.catalog = api.backend.check_backups(&found.target, &found.group).await?;
+        Ok(list_view(&api, &found))
+    }
+}
+
+async fn list(
+    api: &Api,
+    request: &RequestContext,
+    deployment: &str,
+    query: &BackupsQuery,
+) -> ApiResult<Listing> {
+    let (replica, target) = (query.replica.as_deref(), query.target.as_deref());
+    let source = Source::named(api, deployment, &query.service, replica, target)?;
+    let found = source.list(api, &request.caller, &deployment.into(), None).await?;
+    found.check_name()?;
+    Ok(found)
+}
+
+fn list_view(api: &Api, found: &Listing) -> VolumeBackupsView {
+    let Listing { target, group, catalog, .. } = found;
+    let mut reasons = forecast::reasons(&api.states.unfiltered(), found).into_iter().flatten();
+    let backups = catalog.backups.iter().map(|backup| VolumeBackupView {
+        damaged: catalog.notes_of(backup).is_damaged,
+        kept: reasons.next(),
+        ..backup_view(backup)
+    });
+    let mut warnings = Vec::from_iter(catalog.damage().map(|cause| {
+        let hint = format!("`jaco volume backup {group}` stores again what the volumes still have");
+        Fault::new(ErrorCode::BackupInvalid, cause).with("hint", hint)
+    }));
+    if let Some(latest) = found.latest() {
+        warnings.extend(found.shrunk(latest));
+        warnings.extend(found.passed_over(latest));
+    }
+    let backups = backups.collect();
+    VolumeBackupsView { group: group.to_string(), target: target.clone(), backups, warnings }
 }
 
 impl Handle for ExportVolumeBackup {
@@ -96,7 +148,14 @@ impl Handle for ExportVolumeBackup {
         let dump = contents.dump.is_some() && (query.dump || contents.parts.is_empty());
         let bytes = api.backend.export_backup(&found.target, group, &backup.id, dump).await?;
         let (group, target) = (group.to_string(), found.target.clone());
-        let view = ExportView { group: group.clone(), target, backup: backup_view(backup), dump };
+        let warnings = found.doubts(backup, query.backup.is_none() && query.at.is_none());
+        let view = ExportView {
+            group: group.clone(),
+            target,
+            backup: backup_view(backup),
+            dump,
+            warnings,
+        };
         // The client sees only that the connection closes.
         let bytes = bytes.inspect_err(move |error| {
             tracing::warn!(group, %error, "an export of a backup was cut");

@@ -7,6 +7,7 @@
 //!
 //! Parts without a manifest are no backup. Each attempt has its own name, so no file is replaced.
 
+mod choice;
 mod download;
 #[cfg(test)]
 mod tests;
@@ -46,6 +47,10 @@ struct Manifest {
 pub(crate) struct Label {
     pub(crate) cluster_id: String,
     pub(crate) epoch: u64,
+    /// The id of the lineage, because two restores of one backup have the same epoch. Version 0.6.0
+    /// has not written it.
+    #[serde(default)]
+    pub(crate) lineage: Option<u64>,
     pub(crate) snapshot_index: u64,
     /// The node that took it.
     pub(crate) host: String,

@@ -30,6 +30,9 @@ pub struct Report {
     pub tokens: Vec<String>,
     /// After a restore, what the old hosts had in `jacod.yaml` or as labels.
     pub settings: Vec<String>,
+    /// After a restore, the command for each backup target that is only read until it is run.
+    #[serde(default)]
+    pub take_over: Vec<String>,
     /// After an extraction, the shell commands that bring the projects into a cluster.
     pub steps: Vec<String>,
 }
@@ -75,6 +78,7 @@ impl Report {
             starts_empty: anonymous.collect(),
             tokens: tokens.map(|it| it.identity.to_string()).collect(),
             settings: Vec::from_iter(settings(head)),
+            take_over: head.state.take_over_commands(),
             ..Report::of(head)
         }
     }

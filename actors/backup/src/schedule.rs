@@ -12,6 +12,7 @@ use jaco_model::command::Command;
 use jaco_model::entity::BackupSchedule;
 use jaco_model::view::BackupImages;
 use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_state::State;
 use jiff::civil::DateTime;
 use jiff::{SignedDuration, civil};
 use std::fs::{self, DirBuilder, File};
@@ -71,6 +72,8 @@ impl Backups {
             let state = self.member.states().borrow().clone();
             let obstacle = self.required_recipients(&state, Vec::new()).err();
             let may_run = obstacle.is_none() && self.member.me().is_some() && !state.is_paused();
+            // The file is still written, so a target that is only read stops no backup.
+            let obstacle = obstacle.or_else(|| self.unwritable_target(&state));
             self.publish(&last, obstacle.filter(|_| state.cluster.is_some()));
             // A clock that was set back must not suspend the backups.
             due = due.min(next_after(&cron, self.now()));
@@ -88,6 +91,13 @@ impl Backups {
             self.store_status(&last);
             self.publish(&last, None);
         }
+    }
+
+    /// Returns the error that the next upload to `backup.to` is certain to have.
+    fn unwritable_target(&self, state: &State) -> Option<Fault> {
+        let fault = state.check_target_writable(&self.host.config.backup.to).err()?;
+        let message = format!("backup.to: {}; {}", fault.message, fault.detail("hint")?);
+        (fault.code == ErrorCode::TargetNotOwned).then(|| Fault::new(fault.code, message))
     }
 
     pub(crate) fn now(&self) -> WallMs {

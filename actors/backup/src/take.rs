@@ -142,6 +142,7 @@ impl Backups {
         Label {
             cluster_id: meta.cluster_id.clone(),
             epoch: meta.epoch,
+            lineage: Some(source.state.lineage().id),
             snapshot_index: meta.snapshot_index,
             host: String::from_iter(self.member.me().map(|me| host_of(&source.state, &me))),
             due,

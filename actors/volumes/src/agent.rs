@@ -67,7 +67,9 @@ impl Agent {
     ) -> Result<Agent, Fault> {
         let (failure, may_write) = match task {
             Task::BackUp(_) => (ErrorCode::BackupFailed, false),
-            Task::List(_) | Task::Export { .. } => (ErrorCode::RestoreFailed, false),
+            Task::List(_) | Task::Check(_) | Task::Export { .. } => {
+                (ErrorCode::RestoreFailed, false)
+            }
             Task::FindWrites { .. } => (ErrorCode::RestoreFailed, false),
             Task::Restore(_) | Task::Overwrite(_) | Task::Change(_) => {
                 (ErrorCode::RestoreFailed, true)

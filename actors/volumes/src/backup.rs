@@ -10,17 +10,24 @@ pub(crate) use parts::subpath_of;
 use crate::agent::{Agent, Mounts, unexpected};
 use crate::volumes::{Volumes, id_shift};
 use jaco_agent_protocol::{BackUpTask, Outcome, Task};
+use jaco_model::catalog::shrinkage;
 use jaco_model::command::{DataReport, Maintenance};
-use jaco_model::entity::{Backup, Contents, DataOperation, DataPhase, GroupRecord, Part};
-use jaco_model::spec::{BackupSpec, IdShift, Retention};
-use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_model::entity::{
+    Backup, Contents, DataOperation, DataPhase, ForgottenBackup, GroupRecord, Part,
+};
+use jaco_model::spec::{BackupSpec, Capture, IdShift, Retention};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use jaco_state::{DataGroup, State};
 use session::BackupSession;
 use std::sync::OnceLock;
+use tokio::sync::Mutex;
 
 /// The time from the end of a repository's check to the next. With a full week, a weekly backup would
 /// begin just too early, and the packs of every second week would never be read back.
 const CHECK_EVERY: Millis = Millis::secs(7 * 86_400 - 12 * 3_600);
+
+/// The search for damage before a backup may take this fraction of its timeout.
+const SEARCH_SHARE: u64 = 4;
 
 /// A backup that exists, and the work after it.
 type Stored = (Backup, Maintenance);
@@ -29,6 +36,7 @@ type Stored = (Backup, Maintenance);
 #[derive(Default)]
 struct Results {
     published: OnceLock<Stored>,
+    forgotten: Mutex<Vec<ForgottenBackup>>,
     /// The error of the `after` hook. The files are captured by then, so the backup goes on.
     failed_hook: OnceLock<Fault>,
 }
@@ -40,10 +48,13 @@ pub(crate) async fn run(
     stop: impl Future<Output = Fault>,
 ) -> Result<DataReport, Fault> {
     let group = volumes.state().group(&operation.group);
-    let Some((spec, group)) = group.and_then(|it| Some((it.backup.clone()?, it))) else {
+    let Some((mut spec, mut group)) = group.and_then(|it| Some((it.backup.clone()?, it))) else {
         let message = format!("{} was changed or removed meanwhile", operation.group);
         return Err(Fault::new(ErrorCode::BackupFailed, message));
     };
+    if volumes.state().is_requested(operation) && volumes.state().lacks_backup_container(&group) {
+        omit_commands(&mut group, &mut spec);
+    }
     let (record, results) =
         (volumes.state().data_groups.get(&group.key).cloned(), Results::default());
     // Dropping the backup ends its agent, its hold and its commands.
@@ -57,9 +68,27 @@ pub(crate) async fn run(
     let late_hook = hooks::after(volumes, &group.key).await.err();
     let (backup, mut maintenance) =
         with_hook(result, results.failed_hook.into_inner().or(late_hook))?;
+    let state = volumes.state();
+    let doubt = record.as_ref().and_then(|record| record.shrank_from);
+    if maintenance.shrank_from == doubt && state.accepted_backup(&group.key, &spec.to).is_some() {
+        // The agent has handed on a shrinking that a user has accepted meanwhile.
+        maintenance.shrank_from = None;
+    }
     maintenance.shrank_from =
         maintenance.shrank_from.max(shrank_from(record.as_deref(), backup.size));
+    maintenance.forgotten = results.forgotten.into_inner();
+    if state.feature_level() < level::BACKUP_FINDINGS {
+        maintenance.forgotten.clear();
+    }
     Ok(DataReport::BackedUp { operation: operation.id, backup, maintenance })
+}
+
+/// Leaves a backup only its files, which are at rest while the service does not run.
+fn omit_commands(group: &mut DataGroup, spec: &mut BackupSpec) {
+    (spec.dump, spec.before, spec.after) = (None, None, None);
+    if matches!(group.capture, Capture::Tar { .. }) {
+        group.capture = Capture::default();
+    }
 }
 
 /// Blames the maintenance for a fault after the backup was published. A check that outlasts the
@@ -119,6 +148,9 @@ async fn back_up(
         now,
         timezone: spec.timezone.clone(),
         keep: retention(spec.keep, state.find_target(&operation.target)?.prune, record),
+        is_requested: state.is_requested(operation),
+        accepted: state.accepted_backup(&group.key, &operation.target).map(str::to_owned),
+        search_limit: Millis(spec.timeout.0 / SEARCH_SHARE),
         is_check_due: record.is_some_and(|it| is_check_due(it, now)),
     };
     let agent = Agent::start(volumes, mounts, Task::BackUp(task)).await?;
@@ -155,8 +187,7 @@ fn contents(
 
 /// Returns the backups to keep, or `None` if none may be forgotten.
 ///
-/// A failed attempt may have stored a backup that has shrunk, without a report. The agent would take
-/// that for the normal size, so the next backup forgets nothing, and [`shrank_from`] judges it.
+/// A failed attempt may have stored a backup without a report, so the next one forgets nothing.
 fn retention(keep: Retention, may_delete: bool, record: Option<&GroupRecord>) -> Option<Retention> {
     let is_sound = record.is_some_and(|it| it.shrank_from.is_none() && it.failures.is_none());
     (may_delete && is_sound).then_some(keep)
@@ -164,7 +195,7 @@ fn retention(keep: Retention, may_delete: bool, record: Option<&GroupRecord>) ->
 
 /// Returns the size of the last recorded backup if `size` is less than half of it.
 fn shrank_from(record: Option<&GroupRecord>, size: u64) -> Option<u64> {
-    Some(record?.last_backup.as_ref()?.size).filter(|last| size.saturating_mul(2) < *last)
+    shrinkage(record?.last_backup.as_ref()?.size, size)
 }
 
 fn is_check_due(record: &GroupRecord, now: WallMs) -> bool {
@@ -193,6 +224,7 @@ mod tests {
             shrank_from: None,
             maintained_at: None,
             maintenance_fault: None,
+            forgotten: Vec::new(),
         }
     }
 
@@ -231,8 +263,9 @@ mod tests {
     #[test]
     fn a_fault_after_the_snapshot_fails_only_the_maintenance() {
         let (backup, fault) = (samples::backup(1), too_slow(Millis(1)));
-        let shrunk = Maintenance { shrank_from: Some(9), is_checked: false, fault: None };
-        let expected = (backup.clone(), Maintenance { fault: Some(fault.clone()), ..shrunk });
+        let shrunk = Maintenance { shrank_from: Some(9), ..Maintenance::default() };
+        let expected =
+            (backup.clone(), Maintenance { fault: Some(fault.clone()), ..shrunk.clone() });
         assert_eq!(cut_short(Some((backup, shrunk)), fault.clone()), Ok(expected));
         assert_eq!(cut_short(None, fault.clone()), Err(fault));
     }

@@ -93,6 +93,9 @@ impl Volumes {
     }
 
     async fn conclude(&self, operation: &DataOperation, result: Result<DataReport, Fault>) {
+        if let (Err(fault), DataWork::Restore(work)) = (&result, &operation.work) {
+            self.report_if_damage(&operation.target, &work.repository, fault).await;
+        }
         let report = result.unwrap_or_else(|mut fault| {
             // The step that met a lost engine reports a missing socket or a killed agent.
             if self.driver().is_ok_and(|it| it.engine().is_none()) {

@@ -1,11 +1,12 @@
-//! Lists and exports the backups in a target. Any node can, because no volume is involved.
+//! Lists, checks and exports the backups in a target. Any node can, because no volume is involved.
 
 use crate::agent::{Agent, Mounts, Session, unexpected};
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jaco_agent_protocol::{Answer, Outcome, Request, Task};
-use jaco_model::entity::{Backup, GroupKey};
+use jaco_agent_protocol::{Answer, Outcome, Repository, Request, Task};
+use jaco_model::catalog::Catalog;
+use jaco_model::entity::GroupKey;
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::Items;
 use std::time::Duration;
@@ -17,20 +18,44 @@ pub(crate) const READERS_MAX: usize = 6;
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Volumes {
-    /// Returns the backups of a group, oldest first.
-    pub async fn list_backups(self, target: String, group: GroupKey) -> Result<Vec<Backup>, Fault> {
+    /// Returns the backups of a group.
+    pub async fn list_backups(self, target: String, group: GroupKey) -> Result<Catalog, Fault> {
         let worker = self.worker.clone();
-        let listed = worker.run(async move {
-            let _reader = self.admit_reader().await?;
-            let (store, repository) =
-                self.open_repository(&target, &group.to_string(), false).await?;
-            let agent = Agent::start(&self, Mounts::default(), Task::List(repository)).await?;
-            match agent.run(Some(&*store), &()).await? {
-                Outcome::Listed(backups) => Ok(backups),
-                other => Err(unexpected(&other)),
+        worker.run(async move { self.read_catalog(&target, &group, Task::List).await }).await
+    }
+
+    /// Like [`Volumes::list_backups`], after reading all their data. Damage raises the alert.
+    pub async fn check_backups(self, target: String, group: GroupKey) -> Result<Catalog, Fault> {
+        let worker = self.worker.clone();
+        let checked = worker.run(async move {
+            let checked = self.read_catalog(&target, &group, Task::Check).await;
+            let finding = match &checked {
+                Ok(catalog) => {
+                    catalog.damage().map(|cause| Fault::new(ErrorCode::BackupInvalid, cause))
+                }
+                Err(fault) => Some(fault.clone()),
+            };
+            if let Some(fault) = finding {
+                self.report_if_damage(&target, &group.to_string(), &fault).await;
             }
+            checked
         });
-        listed.await
+        checked.await
+    }
+
+    async fn read_catalog(
+        &self,
+        target: &str,
+        group: &GroupKey,
+        task: fn(Repository) -> Task,
+    ) -> Result<Catalog, Fault> {
+        let _reader = self.admit_reader().await?;
+        let (store, repository) = self.open_repository(target, &group.to_string(), false).await?;
+        let agent = Agent::start(self, Mounts::default(), task(repository)).await?;
+        match agent.run(Some(&*store), &()).await? {
+            Outcome::Listed(catalog) => Ok(catalog),
+            other => Err(unexpected(&other)),
+        }
     }
 
     /// Returns a backup as a tar, or only its dump. A failure after the first bytes ends the stream.
@@ -47,7 +72,11 @@ impl Volumes {
                 self.open_repository(&target, &group.to_string(), false).await?;
             let task = Task::Export { repository, backup, is_dump };
             let agent = Agent::start(&self, Mounts::default(), task).await?;
-            agent.run(Some(&*store), &Export(output)).await.map(drop)
+            let exported = agent.run(Some(&*store), &Export(output)).await;
+            if let Err(fault) = &exported {
+                self.report_if_damage(&target, &group.to_string(), fault).await;
+            }
+            exported.map(drop)
         });
         let first = output.try_next().await?;
         Ok(stream::iter(first.map(Ok)).chain(output).boxed())

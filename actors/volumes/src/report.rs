@@ -3,7 +3,7 @@
 use crate::volumes::Volumes;
 use jaco_model::command::{Command, DataReport};
 use jaco_model::entity::{DataPhase, Role};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -11,8 +11,28 @@ use tokio::time::{sleep, timeout};
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The wait for this node's state after the leader has applied a report.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for which a reader waits to report damage. The next backup finds its note in any case.
+const DAMAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Volumes {
+    /// Raises the alert of a repository if the error of one of its readers is damage.
+    pub(crate) async fn report_if_damage(&self, target: &str, repository: &str, fault: &Fault) {
+        if fault.code != ErrorCode::BackupInvalid {
+            return;
+        }
+        tracing::warn!(target, repository, %fault, "a repository of backups is damaged");
+        if self.state().feature_level() < level::BACKUP_FINDINGS {
+            return;
+        }
+        let report = DataReport::Damaged {
+            target: target.to_owned(),
+            repository: repository.to_owned(),
+            // The reader's hint is about its own request.
+            fault: Fault::new(fault.code, fault.message.clone()),
+        };
+        let _ = timeout(DAMAGE_TIMEOUT, self.report(report)).await;
+    }
+
     /// Returns once this node's state shows the report. It outlasts any time without a leader.
     pub(crate) async fn report(&self, report: DataReport) -> Result<(), Fault> {
         loop {
@@ -39,7 +59,7 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
     match report {
         DataReport::Phase { operation, phase } => has_reached(operation, *phase),
         // Nothing on this node reads it before the next operation.
-        DataReport::Opened { .. } => true,
+        DataReport::Opened { .. } | DataReport::Damaged { .. } => true,
         DataReport::Filled { operation, .. } => has_reached(operation, DataPhase::Stopping),
         DataReport::BackedUp { operation, .. }
         | DataReport::Failed { operation, .. }

@@ -8,7 +8,9 @@ use jaco_model::entity::BackupTarget;
 use jaco_model::spec::OBJECT_MAX;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
-use jaco_targets::{Location, Login, Owner, Secrets, Store, Targets, below, check_owner};
+use jaco_targets::{
+    Location, Login, Owner, Secrets, Store, Targets, below, check_owner, owner_of, set_append_only,
+};
 use std::sync::Arc;
 
 impl Targets for Volumes {
@@ -37,7 +39,8 @@ impl Volumes {
         let target = self.state().find_target(target)?.clone();
         let (root, Secrets { password, .. }) = self.open_root(&target, to_write).await?;
         let must_exist = target.repositories.contains(path);
-        Ok((below(root, path), Repository { password, must_exist }))
+        let is_owned = to_write || owner_of(&*root).await? == owner(&self.state())?;
+        Ok((below(root, path), Repository { password, must_exist, is_owned }))
     }
 
     async fn open_root(
@@ -50,6 +53,10 @@ impl Volumes {
             self.connect(&target.url, &secrets.login, target.host_key.as_deref()).await?;
         let us = owner(&self.state())?;
         check_owner(&*root, to_write.then_some(&us)).await?;
+        if to_write && !target.prune {
+            // Version 0.6.0 has kept this only in the record.
+            set_append_only(&*root, true).await?;
+        }
         Ok((root, secrets))
     }
 
@@ -90,7 +97,9 @@ impl Volumes {
         let state = self.state();
         let found = state.nodes.values().find(|it| it.name.as_str() == node);
         let found = found.ok_or_else(|| {
+            let hint = "if the directory is on another node, add the target again with that URL";
             Fault::new(ErrorCode::UnknownHost, format!("the target's node {node} is no member"))
+                .with("hint", hint)
                 .suggesting(node, state.nodes.values().map(|it| it.name.as_str()))
         })?;
         let path = path.display().to_string();

@@ -33,12 +33,19 @@ pub(crate) fn findings(cx: Context<'_>, group: &DataGroup) -> Vec<(ProblemKind, 
     let Some(record) = record else { return Vec::new() };
     let back_up = command(cx, "backup", &group.key);
     let all = [
-        (ProblemKind::BackupFailed, failed(record, &back_up)),
+        (ProblemKind::BackupFailed, read_only(cx, group).or_else(|| failed(record, &back_up))),
         (ProblemKind::BackupOverdue, overdue(cx, group, record, &back_up)),
         (ProblemKind::BackupShrank, shrank(cx, record, &back_up)),
         (ProblemKind::BackupMaintenanceFailed, unmaintained(record, &back_up)),
     ];
     all.into_iter().filter_map(|(kind, link)| Some((kind, link?))).collect()
+}
+
+/// The next backup is certain to fail, and the alert need not wait for it.
+fn read_only(cx: Context<'_>, group: &DataGroup) -> Option<BrokenLink> {
+    let fault = cx.state.check_target_writable(&group.backup.as_ref()?.to).err()?;
+    let detail = format!("{} is not backed up, because {}", group.key, fault.message);
+    Some(BrokenLink::new(fault.code, detail, remedy(&fault).to_owned()))
 }
 
 fn failed(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
@@ -103,6 +110,10 @@ fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
         ErrorCode::HookFailed => (
             format!("the backup of {key} is stored, but"),
             "check that the service is not left as `backup.before` put it, and correct the hook",
+        ),
+        ErrorCode::BackupInvalid => (
+            format!("the backups of {key} are damaged:"),
+            "check the target's storage; the next backup stores again what the volumes still have",
         ),
         _ => (
             format!("the backups of {key} could not be pruned or checked:"),

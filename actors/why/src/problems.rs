@@ -45,6 +45,20 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     search.found.into_values().collect()
 }
 
+/// Returns those of [`problems`] that concern the backups of volumes.
+pub fn backup_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
+    if state.is_paused() {
+        return Vec::new();
+    }
+    let observed = Observations { now, ..Observations::default() };
+    let cx = Context { state, observed: &observed };
+    let mut search = Search { cx, found: BTreeMap::new(), waits: Vec::new() };
+    for name in BTreeSet::from_iter(state.data_groups.keys().map(|key| &key.deployment)) {
+        search.backups(name);
+    }
+    search.found.into_values().collect()
+}
+
 /// Returns the problem of a node without a leader, which is not in the state. `suspects` are the
 /// nodes that it is known not to reach.
 pub fn no_leader(state: &State, host: &str, suspects: &BTreeSet<NodeId>) -> Problem {

@@ -1,8 +1,9 @@
 //! The requests of an agent, and the answers of its daemon.
 
 use crate::Task;
+use jaco_model::catalog::Catalog;
 use jaco_model::command::Maintenance;
-use jaco_model::entity::{Backup, DataPhase};
+use jaco_model::entity::{Backup, DataPhase, ForgottenBackup};
 use jaco_model::{Fault, Millis, WallMs};
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +33,8 @@ pub enum Request {
         backup: Box<Backup>,
         shrank_from: Option<u64>,
     },
+    /// This backup is gone, whatever becomes of the rest of the maintenance.
+    Forgot(ForgottenBackup),
     /// The payload is the next part of an export.
     Output,
     /// Reverses this connection, without an answer: the daemon sends [`StoreRequest`]s, and the
@@ -90,8 +93,8 @@ pub struct Entry {
 pub enum Outcome {
     Done,
     BackedUp(Backup, Maintenance),
-    /// Oldest first. Empty if the repository does not exist.
-    Listed(Vec<Backup>),
+    /// Empty if the repository does not exist.
+    Listed(Catalog),
     /// A file has changed.
     Written,
 }

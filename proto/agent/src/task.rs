@@ -1,8 +1,8 @@
 //! The tasks of an agent. Each agent performs one. Paths are those inside its container.
 
-use jaco_model::WallMs;
 use jaco_model::entity::{Contents, Marker, Part};
 use jaco_model::spec::{Capture, IdShift, Retention, SecretText};
+use jaco_model::{Millis, WallMs};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -13,6 +13,8 @@ pub enum Task {
     BackUp(BackUpTask),
     /// Lists the backups of a repository.
     List(Repository),
+    /// Like [`Task::List`], after reading all data.
+    Check(Repository),
     Restore(RestoreTask),
     Overwrite(OverwriteTask),
     /// Returns [`crate::Outcome::Written`] if a file below the directory has changed after that time.
@@ -41,6 +43,8 @@ pub struct Repository {
     pub password: SecretText,
     /// True if it was seen before, so that its absence is `target_missing`.
     pub must_exist: bool,
+    /// True if this cluster owns the target, so that a reader may note damage in it.
+    pub is_owned: bool,
 }
 
 /// A part, and the directory that has its files.
@@ -72,8 +76,14 @@ pub struct BackUpTask {
     pub now: WallMs,
     /// The time zone in which days and weeks are counted.
     pub timezone: String,
-    /// `None` forgets nothing. Nothing is forgotten either if the new backup has shrunk.
+    /// `None` forgets nothing. Nothing is forgotten either while a shrinking is not accepted.
     pub keep: Option<Retention>,
+    /// A user has asked for the backup.
+    pub is_requested: bool,
+    /// The id of a backup up to which no size is in doubt.
+    pub accepted: Option<String>,
+    /// The longest search for further damage, once some is found.
+    pub search_limit: Millis,
     /// Read back a tenth of the old data, after pruning if backups may be forgotten.
     pub is_check_due: bool,
 }

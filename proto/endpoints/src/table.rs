@@ -263,6 +263,9 @@ endpoints! {
     /// Lists the backups of a data group in a target. The deployment need not exist.
     ListVolumeBackups { path: name, query: BackupsQuery } -> Json<VolumeBackupsView>
         = get("/v1/deployments/{name}/backups", Documents).slow(), on Deployment(name);
+    /// Reads all data of a group's backups, and lists them with the damage found.
+    CheckVolumeBackups { path: name, body: BackupsQuery } -> Json<VolumeBackupsView>
+        = post("/v1/deployments/{name}/backups/check", Operate).slow(), on Deployment(name);
     /// Returns a backup of a data group as a tar, or its dump. The deployment need not exist.
     ExportVolumeBackup { path: name, query: ExportQuery } -> Download<ExportView>
         = get("/v1/deployments/{name}/backups/export", Documents)

@@ -372,8 +372,8 @@ impl Command {
             Command::ReportExec { node: id, .. } => {
                 node("report_exec", id).since(level::JOBS, "a run")
             }
-            Command::ReportData { node: id, .. } => {
-                node("report_data", id).since(level::VOLUME_BACKUPS, "a backup of volumes")
+            Command::ReportData { node: id, report } => {
+                node("report_data", id).needing(Some(report.feature()))
             }
             Command::Witness { node: id, sight, .. } => {
                 node("witness", id).needing(sight.feature())

@@ -35,8 +35,8 @@ pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
 };
 pub use data::{
-    Backup, BackupTarget, Contents, CopyKey, Failures, GroupKey, GroupRecord, Marker, Part,
-    PartKind, Role, Unsaved, VolumeCopy, numbered_copy,
+    Backup, BackupTarget, Contents, CopyKey, Failures, ForgottenBackup, GroupKey, GroupRecord,
+    Marker, Part, PartKind, Role, Unsaved, VolumeCopy, numbered_copy,
 };
 pub use data_operation::{
     DataOperation, DataPhase, DataWork, OverwrittenPart, PromoteWork, RestoreOptions, RestoreWork,

@@ -60,9 +60,9 @@ pub use status::{
 };
 pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
 pub use volume_backup::{
-    AcknowledgedView, AddTargetRequest, AddedTargetView, ExportView, GroupRequest, OperationView,
-    PromoteRequest, PromotionPlanView, RestartPlanView, RestorePlanView, RestoreRequest,
-    TargetLogin, TargetView, VolumeBackupView, VolumeBackupsView,
+    AcknowledgedView, AddTargetRequest, AddedTargetView, ExportView, ForgottenView, GroupRequest,
+    OperationView, PromoteRequest, PromotionPlanView, RestartPlanView, RestorePlanView,
+    RestoreRequest, TargetLogin, TargetView, VolumeBackupView, VolumeBackupsView,
 };
 pub use why::{WhyQuestion, WhyStep, WhyView};
 

@@ -96,7 +96,7 @@ fn daemon(client: &Client) -> Vec<Check> {
     }
     checks.extend(addresses(&view));
     checks.extend(certificates(client));
-    checks.extend(backups::checks(&view));
+    checks.extend(backups::checks(client, &view));
     checks
 }
 

@@ -8,7 +8,7 @@ use crate::{Format, Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetStatus, StatusQuery};
 use jaco_model::view::{
-    BackupRow, CertificateView, DeploymentRow, StatusView, Warning, WrittenFileRow,
+    BackupRow, CertificateView, DeploymentRow, Problem, StatusView, Warning, WrittenFileRow,
 };
 use std::collections::BTreeMap;
 
@@ -107,6 +107,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
         false => format!("\nSchedules:\n{}", super::cron::table(globals, &view.schedules)),
     };
     let (files, backups) = (written_files(&view.written_files), backups(&view.backups, width));
+    let backups = backups + &backup_problems(&view.backup_problems);
     let mut failures: String =
         view.deployments.iter().map(|row| failed_revision::text(&row.failure)).collect();
     if !failures.is_empty() {
@@ -162,6 +163,15 @@ fn backups(rows: &[BackupRow], width: Option<usize>) -> String {
         .optional("LAST_SUCCESS", |it| it.last_success.as_ref())
         .optional("ERROR", |it| it.error.as_ref());
     if rows.is_empty() { String::new() } else { format!("\nBackups:\n{}", table.fit(width)) }
+}
+
+fn backup_problems(problems: &[Problem]) -> String {
+    let lines = problems.iter().map(|problem| {
+        let hint = problem.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
+        format!("{}: {}{hint}\n", problem.kind.as_str(), problem.summary)
+    });
+    let title = if problems.is_empty() { "" } else { "\nBackups of volumes:\n" };
+    title.to_owned() + &lines.collect::<String>()
 }
 
 fn certs(globals: &Globals, rows: &[CertificateView]) -> String {

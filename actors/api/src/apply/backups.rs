@@ -88,12 +88,13 @@ pub(super) async fn first_restores(
             continue;
         }
         let found = Source::of(group, target).read(cluster).await?;
-        let Some(backup) = found.backups.into_iter().rfind(|it| !it.contents.parts.is_empty())
-        else {
+        let Some(backup) = found.latest_with_files() else {
             lacking.push(group.key.to_string());
             continue;
         };
         groups::check_access(&state, caller, &group.key, &backup.contents.parts)?;
+        warnings.extend(found.doubts(backup, true));
+        let backup = found.fitted_to(backup, group);
         warnings.extend(restore::image_warning(&state, &group.key, &backup));
         let taken = Vec::from_iter(restores.iter().map(|it: &NewRestore| it.node.clone()));
         let own = group.node.clone().filter(|it| state.nodes.contains_key(it));

@@ -87,6 +87,7 @@ pub(super) async fn prepare(
     warnings.extend(pins.warnings().chain(super::compile::client_address_warnings(&state, &spec)));
     warnings.extend(jaco_state::budget_warnings(&state, &spec, cluster.now()));
     warnings.extend(super::backups::warnings(&state, &spec));
+    warnings.extend(crate::volume_backups::forecast::of_revision(cluster, &state, &spec).await);
     let command = ApplyDeployment {
         spec,
         documents,

@@ -32,6 +32,7 @@ pub(super) fn target(name: &str, url: &str) -> AddBackupTarget {
         login: TargetLogin::S3 { access_key: "id".into(), secret_key: SecretText::new("hush") },
         host_key: None,
         prune: true,
+        resume_pruning: false,
         take_over: false,
     };
     AddBackupTarget { body }

@@ -5,13 +5,14 @@ use super::{command, groups};
 use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
-use crate::response::{ApiResult, not_found, unexpected_reply};
+use crate::response::{ApiResult, not_found, rfc3339, unexpected_reply};
 use jaco_endpoints::{CancelRestore, CancelVolumeBackup, GetOperation};
 use jaco_model::command::{DataChange, Reply};
-use jaco_model::entity::{Backup, DataOperation, DataWork};
-use jaco_model::view::{GroupRequest, OperationView, Warning};
+use jaco_model::entity::{Backup, DataOperation, DataWork, GroupRecord};
+use jaco_model::spec::Capture;
+use jaco_model::view::{ForgottenView, GroupRequest, OperationView, Warning};
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::{OUTPUT_DETAIL, State, host_of};
+use jaco_state::{DataGroup, OUTPUT_DETAIL, State, host_of};
 use std::sync::Arc;
 
 const BACKUP: &str = "backup";
@@ -101,6 +102,9 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         DataWork::Restore(work) => (Some(&work.backup), Vec::new()),
         DataWork::Promote(_) => (None, Vec::new()),
     };
+    let forgotten = record_after(state, operation).into_iter().flat_map(|record| &record.forgotten);
+    let forgotten =
+        forgotten.map(|gone| ForgottenView { id: gone.id.clone(), time: rfc3339(gone.time) });
     OperationView {
         id: operation.id,
         group: operation.group.to_string(),
@@ -110,19 +114,37 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         phase: operation.phase.as_str().to_owned(),
         ended: operation.phase.has_ended(),
         backup: backup.map(backup_view),
+        forgotten: forgotten.collect(),
         error: operation.fault.clone(),
         undo: state.undo_command(operation),
         warnings,
     }
 }
 
+/// Returns the group's record if the operation has made its last backup.
+fn record_after<'a>(state: &'a State, operation: &DataOperation) -> Option<&'a GroupRecord> {
+    let DataWork::Backup(Some(backup)) = &operation.work else { return None };
+    let record = state.data_groups.get(&operation.group)?;
+    (record.last_backup.as_ref() == Some(backup)).then_some(&**record)
+}
+
+/// Says what a backup leaves out if its service does not run.
+pub(super) fn omission(group: &DataGroup) -> Option<Warning> {
+    let omitted = if group.backup.as_ref()?.dump.is_some() {
+        "has its files, and no dump"
+    } else if matches!(group.capture, Capture::Tar { .. }) {
+        "has its files as they are, instead of those of `capture.tar`"
+    } else {
+        return None;
+    };
+    let message = format!("{} does not run, so this backup {omitted}", group.key);
+    Some(Fault::new(ErrorCode::BackupIncomplete, message))
+}
+
 /// Returns what needs attention although the group's newest backup is whole.
 fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> Vec<Warning> {
     let group = &operation.group;
-    let record = state.data_groups.get(group);
-    let Some(record) = record.filter(|it| it.last_backup.as_ref() == Some(backup)) else {
-        return Vec::new();
-    };
+    let Some(record) = record_after(state, operation) else { return Vec::new() };
     let shrank = record.shrank_from.map(|before| {
         let message = format!(
             "the backups of {group} have shrunk from {before} to {} bytes; no old one is forgotten \
@@ -134,12 +156,18 @@ fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> 
     });
     let untidy = record.maintenance_fault.clone().map(|fault| {
         let lead = match fault.code {
-            ErrorCode::HookFailed => "the backup is stored, but",
+            ErrorCode::HookFailed | ErrorCode::BackupInvalid => "the backup is stored, but",
             _ => "forgetting or checking old backups has failed:",
         };
         Fault { message: format!("{lead} {}", fault.message), ..fault }
     });
-    shrank.into_iter().chain(untidy).collect()
+    // The service may have stopped only after the request.
+    let lacks_dump = |group: &DataGroup| {
+        backup.contents.dump.is_none()
+            && group.backup.as_ref().is_some_and(|spec| spec.dump.is_some())
+    };
+    let omitted = state.group(group).filter(lacks_dump).and_then(|group| omission(&group));
+    shrank.into_iter().chain(untidy).chain(omitted).collect()
 }
 
 /// Returns true for a restore that fills a group before its first start.

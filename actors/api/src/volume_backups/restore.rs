@@ -1,6 +1,7 @@
 //! Plans and starts a restore: selects the backup and the node, and says what differs.
 
-use super::source::{Listing, Source, backup_view};
+use super::listing::Listing;
+use super::source::{Source, backup_view};
 use super::{command, groups, operations, switch};
 use crate::caller::Caller;
 use crate::context::{Api, Handle};
@@ -60,6 +61,7 @@ async fn plan(
     let found = source.list(api, caller, &group.key.deployment, wanted).await?;
     let backup = found.select(wanted, request.at)?.clone();
     groups::check_access(&state, caller, &found.group, &backup.contents.parts)?;
+    let backup = found.fitted_to(&backup, &group);
     let mut view = RestorePlanView {
         group: group.key.to_string(),
         services: group.services.iter().map(ToString::to_string).collect(),
@@ -71,7 +73,9 @@ async fn plan(
         warnings: Vec::from_iter(image_warning(&state, &group.key, &backup)),
     };
     view.warnings.extend(target_warning(&state, &group, &node));
-    if wanted.is_none() && request.at.is_none() {
+    let is_default = wanted.is_none() && request.at.is_none();
+    view.warnings.extend(found.doubts(&backup, is_default));
+    if is_default {
         view.warnings.extend(age_warning(&state, &found, &backup));
     }
     let new = NewRestore {

@@ -1,12 +1,14 @@
-//! Finds the repository that a request reads, and selects a backup in it.
+//! Finds the repository that a request reads, and reads its list.
 
+use super::listing::Listing;
 use super::{groups, targets};
 use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
-use crate::response::{ApiResult, invalid_field, not_found, rfc3339};
+use crate::response::{ApiResult, rfc3339};
+use jaco_model::catalog::Catalog;
 use jaco_model::entity::{Backup, GroupKey};
 use jaco_model::view::VolumeBackupView;
-use jaco_model::{DeploymentName, Fault, WallMs};
+use jaco_model::{DeploymentName, Fault};
 use jaco_state::{DataGroup, State};
 
 /// A target, and the repository of one data group in it.
@@ -16,19 +18,6 @@ pub(crate) struct Source {
     key: GroupKey,
     /// The keys that the group has while another of its services has `backup`.
     other_keys: Vec<GroupKey>,
-}
-
-/// The backups of a data group in a target.
-#[derive(Debug)]
-pub(crate) struct Listing {
-    pub(crate) target: String,
-    pub(crate) group: GroupKey,
-    /// Oldest first.
-    pub(crate) backups: Vec<Backup>,
-    /// Without `backups`, the other groups of the deployment that the target is known to have.
-    others: Vec<String>,
-    /// The name of this group or of one of `others` is not deployed, as after a renaming.
-    may_be_misnamed: bool,
 }
 
 impl Source {
@@ -83,7 +72,9 @@ impl Source {
             &self.target,
         )?;
         match self.last_backup(&state).filter(|it| Some(&*it.id) == wanted) {
-            Some(last) => Ok(Listing::new(self.target, self.key, vec![last.clone()])),
+            Some(last) => {
+                Ok(Listing::new(cluster, self.target, self.key, Catalog::of(vec![last.clone()])))
+            }
             None => self.read(cluster).await,
         }
     }
@@ -97,9 +88,9 @@ impl Source {
     pub(crate) async fn read(self, cluster: &Cluster) -> Result<Listing, Fault> {
         let Source { target, key, other_keys } = self;
         for group in [key.clone()].into_iter().chain(other_keys) {
-            let backups = cluster.backend.list_backups(&target, &group).await?;
-            if !backups.is_empty() {
-                return Ok(Listing::new(target, group, backups));
+            let catalog = cluster.backend.list_backups(&target, &group).await?;
+            if !catalog.backups.is_empty() || !catalog.unreadable.is_empty() {
+                return Ok(Listing::new(cluster, target, group, catalog));
             }
         }
         let (state, own) = (cluster.states.unfiltered(), key.to_string());
@@ -108,7 +99,11 @@ impl Source {
         let is_gone = |service: &str| !has_groups(&state, key.deployment.as_str(), service);
         let may_be_misnamed = seen.iter().any(|it| is_gone(it.1) || is_gone(key.service.as_str()));
         let others = seen.iter().map(|it| it.0.to_owned()).collect();
-        Ok(Listing { target, group: key, backups: Vec::new(), others, may_be_misnamed })
+        Ok(Listing {
+            others,
+            may_be_misnamed,
+            ..Listing::new(cluster, target, key, Catalog::default())
+        })
     }
 }
 
@@ -129,50 +124,6 @@ pub(crate) fn instead(others: &[String]) -> String {
     }
 }
 
-impl Listing {
-    fn new(target: String, group: GroupKey, backups: Vec<Backup>) -> Listing {
-        Listing { target, group, backups, others: Vec::new(), may_be_misnamed: false }
-    }
-
-    /// Fails if an empty list might hide the group's backups under another name.
-    pub(super) fn check_name(&self) -> Result<(), Fault> {
-        if self.may_be_misnamed { self.select(None, None).map(drop) } else { Ok(()) }
-    }
-
-    /// Returns the backup whose id begins with `id`, or else the last one up to `at` in
-    /// milliseconds. Without both, it is the newest.
-    pub(super) fn select(&self, id: Option<&str>, at: Option<u64>) -> Result<&Backup, Fault> {
-        let Listing { target, group, backups, others, .. } = self;
-        let missing = |which: String| {
-            let message =
-                format!("target {target} has no backup of {group}{which}{}", instead(others));
-            let listed = others.first().cloned().unwrap_or_else(|| group.to_string());
-            let hint = format!("jaco volume backups {listed} --target {target}");
-            not_found("backup", &group.to_string(), message).with("hint", hint)
-        };
-        if let Some(id) = id {
-            match Vec::from_iter(backups.iter().filter(|it| it.id.starts_with(id))).as_slice() {
-                [only] => return Ok(only),
-                [] if at.is_some() => {}
-                [] => return Err(missing(format!(" whose id begins with {id}"))),
-                several => {
-                    let message = format!("the ids of {} backups begin with {id}", several.len());
-                    let fault = invalid_field("backup", "ambiguous", message);
-                    return Err(fault.with("hint", "give more digits"));
-                }
-            }
-        }
-        // Times are shown in seconds, and a backup's own time must select it.
-        let is_early = |it: &&Backup| at.is_none_or(|at| it.time.0 / 1_000 <= at / 1_000);
-        backups.iter().rfind(is_early).ok_or_else(|| match at.zip(backups.first()) {
-            Some((at, oldest)) => {
-                missing(format!(" at or before {}; the oldest is of {}", WallMs(at), oldest.time))
-            }
-            None => missing(String::new()),
-        })
-    }
-}
-
 pub(super) fn backup_view(backup: &Backup) -> VolumeBackupView {
     let contents = &backup.contents;
     VolumeBackupView {
@@ -186,5 +137,7 @@ pub(super) fn backup_view(backup: &Backup) -> VolumeBackupView {
         verified: backup.is_verified,
         image: contents.image.clone(),
         dump: contents.dump.clone(),
+        damaged: false,
+        kept: None,
     }
 }

@@ -36,10 +36,16 @@ impl Handle for AddBackupTarget {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AddedTargetView> {
         let new_password = derive_password(&*api.state()?, request.id);
         // A digest of the password or the credentials would confirm a guess.
-        let AddTargetRequest { name, url, host_key, prune, take_over, .. } = &self.body;
-        let request = request
-            .with_hashed_id("add target")
-            .with_body(&(name, url, host_key, prune, take_over));
+        let AddTargetRequest { name, url, host_key, prune, resume_pruning, take_over, .. } =
+            &self.body;
+        let request = request.with_hashed_id("add target");
+        // A retry may reach a node of version 0.6.0, which digests these five.
+        let settings = (name, url, host_key, prune, take_over);
+        let request = if *resume_pruning {
+            request.with_body(&(settings, resume_pruning))
+        } else {
+            request.with_body(&settings)
+        };
         let prepare = async {
             // The target gets its owner and password first, so every refusal must come before.
             let state = api.read(true).await?;
@@ -49,6 +55,7 @@ impl Handle for AddBackupTarget {
             let (target, is_new) = opened.await?;
             let owned = state.owns_target(&target);
             warnings.extend((!owned).then(|| read_only_warning(name)));
+            warnings.extend((*prune && !target.prune).then(|| append_only_warning(name)));
             let BackupTarget { name, url, prune, host_key, .. } = target.clone();
             let view =
                 AddedTargetView { name, url, owned, prune, host_key, password: None, warnings };
@@ -77,10 +84,15 @@ pub(crate) fn find<'a>(state: &'a State, name: &str) -> Result<&'a BackupTarget,
 
 pub(crate) fn read_only_warning(name: &str) -> Warning {
     let message = format!(
-        "another cluster owns target {name}, so this one restores from it, but makes no backups"
+        "another cluster owns target {name}, or this one before a rescue or restore, so this one \
+         restores from it, but makes no backups until `jaco volume target add` with --take-over"
     );
-    Fault::new(ErrorCode::TargetNotOwned, message)
-        .with("hint", "once that cluster is gone, add the target with --take-over")
+    Fault::new(ErrorCode::TargetNotOwned, message).with("hint", "turn that cluster off first")
+}
+
+fn append_only_warning(name: &str) -> Warning {
+    let message = format!("target {name} was added with --no-prune, so it still forgets no backup");
+    Fault::new(ErrorCode::ValidationFailed, message).with("hint", "--prune ends that")
 }
 
 /// Warns if the target is a directory on `node`, which has the data of `group`.
@@ -114,6 +126,10 @@ fn check_new(api: &Api, request: &AddTargetRequest) -> ApiResult<()> {
         let message =
             format!("the name of a target is up to {NAME_MAX_BYTES} letters, digits, ., _ and -");
         return Err(invalid_field("name", "name", message).into());
+    }
+    if request.resume_pruning && !request.prune {
+        let message = "`resume_pruning` needs `prune`";
+        return Err(invalid_field("resume_pruning", "conflict", message).into());
     }
     let target = BackupTarget {
         name: request.name.clone(),

@@ -1,10 +1,10 @@
 //! [`Download`]: reads a backup from a target, on a host without a daemon.
 
-use super::{DIRECTORY, MANIFEST, Manifest, digest, list, part_name, path, read_manifest};
+use super::{DIRECTORY, MANIFEST, Manifest, choice, digest, list, part_name, path, read_manifest};
 use crate::{internal, invalid};
 use bytes::{Buf, Bytes};
 use jaco_model::{ErrorCode, Fault};
-use jaco_targets::{Directory, Location, Login, Store};
+use jaco_targets::{Directory, Location, Login, Store, owner_of};
 use std::io::{self, Read};
 use std::sync::Arc;
 use tokio::runtime::Runtime;
@@ -13,6 +13,8 @@ use tokio::runtime::Runtime;
 pub struct Download {
     /// The name of the backup's files, without their extensions.
     pub name: String,
+    /// A backup with a higher epoch or index, from a history of the cluster that was given up.
+    pub rival: Option<String>,
     /// The key that an SFTP server has shown.
     pub host_key: Option<String>,
     store: Arc<dyn Store>,
@@ -44,9 +46,9 @@ impl Download {
             Location::Directory { path, .. } => (Directory::open(&path)?.into_store(), None),
             server => runtime.block_on(jaco_targets::connect(&server, login, host_key))?,
         };
-        let (name, manifest) = runtime.block_on(choose(&*store, name))?;
+        let (name, manifest, rival) = runtime.block_on(choose(&*store, name))?;
         let (next_part, unread, failure) = (0, Bytes::new(), None);
-        Ok(Download { name, host_key, store, runtime, manifest, next_part, unread, failure })
+        Ok(Download { name, rival, host_key, store, runtime, manifest, next_part, unread, failure })
     }
 
     /// Returns the cause of a failed read, which its reader would report as a damaged file.
@@ -77,26 +79,30 @@ impl Read for Download {
     }
 }
 
-/// The newest backup is that with the latest state, of the cluster that has written last. Time alone
-/// would prefer the old state of a node that was cut off.
-async fn choose(store: &dyn Store, wanted: Option<&str>) -> Result<(String, Manifest), Fault> {
+/// Returns the name and the manifest of the wanted or else the newest backup, and the name of one
+/// that might be taken for newer.
+async fn choose(
+    store: &dyn Store,
+    wanted: Option<&str>,
+) -> Result<(String, Manifest, Option<String>), Fault> {
     let whole = list(store).await?.into_iter().filter(|(_, files)| files.contains(MANIFEST));
-    let mut names = Vec::from_iter(whole.map(|(name, _)| name));
-    let position = names.iter().rposition(|name| wanted.is_none_or(|it| it == name));
-    let name = names.remove(position.ok_or_else(|| not_found(wanted, &names))?);
-    let manifest = read_manifest(store, &name).await?;
-    let manifest = manifest.ok_or_else(|| damaged(&path(&name, MANIFEST)))?;
-    let mut chosen = (name, manifest);
-    let age = |it: &Manifest| (it.label.epoch, it.label.snapshot_index);
-    for name in names.into_iter().rev().filter(|_| wanted.is_none()) {
-        if let Some(other) = read_manifest(store, &name).await?
-            && other.label.cluster_id == chosen.1.label.cluster_id
-            && age(&other) > age(&chosen.1)
-        {
-            chosen = (name, other);
+    let names = Vec::from_iter(whole.map(|(name, _)| name));
+    let mut candidates = Vec::new();
+    let name = if let Some(wanted) = wanted {
+        names.iter().map(String::as_str).find(|name| *name == wanted)
+    } else {
+        for name in &names {
+            let manifest = read_manifest(store, name).await?;
+            candidates.push((name.clone(), manifest.map(|manifest| manifest.label)));
         }
-    }
-    Ok(chosen)
+        // A copy of only the directory of these backups has no owner.
+        choice::newest(&candidates, owner_of(store).await.ok().as_ref())
+    };
+    let name = name.ok_or_else(|| not_found(wanted, &names))?;
+    let manifest = read_manifest(store, name).await?;
+    let manifest = manifest.ok_or_else(|| damaged(&path(name, MANIFEST)))?;
+    let rival = choice::rival(&candidates, &manifest.label).map(str::to_owned);
+    Ok((name.to_owned(), manifest, rival))
 }
 
 fn not_found(wanted: Option<&str>, names: &[String]) -> Fault {

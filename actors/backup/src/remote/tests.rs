@@ -57,7 +57,7 @@ impl Target {
 
 fn label(due_day: Option<u64>) -> Label {
     let (cluster_id, host, due) = ("c".into(), "a".into(), due_day.map(|day| WallMs(day * DAY)));
-    Label { cluster_id, epoch: 1, snapshot_index: 5, host, due, is_complete: true }
+    Label { cluster_id, epoch: 1, lineage: None, snapshot_index: 5, host, due, is_complete: true }
 }
 
 #[test]
@@ -127,4 +127,35 @@ fn the_newest_backup_has_the_latest_state_of_the_last_cluster() {
         target.upload(day * DAY, &label, &day.to_string()).unwrap();
         assert_eq!(target.download(None).unwrap(), expected);
     }
+}
+
+#[test]
+fn a_cluster_that_has_started_over_has_the_newest_backup() {
+    for has_lineages in [true, false] {
+        let target = Target::new();
+        for (day, text, epoch, lineage, snapshot_index) in
+            [(1, "A", 1, 0, 10), (2, "B", 2, 7, 50), (3, "rescued", 3, 8, 60), (4, "C", 2, 9, 20)]
+        {
+            let lineage = has_lineages.then_some(lineage);
+            let label = Label { epoch, lineage, snapshot_index, ..label(None) };
+            target.upload(day * DAY, &label, text).unwrap();
+            assert_eq!(target.download(None).unwrap(), text);
+        }
+    }
+}
+
+#[test]
+fn the_lineage_of_the_owner_is_the_last_whatever_the_clocks_say() {
+    let target = Target::new();
+    for (day, text, lineage, snapshot_index) in
+        [(90, "ahead", 7, 50), (3, "C", 9, 20), (4, "cut off", 9, 15)]
+    {
+        let label = Label { epoch: 2, lineage: Some(lineage), snapshot_index, ..label(None) };
+        target.upload(day * DAY, &label, text).unwrap();
+    }
+    let owner = jaco_targets::Owner { cluster: "c".to_owned(), epoch: 2, lineage: 9 };
+    let password = jaco_model::spec::SecretText::new("sesame");
+    let claim = jaco_targets::claim(&*target.destination.store, &owner, &password, true, false);
+    target.runtime.block_on(claim).unwrap();
+    assert_eq!(target.download(None).unwrap(), "C");
 }

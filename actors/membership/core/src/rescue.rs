@@ -78,6 +78,7 @@ impl Survey<'_> {
             uncommitted: self.uncommitted.clone(),
             lost_content: Vec::from_iter(lost_content),
             apply_again: Vec::from_iter(apply_again.iter().map(ToString::to_string)),
+            take_over: self.state.take_over_commands(),
             recovered: false,
             survivors,
         })

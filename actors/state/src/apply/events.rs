@@ -8,7 +8,7 @@ mod data;
 mod replica;
 
 pub(super) use audited::audited;
-pub(super) use data::{backup_not_started, copy_kept, data_operation};
+pub(super) use data::{backup_not_started, backups_forgotten, copy_kept, data_operation};
 pub(super) use replica::{instance, instance_ended, waiting};
 
 use super::Tx;

@@ -5,6 +5,7 @@ mod acme_budget;
 mod acme_rate_limit;
 mod address;
 mod assessment;
+mod backup_rules;
 mod backup_times;
 mod backup_turn;
 mod certificate_status;

@@ -3,6 +3,7 @@
 mod acme;
 mod addresses;
 mod assessment;
+mod backup_findings;
 mod clock;
 mod compatibility;
 mod dashboard;

@@ -11,13 +11,16 @@ mod source;
 
 use crate::daemon::Daemon;
 use crate::point::{Part, boot_id};
-use crate::repository::{Description, Writable, describe};
+use crate::repository::{Description, Opened, describe};
+use crate::{catalog, damage};
 use archive::Archive;
 use capture::Point;
 use jaco_agent_protocol::{BackUpTask, Outcome, Request};
 use jaco_model::Fault;
+use jaco_model::catalog::History;
 use jaco_model::command::Maintenance;
 use jaco_model::entity::DataPhase;
+use maintenance::Damage;
 use rustic_core::jiff::Timestamp;
 use rustic_core::jiff::tz::TimeZone;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
@@ -36,27 +39,31 @@ pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     for file in parts.iter().filter(|it| !it.tree.is_directory()) {
         contents.parts.retain(|it| Path::new(&it.directory()) != file.tree.path);
     }
-    let target = Writable::open_or_create(daemon, &task.repository)?;
+    let target = Opened::open_or_create(daemon, &task.repository)?;
     daemon.call(&Request::Opened, &[])?;
     daemon.call(&Request::Phase(DataPhase::Capturing), &[])?;
-    let earlier = target.own_snapshots()?;
+    let noted = damage::noted(&target.backend.files)?;
+    let mut archive = Archive::open(&target, &noted, task.search_limit)?;
     let boot_id = boot_id();
-    let mut archive = Archive::open(&target)?;
-    let parent = parent(&earlier, boot_id.as_deref());
+    let parent = parent(&target.snapshots()?.0, boot_id.as_deref());
+    let earlier = catalog::read(&target, None)?;
     let point = capture::capture(daemon, &task, &mut archive, parts, parent)?;
     daemon.call(&Request::Phase(DataPhase::Verifying), &[])?;
-    let description = Description { contents, paused: point.paused, boot_id };
+    let size = point.pass.snapshot.summary.as_ref().map_or(0, |sum| sum.total_bytes_processed);
+    let history = earlier.next_history(size, point.time, task.accepted.as_deref());
+    let history = History { is_requested: task.is_requested, ..history };
+    let description =
+        Description { contents, paused: point.paused, boot_id, history: Some(history) };
     let snapshot = archive.publish(&point.pass, snapshot(&task, &point, &description))?;
-    let lost_files = archive.lost_files;
+    let damage = Damage { noted, found: std::mem::take(&mut archive.lost_files) };
     drop((archive, point));
-    let earlier: Vec<_> = earlier.into_iter().map(|(snapshot, _)| snapshot).collect();
     let backup = describe(&snapshot);
-    let shrank_from = maintenance::shrank_from(&earlier, &backup);
+    let shrank_from = history.shrank_from;
     daemon.call(&Request::Published { backup: Box::new(backup.clone()), shrank_from }, &[])?;
-    let task = BackUpTask { keep: task.keep.filter(|_| shrank_from.is_none()), ..task };
-    let fault = maintenance::maintain(&target, &task, &earlier, &snapshot, lost_files).err();
-    let is_checked = task.is_check_due && fault.is_none();
-    Ok(Outcome::BackedUp(backup, Maintenance { shrank_from, is_checked, fault }))
+    let keep = if shrank_from.is_some() { None } else { task.keep };
+    let task = BackUpTask { keep, ..task };
+    let (backup, maintenance) = maintenance::run(daemon, &target, &task, backup, &damage);
+    Ok(Outcome::BackedUp(backup, Maintenance { shrank_from, ..maintenance }))
 }
 
 /// Confines this thread and those that it starts. rustic has no setting for their number.
@@ -71,9 +78,12 @@ fn limit_processors() {
 }
 
 /// Returns the newest snapshot whose stamps are trusted.
-fn parent(earlier: &[(SnapshotFile, Description)], boot_id: Option<&str>) -> Option<SnapshotId> {
+fn parent(earlier: &[SnapshotFile], boot_id: Option<&str>) -> Option<SnapshotId> {
     let boot_id = boot_id?;
-    earlier.iter().rfind(|(_, it)| it.boot_id.as_deref() == Some(boot_id)).map(|(it, _)| it.id)
+    let is_of_this_boot = |snapshot: &&SnapshotFile| {
+        Description::of(snapshot).is_some_and(|own| own.boot_id.as_deref() == Some(boot_id))
+    };
+    earlier.iter().rfind(is_of_this_boot).map(|snapshot| snapshot.id)
 }
 
 /// Returns the snapshot of a point, yet without its tree.
@@ -101,8 +111,10 @@ mod tests {
         let id = |byte| SnapshotId::from(Id::new([byte; 32]));
         let earlier = [(1, Some("a")), (2, Some("a")), (3, Some("b")), (4, None)].map(|it| {
             let boot_id = it.1.map(str::to_owned);
-            let description = Description { contents: Contents::default(), paused: None, boot_id };
-            (SnapshotFile { id: id(it.0), ..SnapshotFile::default() }, description)
+            let own =
+                Description { contents: Contents::default(), paused: None, boot_id, history: None };
+            let description = serde_json::to_string(&own).ok();
+            SnapshotFile { id: id(it.0), description, ..SnapshotFile::default() }
         });
         let parents = [Some("a"), Some("c"), None].map(|boot_id| parent(&earlier, boot_id));
         assert_eq!(parents, [Some(id(2)), None, None]);

@@ -4,7 +4,7 @@
 //! does, whatever the task is blocked on.
 
 use crate::daemon::{Connection, Daemon};
-use crate::{backup, change, export, list, present, restore, serve};
+use crate::{backup, catalog, change, damage, export, present, restore, serve};
 use jaco_agent_protocol::{Answer, Outcome, Reply, Request, Task};
 use jaco_kit::Branch;
 use jaco_model::{ErrorCode, Fault};
@@ -84,12 +84,20 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
     let done = |()| Outcome::Done;
     match task {
         Task::BackUp(task) => backup::run(daemon, task),
-        Task::List(repository) => list::run(daemon, &repository).map(Outcome::Listed),
-        Task::Restore(task) => restore::run(daemon, &task).map(done),
-        Task::Overwrite(task) => restore::overwrite(daemon, &task).map(done),
+        Task::List(repository) => catalog::list(daemon, &repository).map(Outcome::Listed),
+        Task::Check(repository) => catalog::check(daemon, &repository).map(Outcome::Listed),
+        Task::Restore(task) => {
+            let restored = restore::run(daemon, &task);
+            restored.map(done).map_err(|fault| damage::note_cause(daemon, &task.repository, fault))
+        }
+        Task::Overwrite(task) => {
+            let written = restore::overwrite(daemon, &task);
+            written.map(done).map_err(|fault| damage::note_cause(daemon, &task.repository, fault))
+        }
         Task::FindWrites { directory, since } => present::find_writes(&directory, since),
         Task::Export { repository, backup, is_dump } => {
-            export::run(daemon, &repository, &backup, is_dump).map(done)
+            let exported = export::run(daemon, &repository, &backup, is_dump);
+            exported.map(done).map_err(|fault| damage::note_cause(daemon, &repository, fault))
         }
         Task::Change(actions) => change::run(&actions).map(done),
         Task::Serve { directory, connections } => {

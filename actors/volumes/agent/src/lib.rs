@@ -7,16 +7,16 @@
 
 mod backend;
 mod backup;
+mod catalog;
 mod change;
 mod daemon;
+mod damage;
 mod entry;
 mod export;
-mod list;
 mod point;
 mod present;
 mod repository;
 mod restore;
-mod retention;
 mod serve;
 mod snapshot;
 

@@ -4,12 +4,13 @@ mod key;
 
 use crate::backend::Backend;
 use crate::daemon::Daemon;
+use jaco_model::catalog::History;
 use jaco_model::entity::{Backup, Contents};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use rustic_core::repofile::{Chunker, ConfigFile, SnapshotFile};
 use rustic_core::{
-    ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, Repository, RepositoryBackends,
-    RepositoryOptions, RusticError, RusticResult, WriteBackend,
+    ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, ReadBackend, Repository,
+    RepositoryBackends, RepositoryOptions, RusticError, RusticResult, WriteBackend,
 };
 use serde::{Deserialize, Serialize};
 use std::error::Error;
@@ -61,24 +62,33 @@ fn missing(message: &str) -> Fault {
     )
 }
 
-/// A repository that a backup writes to.
+/// A repository, and the backend through which it was opened.
 #[derive(Debug)]
-pub(crate) struct Writable {
+pub(crate) struct Opened {
     pub(crate) backend: Arc<Backend>,
     pub(crate) repository: Repository<OpenStatus>,
 }
 
-impl Writable {
+impl Opened {
+    /// Returns `None` if the repository is absent and was never seen.
+    pub(crate) fn open(
+        daemon: &Daemon,
+        wanted: &jaco_agent_protocol::Repository,
+    ) -> Result<Option<Opened>, Fault> {
+        let backend = Backend::new(daemon);
+        Ok(open_through(&backend, wanted)?.map(|repository| Opened { backend, repository }))
+    }
+
     pub(crate) fn open_or_create(
         daemon: &Daemon,
         wanted: &jaco_agent_protocol::Repository,
-    ) -> Result<Writable, Fault> {
+    ) -> Result<Opened, Fault> {
         let backend = Backend::new(daemon);
         let repository = match open_through(&backend, wanted)? {
             Some(repository) => repository,
             None => create(&backend, wanted.password.reveal())?,
         };
-        Ok(Writable { backend, repository })
+        Ok(Opened { backend, repository })
     }
 
     /// Returns the repository with this agent's sizes of packs and chunks. They are not stored,
@@ -103,16 +113,25 @@ impl Writable {
         closed.init_with_config(&key, &KeyOptions::default(), config).map_err(fault)
     }
 
-    /// Returns JACO's own snapshots, oldest first. It omits damaged ones, which must not prevent
-    /// new backups.
-    pub(crate) fn own_snapshots(&self) -> Result<Vec<(SnapshotFile, Description)>, Fault> {
-        let files = self.checked(self.repository.stream_files::<SnapshotFile>())?.flatten();
-        let own = files.filter_map(|(id, snapshot)| {
-            Description::of(&snapshot).map(|it| (SnapshotFile { id, ..snapshot }, it))
+    /// Returns the snapshots, oldest first, and the ids of those whose file is damaged. These must
+    /// prevent neither a list nor a new backup.
+    pub(crate) fn snapshots(&self) -> Result<(Vec<SnapshotFile>, Vec<String>), Fault> {
+        let mut unread = self.checked(self.backend.list(FileType::Snapshot))?;
+        let ids = unread.iter().map(|id| (*id).into()).collect();
+        let files = self.checked(self.repository.stream_files_list::<SnapshotFile>(ids))?.flatten();
+        let mut snapshots = Vec::from_iter(files.map(|(id, file)| SnapshotFile { id, ..file }));
+        snapshots.sort_by_cached_key(|snapshot| {
+            let history = Description::of(snapshot).and_then(|description| description.history);
+            (snapshot.time.timestamp(), history.map(|history| history.sequence), snapshot.id)
         });
-        let mut own: Vec<_> = own.collect();
-        own.sort_by_key(|(snapshot, _)| (snapshot.time.timestamp(), snapshot.id));
-        self.backend.failure.check().map(|()| own)
+        unread.retain(|id| snapshots.iter().all(|snapshot| *snapshot.id != *id));
+        if !unread.is_empty() {
+            // A backup may have forgotten them meanwhile.
+            let present = self.checked(self.backend.list(FileType::Snapshot))?;
+            unread.retain(|id| present.contains(id));
+        }
+        self.backend.failure.check()?;
+        Ok((snapshots, unread.iter().map(|id| id.to_hex().as_str().to_owned()).collect()))
     }
 
     /// Returns the first fault of the task, even if rustic has ignored it, or else the result.
@@ -143,10 +162,12 @@ pub(crate) struct Description {
     pub(crate) paused: Option<Millis>,
     /// The boot of the host during which the snapshot's stamps are trusted.
     pub(crate) boot_id: Option<String>,
+    #[serde(default)]
+    pub(crate) history: Option<History>,
 }
 
 impl Description {
-    fn of(snapshot: &SnapshotFile) -> Option<Description> {
+    pub(crate) fn of(snapshot: &SnapshotFile) -> Option<Description> {
         serde_json::from_str(snapshot.description.as_ref()?).ok()
     }
 }

@@ -99,7 +99,10 @@ fn fill(
         if destination.keeps(path) {
             continue;
         }
-        owners::shift(node, from, to);
+        // Only the description says which ids the containers saw. Without it, the owners stay.
+        if snapshot.is_described {
+            owners::shift(node, from, to);
+        }
         match step {
             Step::Enter(path, node) => {
                 let made = match make_directory(parent, &node.name()) {

@@ -4,17 +4,19 @@ mod packs;
 mod walk;
 
 use crate::backend::locked;
+use crate::catalog::infer_contents;
 use crate::daemon::Daemon;
-use crate::repository::{self, fault};
+use crate::damage::PACK_DETAIL;
+use crate::repository::{self, Description, fault};
 use bytes::Bytes;
 use jaco_model::entity::Contents;
 use jaco_model::{ErrorCode, Fault};
 use packs::{Packs, Span};
 use rustic_core::repofile::{BlobType, Node, NodeType, PackId, SnapshotId};
-use rustic_core::{Credentials, DataId, IndexedFullStatus, Repository};
+use rustic_core::{Credentials, DataId, IndexedFullStatus, PackedId, Repository};
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 pub(crate) use walk::{Identity, Step, Walk, permissions};
 
@@ -33,9 +35,13 @@ const HOLE_RATIO: u32 = 1_000;
 /// An opened backup.
 pub(crate) struct Snapshot {
     repository: Repository<IndexedFullStatus>,
+    /// The same with the packs that a repair has removed from the index, once a blob is missed.
+    unindexed: OnceLock<Option<Repository<IndexedFullStatus>>>,
     packs: Arc<Packs>,
     pub(crate) root: Node,
     pub(crate) contents: Contents,
+    /// False if another program has rewritten the snapshot, so that `contents` is inferred.
+    pub(crate) is_described: bool,
     /// The results of the tests for zeros.
     holes: Mutex<BTreeMap<DataId, bool>>,
 }
@@ -75,8 +81,31 @@ impl Snapshot {
             .and_then(Repository::to_indexed)
             .map_err(fault)?;
         let root = Node { node_type: NodeType::Dir, subtree: Some(file.tree), ..Node::default() };
-        let contents = repository::describe(&file).contents;
-        Ok(Snapshot { repository, packs, root, contents, holes: Mutex::default() })
+        let described = Description::of(&file).map(|description| description.contents);
+        Ok(Snapshot {
+            is_described: described.is_some(),
+            contents: described.unwrap_or_else(|| infer_contents(&repository, &file)),
+            repository,
+            unindexed: OnceLock::new(),
+            packs,
+            root,
+            holes: Mutex::default(),
+        })
+    }
+
+    /// Returns the repository whose index has a blob. A damaged pack leaves the index whole, and an
+    /// older backup may need only those of its blobs that are sound.
+    fn holder_of(&self, blob: &impl PackedId) -> &Repository<IndexedFullStatus> {
+        if self.repository.get_index_entry(blob).is_ok() {
+            return &self.repository;
+        }
+        let unindexed = self.unindexed.get_or_init(|| {
+            let key = Credentials::Masterkey(self.repository.key());
+            let opened =
+                repository::closed(self.packs.clone()).and_then(|closed| closed.open(&key));
+            opened.and_then(Repository::to_indexed_checked).ok()
+        });
+        unindexed.as_ref().unwrap_or(&self.repository)
     }
 
     /// Returns the entry at a path with `/` between its names.
@@ -92,14 +121,21 @@ impl Snapshot {
         let Some(tree) = directory.subtree.filter(|_| directory.is_dir()) else {
             return Err(invalid(format_args!("{:?} is not a directory", directory.name())));
         };
-        Ok(self.repository.get_tree(&tree).map_err(fault)?.nodes)
+        let holder = self.holder_of(&tree);
+        let read = holder.get_tree(&tree).map_err(fault);
+        match (read, holder.get_index_entry(&tree)) {
+            (Err(cause), Ok(entry)) if cause.code == ErrorCode::BackupInvalid => {
+                Err(damaged(entry.pack))
+            }
+            (read, _) => Ok(read?.nodes),
+        }
     }
 
     /// Returns the blobs of a file in order, without reading them.
     pub(crate) fn pieces(&self, file: &Node) -> Result<Vec<Piece>, Fault> {
         let (mut pieces, mut offset) = (Vec::new(), 0);
         for &id in file.content.iter().flatten() {
-            let entry = self.repository.get_index_entry(&id).map_err(|_| {
+            let entry = self.holder_of(&id).get_index_entry(&id).map_err(|_| {
                 invalid(format_args!("the repository lacks data of {:?}", file.name()))
             })?;
             let (stored, length) = (entry.location, u64::from(entry.data_length()));
@@ -167,7 +203,7 @@ impl Snapshot {
         let is_sound = |bytes: &Bytes| {
             bytes.len() as u64 == *length && id.blob_matches_reader(*length, &mut bytes.as_ref())
         };
-        let bytes = self.repository.cat_blob(BlobType::Data, id.to_hex().as_str());
+        let bytes = self.holder_of(id).cat_blob(BlobType::Data, id.to_hex().as_str());
         bytes.ok().filter(is_sound).ok_or_else(|| damaged(span.pack))
     }
 }
@@ -194,12 +230,15 @@ fn coalesce<T>(mut wanted: &[(Piece, T)]) -> Vec<(Span, &[(Piece, T)])> {
 }
 
 fn damaged(pack: PackId) -> Fault {
-    invalid(format_args!("the pack {} is damaged", pack.to_hex().as_str()))
+    let pack = pack.to_hex();
+    invalid(format_args!("the pack {} is damaged", pack.as_str())).with(PACK_DETAIL, pack.as_str())
 }
 
 fn invalid(cause: impl Display) -> Fault {
-    Fault::new(ErrorCode::BackupInvalid, format!("the backup is not usable: {cause}"))
-        .with("hint", "choose another backup with `--at`")
+    Fault::new(ErrorCode::BackupInvalid, format!("the backup is not usable: {cause}")).with(
+        "hint",
+        "`jaco volume backups --check` finds the sound backups, and `--at` chooses one",
+    )
 }
 
 #[cfg(test)]

@@ -120,8 +120,11 @@ impl<'a> BackupSession<'a> {
         let instance = hooks::replica(self.volumes, key, service).ok_or_else(|| {
             let name = format!("{}/{service}", key.deployment);
             let message = format!("{name} does not run, and its backup needs a command in it");
-            Fault::new(ErrorCode::BackupFailed, message)
-                .with("hint", format!("see `jaco why {name}`"))
+            let hint = format!(
+                "see `jaco why {name}`; unless `backup.files` is false, `jaco volume backup` \
+                 stores the files of a service that does not run"
+            );
+            Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
         })?;
         self.volumes.driver()?.run_for_output(&instance, command, user).await
     }
@@ -150,8 +153,14 @@ impl Session for BackupSession<'_> {
                 Answer::Time(self.point.lock().await.0)
             }
             Request::Published { backup, shrank_from } => {
-                let maintenance = Maintenance { shrank_from, is_checked: false, fault: None };
+                let maintenance = Maintenance { shrank_from, ..Maintenance::default() };
                 self.results.published.get_or_init(|| (*backup, maintenance));
+                Answer::Done
+            }
+            Request::Forgot(backup) => {
+                let (group, id, time) = (&self.group.key, &backup.id, backup.time);
+                tracing::info!(%group, id, %time, "a backup was forgotten");
+                self.results.forgotten.lock().await.push(backup);
                 Answer::Done
             }
             other => return Err(unexpected(&other)),

@@ -6,12 +6,14 @@
 //! directory, s3, sftp  the three kinds
 //! trouble              their failures, and the retries
 //! owner, probe         the cluster that may write, the password, and the test of a new target
+//! append_only          the mark of a target in which nothing is forgotten
 //! ```
 //!
 //! A file has the same path in the target as in a request, so `restic` opens the repositories.
 
 #![forbid(unsafe_code)]
 
+mod append_only;
 mod directory;
 mod location;
 mod owner;
@@ -21,9 +23,10 @@ mod sftp;
 mod store;
 mod trouble;
 
+pub use append_only::{is_append_only, set_append_only};
 pub use directory::Directory;
 pub use jaco_model::view::TargetLogin as Login;
 pub use location::{Location, S3Location, SftpLocation};
-pub use owner::{Owner, Secrets, check_owner, claim, is_generated};
+pub use owner::{Owner, Secrets, check_owner, claim, is_generated, owner_of};
 pub use probe::probe;
 pub use store::{Store, Targets, below, connect};

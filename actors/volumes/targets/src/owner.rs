@@ -93,9 +93,14 @@ pub async fn claim(
     store.write_verified(FILE, json.into()).await.map(|()| true)
 }
 
+/// Returns the cluster that may write. Fails if the target is gone.
+pub async fn owner_of(store: &dyn Store) -> Result<Owner, Fault> {
+    Ok(read(store).await?.ok_or_else(missing)?.owner)
+}
+
 /// Fails if the target is gone, or if `writer` is not its owner.
 pub async fn check_owner(store: &dyn Store, writer: Option<&Owner>) -> Result<(), Fault> {
-    let Record { owner, .. } = read(store).await?.ok_or_else(missing)?;
+    let owner = owner_of(store).await?;
     let Some(writer) = writer.filter(|it| **it != owner) else { return Ok(()) };
     let other = match owner.cluster == writer.cluster {
         true => format!("this cluster before a rescue, or another copy (epoch {})", owner.epoch),

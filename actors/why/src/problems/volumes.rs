@@ -3,9 +3,10 @@
 use super::{Search, conclude};
 use crate::backup;
 use crate::chain::Link;
-use jaco_model::entity::{Deployment, GroupKey};
+use jaco_model::DeploymentName;
+use jaco_model::entity::{AuditType, Deployment, GroupKey};
 use jaco_model::view::{Problem, ProblemKind};
-use jaco_state::State;
+use jaco_state::{DataGroup, State};
 
 /// The kinds of problems that a data group can have.
 pub(super) const KINDS: [ProblemKind; 5] = [
@@ -30,8 +31,12 @@ impl Search<'_> {
                 }
             }
         }
-        for group in cx.state.groups_of(name) {
-            for (kind, link) in backup::findings(cx, &group) {
+        self.backups(name);
+    }
+
+    pub(super) fn backups(&mut self, name: &DeploymentName) {
+        for group in self.cx.state.groups_of(name) {
+            for (kind, link) in backup::findings(self.cx, &group) {
                 self.add_for_group(kind, &group.key, Err(link));
             }
         }
@@ -66,10 +71,22 @@ pub(super) fn outcome(
         }
         _ if group.backup.is_none() => Some("is no longer backed up"),
         ProblemKind::BackupOverdue => Some("is no longer late with its backups"),
+        // A target that was only read raises it without a failure.
+        ProblemKind::BackupFailed if is_taken_over(state, group) => Some("can be backed up again"),
         // Only a change of the target ends the others without a backup.
         _ if record.is_none_or(|it| it.last_backup.is_none()) => Some("has another backup target"),
         ProblemKind::BackupShrank => Some("has its smaller backups acknowledged"),
         ProblemKind::BackupMaintenanceFailed => Some("has a backup without an error again"),
         _ => Some("has a good backup again"),
     }
+}
+
+/// Returns true if the cluster was rescued or restored, and the group has had no backup since.
+fn is_taken_over(state: &State, group: &DataGroup) -> bool {
+    let mut events = state.audit().rev();
+    let recovery = events.find(|event| {
+        matches!(event.kind, AuditType::ClusterRecover | AuditType::RestoreCompleted)
+    });
+    let last = state.data_groups.get(&group.key).and_then(|record| record.last_backup.as_ref());
+    recovery.is_some_and(|recovery| last.is_none_or(|last| last.time < recovery.ts))
 }

@@ -1,7 +1,7 @@
 //! Changes to backup targets, data operations and copies: by users, the scheduler and nodes.
 
 use crate::entity::{
-    Backup, BackupTarget, CopyKey, DataPhase, GroupKey, Part, RestoreOptions, Role,
+    Backup, BackupTarget, CopyKey, DataPhase, ForgottenBackup, GroupKey, Part, RestoreOptions, Role,
 };
 use crate::level::{self, Feature};
 use crate::{Fault, NodeId, WallMs};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "the command boxes it")]
 pub enum DataChange {
-    /// Adds a target, or replaces the one with the same name and URL.
+    /// Adds a target, or replaces the one with the same name.
     StoreTarget(BackupTarget),
     /// Removes a target that no current revision and no operation uses. Its backups stay.
     RemoveTarget {
@@ -133,14 +133,34 @@ pub enum DataReport {
     Kept {
         copy: CopyKey,
     },
+    /// A restore, an export or a check has found damage in the repository at this path.
+    Damaged {
+        target: String,
+        repository: String,
+        fault: Fault,
+    },
+}
+
+impl DataReport {
+    pub(crate) fn feature(&self) -> Feature {
+        let has_findings = match self {
+            DataReport::BackedUp { maintenance, .. } => !maintenance.forgotten.is_empty(),
+            other => matches!(other, DataReport::Damaged { .. }),
+        };
+        let level = if has_findings { level::BACKUP_FINDINGS } else { level::VOLUME_BACKUPS };
+        Feature { level, name: "a backup of volumes" }
+    }
 }
 
 /// The outcome of the work on a repository that follows a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
-    /// The size of the preceding backup, if the new one has less than half of it.
+    /// The size before the new backup or an earlier one shrank to less than half, unless a user has
+    /// accepted that.
     pub shrank_from: Option<u64>,
     /// The weekly prune and check were done.
     pub is_checked: bool,
     pub fault: Option<Fault>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forgotten: Vec<ForgottenBackup>,
 }

@@ -81,8 +81,18 @@ pub struct GroupRecord {
     pub shrank_from: Option<u64>,
     /// The time at which the repository was last pruned and checked.
     pub maintained_at: Option<WallMs>,
-    /// The error of the last attempt to forget, prune or check.
+    /// The error of the last attempt to forget, prune or check, or damage that was found since.
     pub maintenance_fault: Option<Fault>,
+    /// The backups that were forgotten after the last one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forgotten: Vec<ForgottenBackup>,
+}
+
+/// A backup that retention has removed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgottenBackup {
+    pub id: String,
+    pub time: WallMs,
 }
 
 /// Consecutive failed backups.

@@ -143,7 +143,7 @@ pub enum ProblemKind {
     BackupOverdue,
     /// A backup of a data group has less than half the size of the one before it.
     BackupShrank,
-    /// The repository of a data group could not be pruned, or has failed its check.
+    /// The repository of a data group could not be pruned, or is damaged.
     BackupMaintenanceFailed,
     /// Some replicas of a service are stuck or failed while others serve. It raises no alert.
     ServiceDegraded,

@@ -119,6 +119,9 @@ pub struct RecoveryView {
     pub lost_content: Vec<String>,
     /// The deployments that use lost content.
     pub apply_again: Vec<String>,
+    /// For each backup target that a rescued cluster only reads, the command that takes it over.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub take_over: Vec<String>,
     pub recovered: bool,
 }
 

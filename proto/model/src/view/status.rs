@@ -27,6 +27,9 @@ pub struct StatusView {
     /// The nodes that take backups on a schedule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<super::BackupRow>,
+    /// The problems with the backups of volumes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backup_problems: Vec<super::Problem>,
     /// The schedules of the deployments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<super::ScheduleView>,

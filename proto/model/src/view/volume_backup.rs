@@ -5,6 +5,7 @@ use crate::Fault;
 use crate::spec::SecretText;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::ops::Not;
 
 /// The credentials for the server of a backup target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -38,8 +39,12 @@ pub struct AddTargetRequest {
     /// The key that an SFTP server must have. Without it, the key that it presents is pinned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_key: Option<String>,
-    /// False for credentials that cannot delete: no backup is forgotten.
+    /// False for credentials that cannot delete: no backup is forgotten. The target keeps that,
+    /// whatever later requests say here.
     pub prune: bool,
+    /// Forget backups again in a target that was added with `prune: false`.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub resume_pruning: bool,
     /// Become the only cluster that writes to the target, although another one owns it.
     #[serde(default)]
     pub take_over: bool,
@@ -183,13 +188,29 @@ pub struct VolumeBackupView {
     pub capture: String,
     /// The revision of the deployment that was backed up.
     pub revision: u64,
-    /// True if it was read back from the target when it was made.
+    /// True if it was read back from the target when it was made, and no damage to it is known.
     pub verified: bool,
     /// The image of the service at that time.
     pub image: String,
     /// The name of its dump.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dump: Option<String>,
+    /// In a list: true if it needs a file of the target that is lost or damaged.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub damaged: bool,
+    /// In a list: the reasons for which it outlasts the next scheduled backup, which forgets it if
+    /// there is none. They are rules of `keep`, `requested`, `foreign`, `future`, `shrunk` or
+    /// `no-prune`. Omitted unless this cluster backs the group up to the target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<Vec<String>>,
+}
+
+/// A backup that retention has removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ForgottenView {
+    pub id: String,
+    /// RFC 3339.
+    pub time: String,
 }
 
 /// Response to `volume backups`.
@@ -200,6 +221,10 @@ pub struct VolumeBackupsView {
     pub target: String,
     /// Oldest first.
     pub backups: Vec<VolumeBackupView>,
+    /// `backup_invalid` if the repository is damaged, and doubts about the backup that a restore
+    /// would take.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 /// The description of an exported backup, which is known before its first byte.
@@ -210,6 +235,8 @@ pub struct ExportView {
     pub backup: VolumeBackupView,
     /// True if the bytes are the backup's dump, and false if they are a tar.
     pub dump: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 /// The effect that a restore would have.
@@ -250,6 +277,9 @@ pub struct OperationView {
     /// The backup that is restored, or that was made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<VolumeBackupView>,
+    /// The older backups that were forgotten after the group's last backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forgotten: Vec<ForgottenView>,
     /// The reason why it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Fault>,
@@ -266,4 +296,7 @@ pub struct AcknowledgedView {
     /// The size in bytes of the backup before the smaller one; omitted if none had shrunk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrank_from: Option<u64>,
+    /// Names the backups that the next one forgets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }

@@ -99,6 +99,10 @@ fn open_target(globals: &Globals, verb: &Restore, url: &str) -> Result<Download,
         );
     }
     notice(globals, &format!("Reading {}", download.name.escape_debug()));
+    if let Some(rival) = &download.rival {
+        let text = "is from another history of the cluster, which got further; --backup takes it";
+        notice(globals, &format!("warning: {} {text}", rival.escape_debug()));
+    }
     Ok(download)
 }
 
@@ -209,6 +213,8 @@ fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
         report.waiting.iter().map(|it| format!("{} of {}, on {}", it.name, it.deployment, it.host));
     let data = "Replicas wait for this data until its host is a member. `jaco volume adopt` takes \
                 a copy, and `jaco volume rm` starts empty";
+    let take_over = "No backup is stored in these targets until this cluster takes them over. Unless \
+                     this is a drill, run, with the new URL if a target has moved";
     let resume = if is_paused { "Nothing runs until: jaco cluster resume\n" } else { "" };
     let mut advice = String::new();
     if !report.tokens.is_empty() {
@@ -221,6 +227,7 @@ fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
         list("These tokens are valid, also if they were revoked after the backup", &report.tokens),
         advice,
         list("The old hosts had these settings, which no backup restores", &report.settings),
+        list(take_over, &report.take_over),
         format!("Start the daemon: systemctl start jaco\n{resume}"),
     ]
     .concat()

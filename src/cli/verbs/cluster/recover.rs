@@ -78,7 +78,9 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome 
         let remove = view.absent.iter().map(|it| format!("jaco node remove --force {it}"));
         let remove =
             list("Nodes that return follow by themselves. For those that will not", remove);
-        format!("{host} continues the cluster in epoch {epoch}.\n{start}{remove}")
+        let take_over = "No backup is stored in these targets until this cluster takes them over";
+        let take_over = list(take_over, &view.take_over);
+        format!("{host} continues the cluster in epoch {epoch}.\n{start}{take_over}{remove}")
     });
     Ok(())
 }

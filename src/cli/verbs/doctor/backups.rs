@@ -1,18 +1,46 @@
-//! Checks the backups of a cluster, and the pause after a restore.
+//! Checks the backups of a cluster and of its volumes, and the pause after a restore.
 
 use super::Check;
-use jaco_model::view::{BackupRow, ClusterView};
+use crate::client::Client;
+use jaco_endpoints::{GetStatus, ListBackupTargets, StatusQuery};
+use jaco_model::view::{BackupRow, ClusterView, Problem, TargetView};
 
-pub(super) fn checks(view: &ClusterView) -> Vec<Check> {
+pub(super) fn checks(client: &Client, view: &ClusterView) -> Vec<Check> {
     if view.paused {
         return vec![Check::warn("backups", "paused after a restore", "jaco cluster resume")];
     }
+    // A daemon that is too old for these has no targets.
+    let targets = client.call(ListBackupTargets {}).unwrap_or_default();
+    let mut warnings = Vec::new();
+    if !targets.is_empty() {
+        let status = client.call(GetStatus { query: StatusQuery::default() }).unwrap_or_default();
+        warnings.extend(status.backup_problems.iter().map(problem));
+    }
+    // A target that no volume uses may still be where `jaco backup --to` went before.
+    if view.epoch.is_some_and(|epoch| epoch > 1) {
+        let unused = targets.iter().filter(|target| !target.owned && target.used_by.is_empty());
+        warnings.extend(unused.map(read_only));
+    }
     let is_down = |host: &str| view.nodes.iter().any(|it| it.host == host && it.status == "down");
-    let scheduled = view.backups.iter().map(|row| scheduled(row, is_down(&row.host)));
-    let by_hand = view.last_backup.iter().filter(|_| view.backups.is_empty());
-    scheduled
-        .chain(by_hand.map(|at| Check::ok("backups", format!("last success {at}; no schedule"))))
-        .collect()
+    let mut checks =
+        Vec::from_iter(view.backups.iter().map(|row| scheduled(row, is_down(&row.host))));
+    if let Some(at) = &view.last_backup
+        && checks.is_empty()
+        && warnings.is_empty()
+    {
+        checks.push(Check::ok("backups", format!("last success {at}; no schedule")));
+    }
+    checks.append(&mut warnings);
+    checks
+}
+
+fn problem(problem: &Problem) -> Check {
+    Check::warn("backups", &problem.summary, problem.hint.as_ref().unwrap_or(&problem.command))
+}
+
+fn read_only(TargetView { name, .. }: &TargetView) -> Check {
+    let hint = format!("to store backups there: jaco volume target add {name} URL --take-over");
+    Check::warn("backups", format!("this cluster only reads target {name}"), &hint)
 }
 
 fn scheduled(row: &BackupRow, is_down: bool) -> Check {

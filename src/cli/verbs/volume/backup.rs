@@ -8,9 +8,11 @@ use crate::verbs::stats::size;
 use crate::{Failure, Globals, Outcome, operations};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{
-    AcknowledgeBackups, BackUpVolumes, BackupsQuery, CancelVolumeBackup, ListVolumeBackups,
+    AcknowledgeBackups, BackUpVolumes, BackupsQuery, CancelVolumeBackup, CheckVolumeBackups,
+    ListVolumeBackups,
 };
-use jaco_model::view::{AcknowledgedView, OperationView};
+use jaco_model::ErrorCode;
+use jaco_model::view::{AcknowledgedView, ForgottenView, OperationView, VolumeBackupView};
 
 /// back up the volumes of a service now
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -46,6 +48,9 @@ pub(super) struct Backups {
     /// read this target instead of the one in the service's `backup.to`
     #[argh(option)]
     target: Option<String>,
+    /// first read all data of the backups, and fail if any is lost or damaged
+    #[argh(switch)]
+    check: bool,
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome {
@@ -58,6 +63,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome 
         (true, false) => show_canceled(globals, &client.call(CancelVolumeBackup { name, body })?),
         (false, true) => {
             let view = client.call(AcknowledgeBackups { name, body })?;
+            view.warnings.iter().for_each(|warning| print_warning(globals, warning));
             show(globals, &view, || acknowledged(&view));
         }
         (false, false) => {
@@ -66,7 +72,9 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome 
             if !verb.detach {
                 await_success(globals, client, &mut operation)?;
             }
-            show(globals, &operation, || result(&operation) + "\n");
+            show(globals, &operation, || {
+                result(&operation) + "\n" + &forgotten(&operation.forgotten)
+            });
             if let Some(fault) = operation.warnings.into_iter().find(is_failed_hook) {
                 return Err(fault.into());
             }
@@ -75,7 +83,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome 
     Ok(())
 }
 
-fn acknowledged(AcknowledgedView { group, shrank_from }: &AcknowledgedView) -> String {
+fn acknowledged(AcknowledgedView { group, shrank_from, .. }: &AcknowledgedView) -> String {
     match shrank_from.map(size) {
         Some(before) => format!("Accepted that the backups of {group} have shrunk from {before}\n"),
         None => format!("The backups of {group} have not shrunk\n"),
@@ -90,12 +98,22 @@ fn result(operation: &OperationView) -> String {
     format!("Backed up {group} to {target}: {name}, {whole}, {added} added{paused}")
 }
 
+fn forgotten(backups: &[ForgottenView]) -> String {
+    let line =
+        |ForgottenView { id, time }: &ForgottenView| format!("Forgot backup {id:.8} of {time}\n");
+    backups.iter().map(line).collect()
+}
+
 pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcome {
     let Group { deployment, service, replica } =
         Group::parse(globals, &verb.service, verb.replica.as_deref())?;
     let query = BackupsQuery { service, replica, target: verb.target.clone() };
-    let view = client.call(ListVolumeBackups { name: deployment, query })?;
-    let table = Table::of(&view.backups)
+    let view = if verb.check {
+        client.call(CheckVolumeBackups { name: deployment, body: query })?
+    } else {
+        client.call(ListVolumeBackups { name: deployment, query })?
+    };
+    let mut table = Table::of(&view.backups)
         .column("ID", |it| short_id(globals, &it.id))
         .column("TIME", |it| &it.time)
         .column("SIZE", |it| size(it.size))
@@ -103,11 +121,33 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcom
         .column("CAPTURE", |it| &it.capture)
         .column("REVISION", |it| it.revision)
         .column("VERIFIED", |it| if it.verified { "yes" } else { "no" });
+    if view.backups.iter().any(|backup| backup.kept.is_some()) {
+        table = table.optional("KEPT", kept);
+    }
     show(globals, &view, || {
         if view.backups.is_empty() {
             notice(globals, &format!("{} has no backup of {}", view.target, view.group));
         }
         table.fit(globals.width())
     });
+    let (damage, warnings): (Vec<_>, Vec<_>) = view
+        .warnings
+        .iter()
+        .partition(|warning| verb.check && warning.code == ErrorCode::BackupInvalid);
+    warnings.into_iter().for_each(|warning| print_warning(globals, warning));
+    if let Some(&damage) = damage.first() {
+        return Err(damage.clone().into());
+    }
+    if verb.check && !view.backups.is_empty() {
+        notice(
+            globals,
+            &format!("All data of {} in {} was read, and is sound", view.group, view.target),
+        );
+    }
     Ok(())
+}
+
+fn kept(backup: &VolumeBackupView) -> Option<String> {
+    let reasons = backup.kept.as_ref()?;
+    Some(if reasons.is_empty() { "until the next backup".to_owned() } else { reasons.join(", ") })
 }

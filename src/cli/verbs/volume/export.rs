@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::output::{OutputFile, notice, show};
+use crate::verbs::apply::print_warning;
 use crate::verbs::file_fault;
 use crate::{Failure, Globals, Outcome, operations};
 use jaco_endpoints::{ExportQuery, ExportVolumeBackup};
@@ -37,8 +38,10 @@ pub(super) fn write(
     });
     let interrupted = Failure::Silent(ErrorCode::Canceled.exit_code());
     let view = client.until_interrupted(download).ok_or(interrupted)?;
-    let ExportView { group, target, backup, dump } = view.map_err(|it| explain_cut(it, bytes))?;
+    let ExportView { group, target, backup, dump, warnings } =
+        view.map_err(|it| explain_cut(it, bytes))?;
     output.finish().map_err(failed)?;
+    warnings.iter().for_each(|warning| print_warning(globals, warning));
     let form = if dump { "the dump" } else { "a tar" };
     let line = format!("Wrote {form} of {group}, {}, {bytes} bytes", operations::name(&backup));
     if output.is_standard_output() {

@@ -29,6 +29,13 @@ impl LoginFlags<'_> {
         self.read_with(url, |name| std::env::var(name).ok())
     }
 
+    /// Returns true if the user has given any part of a login.
+    pub(super) fn is_given(self, url: &str) -> bool {
+        let is_set = |name| std::env::var(name).is_ok_and(|value| !value.is_empty());
+        let has_keys = url.starts_with("s3://") && (is_set(ACCESS_KEY) || is_set(SECRET_KEY));
+        has_keys || self.identity.is_some() || self.ssh_password_file.is_some()
+    }
+
     fn read_with(
         self,
         url: &str,

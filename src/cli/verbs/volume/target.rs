@@ -5,10 +5,10 @@ use crate::client::Client;
 use crate::output::{Table, show};
 use crate::prompt::confirm_removal;
 use crate::verbs::apply::print_warning;
-use crate::{Globals, Outcome};
+use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{AddBackupTarget, ListBackupTargets, RemoveBackupTarget};
-use jaco_model::view::{AddTargetRequest, AddedTargetView};
+use jaco_model::view::{AddTargetRequest, AddedTargetView, TargetLogin, TargetView};
 
 /// add, list and remove the places that hold backups
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -48,9 +48,12 @@ struct Add {
     /// the key that the SFTP server must have; without it, the one that it presents is pinned
     #[argh(option, arg_name = "KEY")]
     host_key: Option<String>,
-    /// never delete in the target, for credentials that cannot
+    /// never delete in the target, for credentials that cannot; it lasts until --prune
     #[argh(switch)]
     no_prune: bool,
+    /// forget old backups again in a target that was added with --no-prune
+    #[argh(switch)]
+    prune: bool,
     /// become the cluster that writes to the target; its former owner then only reads
     #[argh(switch)]
     take_over: bool,
@@ -79,23 +82,39 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Target) -> Outcome 
 }
 
 fn add(globals: &Globals, client: &Client, verb: &Add) -> Outcome {
-    let flags = LoginFlags {
-        identity: verb.identity.as_deref(),
-        ssh_password_file: verb.ssh_password_file.as_deref(),
-    };
+    if verb.prune && verb.no_prune {
+        return Err(Failure::usage("--prune and --no-prune exclude each other"));
+    }
     let body = AddTargetRequest {
         name: verb.name.clone(),
         url: verb.url.clone(),
         password: verb.password_file.as_deref().map(read_password).transpose()?,
-        login: flags.read(&verb.url)?,
+        login: login(client, verb)?,
         host_key: verb.host_key.clone(),
         prune: !verb.no_prune,
+        resume_pruning: verb.prune,
         take_over: verb.take_over,
     };
     let added = client.call(AddBackupTarget { body })?;
     added.warnings.iter().for_each(|warning| print_warning(globals, warning));
     show(globals, &added, || describe(&added));
     Ok(())
+}
+
+/// Returns the login to send. A target that the cluster has at this URL needs none.
+fn login(client: &Client, verb: &Add) -> Result<TargetLogin, Failure> {
+    let flags = LoginFlags {
+        identity: verb.identity.as_deref(),
+        ssh_password_file: verb.ssh_password_file.as_deref(),
+    };
+    let read = flags.read(&verb.url);
+    if read.is_ok() || flags.is_given(&verb.url) {
+        return read;
+    }
+    let is_same =
+        |known: &TargetView| known.name == verb.name && known.url.as_ref() == Some(&verb.url);
+    let is_known = client.call(ListBackupTargets {}).is_ok_and(|all| all.iter().any(is_same));
+    if is_known { Ok(TargetLogin::None) } else { read }
 }
 
 fn describe(AddedTargetView { name, url, host_key, password, .. }: &AddedTargetView) -> String {

@@ -8,17 +8,17 @@ use jaco_it::{Cluster, Load, Node, Run, Stack, checked, list, unix_ms, with_clus
 use jaco_lab::until;
 use serde_json::{Value, json};
 
-use crate::{TIMEOUT, backup_fails, backups, pauses};
+use crate::{TIMEOUT, backup_fails, backups, pauses, worst_day};
 
 pub(crate) const GROUP: &str = "shop/web";
 
 /// The service runs on the first node, and the target is a directory of the second.
 pub(crate) struct Shop {
-    stack: Stack,
+    pub(crate) stack: Stack,
     /// The files of the volume, as the test reaches them.
     pub(crate) data: PathBuf,
     /// The target's directory on its host.
-    target: String,
+    pub(crate) target: String,
 }
 
 #[test]
@@ -34,7 +34,8 @@ fn a_service_and_its_backups_survive_bad_days() -> Result<()> {
         pauses::a_killed_agent_ends_the_pause(c.node(0), &shop).context("a killed agent")?;
         load.finish()?;
         pauses::a_killed_daemon_ends_the_pause(c, &shop).context("a killed daemon")?;
-        a_stop_starts_the_service_again(c.node(0), &shop).context("capture: stop")
+        a_stop_starts_the_service_again(c.node(0), &shop).context("capture: stop")?;
+        worst_day::run(c, &shop)
     })
 }
 
@@ -81,15 +82,19 @@ impl Shop {
     }
 }
 
-fn has_problem(node: &Node, kind: &str) -> Result<bool> {
+pub(crate) fn has_problem(node: &Node, kind: &str) -> Result<bool> {
     let overview = node.api().get("/v1/overview")?;
     Ok(list(&overview["problems"])?.iter().any(|it| it["kind"] == kind && it["subject"] == GROUP))
 }
 
-fn the_schedule_starts_one(node: &Node, shop: &Shop) -> Result<()> {
+/// Returns a daily schedule whose first time is about to come.
+fn soon() -> String {
     let time = unix_ms() / 1000 + 8;
-    let schedule = format!("{} {} {} * * *", time % 60, time / 60 % 60, time / 3600 % 24);
-    shop.apply(node, json!({ "backup": { "to": "offsite", "schedule": schedule } }))?;
+    format!("{} {} {} * * *", time % 60, time / 60 % 60, time / 3600 % 24)
+}
+
+fn the_schedule_starts_one(node: &Node, shop: &Shop) -> Result<()> {
+    shop.apply(node, json!({ "backup": { "to": "offsite", "schedule": soon() } }))?;
     until("the backup", TIMEOUT, || {
         Ok(node.ok(&["volume", "ls"])?[0]["last_backup"].is_string().then_some(()))
     })?;
@@ -133,8 +138,23 @@ fn a_smaller_one_stops_the_forgetting(node: &Node, shop: &Shop) -> Result<()> {
     let sizes = sizes_after_a_backup()?;
     ensure!(sizes == json!([100_000, 100_000, 3, 3]), "{sizes}");
     ensure!(has_problem(node, "backup_shrank")?);
-    node.ok(&["--yes", "volume", "backup", GROUP, "--acknowledge"])?;
-    ensure!(sizes_after_a_backup()? == json!([3]) && !has_problem(node, "backup_shrank")?);
+    let scheduled = backups(node, GROUP)?[0]["id"].as_str().context("no id")?[..8].to_owned();
+    let accepted = node.ok(&["--yes", "volume", "backup", GROUP, "--acknowledge"])?;
+    ensure!(accepted["warnings"].to_string().contains(&scheduled), "{accepted:#}");
+    // Only a scheduled backup displaces another, and none displaces a requested one.
+    ensure!(sizes_after_a_backup()? == json!([100_000, 100_000, 3, 3, 3]));
+    ensure!(!has_problem(node, "backup_shrank")?);
+    let backup = json!({ "to": "offsite", "schedule": soon(), "keep": { "last": 1 } });
+    shop.apply(node, json!({ "backup": backup }))?;
+    until("the event", TIMEOUT, || {
+        let events = node.api().get("/v1/events")?.to_string();
+        Ok(events.contains(&format!("forgotten in offsite: {scheduled}")).then_some(()))
+    })?;
+    let kept = Value::from_iter(backups(node, GROUP)?.iter().map(|backup| backup["kept"].clone()));
+    ensure!(
+        kept == json!([["requested"], ["requested"], ["requested"], ["requested"], []]),
+        "{kept}"
+    );
     Ok(())
 }
 

@@ -143,13 +143,13 @@ fn while_the_leader_is_lost(c: &mut Cluster) -> Result<()> {
     let has_succeeded = operation["phase"] == "succeeded";
     ensure!(has_succeeded || leader == home, "{operation:#}");
     c.healthy(&MEMBERS)?;
-    // A fourth backup makes the first one forgotten.
     let listed = backups(c.node(0), "shop/db")?;
-    let expected = match has_succeeded {
-        true => [&before[1..], &[operation["backup"].clone()]].concat(),
-        false => before,
-    };
-    ensure!(listed == expected, "{listed:#?}, after {operation:#}");
+    let made = has_succeeded.then_some(&operation["backup"]);
+    let expected = before.iter().chain(made).map(|backup| &backup["id"]);
+    ensure!(
+        listed.iter().map(|backup| &backup["id"]).eq(expected),
+        "{listed:#?}, after {operation:#}"
+    );
     has_orders(c, "shop", "1 3 4")
 }
 
@@ -185,7 +185,8 @@ fn after_a_total_loss(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     manual.run(c, "backups.md#Keep backups in a target", &[0])?;
     MEMBERS.into_iter().try_for_each(|node| lose(c, node))?;
 
-    manual.run(c, "recovery.md#Total loss with data", &[RESTORED])?;
+    let restored = manual.run(c, "recovery.md#Total loss with data", &[RESTORED])?;
+    ensure!(restored.contains("--take-over"), "{restored}");
     c.node(RESTORED).replica_until("shop-db-0", TIMEOUT, |it| it["code"] == "volume_waiting")?;
     manual.run(c, "recovery.md#Total loss with data#2", &[RESTORED])?;
     has_orders(c, "shop", "1 3 4 6")?;

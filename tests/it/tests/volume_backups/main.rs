@@ -5,6 +5,7 @@ mod database;
 mod neighbours;
 mod pauses;
 mod undo;
+mod worst_day;
 
 use std::time::Duration;
 

@@ -120,6 +120,7 @@ pub(super) const CASES: &[Case] = &[
     ("RemoveConfig", Deploy, "key", "deployment=$", ""),
     ("BackUpVolumes", Deploy, "$", "", GROUP),
     ("ListVolumeBackups", Deploy, "$", "service=web", ""),
+    ("CheckVolumeBackups", Deploy, "$", "", GROUP),
     ("ExportVolumeBackup", Deploy, "$", "service=web&target=offsite", ""),
     ("CancelVolumeBackup", Deploy, "$", "", GROUP),
     ("AcknowledgeBackups", Deploy, "$", "", GROUP),

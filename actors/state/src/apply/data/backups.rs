@@ -54,7 +54,7 @@ fn start(tx: &mut Tx<'_>, group: &DataGroup) -> Result<u64, Fault> {
         let hint = "add `x-jaco: {backup: {to: TARGET}}` to the service, and apply";
         return Err(fault.with("kind", "backup").with("name", key).with("hint", hint));
     };
-    targets::check_writable(state, &backup.to)?;
+    state.check_target_writable(&backup.to)?;
     let Some(node) = group.node.as_ref().filter(|_| state.holding_restore(key).is_none()) else {
         let message = format!("{key} has not started yet, so no node has its data");
         return Err(Fault::new(ErrorCode::BackupFailed, message));
@@ -91,6 +91,7 @@ pub(super) fn succeed(
         let (work, phase) = (DataWork::Backup(Some(backup.clone())), DataPhase::Succeeded);
         store(tx, DataOperation { work, phase, changed_at: now, ..operation.clone() });
     }
+    events::backups_forgotten(tx, operation, &maintenance.forgotten);
     let target = tx.state.group(key).and_then(|it| it.backup).map(|it| it.to);
     let last = tx.state.data_groups.get(key).and_then(|it| it.last_backup.as_ref());
     let is_newest = is_open || last.is_none_or(|last| last.time < backup.time);
@@ -101,10 +102,20 @@ pub(super) fn succeed(
         (record.last_backup, record.failures) = (Some(backup.clone()), None);
         record.shrank_from = record.shrank_from.max(maintenance.shrank_from);
         record.maintenance_fault.clone_from(&maintenance.fault);
+        record.forgotten.clone_from(&maintenance.forgotten);
         if maintenance.is_checked {
             record.maintained_at = Some(now);
         }
     });
+}
+
+/// Records damage in a repository, if a group is backed up to it. The next backup judges it anew.
+pub(super) fn record_damage(tx: &mut Tx<'_>, target: &str, repository: &str, fault: &Fault) {
+    let key = tx.state.data_groups.keys().find(|key| key.to_string() == repository);
+    let Some(group) = key.and_then(|key| tx.state.group(key)) else { return };
+    if group.backup.is_some_and(|backup| backup.to == target) {
+        update(tx, &group.key, |record| record.maintenance_fault = Some(fault.clone()));
+    }
 }
 
 pub(super) fn record_failure(tx: &mut Tx<'_>, key: &GroupKey, mut fault: Fault) {

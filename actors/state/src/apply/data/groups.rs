@@ -23,6 +23,7 @@ pub(super) fn new_record(key: &GroupKey, now: WallMs) -> GroupRecord {
         shrank_from: None,
         maintained_at: None,
         maintenance_fault: None,
+        forgotten: Vec::new(),
     }
 }
 

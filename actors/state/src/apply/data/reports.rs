@@ -32,6 +32,10 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
             copies::keep(tx, copy);
             return Ok(());
         }
+        DataReport::Damaged { target, repository, fault } => {
+            backups::record_damage(tx, target, repository, fault);
+            return Ok(());
+        }
         DataReport::Phase { operation, .. }
         | DataReport::Overwritten { operation }
         | DataReport::Opened { operation }

@@ -3,9 +3,10 @@
 use crate::State;
 use crate::apply::Tx;
 use crate::apply::node::invalid;
+use crate::query::{command_for, kind_of};
 use jaco_model::command::Reply;
 use jaco_model::entity::{AuditType, BackupTarget};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use std::collections::BTreeSet;
 
 pub(super) fn store(tx: &mut Tx<'_>, new: &BackupTarget) -> Result<Reply, Fault> {
@@ -14,11 +15,8 @@ pub(super) fn store(tx: &mut Tx<'_>, new: &BackupTarget) -> Result<Reply, Fault>
         return Err(invalid("a backup target needs a name", "name", "required"));
     }
     let old = tx.state.backup_targets.get(name);
-    if let Some(old) = old.filter(|it| it.url != new.url) {
-        let message = format!("backup target \"{name}\" exists already, at {}", old.url);
-        let hint = format!("choose another name, or run `jaco volume target rm {name}` first");
-        let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "target");
-        return Err(fault.with("name", name).with("hint", hint));
+    if let Some(old) = old.filter(|old| old.url != new.url) {
+        check_movable(tx.state, old)?;
     }
     let mut target =
         BackupTarget { created_at: old.map_or(tx.now, |it| it.created_at), ..new.clone() };
@@ -28,6 +26,25 @@ pub(super) fn store(tx: &mut Tx<'_>, new: &BackupTarget) -> Result<Reply, Fault>
     let facts = [("target", name.clone()), ("url", new.url.clone()), ("owned", owned)];
     tx.audit(AuditType::BackupTargetAdd, &facts);
     Ok(Reply::Done)
+}
+
+/// Fails unless a target can get another URL. The proposing node has checked what is there.
+fn check_movable(state: &State, old: &BackupTarget) -> Result<(), Fault> {
+    let name = &old.name;
+    if state.feature_level() < level::TARGET_MOVES {
+        let message = format!("backup target \"{name}\" exists already, at {}", old.url);
+        let hint = format!("choose another name, or run `jaco volume target rm {name}` first");
+        let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "target");
+        return Err(fault.with("name", name).with("hint", hint));
+    }
+    let Some(open) = state.open_operations().find(|open| open.target == *name) else {
+        return Ok(());
+    };
+    let (kind, group) = (kind_of(open), &open.group);
+    let message = format!("a {kind} of {group} uses backup target \"{name}\" at its present URL");
+    let hint = format!("wait for its end, or run `{} --cancel`", command_for(kind, group));
+    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "target");
+    Err(fault.with("name", name).with("hint", hint))
 }
 
 pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
@@ -51,22 +68,6 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
     tx.state.take::<BackupTarget>(&name.to_owned());
     tx.audit(AuditType::BackupTargetRemove, &[("target", name.to_owned())]);
     Ok(Reply::Done)
-}
-
-/// Fails unless the target exists and this cluster may write to it.
-pub(super) fn check_writable(state: &State, name: &str) -> Result<(), Fault> {
-    if state.owns_target(state.find_target(name)?) {
-        return Ok(());
-    }
-    let message = format!(
-        "this cluster only reads backup target \"{name}\": it belongs to another cluster, or to \
-         this one before a rescue or restore"
-    );
-    let hint = format!(
-        "once the other cluster is off, run `jaco volume target add {name} URL --password-file \
-         FILE --take-over`"
-    );
-    Err(Fault::new(ErrorCode::TargetNotOwned, message).with("target", name).with("hint", hint))
 }
 
 /// Records that a repository exists.

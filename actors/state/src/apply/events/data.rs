@@ -5,8 +5,10 @@ use crate::apply::Tx;
 use crate::host_of;
 use crate::query::kind_of;
 use jaco_model::Fault;
+use jaco_model::catalog::enumerate;
 use jaco_model::entity::{
-    ClusterEvent, DataOperation, DataPhase, DataWork, EventType, GroupKey, PromoteWork, VolumeCopy,
+    ClusterEvent, DataOperation, DataPhase, DataWork, EventType, ForgottenBackup, GroupKey,
+    PromoteWork, VolumeCopy,
 };
 
 /// Records the end of an operation, and the start of a restore or promotion.
@@ -44,6 +46,21 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
     let host = Some(host_of(tx.state, &new.node).as_str().into());
     let event = ClusterEvent { host, ..of_group(tx, group, to, message) };
     record(tx, caused_by(event, new.fault.as_ref()));
+}
+
+/// Records the backups that were forgotten after a new one, if any.
+pub(in crate::apply) fn backups_forgotten(
+    tx: &mut Tx<'_>,
+    DataOperation { group, target, .. }: &DataOperation,
+    forgotten: &[ForgottenBackup],
+) {
+    if forgotten.is_empty() {
+        return;
+    }
+    let names = enumerate(forgotten.iter().map(|backup| (backup.id.as_str(), backup.time)));
+    let message = format!("backups of {group} forgotten in {target}: {names}");
+    let event = of_group(tx, group, "backups_forgotten", message);
+    record(tx, event);
 }
 
 /// Records a due backup that could not start.

@@ -11,7 +11,7 @@ use rustic_core::{FileType, Id};
 pub(crate) struct Files(Daemon);
 
 impl Files {
-    pub(super) fn new(daemon: &Daemon) -> Files {
+    pub(crate) fn new(daemon: &Daemon) -> Files {
         Files(daemon.clone())
     }
 
@@ -65,7 +65,11 @@ impl Files {
         self.call(StoreRequest::Remove { path: path(kind, id) }, &[]).map(drop)
     }
 
-    fn call(&self, request: StoreRequest, payload: &[&[u8]]) -> Result<(Answer, Vec<u8>), Fault> {
+    pub(crate) fn call(
+        &self,
+        request: StoreRequest,
+        payload: &[&[u8]],
+    ) -> Result<(Answer, Vec<u8>), Fault> {
         self.0.call(&Request::Store(request), payload)
     }
 }

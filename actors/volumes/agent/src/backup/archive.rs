@@ -4,11 +4,11 @@ use super::digest::Digest;
 use super::repair;
 use super::source::{Items, Source};
 use crate::point::Entry;
-use crate::repository::Writable;
-use jaco_model::{ErrorCode, Fault};
+use crate::repository::Opened;
+use jaco_model::{ErrorCode, Fault, Millis};
 use rustic_core::repofile::{Chunker, SnapshotFile, SnapshotId};
 use rustic_core::{
-    BackupOptions, IndexedFullStatus, ParentOptions, RepairSnapshotsOptions, Repository,
+    BackupOptions, Id, IndexedFullStatus, ParentOptions, RepairSnapshotsOptions, Repository,
     RusticResult,
 };
 use std::collections::BTreeSet;
@@ -17,13 +17,14 @@ use std::sync::Arc;
 
 /// The passes of one backup. Their snapshots stay in memory.
 pub(super) struct Archive<'a> {
-    target: &'a Writable,
+    target: &'a Opened,
     /// It has the blobs of the passes so far.
     indexed: Repository<IndexedFullStatus>,
     /// The bytes that the passes have added, before and after compression.
     added: (u64, u64),
     /// The files of the repository that were found missing or damaged.
-    pub(super) lost_files: usize,
+    pub(super) lost_files: BTreeSet<Id>,
+    search_limit: Millis,
 }
 
 /// A stored tree. The index has each of its blobs, and each file has its full size.
@@ -38,10 +39,16 @@ pub(super) struct Pass {
 pub(super) struct StoredFiles(Vec<Digest>);
 
 impl<'a> Archive<'a> {
-    /// Repairs the index first, because no blob that it names would be stored again.
-    pub(super) fn open(target: &'a Writable) -> Result<Archive<'a>, Fault> {
-        let lost_files = repair::if_needed(target, &BTreeSet::new())?;
-        Ok(Archive { target, indexed: indexed(target, FILES)?, added: (0, 0), lost_files })
+    /// Repairs the index first, because no blob that it names would be stored again. `noted` has
+    /// the packs that readers have found damaged.
+    pub(super) fn open(
+        target: &'a Opened,
+        noted: &BTreeSet<Id>,
+        search_limit: Millis,
+    ) -> Result<Archive<'a>, Fault> {
+        let lost_files = repair::if_needed(target, noted, search_limit)?;
+        let indexed = indexed(target, FILES)?;
+        Ok(Archive { target, indexed, added: (0, 0), lost_files, search_limit })
     }
 
     /// Stores the items. A file with the same stamp in one of `parents` is not read.
@@ -65,7 +72,7 @@ impl<'a> Archive<'a> {
         if pass.is_ok() && damaged.is_empty() {
             return pass;
         }
-        self.lost_files += repair::if_needed(self.target, &damaged)?;
+        self.lost_files.extend(repair::if_needed(self.target, &damaged, self.search_limit)?);
         self.indexed = indexed(self.target, FILES)?;
         // rustic does not store a tree that equals its parent's, even if the repository lacks it.
         self.add(items(), parents)
@@ -152,7 +159,7 @@ const FILES: Chunker = Chunker::FixedSize;
 /// A new row in a dump moves all that follows it.
 const STREAMS: Chunker = Chunker::Rabin;
 
-fn indexed(target: &Writable, chunker: Chunker) -> Result<Repository<IndexedFullStatus>, Fault> {
+fn indexed(target: &Opened, chunker: Chunker) -> Result<Repository<IndexedFullStatus>, Fault> {
     target.checked(target.tuned(chunker)?.to_indexed())
 }
 

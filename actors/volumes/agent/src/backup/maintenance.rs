@@ -1,15 +1,16 @@
 //! Forgets, prunes and checks after a backup. A fault here leaves the backup a success.
 
 use super::repair;
-use crate::repository::{Writable, describe};
-use crate::retention;
-use jaco_agent_protocol::BackUpTask;
-use jaco_model::entity::Backup;
-use jaco_model::spec::Retention;
+use crate::daemon::Daemon;
+use crate::repository::Opened;
+use crate::{catalog, damage};
+use jaco_agent_protocol::{BackUpTask, Request};
+use jaco_model::catalog::{Catalog, Policy};
+use jaco_model::command::Maintenance;
+use jaco_model::entity::{Backup, ForgottenBackup};
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jiff::tz::TimeZoneDatabase;
-use rustic_core::repofile::{Chunker, SnapshotFile};
-use rustic_core::{CheckOptions, FileType, PruneOptions, ReadBackend};
+use rustic_core::repofile::Chunker;
+use rustic_core::{CheckOptions, FileType, Id, PruneOptions, ReadBackend};
 use std::collections::BTreeSet;
 
 const WEEK_MS: u64 = 7 * 86_400_000;
@@ -17,96 +18,136 @@ const WEEK_MS: u64 = 7 * 86_400_000;
 /// Each pack is read back once in this many weeks.
 const WEEKS_PER_ROUND: u64 = 10;
 
-/// Returns the size of the preceding backup if `new` has less than half of it.
-pub(super) fn shrank_from(earlier: &[SnapshotFile], new: &Backup) -> Option<u64> {
-    // One from a clock that was ahead would stay the last for good.
-    let before = earlier.iter().map(describe).rfind(|it| it.time <= new.time);
-    let before = before.or_else(|| earlier.last().map(describe))?;
-    Some(before.size).filter(|before| new.size.saturating_mul(2) < *before)
+/// The lost and damaged files that a backup has met. None of them is in the index any more.
+pub(super) struct Damage {
+    /// Those that were noted before it began.
+    pub(super) noted: BTreeSet<Id>,
+    pub(super) found: BTreeSet<Id>,
 }
 
-/// `earlier` has JACO's own snapshots before `new`, oldest first.
-pub(super) fn maintain(
-    target: &Writable,
+/// Maintains the repository after `backup`. Returns that as not verified if it turns out to lack
+/// data.
+pub(super) fn run(
+    daemon: &Daemon,
+    target: &Opened,
     task: &BackUpTask,
-    earlier: &[SnapshotFile],
-    new: &SnapshotFile,
-    lost_files: usize,
-) -> Result<(), Fault> {
-    ensure_none_lost(lost_files)?;
-    task.keep.map_or(Ok(()), |keep| forget(target, earlier, new, &keep, &task.timezone))?;
-    if !task.is_check_due {
-        return Ok(());
+    mut backup: Backup,
+    damage: &Damage,
+) -> (Backup, Maintenance) {
+    let mut maintainer = Maintainer { daemon, target, task, forgotten: Vec::new() };
+    let fault = maintainer.maintain(backup.time, damage).err();
+    if task.is_check_due
+        && fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::BackupInvalid)
+    {
+        let inspected = catalog::read(target, Some(&BTreeSet::new()));
+        backup.is_verified = inspected.is_ok_and(|all| !all.notes_of(&backup).is_damaged);
     }
-    let pruned = if task.keep.is_some() { prune(target) } else { Ok(()) };
-    // The check may mend what has made the prune fail.
-    read_tenth(target, task.now).and_then(|()| check(target)).and(pruned)
+    let is_checked = task.is_check_due && fault.is_none();
+    (backup, Maintenance { shrank_from: None, is_checked, fault, forgotten: maintainer.forgotten })
 }
 
-fn forget(
-    target: &Writable,
-    earlier: &[SnapshotFile],
-    new: &SnapshotFile,
-    keep: &Retention,
-    zone: &str,
-) -> Result<(), Fault> {
-    let zone = TimeZoneDatabase::bundled().get(zone).map_err(|_| {
-        Fault::new(ErrorCode::ValidationFailed, format!("the time zone {zone:?} is unknown"))
-    })?;
-    // Backups with later times are from a wrong clock, then or now. They stay, and displace none.
-    let past = earlier.iter().filter(|it| it.time <= new.time).chain([new]);
-    let (times, ids): (Vec<_>, Vec<_>) = past.map(|it| (describe(it).time, it.id)).unzip();
-    let decided = ids.into_iter().zip(retention::kept(&times, keep, &zone));
-    let forgotten = decided.filter(|(_, is_kept)| !is_kept).map(|(id, _)| id);
-    target.checked(target.repository.delete_snapshots(&forgotten.collect::<Vec<_>>()))
+struct Maintainer<'a> {
+    daemon: &'a Daemon,
+    target: &'a Opened,
+    task: &'a BackUpTask,
+    forgotten: Vec<ForgottenBackup>,
+}
+
+impl Maintainer<'_> {
+    fn maintain(&mut self, now: WallMs, damage: &Damage) -> Result<(), Fault> {
+        let mut catalog = self.inspect(damage)?;
+        // Damage that was noted has been reported. If it is mended, that is the end of it.
+        if damage.noted.is_empty() {
+            ensure_none_lost(damage.found.len())?;
+        }
+        if let Some(keep) = self.task.keep {
+            self.forget(&mut catalog, &Policy::new(keep, &self.task.timezone)?, now)?;
+        }
+        let checked = if self.task.is_check_due { self.prune_and_check() } else { Ok(()) };
+        ensure_whole(&catalog).and(checked)
+    }
+
+    /// Returns the catalog, and withdraws the notes of damage that no backup suffers from.
+    fn inspect(&self, Damage { noted, found }: &Damage) -> Result<Catalog, Fault> {
+        if noted.is_empty() && found.is_empty() {
+            return catalog::read(self.target, None);
+        }
+        let catalog = catalog::read(self.target, Some(&BTreeSet::new()))?;
+        if catalog.damaged().next().is_none() {
+            damage::withdraw(&self.target.backend.files, noted.union(found));
+        }
+        Ok(catalog)
+    }
+
+    /// Removes backups one by one, so that a failure leaves none unreported.
+    fn forget(&mut self, catalog: &mut Catalog, policy: &Policy, now: WallMs) -> Result<(), Fault> {
+        let verdicts = policy.judge(catalog, now);
+        let expired = verdicts.iter().filter(|verdict| verdict.reasons.is_empty());
+        for Backup { id, time, .. } in expired.map(|verdict| verdict.backup) {
+            let file = id.parse().expect("it was formatted from an id");
+            self.target.backend.files.remove(FileType::Snapshot, &file)?;
+            let forgotten = ForgottenBackup { id: id.clone(), time: *time };
+            self.forgotten.push(forgotten.clone());
+            self.daemon.call(&Request::Forgot(forgotten), &[])?;
+        }
+        catalog.backups.retain(|backup| self.forgotten.iter().all(|gone| gone.id != backup.id));
+        Ok(())
+    }
+
+    fn prune_and_check(&self) -> Result<(), Fault> {
+        let pruned = if self.task.keep.is_some() { prune(self.target) } else { Ok(()) };
+        // The check may mend what has made the prune fail.
+        self.read_tenth().and_then(|()| check(self.target)).and(pruned)
+    }
+
+    /// Reads back the packs of this week, and removes damaged ones from the index.
+    fn read_tenth(&self) -> Result<(), Fault> {
+        let target = self.target;
+        let week = self.task.now.0 / WEEK_MS % WEEKS_PER_ROUND;
+        let mut packs = BTreeSet::from_iter(target.checked(target.backend.list(FileType::Pack))?);
+        packs.retain(|pack| u64::from(pack.as_u32()) % WEEKS_PER_ROUND == week);
+        packs.append(&mut target.backend.take_damaged());
+        ensure_none_lost(repair::if_needed(target, &packs, self.task.search_limit)?.len())
+    }
 }
 
 /// Marks unused packs, and deletes those that were marked 23 h ago. A restore that has begun before
 /// can still read them.
-fn prune(target: &Writable) -> Result<(), Fault> {
+fn prune(target: &Opened) -> Result<(), Fault> {
     let (repository, options) = (target.tuned(Chunker::FixedSize)?, PruneOptions::default());
     let plan = target.checked(repository.prune_plan(&options))?;
     target.checked(repository.prune(&options, plan))
 }
 
-/// Reads back the packs of this week, and removes damaged ones from the index.
-fn read_tenth(target: &Writable, now: WallMs) -> Result<(), Fault> {
-    let mut damaged = BTreeSet::new();
-    for pack in target.checked(target.backend.list(FileType::Pack))? {
-        let is_due =
-            u64::from(pack.as_u32()) % WEEKS_PER_ROUND == now.0 / WEEK_MS % WEEKS_PER_ROUND;
-        if is_due && !repair::is_sound(target, &pack)? {
-            damaged.insert(pack);
-        }
-    }
-    damaged.append(&mut target.backend.take_damaged());
-    ensure_none_lost(repair::if_needed(target, &damaged)?)
-}
-
 /// Checks that the index has each tree and blob of each snapshot.
-fn check(target: &Writable) -> Result<(), Fault> {
+fn check(target: &Opened) -> Result<(), Fault> {
     let is_whole = || {
         let results = target.checked(target.repository.check(CheckOptions::default()));
-        results.map(|it| it.is_ok().is_ok())
+        results.map(|results| results.is_ok().is_ok())
     };
     if is_whole()? || repair::anyway(target).and_then(|()| is_whole())? {
         return Ok(());
     }
+    // The file that had the data is unknown, but any note makes a list name the backups.
+    damage::note(&target.backend.files, [&Id::default()]);
     Err(incomplete("the repository lacks data of older backups"))
 }
 
 fn ensure_none_lost(files: usize) -> Result<(), Fault> {
-    match files {
-        0 => Ok(()),
-        _ => Err(incomplete(&format!(
-            "the target has lost or damaged {files} of the repository's files, so backups may \
-             lack data"
-        ))),
+    if files == 0 {
+        return Ok(());
     }
+    Err(incomplete(&format!(
+        "the target has lost or damaged {files} of the repository's files, so backups may lack data"
+    )))
+}
+
+fn ensure_whole(catalog: &Catalog) -> Result<(), Fault> {
+    catalog.damage().map_or(Ok(()), |cause| Err(incomplete(&cause)))
 }
 
 fn incomplete(message: &str) -> Fault {
-    let hint = "check the target's storage and make a new backup; `restic check` names the \
-                backups that lack data, and `restic forget` removes them";
+    let hint = "check the target's storage; a new backup stores again what the volumes still have, \
+                `jaco volume backups` shows the damaged ones, and `restic forget` removes them";
     Fault::new(ErrorCode::BackupInvalid, message).with("hint", hint)
 }

@@ -1,79 +1,49 @@
 //! Makes the index name only packs that are sound, so that a backup stores lost blobs again.
 
-use crate::backend::has_hash;
-use crate::repository::Writable;
-use jaco_model::Fault;
-use rustic_core::repofile::IndexFile;
+use crate::damage::{self, Survey, is_sound};
+use crate::repository::Opened;
+use jaco_model::{Fault, Millis};
 use rustic_core::{FileType, Id, ReadBackend, RepairIndexOptions};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-/// The index, compared with the packs.
-struct Survey {
-    /// The packs that are indexed with their size, and not known to be damaged.
-    indexed: BTreeSet<Id>,
-    /// The packs in use that are missing, damaged or have another size.
-    lost: BTreeSet<Id>,
-    unreadable_indexes: BTreeSet<Id>,
-}
-
-/// Repairs the index if it uses lost or `damaged` packs, or is damaged itself. Returns the number
-/// of such files. A pack that an earlier repair or a failed upload has left behind is no loss.
-pub(super) fn if_needed(target: &Writable, damaged: &BTreeSet<Id>) -> Result<usize, Fault> {
-    let survey = survey(target, damaged)?;
-    let count = survey.lost.len() + survey.unreadable_indexes.len();
-    if count > 0 {
-        rebuild(target, survey).map_err(|fault| {
-            let hint = "the repository has lost files, and its repair must write and delete; \
-                        `restic rebuild-index` does the same";
-            fault.with("hint", hint)
-        })?;
+/// Reads the `suspects`, and repairs the index if it uses lost or damaged packs, or is damaged
+/// itself. Returns such files. A pack that an earlier repair or a failed upload has left behind is
+/// no loss.
+pub(super) fn if_needed(
+    target: &Opened,
+    suspects: &BTreeSet<Id>,
+    search_limit: Millis,
+) -> Result<BTreeSet<Id>, Fault> {
+    let mut survey = Survey::of(target)?;
+    survey.read(target, suspects, Duration::MAX)?;
+    if survey.losses().is_empty() {
+        return Ok(BTreeSet::new());
     }
-    Ok(count)
+    // Storage seldom damages only one file, and a reader stops at the first.
+    let others = &survey.in_use - suspects;
+    survey.read(target, &others, search_limit.std())?;
+    let losses = survey.losses();
+    damage::note(&target.backend.files, &losses);
+    rebuild(target, &survey).map_err(|fault| {
+        let hint = "the repository has lost files, and its repair must write and delete; or delete \
+                    the files that its directory jaco-damage names, and run `restic rebuild-index`";
+        fault.with("hint", hint)
+    })?;
+    Ok(losses)
 }
 
 /// Repairs the index in any case, which also adds the sound packs that it lacks.
-pub(super) fn anyway(target: &Writable) -> Result<(), Fault> {
-    rebuild(target, survey(target, &BTreeSet::new())?)
+pub(super) fn anyway(target: &Opened) -> Result<(), Fault> {
+    rebuild(target, &Survey::of(target)?)
 }
 
-/// Reads a pack, and returns true if it has its hash.
-pub(super) fn is_sound(target: &Writable, pack: &Id) -> Result<bool, Fault> {
-    let bytes = target.backend.files.read(FileType::Pack, pack, None)?;
-    Ok(bytes.is_some_and(|it| has_hash(&it, pack)))
-}
-
-fn survey(target: &Writable, damaged: &BTreeSet<Id>) -> Result<Survey, Fault> {
-    let sizes = target.checked(target.backend.list_with_size(FileType::Pack))?;
-    let sizes: BTreeMap<_, _> = sizes.into_iter().collect();
-    let ids = target.checked(target.backend.list(FileType::Index))?;
-    let mut survey = Survey {
-        indexed: BTreeSet::new(),
-        lost: BTreeSet::new(),
-        unreadable_indexes: ids.iter().copied().collect(),
-    };
-    let ids = ids.into_iter().map(Into::into).collect();
-    let files = target.checked(target.repository.stream_files_list::<IndexFile>(ids))?;
-    for (id, file) in files.flatten() {
-        survey.unreadable_indexes.remove(&*id);
-        for (packs, is_in_use) in [(file.packs, true), (file.packs_to_delete, false)] {
-            for pack in packs {
-                if sizes.get(&*pack.id) == Some(&pack.pack_size()) && !damaged.contains(&*pack.id) {
-                    survey.indexed.insert(*pack.id);
-                } else if is_in_use {
-                    survey.lost.insert(*pack.id);
-                }
-            }
-        }
-    }
-    // An index that the target has failed to send is not damaged.
-    target.backend.failure.check().map(|()| survey)
-}
-
-fn rebuild(target: &Writable, survey: Survey) -> Result<(), Fault> {
+fn rebuild(target: &Opened, survey: &Survey) -> Result<(), Fault> {
     let mut unsound = BTreeSet::new();
     // rustic would index any pack whose header it can read, also that of a failed upload.
     for pack in target.checked(target.backend.list(FileType::Pack))? {
-        if !survey.indexed.contains(&pack) && !is_sound(target, &pack)? {
+        let is_indexed = survey.in_use.contains(&pack) || survey.marked.contains(&pack);
+        if !is_indexed && !is_sound(target, &pack)? {
             unsound.insert(pack);
         }
     }

@@ -1,14 +1,17 @@
 //! Backups of a directory, which Debian's restic checks and restores.
 
 mod commands;
+mod damage;
+mod foreign;
 mod maintenance;
 mod point;
 mod target;
 mod writers;
 
 use crate::daemon::{PASSWORD, Response, TestDaemon, repository};
-use jaco_agent_protocol::{BackUpTask, Outcome, Place, Request, Task};
+use jaco_agent_protocol::{BackUpTask, Outcome, Place, Repository, Request, Task};
 use jaco_lab::Program;
+use jaco_model::catalog::Catalog;
 use jaco_model::command::Maintenance;
 use jaco_model::entity::{Backup, Contents, Part, PartKind};
 use jaco_model::spec::Capture;
@@ -76,6 +79,9 @@ impl Site {
             now: NOW,
             timezone: "UTC".to_owned(),
             keep: None,
+            is_requested: false,
+            accepted: None,
+            search_limit: Millis::secs(600),
             is_check_due: false,
         }
     }
@@ -106,6 +112,21 @@ impl Site {
                 Err(fault)
             }
         }
+    }
+
+    /// Performs a task that lists the backups.
+    fn catalog(&self, task: fn(Repository) -> Task) -> Catalog {
+        match self.daemon.run(task(repository(true))) {
+            Ok(Outcome::Listed(catalog)) => catalog,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn export(&self, backup: &Backup) -> Result<(), Fault> {
+        let backup = backup.id.clone();
+        self.daemon
+            .run(Task::Export { repository: repository(true), backup, is_dump: false })
+            .map(drop)
     }
 
     /// Returns the files below a directory of the repository.

@@ -24,7 +24,7 @@ pub(crate) type Response = Result<(Answer, Vec<u8>), Fault>;
 
 /// Returns the repository of a task.
 pub(crate) fn repository(must_exist: bool) -> Repository {
-    Repository { password: SecretText::new(PASSWORD), must_exist }
+    Repository { password: SecretText::new(PASSWORD), must_exist, is_owned: true }
 }
 
 pub(crate) struct TestDaemon {

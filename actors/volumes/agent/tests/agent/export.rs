@@ -54,7 +54,7 @@ fn a_dump_is_exported_as_it_was_printed() {
 fn backups_are_listed_oldest_first() {
     let daemon = TestDaemon::new();
     let list = |must_exist| match daemon.run(Task::List(repository(must_exist)))? {
-        Outcome::Listed(backups) => Ok(Vec::from_iter(backups.into_iter().map(|it| it.id))),
+        Outcome::Listed(catalog) => Ok(Vec::from_iter(catalog.backups.into_iter().map(|it| it.id))),
         other => Err(Fault::new(ErrorCode::Internal, format!("{other:?}"))),
     };
     assert_eq!(list(false), Ok(Vec::new()));

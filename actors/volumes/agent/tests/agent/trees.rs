@@ -47,6 +47,9 @@ pub(crate) fn backup_task(daemon: &TestDaemon, keys: &[&str]) -> BackUpTask {
         now: WallMs(1_800_000_000_000),
         timezone: "UTC".to_owned(),
         keep: None,
+        is_requested: false,
+        accepted: None,
+        search_limit: jaco_model::Millis::secs(600),
         is_check_due: false,
     }
 }

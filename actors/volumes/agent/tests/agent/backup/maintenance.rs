@@ -1,7 +1,7 @@
 //! Forgetting, pruning and checking.
 
 use super::{NOW, Site, noise, target};
-use jaco_agent_protocol::{BackUpTask, Request, StoreRequest};
+use jaco_agent_protocol::{BackUpTask, Request, StoreRequest, Task};
 use jaco_lab::Program;
 use jaco_model::spec::Retention;
 use jaco_model::{ErrorCode, Fault, WallMs};
@@ -42,7 +42,12 @@ fn backups_from_a_clock_that_was_ahead_displace_none_and_set_no_size() {
     let (site, keep) = (Site::with_file("a large file"), Retention { last: 2, ..NONE });
     site.run(on_day(&site, 100, keep)).unwrap();
     site.write("file", "x");
-    let [first, second, third] = [1, 2, 3].map(|day| site.run(on_day(&site, day, keep)).unwrap());
+    let first = site.run(on_day(&site, 1, keep)).unwrap();
+    let accepted = Some(first.0.id.clone());
+    let second = site.run(BackUpTask { accepted, ..on_day(&site, 2, keep) }).unwrap();
+    let third = site.run(on_day(&site, 3, keep)).unwrap();
+    let catalog = site.catalog(Task::List);
+    assert_eq!(catalog.latest(WallMs(NOW.0 + 200 * DAY_MS), |_| true), Some(&third.0));
     assert_eq!([&first, &second, &third].map(|it| it.1.shrank_from), [Some(12), None, None]);
     assert_eq!([&first, &second, &third].map(|it| exists(&site, &it.0.id)), [false, true, true]);
     assert_eq!(site.stored("snapshots").len(), 3);
@@ -73,6 +78,35 @@ fn nothing_is_forgotten_after_a_backup_of_less_than_half_the_size() {
         assert_eq!(site.run(on_day(&site, day, NONE)).unwrap().1.shrank_from, shrank_from);
         assert_eq!(site.stored("snapshots").len(), count);
     }
+}
+
+#[test]
+fn a_shrunken_backup_stops_the_forgetting_without_any_record() {
+    let site = Site::with_file(noise(0, 100));
+    let good = site.run(on_day(&site, 0, NONE)).unwrap().0;
+    site.write("file", "");
+    let [_, (last, maintenance)] = [1, 2].map(|day| site.run(on_day(&site, day, NONE)).unwrap());
+    assert_eq!((maintenance.shrank_from, exists(&site, &good.id)), (Some(100), true));
+    let accepting = BackUpTask { accepted: Some(last.id), ..on_day(&site, 3, NONE) };
+    let maintenance = site.run(accepting).unwrap().1;
+    assert_eq!((maintenance.shrank_from, maintenance.forgotten.len()), (None, 3));
+}
+
+#[test]
+fn a_requested_backup_displaces_none_and_stays_for_a_week() {
+    let (site, keep) = (Site::with_file("good"), Retention { last: 1, ..NONE });
+    let back_up = |day, is_requested| {
+        let (backup, maintenance) =
+            site.run(BackUpTask { is_requested, ..on_day(&site, day, keep) }).unwrap();
+        (backup.id, Vec::from_iter(maintenance.forgotten.into_iter().map(|gone| gone.id)))
+    };
+    let (nightly, _) = back_up(0, false);
+    let [(first, _), (second, _)] = [0, 1].map(|day| back_up(day, true));
+    assert_eq!(site.stored("snapshots").len(), 3);
+    let (later, forgotten) = back_up(6, false);
+    assert_eq!(forgotten, [nightly]);
+    assert_eq!(back_up(7, true).1, [first]);
+    assert!(exists(&site, &second) && exists(&site, &later));
 }
 
 #[test]

@@ -1,0 +1,182 @@
+//! [`Listing`]: selects a backup among those of a repository, and says what speaks against it.
+
+use super::source::instead;
+use crate::cluster_handle::Cluster;
+use crate::response::{invalid_field, not_found};
+use jaco_model::catalog::{Catalog, shrinkage};
+use jaco_model::entity::{Backup, GroupKey, PartKind};
+use jaco_model::view::Warning;
+use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_state::DataGroup;
+
+/// The backups of a data group in a target.
+#[derive(Debug)]
+pub(crate) struct Listing {
+    pub(crate) target: String,
+    pub(crate) group: GroupKey,
+    pub(crate) catalog: Catalog,
+    /// The id of a backup up to which no size is in doubt.
+    pub(super) accepted: Option<String>,
+    pub(super) now: WallMs,
+    /// Without backups, the other groups of the deployment that the target is known to have.
+    pub(super) others: Vec<String>,
+    /// The name of this group or of one of `others` is not deployed, as after a renaming.
+    pub(super) may_be_misnamed: bool,
+}
+
+impl Listing {
+    pub(super) fn new(
+        cluster: &Cluster,
+        target: String,
+        group: GroupKey,
+        catalog: Catalog,
+    ) -> Listing {
+        let state = cluster.states.unfiltered();
+        Listing {
+            accepted: state.accepted_backup(&group, &target).map(str::to_owned),
+            now: cluster.backend.cluster_time(),
+            target,
+            group,
+            catalog,
+            others: Vec::new(),
+            may_be_misnamed: false,
+        }
+    }
+
+    /// Fails if an empty list might hide the group's backups under another name.
+    pub(super) fn check_name(&self) -> Result<(), Fault> {
+        if self.may_be_misnamed { self.select(None, None).map(drop) } else { Ok(()) }
+    }
+
+    /// Returns the backup that was made last.
+    pub(super) fn latest(&self) -> Option<&Backup> {
+        self.catalog.latest(self.now, |_| true)
+    }
+
+    /// Like [`Listing::latest`], among those that have more than a dump.
+    pub(crate) fn latest_with_files(&self) -> Option<&Backup> {
+        self.catalog.latest(self.now, |backup| !backup.contents.parts.is_empty())
+    }
+
+    /// Returns the backup whose id begins with `id`, or else the last one up to `at` in
+    /// milliseconds. Without both, it is the latest.
+    pub(super) fn select(&self, id: Option<&str>, at: Option<u64>) -> Result<&Backup, Fault> {
+        if let Some(id) = id {
+            let matches = self.catalog.backups.iter().filter(|backup| backup.id.starts_with(id));
+            match Vec::from_iter(matches).as_slice() {
+                [only] => return Ok(only),
+                [] if at.is_some() => {}
+                [] => return Err(self.missing(&format!(" whose id begins with {id}"))),
+                several => return Err(ambiguous(id, several.len())),
+            }
+        }
+        let (Some(at), Some(oldest)) = (at, self.catalog.usable().next()) else {
+            return self.latest().ok_or_else(|| self.missing(""));
+        };
+        // Times are shown in seconds, and a backup's own time must select it.
+        let found = self.catalog.usable().rfind(|backup| backup.time.0 / 1_000 <= at / 1_000);
+        found.ok_or_else(|| {
+            self.missing(&format!(" at or before {}; the oldest is of {}", WallMs(at), oldest.time))
+        })
+    }
+
+    fn missing(&self, which: &str) -> Fault {
+        let Listing { target, group, others, .. } = self;
+        let message = format!("target {target} has no backup of {group}{which}{}", instead(others));
+        let listed = others.first().cloned().unwrap_or_else(|| group.to_string());
+        let hint = format!("jaco volume backups {listed} --target {target}");
+        not_found("backup", &group.to_string(), message).with("hint", hint)
+    }
+
+    /// Returns a backup of this list with parts that match those of the group to restore. The tree
+    /// of a foreign snapshot lacks the paths of volumes, and calls each other mount a host directory.
+    /// The caller's access must have been checked before.
+    pub(crate) fn fitted_to(&self, backup: &Backup, group: &DataGroup) -> Backup {
+        let mut fitted = backup.clone();
+        if !self.catalog.notes_of(backup).is_foreign {
+            return fitted;
+        }
+        for part in &mut fitted.contents.parts {
+            let mut own = group.parts.iter().map(|(own, _)| own);
+            if let Some(own) = own.find(|own| own.directory() == part.directory()) {
+                *part = own.clone();
+            } else if part.kind == PartKind::Folder {
+                // No manifest names the volumes that an image declares.
+                part.kind = PartKind::Anonymous;
+            }
+        }
+        fitted
+    }
+
+    /// Warns about a backup that is about to be read. `is_default` means that no user has chosen it.
+    pub(crate) fn doubts(&self, backup: &Backup, is_default: bool) -> Vec<Warning> {
+        let mut warnings = Vec::from_iter(self.shrunk(backup));
+        warnings.extend(self.damaged(backup));
+        if is_default {
+            warnings.extend(self.passed_over(backup));
+            warnings.extend(self.unreadable());
+        }
+        warnings
+    }
+
+    pub(super) fn shrunk(&self, backup: &Backup) -> Option<Warning> {
+        let before = self.catalog.shrank_from(backup, self.accepted.as_deref())?;
+        shrinkage(before, backup.size)?;
+        let whole = self.catalog.latest(self.now, |other| shrinkage(before, other.size).is_none());
+        let message = format!(
+            "backup {:.8} of {} has shrunk to {} bytes from {before}{}",
+            backup.id,
+            self.group,
+            backup.size,
+            alternative("the last of that size", whole)
+        );
+        Some(Fault::new(ErrorCode::BackupIncomplete, message))
+    }
+
+    fn damaged(&self, backup: &Backup) -> Option<Warning> {
+        if !self.catalog.notes_of(backup).is_damaged {
+            return None;
+        }
+        let sound = self.catalog.latest(self.now, |other| !self.catalog.notes_of(other).is_damaged);
+        let message = format!(
+            "backup {:.8} of {} needs a file that the target has lost or damaged{}",
+            backup.id,
+            self.group,
+            alternative("the last without known damage", sound)
+        );
+        Some(Fault::new(ErrorCode::BackupInvalid, message))
+    }
+
+    pub(super) fn passed_over(&self, chosen: &Backup) -> Option<Warning> {
+        let has_files = |backup: &Backup| !backup.contents.parts.is_empty();
+        let later = self.catalog.usable().rfind(|other| other.time > chosen.time)?;
+        let reason = if has_files(chosen) && !has_files(later) {
+            "has only a dump"
+        } else {
+            "was dated by a clock that is ahead of this cluster's"
+        };
+        let message = format!(
+            "backup {:.8} of {} counts as the latest of {}, because {:.8} of {} {reason}",
+            chosen.id, chosen.time, self.group, later.id, later.time
+        );
+        Some(Fault::new(ErrorCode::ValidationFailed, message))
+    }
+
+    fn unreadable(&self) -> Option<Warning> {
+        let id = self.catalog.unreadable.first()?;
+        let message =
+            format!("snapshot {id:.8} of {} is damaged, and may be the latest", self.group);
+        Some(Fault::new(ErrorCode::BackupInvalid, message))
+    }
+}
+
+/// Returns the end of a sentence that names a better backup, if there is one.
+fn alternative(description: &str, backup: Option<&Backup>) -> String {
+    let Some(Backup { id, time, .. }) = backup else { return String::new() };
+    format!("; {description} is of {time}, and `jaco volume restore --at {id:.8}` takes it")
+}
+
+fn ambiguous(id: &str, count: usize) -> Fault {
+    let message = format!("the ids of {count} backups begin with {id}");
+    invalid_field("backup", "ambiguous", message).with("hint", "give more digits")
+}
