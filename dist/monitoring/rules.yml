@@ -24,6 +24,20 @@ groups:
         annotations:
           summary: The node {{ $labels.subject }} is down.
           command: jaco why node {{ $labels.subject }}
+      - alert: JacoNodeUnfit
+        expr: cluster:jaco_alarm:max{code="node_unfit"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The node {{ $labels.subject }} responds, but cannot do its work.
+          command: jaco why node {{ $labels.subject }}
+      - alert: JacoClockSkew
+        expr: cluster:jaco_alarm:max{code="clock_skew"}
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of {{ $labels.subject }} is far off.
+          command: jaco why node {{ $labels.subject }}
       - alert: JacoEngineDown
         expr: cluster:jaco_alarm:max{code="engine_down"}
         for: 1m
@@ -104,7 +118,7 @@ groups:
       - alert: JacoNodeCondition
         expr: |
           max without (instance) (
-            jaco_node_condition{condition!~"disk_pressure|engine_unavailable|witness_missing"}
+            jaco_node_condition{condition!~"disk_pressure|engine_unavailable|witness_missing|disk_failing|log_stalled|starts_failing|packets_dropped|clock_skew"}
               and on (cluster, instance) max_over_time(jaco_raft_has_leader[1m]) == 1
           ) unless ignoring (condition) cluster:jaco_node_up:min == 0
         for: 2m

@@ -261,6 +261,7 @@ impl Client {
         // The box keeps one copy of this large future out of every caller's.
         Box::pin(async move {
             let mut retry = 0;
+            let mut may_be_committed = false;
             loop {
                 let outcome = self.session.send(call, self.limit).await;
                 let code = outcome.as_ref().err().and_then(Failure::fault).map(|fault| fault.code);
@@ -272,8 +273,10 @@ impl Client {
                         || matches!(code, TargetUnavailable | TargetMissing | NoSpace)
                 };
                 if retry == retries || code.is_none_or(is_final) {
-                    return outcome;
+                    return if may_be_committed { outcome.map_err(in_doubt) } else { outcome };
                 }
+                let fault = outcome.as_ref().err().and_then(Failure::fault);
+                may_be_committed |= !call.is_read() && fault.is_some_and(has_unknown_outcome);
                 retry += 1;
                 let cause = code.map_or("", ErrorCode::as_str);
                 crate::logging::info(format_args!("retry {retry} of {retries} after {cause}"));
@@ -284,6 +287,25 @@ impl Client {
             }
         })
     }
+}
+
+fn has_unknown_outcome(fault: &Fault) -> bool {
+    fault.detail("outcome") == Some("unknown")
+}
+
+/// Marks the failure of a retry whose first attempt may have been committed. Only the state machine
+/// can deny that, and not a node that has become unable to ask it.
+fn in_doubt(mut failure: Failure) -> Failure {
+    if let Failure::Fault(body) = &mut failure
+        && (body.error.code.is_retryable() || body.error.code == ErrorCode::StorageFailed)
+        && !has_unknown_outcome(&body.error)
+    {
+        body.error = body.error.clone().with("outcome", "unknown");
+        body.error
+            .message
+            .push_str("; an earlier attempt may still take effect, see `jaco status`");
+    }
+    failure
 }
 
 /// A streaming response of newline-delimited JSON.

@@ -18,7 +18,8 @@ pub(crate) fn own_node<'a>(view: &'a ClusterView, host: &str) -> Option<&'a Node
 pub(crate) fn restart_costs_majority(view: &ClusterView, node: &NodeView) -> bool {
     let is_up = node.state != "down" && !node.conditions.iter().any(|it| it == "suspect");
     let is_tight = view.quorum.is_some_and(|it| it.voters > 1 && it.healthy == it.voters / 2 + 1);
-    node.suffrage == "voter" && is_up && is_tight
+    let is_fit = node.defects.iter().all(|defect| !defect.unfit);
+    node.suffrage == "voter" && is_up && is_fit && is_tight
 }
 
 /// Returns the error for a restart of `node` that would cost the majority.

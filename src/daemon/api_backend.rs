@@ -32,6 +32,7 @@ use jaco_peers::NodeFiles;
 use jaco_sessions::Work;
 use jaco_state::State;
 use jaco_volumes::Volumes;
+use jaco_wiring::HealthStatus;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,7 +143,7 @@ pub(crate) fn send_request<R, T: Send + 'static>(
 pub(crate) fn stopping() -> Fault {
     Fault::new(
         ErrorCode::NoLeader,
-        "the daemon is stopping; the change may or may not be committed",
+        "the daemon is stopping or cannot write; the change may or may not be committed",
     )
     .with("outcome", "unknown")
 }
@@ -235,7 +236,9 @@ impl Backend for DaemonBackend {
         let paths = mesh.paths.iter().map(|path| (path.node.clone(), path.condition.as_str()));
         let paths = paths.collect();
         let ages = nodes.into_iter().filter_map(last_contact).collect();
-        PeerReachability { suspects, ages, paths }
+        let HealthStatus { defects: own_defects, stall, .. } =
+            self.channels.health.borrow().clone();
+        PeerReachability { suspects, ages, paths, own_defects, stall }
             .with_silent_leader(&self.channels.membership.borrow())
     }
 

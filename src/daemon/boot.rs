@@ -121,6 +121,7 @@ pub(crate) fn start(
     let parts = HubParts {
         me: node.clone(),
         member: EffectRouter::new(supervisor.clock().now(), me, start),
+        data_dir: config.data_dir.clone(),
         disk,
         encoder: start_encoder(mailboxes.raft.clone())?,
         engine,
@@ -155,10 +156,18 @@ pub(crate) fn start(
     hub.set_scheduling(scheduling(config));
     hub.announce_channels();
     hub.publish_state();
+    start_watches(hub, supervisor);
+    Ok(running)
+}
+
+/// Starts the tasks that notice a host or a runtime that cannot do its work.
+fn start_watches(hub: Hub, supervisor: &Supervisor) {
+    let watched = hub.clone();
+    let watch = move || watched.clone().watch_health();
+    actix::spawn(task::restarting(Branch::Node, "health-watch", watch));
     let supervisor = Supervisor::clone(supervisor);
     let watch = move || hub.clone().watch_runtime(supervisor.clone());
     actix::spawn(task::restarting(Branch::Node, "runtime-watch", watch));
-    Ok(running)
 }
 
 fn raft_config(host: &jaco_membership::Host, raft_id: u64) -> io::Result<jaco_raft_core::Config> {

@@ -1,7 +1,7 @@
 //! The table of all calls and streams that this node serves, to its peers and to itself.
 
 use crate::content::Content;
-use crate::hub::{DigestChannels, Hub, HubHandle, StatusChannels};
+use crate::hub::{DigestChannels, Hub, HubHandle, LendState, ReachContainers, StatusChannels};
 use jaco_inspect::{CollectFacts, MeasureUsage, ReadLogs, TakeInventory, VolumeNames};
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
 use jaco_model::{Fault, NodeId};
@@ -39,6 +39,13 @@ pub(crate) fn table(
     handlers.stream(engine.clone(), |driver, _, it: ReadLogs, _| it.serve(driver));
     handlers.call((), |(), _, it: MeasureUsage| it.serve());
     handlers.call(channels.notify.subscribe(), |own, _, it: DigestChannels| it.serve(own));
+    handlers.call(channels.state.subscribe(), |states, from, call: ReachContainers| {
+        let state = states.borrow().clone();
+        call.serve(state, from)
+    });
+    handlers.stream(channels.state.subscribe(), |states, _, LendState, _| {
+        LendState::serve(states.borrow().clone())
+    });
     let states = channels.state.subscribe();
     let progress = Arc::new(move |instance| jaco_inspect::await_start(states.clone(), instance));
     channels.sessions.register(&mut handlers, engine, &content.images, progress);

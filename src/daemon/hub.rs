@@ -4,15 +4,18 @@
 //! drivers. Other threads, such as the API and the log writer, reach it through channels and
 //! mailboxes.
 
+mod borrowed_state;
 mod clocks;
 mod cores;
 mod fatal_error;
 mod handle;
+mod health;
 mod host_checks;
 mod load_sampling;
 mod membership;
 mod network_drivers;
 mod notify;
+mod packet_check;
 mod peer_calls;
 mod publish;
 mod recovery;
@@ -22,11 +25,13 @@ mod status_channels;
 mod traces;
 mod why_facts;
 
+pub(crate) use borrowed_state::LendState;
 pub(crate) use cores::{Cores, Mailboxes};
 pub(crate) use handle::{HubHandle, HubTask};
 pub(crate) use network_drivers::IngressHandles;
 use network_drivers::NetworkDrivers;
 pub(crate) use notify::DigestChannels;
+pub(crate) use packet_check::ReachContainers;
 use publish::publish;
 pub(crate) use snapshot_encoder::{SnapshotEncoder, start_encoder};
 pub(crate) use status_channels::StatusChannels;
@@ -39,6 +44,7 @@ use jaco_kit::Clock;
 use jaco_kit_core::Mono;
 use jaco_liveness_core::Heartbeat;
 use jaco_model::command::{Envelope, Reply};
+use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::transport::Peers;
 use jaco_raft::Persister;
@@ -48,6 +54,7 @@ use jaco_state::State;
 use jaco_wiring::{CallId, EffectRouter, Io, Routed, Step};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -65,6 +72,7 @@ struct Inner {
     me: NodeId,
     member: EffectRouter,
     shells: Mailboxes,
+    data_dir: PathBuf,
     disk: Persister,
     encoder: SnapshotEncoder,
     engine: DriverHandle,
@@ -151,13 +159,7 @@ impl Inner {
                     let _ = reply_tx.send(result);
                 }
             }
-            Io::Publish { state, events } => {
-                let traced = self.traces.as_mut().map(|traces| traces.state_published(&state));
-                let is_leader = self.leader.as_ref() == Some(&self.me);
-                publish(&self.channels, state, &events, &traced.unwrap_or_default(), is_leader);
-                self.is_published = true;
-                self.publish_membership();
-            }
+            Io::Publish { state, events } => self.publish_state(state, &events),
             Io::PublishLeader(leader) => {
                 self.leader = leader;
                 self.publish_membership();
@@ -165,6 +167,7 @@ impl Inner {
             Io::PublishSuspects(suspects) => {
                 self.channels.suspects.send_replace(suspects);
             }
+            Io::PublishHealth(status) => self.publish_health(status),
             Io::Membership(effect) => self.membership.perform(effect),
             Io::Send(messages) => match &self.peers {
                 Some(peers) => peers.send(messages),
@@ -183,9 +186,19 @@ impl Inner {
             | Io::RequestReadIndex { .. }
             | Io::Probe { .. }
             | Io::ProbeWitness
+            | Io::Check(_)
+            | Io::BorrowState(_)
             | Io::Notify { .. }
             | Io::NotifyRemoved(_) => {}
         }
+    }
+
+    fn publish_state(&mut self, state: Arc<State>, events: &[Event]) {
+        let traced = self.traces.as_mut().map(|traces| traces.state_published(&state));
+        let is_leader = self.leader.as_ref() == Some(&self.me);
+        publish(&self.channels, state, events, &traced.unwrap_or_default(), is_leader);
+        self.is_published = true;
+        self.publish_membership();
     }
 
     fn set_kill_list(&self, list: BTreeMap<String, Mono>) {
@@ -204,6 +217,7 @@ pub(crate) struct HubParts {
     pub(crate) me: NodeId,
     /// The state machine.
     pub(crate) member: EffectRouter,
+    pub(crate) data_dir: PathBuf,
     /// The log writer.
     pub(crate) disk: Persister,
     pub(crate) encoder: SnapshotEncoder,
@@ -224,6 +238,7 @@ impl Hub {
         let HubParts {
             me,
             mut member,
+            data_dir,
             disk,
             encoder,
             engine,
@@ -238,6 +253,7 @@ impl Hub {
             me,
             member,
             shells,
+            data_dir,
             disk,
             encoder,
             engine,
@@ -384,6 +400,8 @@ impl Hub {
             Io::RequestReadIndex { op, to } => self.request_read_index(op, to),
             Io::Probe { op, to, heartbeat } => self.probe(op, to, heartbeat),
             Io::ProbeWitness => self.probe_witness(),
+            Io::Check(check) => self.run_check(check),
+            Io::BorrowState(peer) => self.borrow_state(&peer),
             Io::Notify { op, channel, alert } => self.send_alert(op, channel, *alert),
             Io::NotifyRemoved(node) => self.notify_removed(node),
             other => self.inner.borrow_mut().io(other),

@@ -16,6 +16,7 @@ mod logging;
 mod metrics;
 mod network_setup;
 mod peer_server;
+mod ping;
 #[cfg(test)]
 mod releases;
 mod sd_notify;

@@ -2,6 +2,7 @@
 //! `NOTIFY_SOCKET`, notifications are skipped.
 
 use jaco_kit::{Branch, Supervisor, task};
+use jaco_wiring::HealthStatus;
 use rustix::net::{
     SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix, sendmsg_addr,
 };
@@ -11,6 +12,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 pub(crate) fn ready() {
     send("READY=1", None);
@@ -20,6 +22,11 @@ pub(crate) fn reloading() {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000;
     send(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"), None);
+}
+
+/// Sets the line that `systemctl status` shows.
+pub(crate) fn status(text: &str) {
+    send(&format!("STATUS={text}"), None);
 }
 
 pub(crate) fn stopping() {
@@ -97,12 +104,16 @@ fn service_manager() -> Option<SocketAddrUnix> {
 
 /// Pings the watchdog after each health check that passes. With four checks per interval, one slow
 /// response does not end the daemon. Returns if the watchdog is not enabled.
-pub(crate) async fn watchdog(supervisor: Supervisor) {
+pub(crate) async fn watchdog(supervisor: Supervisor, health: watch::Receiver<HealthStatus>) {
     let micros = std::env::var("WATCHDOG_USEC").ok().and_then(|text| text.parse::<u64>().ok());
     let Some(micros) = micros.filter(|micros| *micros > 0) else { return };
     let mut every = tokio::time::interval(Duration::from_micros(micros.div_ceil(4)));
     loop {
         every.tick().await;
+        if health.borrow().needs_restart {
+            tracing::error!("the log is not applied although the disk works; asking for a restart");
+            continue;
+        }
         match supervisor.check_health().await {
             Ok(()) => task::blocking(|| send("WATCHDOG=1", None)).await,
             Err(problem) => tracing::error!(problem, "health check failed"),

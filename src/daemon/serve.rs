@@ -171,8 +171,8 @@ async fn serve(
         // The receiver may have timed out.
         let _ = ready.send(());
     }
-    let watchdog =
-        actix::spawn(task::essential(Branch::Root, "watchdog", sd_notify::watchdog(supervisor)));
+    let watchdog = sd_notify::watchdog(supervisor, daemon.channels.health.subscribe());
+    let watchdog = actix::spawn(task::essential(Branch::Root, "watchdog", watchdog));
     let code = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
     sd_notify::stopping();
     daemon.stop_serving(code, &handle).await;

@@ -1,17 +1,14 @@
 //! Probes the witness (tie-breaker) of a two-node cluster: the configured addresses by TCP, or else
 //! the default gateway by ping.
 
+use crate::ping::Pinger;
 use futures_util::future::select_ok;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
 use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::TcpStream;
 
 const TIMEOUT: Duration = Duration::from_millis(900);
-
-/// An ICMP echo request (RFC 792): type, code, checksum, identifier and sequence number.
-const ECHO_REQUEST: [u8; 8] = [8, 0, 0xf7, 0xfd, 0, 1, 0, 1];
 
 /// Returns true if any witness responds in time.
 pub(crate) async fn probe(addresses: &[String]) -> bool {
@@ -35,14 +32,7 @@ async fn connect(address: &str) -> io::Result<()> {
 async fn ping_gateway() -> io::Result<()> {
     let routes = tokio::fs::read_to_string("/proc/net/route").await?;
     let gateway = default_gateway(&routes).ok_or(io::ErrorKind::NetworkUnreachable)?;
-    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-    let raw = socket_with(AddressFamily::INET, SocketType::RAW, flags, Some(ipproto::ICMP))?;
-    // `UdpSocket` serves only as an async wrapper around the raw socket.
-    let socket = UdpSocket::from_std(raw.into())?;
-    socket.connect((gateway, 0)).await?;
-    socket.send(&ECHO_REQUEST).await?;
-    // The socket is connected, so whatever it receives comes from the gateway.
-    socket.recv(&mut [0; 64]).await.map(drop)
+    Pinger::open()?.ping(gateway).await
 }
 
 /// Returns the gateway of the first default route in `/proc/net/route`, which has the lowest

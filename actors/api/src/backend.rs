@@ -57,7 +57,7 @@ impl Membership {
     }
 }
 
-/// Reachability of the peers as seen from this node. It is not replicated.
+/// Reachability of the peers as seen from this node, and the node's own health. It is not replicated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerReachability {
     /// Nodes that this node or most observers cannot reach.
@@ -66,6 +66,10 @@ pub struct PeerReachability {
     pub ages: BTreeMap<NodeId, Duration>,
     /// State of the mesh path to each peer: `ok`, `one_way` or `dead`.
     pub paths: BTreeMap<NodeId, &'static str>,
+    /// The defects that this node has found in itself. The state may never list them.
+    pub own_defects: jaco_model::entity::Defects,
+    /// The reason why this node applies no entries, if it does not.
+    pub stall: Option<Fault>,
 }
 
 impl PeerReachability {

@@ -9,7 +9,7 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, rfc3339};
 use jaco_endpoints::{GetCluster, InitCluster, JoinCluster, RaiseLevel, RejoinCluster};
 use jaco_model::command::Command;
-use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::entity::Node;
 use jaco_model::view::{ClusterView, FeatureView, InitView, JoinView, QuorumView, RaisedView};
 use jaco_model::{NodeId, level};
 use jaco_state::State;
@@ -64,13 +64,11 @@ impl Handle for RaiseLevel {
 }
 
 async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> ClusterView {
-    let state = api.states.current();
+    let state = api.with_own_defects(api.states.current());
     let contacts = &api.backend.peer_reachability();
     let key_error = api.content.key_error().await.map(Into::into);
     let voting = || state.nodes.values().filter(|node| node.voter);
-    let is_healthy = |node: &&Arc<Node>| {
-        node.status != NodeStatus::Down && !contacts.suspects.contains(&node.id)
-    };
+    let is_healthy = |node: &&Arc<Node>| node.is_healthy() && !contacts.suspects.contains(&node.id);
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let (voters, healthy) = (count(voting().count()), count(voting().filter(is_healthy).count()));
     ClusterView {

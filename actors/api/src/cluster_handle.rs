@@ -1,7 +1,7 @@
 //! [`Cluster`]: the one handle through which handlers and services read and change the cluster.
 
 use crate::admission::Admission;
-use crate::backend::{Backend, Membership};
+use crate::backend::{Backend, Membership, PeerReachability};
 use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult};
 use crate::states::States;
@@ -79,11 +79,15 @@ impl Cluster {
         self.state()
     }
 
-    /// Returns `quorum_lost` or `no_leader` if this node has no contact with a leader.
+    /// Returns `quorum_lost` or `no_leader` if this node has no contact with a leader, and
+    /// `storage_failed` if it cannot follow one.
     pub(crate) fn missing_leader(&self) -> Option<Fault> {
         let membership = self.membership.borrow().clone();
         let Membership::Member { .. } = membership else { return None };
-        let suspects = self.backend.peer_reachability().suspects;
+        let PeerReachability { suspects, stall, .. } = self.backend.peer_reachability();
+        if stall.is_some() {
+            return stall;
+        }
         if membership.has_leader(&suspects) {
             return None;
         }
@@ -96,9 +100,21 @@ impl Cluster {
 
     /// Returns `state` as it may be shown to users, and the reason if it may be out of date.
     pub(crate) fn shown(&self, state: Arc<State>) -> (Arc<State>, Option<Fault>) {
+        let state = self.with_own_defects(state);
         let Some(cause) = self.missing_leader() else { return (state, None) };
         let suspects = self.backend.peer_reachability().suspects;
         (Arc::new(state.without_leader(&cause, &suspects)), Some(cause))
+    }
+
+    /// Adds the defects that this node has found in itself, for display.
+    pub(crate) fn with_own_defects(&self, state: Arc<State>) -> Arc<State> {
+        let found = self.backend.peer_reachability().own_defects;
+        match &*self.membership.borrow() {
+            Membership::Member { node, .. } if !found.is_empty() => {
+                Arc::new(state.with_defects(node, &found))
+            }
+            _ => state,
+        }
     }
 
     /// Fails if no change can be committed. Call it before work on other nodes, whose errors would

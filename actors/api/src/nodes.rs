@@ -9,9 +9,9 @@ use jaco_endpoints::{
     UncordonNode,
 };
 use jaco_model::command::{Command, NodeAction};
-use jaco_model::entity::{Capacity, Drain, Leaving, Node};
+use jaco_model::entity::{Capacity, Defect, Drain, Leaving, Node};
 use jaco_model::view::{
-    CapacityView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
+    CapacityView, DefectView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
     PortCheckView, RemovedNodeView,
 };
 use jaco_model::{ErrorCode, Fault, level};
@@ -27,7 +27,7 @@ impl Handle for ListNodes {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<NodesView> {
         let state = api.state()?;
         let contacts = api.backend.peer_reachability();
-        Ok(NodesView { nodes: rows(&state, &contacts) })
+        Ok(NodesView { nodes: rows(&api.with_own_defects(state), &contacts) })
     }
 }
 
@@ -181,6 +181,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
         state: node.status.as_str().to_owned(),
         status: node.status.as_str().to_owned(),
         conditions: conditions(state, node, contacts),
+        defects: defects(node),
         schedulable: node.schedulable,
         suffrage: if node.voter { "voter" } else { "nonvoter" }.to_owned(),
         version: facts.version.clone(),
@@ -209,7 +210,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
 
 /// Returns the conditions that a node reports, and those that the cluster knows of it.
 pub(crate) fn conditions(state: &State, node: &Node, contacts: &PeerReachability) -> Vec<String> {
-    let mut conditions = node.facts.conditions.clone();
+    let mut conditions = node.conditions().map(str::to_owned).collect::<Vec<_>>();
     let flapping_until = node.steadiness.damped_until(state.cluster_time());
     conditions.extend(flapping_until.map(|_| "flapping".to_owned()));
     conditions.extend(node.drain.map(|_| {
@@ -220,6 +221,24 @@ pub(crate) fn conditions(state: &State, node: &Node, contacts: &PeerReachability
     conditions.extend(node.leaving.map(|_| "leaving".to_owned()));
     conditions.extend(contacts.suspects.contains(&node.id).then(|| "suspect".to_owned()));
     conditions
+}
+
+fn defects(node: &Node) -> Vec<DefectView> {
+    let view = |defect: &Defect| {
+        let fault = node.defect_fault(*defect)?;
+        Some(DefectView {
+            condition: defect.as_str().to_owned(),
+            hint: fault.detail("hint").unwrap_or_default().to_owned(),
+            message: fault.message,
+            unfit: defect.makes_unfit(),
+        })
+    };
+    node.defects.keys().filter_map(view).collect()
+}
+
+/// Returns a warning for the first defect of each node.
+pub(crate) fn defect_warnings(state: &State) -> impl Iterator<Item = Fault> {
+    state.nodes.values().filter_map(|node| node.defect_fault(*node.defects.keys().next()?))
 }
 
 /// Sums the reservations of the instances placed on a node.

@@ -129,7 +129,8 @@ fn contact(api: &Api) -> (Membership, BTreeSet<NodeId>) {
 /// Builds the overview from the part of the state that the caller may read.
 fn overview(api: &Api, state: Arc<State>) -> OverviewView {
     // A replica on a node that this one cannot reach may well serve, so it is no problem.
-    let mut problems = jaco_why::problems(&state, api.backend.cluster_time());
+    let mut problems =
+        jaco_why::problems(&api.with_own_defects(state.clone()), api.backend.cluster_time());
     let (state, stale) = api.shown(state);
     let (me, leader) = match api.membership.borrow().clone() {
         Membership::Member { node, leader } => (Some(node), leader.filter(|_| stale.is_none())),

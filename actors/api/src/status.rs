@@ -77,6 +77,10 @@ fn status_view(
     let now = api.backend.cluster_time();
     let schedules = query.map(|query| schedules::views(state, &query, now)).unwrap_or_default();
     let problems = schedules.iter().filter_map(|it| it.problem.clone());
+    let mut warnings = Vec::from_iter(crate::nodes::defect_warnings(state));
+    // The cause of an outdated state may be this node's own defect.
+    warnings.retain(|warning| Some(warning) != stale.as_ref());
+    warnings.splice(..0, stale);
     StatusView {
         deployments: deployments.map(|deployment| deployment_row(state, deployment)).collect(),
         replicas: replicas::rows(state, target, all),
@@ -85,7 +89,7 @@ fn status_view(
         certs: certificates::visible_rows(api, of.as_ref()),
         backups: crate::recovery::backup_rows(api, state, caller),
         backup_problems,
-        warnings: stale.into_iter().chain(problems).collect(),
+        warnings: warnings.into_iter().chain(problems).collect(),
         schedules,
     }
 }

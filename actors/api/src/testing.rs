@@ -37,6 +37,8 @@ pub(crate) struct TestDaemon {
     /// The volumes, paths and writers of each node. A node without an entry has none.
     pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
     pub(crate) suspects: Mutex<BTreeSet<NodeId>>,
+    /// The reason why this daemon applies no entries.
+    pub(crate) stall: Mutex<Option<Fault>>,
     /// The backups in every target, by the path of their repository.
     pub(crate) backups: Mutex<BTreeMap<String, Vec<Backup>>>,
     /// By the id of the backup.
@@ -57,6 +59,7 @@ impl TestDaemon {
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
             suspects: Mutex::default(),
+            stall: Mutex::default(),
             backups: Mutex::default(),
             backup_notes: Mutex::default(),
             reads: AtomicUsize::default(),
@@ -233,7 +236,12 @@ impl Backend for TestDaemon {
     }
 
     fn peer_reachability(&self) -> PeerReachability {
-        PeerReachability { suspects: self.suspects.lock().unwrap().clone(), ..Default::default() }
+        let suspects = self.suspects.lock().unwrap().clone();
+        PeerReachability {
+            suspects,
+            stall: self.stall.lock().unwrap().clone(),
+            ..Default::default()
+        }
     }
 
     fn connect(&self, address: String) -> BoxFuture<Result<(), String>> {

@@ -2,6 +2,7 @@
 
 mod backup_lists;
 mod dashboard;
+mod defects;
 mod deployments;
 mod events;
 mod every_endpoint;

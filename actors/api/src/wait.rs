@@ -132,6 +132,9 @@ impl Watcher {
                 return Check::End(self.ended(state, error, deployment, services));
             }
         }
+        if let Some(stall) = stale.as_ref().filter(|cause| cause.code == ErrorCode::StorageFailed) {
+            return Check::End(self.ended(state, lost_track(stall), deployment, services));
+        }
         if self.time_left() == Some(Duration::ZERO) {
             let obstacle = stale.or_else(|| self.goal().obstacle(state));
             let error = self.timeout_fault(&self.awaited(state, &services), obstacle);
@@ -289,4 +292,15 @@ fn with_cause(state: &State, name: &DeploymentName, failed: Revision, fault: Fau
         }
     }
     fault
+}
+
+/// Builds the error of a wait on a node that applies no entries. It must not read like a failure of
+/// the change, which the other nodes carry out.
+fn lost_track(stall: &Fault) -> Fault {
+    let message = format!(
+        "this node cannot tell the result, and the change goes on without it; see `jaco status` on \
+         another node: {}",
+        stall.message
+    );
+    Fault { message, ..stall.clone() }.with("outcome", "unknown")
 }

@@ -15,6 +15,7 @@ const UNFOLDED = 4;
 const OUTAGES = [
   "no_leader",
   "node_lost",
+  "node_unfit",
   "engine_down",
   "service_down",
   "restore_failed",

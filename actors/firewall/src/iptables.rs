@@ -8,6 +8,9 @@
 //!   an engine upgrade lack these options.
 //! - `INPUT`: host firewalls such as ufw close it, but DNS queries of containers and mesh probes
 //!   must pass.
+//! - The end of `FORWARD`: `iptables -F` removes the engine's rules and the jump to `DOCKER-USER`, but
+//!   keeps the policy `DROP`, and the engine restores nothing until it restarts. In this place our
+//!   rules override only the policy, never a rule of the engine or the administrator.
 //!
 //! These rules open nothing to the outside. Our own table still filters the traffic, because a drop
 //! in any table is final.
@@ -18,8 +21,9 @@ use std::io::ErrorKind;
 use std::process::{Command, Output, Stdio};
 
 /// Inserts our rules at the top of `DOCKER-USER`, of `INPUT` if it filters, and of raw `PREROUTING`
-/// if it drops mesh traffic to our containers. Uses `iptables`, as the engine does. Returns the
-/// number of added rules, which is zero on a host without `iptables`.
+/// if it drops mesh traffic to our containers, and appends them to `FORWARD` if its policy drops.
+/// Uses `iptables`, as the engine does. Returns the number of added rules, which is zero on a host
+/// without `iptables`.
 ///
 /// # Errors
 /// Fails if `iptables` exits with an error.
@@ -29,7 +33,9 @@ pub fn add_exemptions() -> Result<usize, Error> {
         listed => listed?,
     };
     let missing = missing(&listed);
-    missing.iter().try_for_each(|rule| change("-I", rule))?;
+    for rule in &missing {
+        change(if rule.starts_with("FORWARD") { "-A" } else { "-I" }, rule)?;
+    }
     Ok(missing.len() + exempt_raw()?)
 }
 
@@ -50,20 +56,26 @@ pub fn list_host_filter() -> Result<String, Error> {
 }
 
 /// Returns our rules for the `filter` table, spelled as `iptables -S` prints them.
-fn rules() -> [String; 4] {
+fn rules() -> [String; 7] {
     [
         format!("DOCKER-USER -i {MESH_INTERFACE} -o {BRIDGE_PREFIX}+ -j ACCEPT"),
         format!("DOCKER-USER -o {BRIDGE_PREFIX}+ -m conntrack --ctstate DNAT -j ACCEPT"),
         format!("INPUT -i {BRIDGE_PREFIX}+ -j ACCEPT"),
         format!("INPUT -i {MESH_INTERFACE} -j ACCEPT"),
+        format!("FORWARD -i {BRIDGE_PREFIX}+ -j ACCEPT"),
+        format!("FORWARD -i {MESH_INTERFACE} -o {BRIDGE_PREFIX}+ -j ACCEPT"),
+        format!(
+            "FORWARD -o {BRIDGE_PREFIX}+ -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT"
+        ),
     ]
 }
 
 fn missing(listed: &str) -> Vec<String> {
     let has = |start: &str| listed.lines().any(|line| line.starts_with(start));
-    let is_needed = |rule: &str| match rule.starts_with("INPUT") {
-        true => has("-P INPUT DROP") || has("-A INPUT "),
-        false => has("-N DOCKER-USER"),
+    let is_needed = |rule: &str| match rule.split(' ').next() {
+        Some("INPUT") => has("-P INPUT DROP") || has("-A INPUT "),
+        Some("FORWARD") => has("-P FORWARD DROP"),
+        _ => has("-N DOCKER-USER"),
     };
     rules().into_iter().filter(|rule| is_needed(rule) && !has(&format!("-A {rule}"))).collect()
 }
@@ -144,7 +156,14 @@ mod tests {
     fn rules_are_added_once_and_only_to_chains_that_filter() {
         assert!(missing("-P INPUT ACCEPT\n").is_empty());
         assert_eq!(missing("-P INPUT ACCEPT\n-N DOCKER-USER\n"), rules()[..2]);
-        assert_eq!(missing("-P INPUT ACCEPT\n-A INPUT -j REJECT\n"), rules()[2..]);
-        assert_eq!(missing("-P INPUT DROP\n-A INPUT -i jaco-+ -j ACCEPT\n"), rules()[3..]);
+        assert_eq!(missing("-P INPUT ACCEPT\n-A INPUT -j REJECT\n"), rules()[2..4]);
+        assert_eq!(missing("-P INPUT DROP\n-A INPUT -i jaco-+ -j ACCEPT\n"), rules()[3..4]);
+    }
+
+    #[test]
+    fn a_policy_that_drops_is_overridden_whether_or_not_the_engine_has_its_chains() {
+        assert_eq!(missing("-P FORWARD DROP\n"), rules()[4..]);
+        assert_eq!(missing("-P FORWARD DROP\n-N DOCKER-USER\n").len(), 5);
+        assert!(missing("-P FORWARD ACCEPT\n").is_empty());
     }
 }

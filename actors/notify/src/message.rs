@@ -110,11 +110,13 @@ const fn label(kind: ProblemKind) -> &'static str {
     match kind {
         ProblemKind::NoLeader => "No leader",
         ProblemKind::NodeLost => "Node lost",
+        ProblemKind::NodeUnfit => "Node unfit",
         ProblemKind::EngineDown => "Docker down",
         ProblemKind::ServiceDown => "Service down",
         ProblemKind::RestoreFailed => "Restore failed",
         ProblemKind::RolloutFailed => "Rollout failed",
         ProblemKind::DiskFull => "Disk nearly full",
+        ProblemKind::ClockSkew => "Clock skew",
         ProblemKind::CertificateExpiring => "Certificate expiring",
         ProblemKind::JobFailed => "Job failed",
         ProblemKind::JobOverdue => "Job overdue",

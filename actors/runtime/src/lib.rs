@@ -41,6 +41,7 @@ mod purge;
 mod run_log;
 mod runs;
 mod saved_logs;
+mod trial;
 mod usage;
 mod volume_agent;
 mod watch;

@@ -67,7 +67,7 @@ impl<'a> ClusterCapacity<'a> {
                 allocated,
                 is_flapping: node.steadiness.damped_until(at).is_some(),
                 rejection: filter::check_pause(state).or_else(|| filter::check_schedulable(node)),
-                engine: filter::check_engine(node),
+                engine: filter::check_defects(state, node).or_else(|| filter::check_engine(node)),
             }
         };
         let nodes: Vec<NodeCapacity<'a>> = state.nodes.values().map(entry).collect();

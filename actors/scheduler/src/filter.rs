@@ -10,7 +10,7 @@
 //! 8. host ports
 //! 9. `max_replicas_per_node` (`select_node.rs`)
 //! 10. free addresses (`address_filter.rs`)
-//! 11. engine conditions
+//! 11. defects and engine conditions
 //!
 //! A filter runs once per pass if it depends only on the node, once per service if it also depends
 //! on the spec, and once per slot if it depends on the node's allocations.
@@ -60,8 +60,9 @@ pub(crate) fn check_node(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
 }
 
 /// Returns the reason why `node` takes no replica of a service, whatever its load and its data.
-pub fn rejection(node: &Node, spec: &ServiceSpec) -> Option<String> {
-    check_node(node, spec).or_else(|| check_engine(node)).map(|reason| reason.text())
+pub fn rejection(state: &State, node: &Node, spec: &ServiceSpec) -> Option<String> {
+    let reason = check_node(node, spec).or_else(|| check_defects(state, node));
+    reason.or_else(|| check_engine(node)).map(|reason| reason.text())
 }
 
 /// Rejects every node of a paused cluster.
@@ -114,7 +115,12 @@ pub(crate) fn check_volume_drivers(node: &Node, drivers: &BTreeSet<&str>) -> Opt
     missing.map(|driver| Reason::with("volume_driver", *driver))
 }
 
-/// Filter 11: the state of the engine.
+/// Filter 11, first part: the things that the host cannot do.
+pub(crate) fn check_defects(state: &State, node: &Node) -> Option<Reason> {
+    state.barring_defect(node).map(|defect| Reason::new(defect.as_str()))
+}
+
+/// Filter 11, second part: the state of the engine.
 pub(crate) fn check_engine(node: &Node) -> Option<Reason> {
     check_conditions(node, &[Node::ENGINE_UNAVAILABLE, Node::RUNTIME_FAILING, "disk_pressure"])
 }

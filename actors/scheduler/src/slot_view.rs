@@ -40,7 +40,7 @@ pub(crate) struct SlotView<'a> {
     pub(crate) held: Option<Fault>,
     /// Retired instances that are draining or stopping.
     pub(crate) leaving: Vec<&'a Instance>,
-    /// The newest generation that has or had to leave a draining node although it has no error.
+    /// The newest generation that has or had to leave its node through no error of its own.
     evicted: Option<Generation>,
     /// The outdated instances have all failed on draining or leaving nodes, so keeping them gains
     /// nothing.
@@ -94,7 +94,9 @@ impl<'a> SlotView<'a> {
             }
         }
         let all = state.instances_of(&replica.id).map(|it| &**it).chain(replica.past.last());
-        let evicted = all.filter(|it| it.status.fault.is_none() && must_move(state, it));
+        let evicted = all.filter(|old| {
+            (old.status.fault.is_none() || state.is_held_up_by_node(old)) && must_move(state, old)
+        });
         view.evicted = evicted.map(|it| it.id.generation).max();
         view.choose_current(state, up_to_date);
         let has_failed = |it: &&Instance| {
@@ -249,14 +251,15 @@ fn is_up_to_date(instance: &Instance, replica: &Replica, wanted: &DesiredSpec<'_
     instance.spec_hash == wanted.hash && instance.restart_nonce >= replica.restart_nonce && in_time
 }
 
-/// Returns true if the instance must be evicted from a draining node. Global services are removed
-/// last, in `scale.rs`. A running job finishes or is canceled, because its successor would repeat
-/// its work.
+/// Returns true if the instance must be evicted from a draining node, or from an unfit one on which
+/// it does not start. Global services are removed last, in `scale.rs`. A running job finishes or is
+/// canceled, because its successor would repeat its work.
 fn must_move(state: &State, instance: &Instance) -> bool {
     let Some(node) = state.nodes.get(&instance.node) else { return false };
     // The removal of a node requests a replacement for all instances but jobs.
-    let is_evicted =
-        node.drain.is_some() || (node.leaving.is_some() && state.job_of(instance).is_some());
+    let is_evicted = node.drain.is_some()
+        || (node.leaving.is_some() && state.job_of(instance).is_some())
+        || state.is_held_up_by_node(instance);
     // Awaited services also finish below the feature level of jobs.
     let is_awaited =
         || state.current_specs_of(instance).is_some_and(|(spec, it)| spec.job(it).is_some());

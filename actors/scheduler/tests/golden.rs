@@ -254,7 +254,14 @@ impl Script {
                 "cordon" => node.schedulable = false,
                 "cpu" => node.facts.capacity.cpu_milli = value.parse().unwrap(),
                 "memory" => node.facts.capacity.memory = value.parse::<u64>().unwrap() << 20,
-                "recovers" => node.facts.conditions.clear(),
+                "recovers" => {
+                    node.facts.conditions.clear();
+                    node.defects.clear();
+                }
+                "defect" => {
+                    let defect = jaco_model::entity::Defect::named(value).unwrap();
+                    node.defects.insert(defect, String::new());
+                }
                 "condition" => node.facts.conditions.push(value.to_owned()),
                 label => {
                     node.labels.insert(label.to_owned(), value.to_owned());

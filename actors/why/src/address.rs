@@ -5,7 +5,7 @@ use crate::checks::Context;
 use crate::endpoint::Endpoint;
 use crate::subject::Port;
 use jaco_model::NodeId;
-use jaco_model::entity::{Block, Node, Scope};
+use jaco_model::entity::{Block, Defect, Node, Scope};
 use std::net::{IpAddr, Ipv4Addr};
 
 /// Ports of nodes that containers never reach. Each node adds its own mesh port.
@@ -31,6 +31,7 @@ pub(crate) fn explain(
     if !cx.state.pool().contains(&at) {
         chain.add("network", "state", egress_link(cx, source));
         cx.node_link(chain, "source_node", source.node());
+        cx.defect_link(chain, "source_forwarding", source.node(), Defect::PacketsDropped);
         cx.isolation_link(chain, source.node());
         let host = cx.host(source.node());
         let table = cx.facts(source.node()).and_then(|facts| facts.filter.table.as_ref());

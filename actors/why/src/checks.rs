@@ -3,7 +3,8 @@
 use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::endpoint::{hostname, is_down};
 use crate::facts::{Facts, FirewallFacts, Flow, Observations, TableFacts};
-use jaco_model::entity::{Block, Scope};
+use crate::node::{defect_link, log_defect};
+use jaco_model::entity::{Block, Defect, Scope};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_state::State;
 use std::collections::BTreeSet;
@@ -52,6 +53,13 @@ impl<'a> Context<'a> {
         chain.add(step, &source, link);
     }
 
+    /// Adds a broken link if the node has the defect.
+    pub(crate) fn defect_link(&self, chain: &mut Chain, step: &str, node: &NodeId, defect: Defect) {
+        if let Some(node) = self.state.nodes.get(node).filter(|node| node.has_defect(defect)) {
+            chain.add(step, "state", defect_link(node, defect));
+        }
+    }
+
     /// Adds a broken link for each failing child of a queried node that `matters`. It becomes the
     /// summary, because it is the cause of the others.
     pub(crate) fn children_links(&self, chain: &mut Chain, matters: impl Fn(&str) -> bool) {
@@ -72,6 +80,11 @@ impl<'a> Context<'a> {
             let detail = format!("{host} is no longer in the cluster");
             return broken(ErrorCode::NodeLost, detail, "wait: its replicas are rescheduled");
         };
+        if let Some(defect) = log_defect(member)
+            && is_down(member)
+        {
+            return defect_link(member, defect);
+        }
         if is_down(member) {
             let detail = format!("{host} is down: neither the leader nor other nodes can reach it");
             let fix = match self.state.is_absent(member) {

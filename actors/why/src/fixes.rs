@@ -1,5 +1,6 @@
 //! The advice for the errors that hold up a replica.
 
+use jaco_model::entity::Defect;
 use jaco_model::{ErrorCode, Fault, ReplicaId};
 
 const MAKE_ROOM: &str = "lower reservations, change the constraint, or add a node";
@@ -15,6 +16,9 @@ pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
         _ if fault.detail("reason") == Some("paused") => "run `jaco cluster resume`".to_owned(),
         ErrorCode::VolumeWaiting if fault.detail("missing_volume").is_some() => {
             "restore the volume on its node while the service is stopped".to_owned()
+        }
+        ErrorCode::Unschedulable if Defect::ALL.iter().any(|defect| mentions(defect.as_str())) => {
+            "a node is unfit for work; `jaco doctor` shows the cause and the remedy".to_owned()
         }
         ErrorCode::Unschedulable if mentions("volume_elsewhere") && mentions("constraint: ") => {
             "the service stays with its data: that node has to meet its constraints and have room"

@@ -42,7 +42,7 @@ pub use facts::{
     FirewallFacts, Flow, IngressFacts, MeshStatus, Observations, PeerFacts, Resolved, TableFacts,
     UpstreamResolver,
 };
-pub use problems::{backup_problems, ended_at, ending, no_leader, problems};
+pub use problems::{backup_problems, ended_at, ending, no_leader, problems, stalled};
 
 use chain::Chain;
 use jaco_model::view::{WhyQuestion, WhyView};

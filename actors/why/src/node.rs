@@ -1,12 +1,12 @@
-//! `jaco why node`: checks a node's reachability, disk, engine, ingress, firewall, mesh, DNS
-//! responder and backups.
+//! `jaco why node`: checks a node's reachability, defects, disk, engine, ingress, firewall, mesh,
+//! DNS responder and backups.
 
 use crate::chain::{Chain, Link, broken, list};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::is_down;
 use crate::facts::{Facts, FactsRequest};
 use crate::ingress::listener_link;
-use jaco_model::entity::{BackupSchedule, Node};
+use jaco_model::entity::{BackupSchedule, Defect, Node};
 use jaco_model::timetable::Timetable;
 use jaco_model::view::WhyView;
 use jaco_model::{ErrorCode, Millis, NodeId};
@@ -36,6 +36,9 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     if is_down(node) {
         return chain.end("");
     }
+    for &defect in node.defects.keys() {
+        chain.add(step_of(defect), "state", defect_link(node, defect));
+    }
     chain.add("work", "state", schedulable_link(node));
     if let Some(link) = disk_link(node) {
         chain.add("disk", "state", link);
@@ -58,6 +61,27 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     chain.end(format!("{host} is healthy"))
 }
 
+/// Returns the defect that explains why a node which responds is down.
+pub(crate) fn log_defect(node: &Node) -> Option<Defect> {
+    node.unfitness().filter(|defect| defect.concerns_log())
+}
+
+/// Returns a link that is broken if the node has the defect.
+pub(crate) fn defect_link(node: &Node, defect: Defect) -> Link {
+    let Some(fault) = node.defect_fault(defect) else { return Ok(String::new()) };
+    broken(defect.as_str(), fault.message.as_str(), fault.detail("hint").unwrap_or_default())
+}
+
+fn step_of(defect: Defect) -> &'static str {
+    match defect {
+        Defect::DiskFailing => "data_disk",
+        Defect::LogStalled => "log",
+        Defect::StartsFailing => "starts",
+        Defect::PacketsDropped => "forwarding",
+        Defect::ClockSkew => "clock",
+    }
+}
+
 fn schedulable_link(node: &Node) -> Link {
     if node.leaving.is_some() {
         let detail = "it is being removed, and its replicas are moving to other nodes";
@@ -70,6 +94,9 @@ fn schedulable_link(node: &Node) -> Link {
     if !node.schedulable {
         let fix = format!("run `jaco node uncordon {}` to use it again", node.name);
         return broken("cordoned", "it is cordoned and accepts no new replicas", fix);
+    }
+    if node.unfitness().is_some() {
+        return Ok("not cordoned, but it gets no new replicas while another node is fit".to_owned());
     }
     if node.lacks_engine() {
         return Ok("not cordoned, but it gets no new replicas without its engine".to_owned());

@@ -11,7 +11,7 @@ use crate::endpoint::{Endpoint, endpoint_at};
 use crate::facts::{FactsRequest, Flow};
 use crate::fixes::fix_for;
 use crate::subject::{Destination, Port, Slot};
-use jaco_model::entity::Scope;
+use jaco_model::entity::{Defect, Scope};
 use jaco_model::spec::NetworkMode;
 use jaco_model::view::WhyView;
 use jaco_model::{ErrorCode, NodeId};
@@ -236,6 +236,10 @@ fn container_path_links(
             cx.mesh_link(chain, "target_mesh", target, source);
             cx.flow_allowed_link(chain, "target_filter", target, flow);
         }
+    }
+    cx.defect_link(chain, "source_forwarding", source, Defect::PacketsDropped);
+    if !path.is_local() {
+        cx.defect_link(chain, "target_forwarding", target, Defect::PacketsDropped);
     }
     cx.bridge_link(chain, "target_bridge", target, scope);
     engine_link(cx, chain, "target_container", &path.target);

@@ -12,11 +12,11 @@ use crate::chain::{Chain, Link, list};
 use crate::checks::Context;
 use crate::facts::Observations;
 use crate::{cert, node};
-use jaco_model::entity::{Leaving, Node, NodeStatus};
+use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::spec::TlsMode;
 use jaco_model::view::{Problem, ProblemKind, WhyView};
-use jaco_model::{DeploymentName, NodeId, WallMs};
+use jaco_model::{DeploymentName, Fault, NodeId, WallMs};
 use jaco_state::{State, Wildcards, acme_domains, certificates, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,6 +74,19 @@ pub fn no_leader(state: &State, host: &str, suspects: &BTreeSet<NodeId>) -> Prob
     }
 }
 
+/// Returns the problem of a node that applies no entries. Without other voters, no leader can record
+/// its defect, so the node raises the problem itself, as if it had no leader.
+pub fn stalled(host: &str, cause: &Fault) -> Problem {
+    Problem {
+        kind: ProblemKind::NoLeader,
+        subject: host.to_owned(),
+        deployment: None,
+        summary: publishable(&format!("{}; it accepts no changes", cause.message)),
+        hint: cause.detail("hint").map(str::to_owned),
+        command: "jaco doctor".to_owned(),
+    }
+}
+
 /// One pass over the state.
 struct Search<'a> {
     cx: Context<'a>,
@@ -89,9 +102,19 @@ impl Search<'_> {
         // The last report of a down node is outdated. A drained one is out of service on purpose.
         if node.status == NodeStatus::Down {
             if node.drain.is_none() {
-                add(ProblemKind::NodeLost, sentence("", node::explain(cx, &node.id)));
+                let has_defect = node::log_defect(node).is_some();
+                let kind = if has_defect { ProblemKind::NodeUnfit } else { ProblemKind::NodeLost };
+                add(kind, sentence("", node::explain(cx, &node.id)));
             }
             return;
+        }
+        if let Some(defect) = node.unfitness()
+            && node.drain.is_none()
+        {
+            add(ProblemKind::NodeUnfit, conclude("", node::defect_link(node, defect)));
+        }
+        if node.has_defect(Defect::ClockSkew) {
+            add(ProblemKind::ClockSkew, conclude("", node::defect_link(node, Defect::ClockSkew)));
         }
         if node.lacks_engine() && node.drain.is_none() {
             add(ProblemKind::EngineDown, conclude("", node::engine_down_link(node)));

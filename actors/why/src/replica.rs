@@ -13,7 +13,7 @@ use crate::fixes::{fix_for, fix_of};
 use crate::path::engine_link;
 use crate::subject::Slot;
 use crate::{backup, job};
-use jaco_model::entity::{Desired, Instance, InstanceState, Replica};
+use jaco_model::entity::{Defect, Desired, Instance, InstanceState, Replica};
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, WallMs};
 use jaco_state::{State, Verdict, assess, assess_instance};
@@ -64,6 +64,9 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     // A finished one-shot needs its node no longer.
     if !cx.state.is_finished(instance) {
         cx.node_link(&mut chain, "node", &instance.node);
+    }
+    if cx.state.is_held_up_by_node(instance) {
+        cx.defect_link(&mut chain, "starts", &instance.node, Defect::StartsFailing);
     }
     let (shown, verdict) = assess_instance(cx.state, instance);
     let container = cx.facts(&instance.node).and_then(|facts| facts.container.as_ref());

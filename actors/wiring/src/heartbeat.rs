@@ -1,5 +1,5 @@
 //! Fills in outgoing heartbeats and distributes the data of incoming ones: state hash, clock
-//! reading, applied index, load sample and key.
+//! reading, applied index, load sample, key and defects.
 
 use crate::router::{EffectRouter, deliver};
 use crate::step::{Delivery, Step};
@@ -13,7 +13,7 @@ use std::time::Duration;
 const LOAD_SAMPLE_TTL: Duration = Duration::from_secs(1);
 
 impl EffectRouter {
-    /// Adds this member's state hash, clock reading, load and key to an outgoing heartbeat.
+    /// Adds this member's state hash, clock reading, load, key and defects to an outgoing heartbeat.
     pub fn complete_heartbeat(&self, now: Now, heartbeat: Heartbeat) -> Heartbeat {
         let checkpoint = self.checkpoints.local.clone();
         Heartbeat {
@@ -21,6 +21,7 @@ impl EffectRouter {
             clock: Some(self.clock.reading(now)),
             load: self.fresh_load(now),
             key: self.unlisted_key(),
+            defects: self.own_defects(),
             ..heartbeat
         }
     }
@@ -37,6 +38,7 @@ impl EffectRouter {
         let mut steps = self.correct_clock(now);
         steps.extend(self.record_peer_progress(from, heartbeat));
         steps.extend(self.compare_checkpoint(from, heartbeat));
+        steps.extend(self.observe_health(now, from, heartbeat));
         steps.extend(heartbeat.load.as_deref().map(|load| send_load(from, load)));
         steps
     }

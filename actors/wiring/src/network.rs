@@ -50,6 +50,10 @@ impl EffectRouter {
                 }
             }
             steps.extend(self.audit_report(now, report));
+            // A program that has removed our table may have removed the engine's rules too.
+            if matches!(report, Report::Reconciled { .. }) {
+                steps.extend(self.doubt_starts(now));
+            }
         }
         steps.push(Step::Io(Io::Firewall(effect)));
         steps
@@ -145,6 +149,7 @@ impl EffectRouter {
     /// Sends the state to the network cores that it affects. The others are skipped, because each
     /// recomputes its whole desired configuration.
     pub(crate) fn send_network_state(&mut self, state: &Arc<State>, events: &[Event]) -> Vec<Step> {
+        let state = &self.borrowed.or_newer(state);
         let is_new = |event: &Event| matches!(event, Event::ClusterChanged);
         let last_sent = self.network.last_sent.as_ref();
         let force = events.iter().any(is_new);

@@ -18,6 +18,8 @@ pub(crate) enum Origin {
     Forget(NodeId),
     /// A `SetClockBack` command.
     Clock,
+    /// A `SetDefects` command; after a failure the next judgement repeats it.
+    Defects(NodeId),
     /// An audit log entry. The result is ignored, because the event is also in the daemon's log.
     Audit,
     /// An API request or a peer's call.
@@ -205,6 +207,10 @@ impl EffectRouter {
             }
             Origin::Clock => {
                 self.is_setting_back = false;
+                return Vec::new();
+            }
+            Origin::Defects(node) => {
+                self.health.proposed.remove(&node);
                 return Vec::new();
             }
             Origin::Audit => return Vec::new(),

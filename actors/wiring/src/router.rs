@@ -2,9 +2,11 @@
 //! raft, scheduler, runtime and liveness cores.
 
 use crate::acme::AcmeState;
+use crate::borrowed_state::BorrowedState;
 use crate::cluster_time::{ClockSettings, ClusterClock};
 use crate::divergence::Checkpoints;
 use crate::entry::decode;
+use crate::health::{HealthState, reports_failed_start};
 use crate::network::NetworkState;
 use crate::propose::Origin;
 use crate::reads::{CatchUp, LEADER_WAIT, Reader};
@@ -88,6 +90,8 @@ pub struct EffectRouter {
     pub(crate) checkpoints: Checkpoints,
     pub(crate) certificates: AcmeState,
     pub(crate) network: NetworkState,
+    pub(crate) health: HealthState,
+    pub(crate) borrowed: BorrowedState,
     pub(crate) clock: ClusterClock,
     /// A `SetClockBack` proposal is in flight.
     pub(crate) is_setting_back: bool,
@@ -135,6 +139,8 @@ impl EffectRouter {
             checkpoints: Checkpoints::default(),
             certificates: AcmeState::default(),
             network: NetworkState::default(),
+            health: HealthState::default(),
+            borrowed: BorrowedState::default(),
             clock,
             is_setting_back: false,
             keys: BTreeMap::new(),
@@ -203,7 +209,12 @@ impl EffectRouter {
                 let reply = |op, result| {
                     Delivery::Runtime(jaco_runtime_core::Input::Proposed { op, result })
                 };
-                self.propose_own(now, Origin::Core(op, reply), command)
+                let has_failed_start = reports_failed_start(&command);
+                let mut steps = self.propose_own(now, Origin::Core(op, reply), command);
+                if has_failed_start {
+                    steps.extend(self.doubt_starts(now));
+                }
+                steps
             }
             jaco_runtime_core::Effect::LocalAddresses(addresses) => {
                 Self::send_addresses(&addresses).into()
@@ -279,7 +290,14 @@ impl EffectRouter {
             }
             Effect::RoleChanged(status) => self.role_changed(now, status),
             Effect::PeerViolation { from, what } => vec![Step::Io(Io::Violation { from, what })],
-            Effect::Fatal(error) => vec![Step::Io(Io::Fatal(Error::Raft(error)))],
+            Effect::Fatal(error) => {
+                let mut steps = match &error {
+                    jaco_raft_core::Error::StorageFailed(cause) => self.write_failed(cause),
+                    _ => Vec::new(),
+                };
+                steps.push(Step::Io(Io::Fatal(Error::Raft(error))));
+                steps
+            }
         }
     }
 

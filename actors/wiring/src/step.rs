@@ -101,6 +101,12 @@ pub enum Io {
     },
     /// Probe the witness of a two-node cluster, then reply to the liveness core.
     ProbeWitness,
+    /// Run a check of this host, then call `EffectRouter::checked`.
+    Check(jaco_liveness_core::health::Check),
+    /// Publish the defects that this node has found in itself.
+    PublishHealth(crate::HealthStatus),
+    /// Copy the state of a peer, then call `EffectRouter::state_borrowed`.
+    BorrowState(NodeId),
     /// Try to notify a node of its removal, then call `EffectRouter::removal_notified`.
     NotifyRemoved(NodeId),
     /// Publish the suspected nodes, which routing should avoid.

@@ -26,8 +26,8 @@ pub use run::{ExecReport, NewRun, RunChange, RunStep};
 
 use crate::access::Rights;
 use crate::entity::{
-    AuditType, BackupSchedule, ClusterCaPem, Documents, Drain, ImagePin, Ipam, Leaving, Node,
-    NodeFacts, NodeStatus, Object, ObjectUser, Origin, RevisionStatus, Rollout, Scope, Slot,
+    AuditType, BackupSchedule, ClusterCaPem, Defects, Documents, Drain, ImagePin, Ipam, Leaving,
+    Node, NodeFacts, NodeStatus, Object, ObjectUser, Origin, RevisionStatus, Rollout, Scope, Slot,
 };
 use crate::level::{self, Feature};
 use crate::spec::DeploymentSpec;
@@ -205,6 +205,8 @@ pub enum Command {
         /// The nodes that confirm the observation.
         evidence: Vec<NodeName>,
     },
+    /// Replaces the defects of a node. One that has ceased to apply the log goes down.
+    SetDefects { node: NodeId, defects: Defects },
     /// Decisions of one scheduler pass, applied together.
     Schedule {
         /// Log index of the state that the pass used.
@@ -358,6 +360,9 @@ impl Command {
             Command::EstablishAddresses(_) => leader("establish_addresses"),
             Command::ForgetNode { .. } => leader("forget_node"),
             Command::SetLiveness { .. } => leader("set_liveness"),
+            Command::SetDefects { .. } => {
+                leader("set_defects").since(level::DEFECTS, "a defect of a node")
+            }
             Command::Schedule { .. } => leader("schedule"),
             Command::Acme(_) => leader("acme"),
             Command::ChangeIncidents { .. } => {

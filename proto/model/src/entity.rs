@@ -9,7 +9,9 @@ mod audit;
 mod certificate;
 mod data;
 mod data_operation;
+mod defect;
 mod event;
+mod flap_damping;
 mod image;
 mod incident;
 mod instance;
@@ -41,7 +43,9 @@ pub use data::{
 pub use data_operation::{
     DataOperation, DataPhase, DataWork, OverwrittenPart, PromoteWork, RestoreOptions, RestoreWork,
 };
+pub use defect::{Defect, Defects};
 pub use event::{ClusterEvent, EventId, EventType};
+pub use flap_damping::FlapDamping;
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use incident::{Incident, IncidentPhase};
 pub use instance::{
@@ -49,8 +53,8 @@ pub use instance::{
 };
 pub use keyring::{Keyring, KeyringMember};
 pub use node::{
-    Capacity, ClusterCaPem, ClusterMeta, Drain, FlapDamping, JoinToken, JoinTokenUse, Leaving,
-    Node, NodeFacts, NodeStatus, Platform, Tombstone, WrittenFolder,
+    Capacity, ClusterCaPem, ClusterMeta, Drain, JoinToken, JoinTokenUse, Leaving, Node, NodeFacts,
+    NodeStatus, Platform, Tombstone, WrittenFolder,
 };
 pub use recovery::{BackupSchedule, Lineage, LogOutline, Recovery, RecoveryKind};
 pub use resource::{ClusterNetwork, Object, ObjectKey, ObjectUser};

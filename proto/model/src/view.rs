@@ -33,8 +33,8 @@ pub use image::{
     CredentialView, EngineImage, ImageView, Login, PruneRequest, PrunedView, PushRequest,
 };
 pub use node::{
-    CapacityView, ChangeSettingsRequest, ChildView, ClusterView, DrainNodeRequest, FeatureView,
-    InitRequest, InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView,
+    CapacityView, ChangeSettingsRequest, ChildView, ClusterView, DefectView, DrainNodeRequest,
+    FeatureView, InitRequest, InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView,
     LabelNodeRequest, MeshNodeView, NodeView, NodesView, PortCheckView, QuorumView, RaisedView,
     RemoveNodeRequest, RemovedNodeView, SettingView, SettingsView, VersionView,
 };

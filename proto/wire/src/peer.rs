@@ -134,6 +134,10 @@ numbers! {
         ProbeTarget = 25,
         /// Use the files of a backup target that is a directory on the peer (a stream).
         ServeDirectory = 26,
+        /// Read the peer's state, for a node that cannot apply the log (a stream).
+        LendState = 27,
+        /// Have the peer send packets to the caller's containers.
+        ReachContainers = 28,
     }
 }
 

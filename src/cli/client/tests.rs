@@ -144,3 +144,19 @@ fn an_undecodable_line_differs_from_an_error_of_the_daemon() {
     assert!(is_final(b"{}"));
     assert!(!is_final(&serde_json::to_vec(&body).unwrap()));
 }
+
+#[test]
+fn a_refusal_after_an_unknown_outcome_does_not_deny_the_change() {
+    const UNKNOWN: Step = Respond(
+        503,
+        r#"{"error":{"code":"no_leader","message":"lost","details":{"outcome":"unknown"}}}"#,
+    );
+    const FULL: Step = Respond(503, r#"{"error":{"code":"storage_failed","message":"full"}}"#);
+    let outcome_after = |script: &'static [Step]| {
+        let failure = servers(&[script]).client.call(RaiseLevel {}).unwrap_err();
+        assert!(failure.is(ErrorCode::StorageFailed), "{failure:?}");
+        failure.fault().unwrap().detail("outcome").map(str::to_owned)
+    };
+    assert_eq!(outcome_after(&[Accept, Receive, UNKNOWN, Receive, FULL]).unwrap(), "unknown");
+    assert_eq!(outcome_after(&[Accept, Receive, FULL]), None);
+}

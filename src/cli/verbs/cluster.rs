@@ -173,6 +173,9 @@ fn text(view: &ClusterView) -> String {
     for node in &view.nodes {
         text.push_str(&format!("- {}\n", line(node)));
     }
+    for defect in view.nodes.iter().filter_map(|node| node.defects.first()) {
+        text.push_str(&format!("Error: {} ({})\n", defect.message, defect.hint));
+    }
     if let Some(fault) = &view.key_error {
         let hint = fault.detail("hint").unwrap_or_default();
         text.push_str(&format!("Error: {} ({hint})\n", fault.message));

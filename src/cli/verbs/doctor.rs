@@ -11,7 +11,7 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
 use jaco_model::ErrorCode;
 use jaco_model::entity::Node;
-use jaco_model::view::{CertificateView, ClusterView, NodeView};
+use jaco_model::view::{CertificateView, ClusterView, DefectView, NodeView};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -89,6 +89,7 @@ fn daemon(client: &Client) -> Vec<Check> {
         Check::fail("keys", &fault.message, fault.detail("hint").unwrap_or_default())
     }));
     checks.extend(children::checks(&view.children));
+    checks.extend(view.nodes.iter().flat_map(defects));
     checks.extend(view.nodes.iter().map(engine));
     checks.extend(view.nodes.iter().filter_map(ports));
     if !client.is_remote() {
@@ -189,12 +190,19 @@ fn ports(node: &NodeView) -> Option<Check> {
     Some(check.on_host(&node.hostname))
 }
 
-/// The node condition that `ports` reports; `engine` reports all others.
+/// Fails for each thing that a host cannot do.
+fn defects(node: &NodeView) -> impl Iterator<Item = Check> {
+    let check = |defect: &DefectView| Check::fail("host", &defect.message, &defect.hint);
+    node.defects.iter().map(move |defect| check(defect).on_host(&node.hostname))
+}
+
+/// The node condition that `ports` reports; `engine` reports all others but the defects.
 const PORT_IN_USE: &str = "port_in_use";
 
 /// Checks the engine and the conditions of one node.
 fn engine(node: &NodeView) -> Check {
-    let conditions = node.conditions.iter().filter(|word| *word != PORT_IN_USE);
+    let is_defect = |word: &String| node.defects.iter().any(|defect| defect.condition == *word);
+    let conditions = node.conditions.iter().filter(|word| *word != PORT_IN_USE && !is_defect(word));
     let conditions: Vec<&str> = conditions.map(String::as_str).collect();
     let check = match (node.engine_version.is_empty(), conditions.is_empty()) {
         _ if node.status == "down" => {
@@ -250,6 +258,19 @@ mod tests {
         );
         let well = NodeView { conditions: vec!["suspect".to_owned()], ..node };
         assert_eq!((engine(&well).result, ports(&well).is_none()), (Grade::Warn, true));
+    }
+
+    #[test]
+    fn a_defect_fails_and_is_not_an_engine_problem() {
+        let condition = "packets_dropped".to_owned();
+        let node = NodeView {
+            engine_version: "28.5.1".to_owned(),
+            conditions: vec![condition.clone()],
+            defects: vec![DefectView { condition, ..DefectView::default() }],
+            ..NodeView::default()
+        };
+        assert_eq!(engine(&node).result, Grade::Ok);
+        assert_eq!(Vec::from_iter(defects(&node).map(|check| check.result)), [Grade::Fail]);
     }
 
     #[test]

@@ -123,9 +123,12 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     )
 }
 
-/// Formats the warnings of a node without a leader.
+/// Formats the warnings about defects of nodes, and those of a node without a leader.
 pub(super) fn stale_text(warnings: &[Warning]) -> String {
-    let line = |warning| format!("warning: {warning}; what it shows may be out of date\n");
+    let line = |warning: &Warning| match warning.detail("condition").and(warning.detail("hint")) {
+        Some(remedy) => format!("warning: {}; {remedy}\n", warning.message),
+        None => format!("warning: {warning}; what it shows may be out of date\n"),
+    };
     // The problem of a schedule is in its table.
     warnings.iter().filter(|it| it.detail("schedule").is_none()).map(line).collect()
 }

@@ -144,8 +144,9 @@ impl Cores {
     /// `panic-CORE`, and at the next step after `panic-once-CORE` was created.
     fn panic_on_request(&self, core: &str) {
         let is_always = self.data_dir.join(format!("panic-{core}")).is_file();
-        let is_once =
-            std::fs::remove_file(self.data_dir.join(format!("panic-once-{core}"))).is_ok();
+        // On a frozen disk, even the removal of a missing file blocks.
+        let once = self.data_dir.join(format!("panic-once-{core}"));
+        let is_once = once.is_file() && std::fs::remove_file(once).is_ok();
         assert!(!is_always && !is_once, "a test requested this panic");
     }
 }

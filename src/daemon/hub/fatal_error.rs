@@ -2,7 +2,7 @@
 
 use super::{Hub, Inner};
 use jaco_kit::DriverFailed;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::Fault;
 use jaco_raft_core::Error as RaftError;
 use jaco_wiring::Error;
 
@@ -13,12 +13,6 @@ impl Inner {
             self.membership.fence(&fence);
         }
         self.has_write_failed = matches!(error, Error::Raft(RaftError::StorageFailed(_)));
-        if self.has_write_failed {
-            // Nothing more will be applied here. Dropping the senders makes the callers report an
-            // unknown outcome, as at shutdown.
-            self.pending_commands.clear();
-            self.pending_reads.clear();
-        }
         self.fatal = Some(error);
     }
 }
@@ -32,14 +26,11 @@ impl Hub {
         }
     }
 
-    /// Returns the error for writes and consistent reads after a disk write has failed.
+    /// Returns the error for writes and consistent reads while this node applies no entries.
     pub(super) fn storage_error(&self) -> Option<Fault> {
-        self.has_write_failed().then(|| {
-            let message = "a disk write failed on this node: it accepts no changes until space \
-                           is free";
-            Fault::new(ErrorCode::StorageFailed, message)
-                .with("hint", "free some space, or use another node")
-        })
+        let stall = self.inner.borrow().channels.health.borrow().stall.clone()?;
+        let message = format!("{}; it accepts no changes, so use another node", stall.message);
+        Some(Fault { message, ..stall })
     }
 
     /// Returns true if raft stopped only because a disk write failed.

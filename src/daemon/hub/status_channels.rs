@@ -14,6 +14,7 @@ use jaco_peers::rpc::Rpc;
 use jaco_peers::transport::Peers;
 use jaco_sessions::Sessions;
 use jaco_state::State;
+use jaco_wiring::HealthStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -31,6 +32,8 @@ pub(crate) struct StatusChannels {
     pub(crate) time: watch::Sender<Option<Now>>,
     /// Peers that routing should avoid.
     pub(crate) suspects: watch::Sender<BTreeSet<NodeId>>,
+    /// The defects that this node has found in itself.
+    pub(crate) health: watch::Sender<HealthStatus>,
     /// The state of this node's mesh.
     pub(crate) mesh: watch::Sender<MeshView>,
     /// Ingress sockets that could not be opened.
@@ -78,6 +81,7 @@ impl Default for StatusChannels {
             membership: watch::Sender::new(Membership::Uninitialized),
             time: watch::Sender::new(None),
             suspects: watch::Sender::new(BTreeSet::new()),
+            health: watch::Sender::default(),
             mesh: watch::Sender::new(MeshView::default()),
             closed: watch::Sender::new(BTreeMap::new()),
             meters: watch::Sender::new(None),

@@ -21,8 +21,8 @@ pub(super) fn record(state: &Arc<State>, now: WallMs) {
     for node in state.nodes.values() {
         let name = || node.name.to_string();
         gauge!("jaco_node_up", "node" => name()).set(u8::from(node.status == NodeStatus::Ready));
-        for condition in &node.facts.conditions {
-            gauge!("jaco_node_condition", "node" => name(), "condition" => condition.clone())
+        for condition in node.conditions() {
+            gauge!("jaco_node_condition", "node" => name(), "condition" => condition.to_owned())
                 .set(1);
         }
     }

@@ -183,7 +183,7 @@ fn obstacle(state: &State, group: &DataGroup, node: &Node) -> Option<String> {
         // The state machine knows which constraints on the place of data a restore lifts.
         let mut service = service.clone();
         service.placement.constraints.retain(|it| it.data.is_empty());
-        jaco_scheduler::rejection(node, &service)
+        jaco_scheduler::rejection(state, node, &service)
     })
 }
 

@@ -161,8 +161,8 @@ fn cluster_ca(state: &State) -> Option<&ClusterCaPem> {
     state.cluster.as_ref()?.trust.as_ref()
 }
 
-/// Returns true if both states have the same nodes with the same status, tunnel and firewall. Other
-/// node fields change often and do not affect routing.
+/// Returns true if both states have the same nodes with the same status, defects, tunnel and firewall.
+/// Other node fields change often and do not affect routing.
 fn have_same_node_status(before: &State, now: &State) -> bool {
     let mut pairs = before.nodes.iter().zip(now.nodes.iter());
     before.nodes.ptr_eq(&now.nodes)
@@ -170,6 +170,7 @@ fn have_same_node_status(before: &State, now: &State) -> bool {
             && pairs.all(|(a, b)| {
                 a.0 == b.0
                     && a.1.status == b.1.status
+                    && a.1.defects == b.1.defects
                     && a.1.facts.mesh == b.1.facts.mesh
                     && a.1.lacks_firewall() == b.1.lacks_firewall()
             }))

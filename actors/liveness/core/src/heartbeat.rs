@@ -6,7 +6,7 @@
 use jaco_model::NodeId;
 use jaco_model::load::NodeLoad;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum size of an encoded heartbeat in bytes.
 const BYTES_MAX: usize = 8 << 10;
@@ -16,7 +16,8 @@ pub(crate) const SUSPECTS_MAX: usize = 64;
 
 /// The sender's own status and the peers that it cannot reach.
 ///
-/// `checkpoint`, `clock`, `load` and `key` are piggybacked for other components; liveness ignores them.
+/// `checkpoint`, `clock`, `load`, `key` and `defects` are piggybacked for other components; failure
+/// detection ignores them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Heartbeat {
@@ -46,6 +47,10 @@ pub struct Heartbeat {
     /// The sender's host is shutting down, including its containers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
+    /// The causes of the defects that the sender has found in itself, by the name of the condition.
+    /// A later version may send names that this one does not know.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub defects: BTreeMap<String, String>,
 }
 
 /// A node's wall clock at the time of sending a heartbeat.

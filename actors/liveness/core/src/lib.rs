@@ -8,9 +8,13 @@
 //!
 //! The core moves no replicas; the scheduler does that based on the declared state.
 //!
+//! [`health`] covers the nodes that answer probes, but cannot do their work.
+//!
 //! Tested in `tests/liveness/`.
 
 #![forbid(unsafe_code)]
+
+pub mod health;
 
 mod core;
 mod effect;

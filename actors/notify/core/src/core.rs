@@ -82,6 +82,10 @@ impl NotifyCore {
                 }
                 self.leaderless.observe(now, leader != Leader::Unknown);
             }
+            Input::Stalled(cause) => {
+                self.leaderless.stall = cause;
+                self.leaderless.observe(now, self.leader != Leader::Unknown);
+            }
             Input::Proposed { op, result } => {
                 if self.term.proposal.take_if(|it| *it == op).is_some() {
                     match result {

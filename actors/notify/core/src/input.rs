@@ -12,6 +12,9 @@ pub enum Input {
     Channels(Vec<String>),
     StateChanged(Arc<State>),
     LeaderChanged(Leader),
+    /// This member has ceased to apply the log for this reason, or has resumed. Meanwhile it counts
+    /// as having no leader, even if it leads.
+    Stalled(Option<Fault>),
     /// The result of [`crate::Effect::Propose`].
     Proposed {
         op: OpId,
@@ -40,6 +43,7 @@ impl Queued for Input {
             Input::Channels(_) => Policy::Newest("channels"),
             Input::StateChanged(_) => Policy::State,
             Input::LeaderChanged(_) => Policy::Change("leader"),
+            Input::Stalled(_) => Policy::Change("stall"),
             Input::Proposed { .. } | Input::Sent { .. } => Policy::Keep,
         }
     }

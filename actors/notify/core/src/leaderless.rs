@@ -3,6 +3,7 @@
 use crate::settings::Hold;
 use crate::tracker::wall_time;
 use jaco_kit_core::{Mono, Now};
+use jaco_model::Fault;
 use jaco_model::entity::{Incident, IncidentPhase, Node};
 use jaco_model::view::ProblemKind;
 use jaco_state::State;
@@ -14,6 +15,8 @@ pub(crate) struct Leaderless {
     has_leader: bool,
     /// The time of the last change of `has_leader`, or of the core's start.
     since: Mono,
+    /// The reason why this member applies no entries, if it does not.
+    pub(crate) stall: Option<Fault>,
     /// Oldest first; only the last one can be open.
     pub(crate) incidents: Vec<Incident>,
 }
@@ -24,6 +27,7 @@ impl Leaderless {
     }
 
     pub(crate) fn observe(&mut self, now: Mono, has_leader: bool) {
+        let has_leader = has_leader && self.stall.is_none();
         if has_leader != self.has_leader {
             (self.has_leader, self.since) = (has_leader, now);
         }
@@ -58,7 +62,10 @@ impl Leaderless {
             open.end = Some((at.max(open.since), format!("{host} has a leader again")));
             return;
         }
-        let problem = jaco_why::no_leader(state, host.as_str(), &BTreeSet::new());
+        let problem = match &self.stall {
+            Some(cause) => jaco_why::stalled(host.as_str(), cause),
+            None => jaco_why::no_leader(state, host.as_str(), &BTreeSet::new()),
+        };
         self.incidents.push(Incident::new(format!("{host}-{}", at.0), problem, at));
     }
 }

@@ -44,6 +44,8 @@ impl Hold {
     pub(crate) const fn of(kind: ProblemKind) -> Hold {
         let (begin, end) = match kind {
             ProblemKind::NodeLost | ProblemKind::RolloutFailed => (5, 10),
+            // The defect itself has lasted before the state lists it.
+            ProblemKind::NodeUnfit | ProblemKind::ClockSkew => (10, 10),
             ProblemKind::ServiceDown | ProblemKind::ServiceDegraded => (20, 30),
             ProblemKind::EngineDown
             | ProblemKind::RestoreFailed

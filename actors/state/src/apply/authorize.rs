@@ -53,16 +53,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
             Deploy
         }
         Command::ChangeResource { change } => scope_of_change(change),
-        Command::ChangeRuns { change } => match &**change {
-            RunChange::Start(new) => DeployOne(new.deployment.clone()),
-            RunChange::Cancel { run } => {
-                owner_or(tx.state.runs.get(run).map(|it| &it.deployment), Deploy)
-            }
-            RunChange::RunSchedule { schedule } => DeployOne(schedule.deployment.clone()),
-            RunChange::Pause { schedules, .. } => {
-                return require_deployments(tx, schedules.iter().map(|it| &it.deployment));
-            }
-        },
+        Command::ChangeRuns { change } => return check_runs(tx, change),
 
         Command::RemoveVolume { .. }
         | Command::AdoptVolume { .. }
@@ -87,6 +78,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::EstablishAddresses(_)
         | Command::ForgetNode { .. }
         | Command::SetLiveness { .. }
+        | Command::SetDefects { .. }
         | Command::Schedule { .. }
         | Command::Acme(_)
         | Command::ChangeIncidents { .. }
@@ -97,6 +89,20 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::ReportExec { .. }
         | Command::ReportData { .. }
         | Command::Report { .. } => Admin,
+    };
+    require_scope(tx.rights(), tx.identity, &required)
+}
+
+fn check_runs(tx: &Tx<'_>, change: &RunChange) -> Result<(), Fault> {
+    let required = match change {
+        RunChange::Start(new) => DeployOne(new.deployment.clone()),
+        RunChange::Cancel { run } => {
+            owner_or(tx.state.runs.get(run).map(|run| &run.deployment), Deploy)
+        }
+        RunChange::RunSchedule { schedule } => DeployOne(schedule.deployment.clone()),
+        RunChange::Pause { schedules, .. } => {
+            return require_deployments(tx, schedules.iter().map(|key| &key.deployment));
+        }
     };
     require_scope(tx.rights(), tx.identity, &required)
 }

@@ -51,10 +51,11 @@ pub(super) fn node(tx: &mut Tx<'_>, new: &Node) {
         let to = new.status.as_str();
         changes.push((Some(old.status.as_str()), to, to.to_owned()));
     }
-    for condition in new.facts.conditions.iter().filter(|it| !old.has_condition(it)) {
+    let (before, after) = (Vec::from_iter(old.conditions()), Vec::from_iter(new.conditions()));
+    for &condition in after.iter().filter(|condition| !before.contains(condition)) {
         changes.push((None, condition, format!("reports {condition}")));
     }
-    for condition in old.facts.conditions.iter().filter(|it| !new.has_condition(it)) {
+    for &condition in before.iter().filter(|condition| !after.contains(condition)) {
         changes.push((Some(condition), "cleared", format!("no longer reports {condition}")));
     }
     for (from, to, message) in changes {

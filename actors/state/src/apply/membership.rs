@@ -248,7 +248,11 @@ pub(super) fn remove(tx: &mut Tx<'_>, id: &NodeId, leaving: Leaving) -> Result<R
 /// voter.
 fn check_quorum_without(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> {
     let stays = |node: &&std::sync::Arc<Node>| node.id != member.id && node.leaving.is_none();
-    let is_up = |node: &&std::sync::Arc<Node>| node.status != NodeStatus::Down;
+    // The removal of a node that is down or unfit costs no healthy voter, and may be the remedy.
+    let is_repair = !member.is_healthy();
+    let is_up = |node: &&std::sync::Arc<Node>| {
+        node.status != NodeStatus::Down && (is_repair || tx.state.barring_defect(node).is_none())
+    };
     let others = || tx.state.nodes.values().filter(stays);
     let voters = others().filter(|node| node.voter).count();
     let up = others().filter(|node| node.voter).filter(is_up).count();

@@ -1,8 +1,9 @@
-//! Reports of a node about itself: status, facts and audit events.
+//! Reports about a node: its own status, facts and audit events, and the defects that the leader
+//! has found.
 
-use super::{Tx, address};
+use super::{Tx, address, membership};
 use jaco_model::command::{NodeEvent, Reply};
-use jaco_model::entity::{NodeFacts, NodeStatus};
+use jaco_model::entity::{Defect, Defects, NodeFacts, NodeStatus};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 use std::collections::BTreeMap;
@@ -31,6 +32,25 @@ pub(super) fn report_node(
     super::events::node(tx, &node);
     if tx.state.put(node) {
         tx.events.push(Event::NodeChanged(id.clone()));
+    }
+    Ok(Reply::Done)
+}
+
+/// Replaces the defects of a node. A node that applies no entry can neither report nor obey, so it
+/// goes down. The failure detector declares it up once it has applied that entry.
+pub(super) fn set_defects(tx: &mut Tx<'_>, id: &NodeId, defects: &Defects) -> Result<Reply, Fault> {
+    let Some(node) = tx.state.nodes.get(id) else { return Err(unknown_node(id)) };
+    let mut node = node.as_ref().clone();
+    let was_stalled = node.has_defect(Defect::LogStalled);
+    node.defects.clone_from(defects);
+    let has_stalled = node.has_defect(Defect::LogStalled) && !was_stalled;
+    let next_epoch = node.liveness_epoch.saturating_add(1);
+    super::events::node(tx, &node);
+    if tx.state.put(node) {
+        tx.events.push(Event::NodeChanged(id.clone()));
+    }
+    if has_stalled {
+        return membership::set_liveness(tx, id, false, next_epoch, &[]);
     }
     Ok(Reply::Done)
 }

@@ -20,6 +20,7 @@ mod eligible;
 mod feature_level;
 mod file_time;
 mod finished;
+mod fitness;
 mod foreign_paths;
 mod forward_auth;
 mod freed_ports;

@@ -3,14 +3,14 @@
 
 use crate::State;
 use jaco_model::NodeId;
-use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::entity::{Defect, Node, NodeStatus};
 use std::collections::BTreeSet;
 
 /// The rank of a node's replicas for new connections, from last resort to first choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Preference {
-    /// The node does not reply to probes, or its runtime keeps failing. Its containers still serve
-    /// if only the daemon has failed.
+    /// The node does not reply to probes, cannot report on its containers, or seems to drop their
+    /// packets. They still serve if only the daemon has failed.
     Suspect,
     /// The node has no firewall. The same fault may have hit every node.
     Exposed,
@@ -20,7 +20,8 @@ pub enum Preference {
 impl State {
     /// Ranks the replicas on `node` for clients on `from`, which suspects `suspects`. Returns `None`
     /// if the node is down. A node always uses its own replicas, even if the cluster considers it
-    /// down.
+    /// down. A node that is down only for its log is a last resort, so that a full disk does not
+    /// cut off a database that still runs.
     pub fn preference(
         &self,
         node: &NodeId,
@@ -28,9 +29,12 @@ impl State {
         suspects: &BTreeSet<NodeId>,
     ) -> Option<Preference> {
         let (record, is_remote) = (self.nodes.get(node), node != from);
-        if is_remote && record.is_none_or(|record| record.status == NodeStatus::Down) {
+        let has = |defect| record.is_some_and(|record| record.has_defect(defect));
+        if has(Defect::LogStalled) {
+            Some(Preference::Suspect)
+        } else if is_remote && record.is_none_or(|record| record.status == NodeStatus::Down) {
             None
-        } else if (is_remote && suspects.contains(node))
+        } else if (is_remote && (suspects.contains(node) || has(Defect::PacketsDropped)))
             || record.is_some_and(|record| record.has_condition(Node::RUNTIME_FAILING))
         {
             Some(Preference::Suspect)

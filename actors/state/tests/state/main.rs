@@ -10,6 +10,7 @@ mod dashboard;
 mod data;
 mod data_copies;
 mod data_groups;
+mod defects;
 mod events;
 mod feature_level;
 mod fixture;

@@ -103,6 +103,14 @@ impl World {
             ["condition", node, word] => {
                 self.change(node, |node| node.facts.conditions.push((*word).to_owned()));
             }
+            ["defect", node, word, cause @ ..] => self.change(node, |node| {
+                let defect = jaco_model::entity::Defect::named(word).unwrap();
+                node.defects.insert(defect, cause.join(" "));
+            }),
+            ["fit", node] => self.change(node, |node| {
+                node.defects.clear();
+                node.status = NodeStatus::Ready;
+            }),
             ["mesh_port", node, port] => self.change(node, |node| {
                 node.facts.mesh.as_mut().unwrap().port = port.parse().unwrap();
             }),

@@ -1,8 +1,8 @@
-//! Cluster metadata, nodes, join tokens and flap damping.
+//! Cluster metadata, nodes and join tokens.
 
-use super::{BackupSchedule, Ipam, MeshFacts, Slot};
+use super::{BackupSchedule, Defect, Defects, FlapDamping, Ipam, MeshFacts, Slot};
 use crate::spec::{Constraint, ConstraintKey};
-use crate::{ClusterId, DeploymentName, Identity, Millis, NodeId, NodeName, TokenId, WallMs};
+use crate::{ClusterId, DeploymentName, Fault, Identity, NodeId, NodeName, TokenId, WallMs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -183,6 +183,10 @@ pub struct Node {
     /// `None` on a node without `backup.schedule`, and below feature level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<BackupSchedule>,
+    /// Written by the leader, because a node may be unable to report them. Empty below feature
+    /// level 7.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub defects: Defects,
 }
 
 /// A host directory that a replica has written to.
@@ -215,58 +219,6 @@ pub enum Drain {
     Move,
     /// They are stopped until the node is uncordoned.
     Stop,
-}
-
-/// Flap damping for a node that goes down repeatedly. A damped node keeps its replicas, but
-/// receives new ones only if no other node fits.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FlapDamping {
-    /// Times of the latest failures within `WINDOW`, newest last, at most `TOLERATED_DOWNS`.
-    downs: Vec<WallMs>,
-    /// Number of consecutive penalties.
-    times: u32,
-    /// End of the current penalty.
-    until: Option<WallMs>,
-}
-
-impl FlapDamping {
-    /// A node is damped if it goes down more than `TOLERATED_DOWNS` times within this window.
-    const WINDOW: Millis = Millis::secs(600);
-    const TOLERATED_DOWNS: usize = 3;
-    /// The penalty doubles each time, up to `MAX_PENALTY`.
-    const FIRST_PENALTY: Millis = Millis::secs(60);
-    const MAX_PENALTY: Millis = Millis::secs(1_800);
-
-    /// Records that the node went down, and starts a penalty if it is flapping.
-    pub fn record_down(&mut self, at: WallMs) {
-        self.downs.retain(|down| down.0.saturating_add(FlapDamping::WINDOW.0) >= at.0);
-        self.downs.push(at);
-        if self.downs.len() <= FlapDamping::TOLERATED_DOWNS {
-            (self.times, self.until) = (0, None);
-            return;
-        }
-        // The oldest entry cannot affect later decisions; dropping it keeps the list bounded.
-        self.downs.remove(0);
-        let factor = 2_u64.saturating_pow(self.times.min(31));
-        let penalty =
-            FlapDamping::FIRST_PENALTY.0.saturating_mul(factor).min(FlapDamping::MAX_PENALTY.0);
-        self.times = self.times.saturating_add(1);
-        self.until = Some(WallMs(at.0.saturating_add(penalty)));
-    }
-
-    /// Returns all stored timestamps, for setting cluster time back.
-    pub fn times_mut(&mut self) -> impl Iterator<Item = &mut WallMs> {
-        self.downs.iter_mut().chain(&mut self.until)
-    }
-
-    /// Returns the end of the penalty if it is still in effect at `at`.
-    pub fn damped_until(&self, at: WallMs) -> Option<WallMs> {
-        self.until.filter(|until| *until > at)
-    }
-
-    fn is_steady(&self) -> bool {
-        *self == FlapDamping::default()
-    }
 }
 
 /// The mode of a node removal.
@@ -318,6 +270,7 @@ impl Node {
             leaving: None,
             mesh_address: None,
             backups: None,
+            defects: Defects::new(),
         }
     }
 
@@ -328,6 +281,31 @@ impl Node {
 
     pub fn has_condition(&self, condition: &str) -> bool {
         self.facts.conditions.iter().any(|it| it == condition)
+    }
+
+    /// Returns the conditions that the node reports, and its defects.
+    pub fn conditions(&self) -> impl Iterator<Item = &str> {
+        let defects = self.defects.keys().map(|defect| defect.as_str());
+        self.facts.conditions.iter().map(String::as_str).chain(defects)
+    }
+
+    pub fn has_defect(&self, defect: Defect) -> bool {
+        self.defects.contains_key(&defect)
+    }
+
+    /// Returns the first defect that makes the node unfit.
+    pub fn unfitness(&self) -> Option<Defect> {
+        self.defects.keys().copied().find(|defect| defect.makes_unfit())
+    }
+
+    /// Returns true if the node is neither down nor unfit.
+    pub fn is_healthy(&self) -> bool {
+        self.status != NodeStatus::Down && self.unfitness().is_none()
+    }
+
+    /// Describes a defect for users, if the node has it.
+    pub fn defect_fault(&self, defect: Defect) -> Option<Fault> {
+        Some(defect.fault(self.name.as_str(), self.defects.get(&defect)?))
     }
 
     /// Returns true if the node has the condition [`Node::ENGINE_UNAVAILABLE`].
@@ -443,27 +421,5 @@ impl NodeStatus {
             NodeStatus::Ready => "ready",
             NodeStatus::Down => "down",
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the penalty in seconds after each of `downs` failures, `gap` seconds apart.
-    fn penalties(gap: u64, downs: u64) -> Vec<u64> {
-        let mut steadiness = FlapDamping::default();
-        let times = (0..downs).map(|n| WallMs(n * gap * 1_000));
-        let note = |at: WallMs| {
-            steadiness.record_down(at);
-            steadiness.damped_until(at).map_or(0, |until| (until.0 - at.0) / 1_000)
-        };
-        times.map(note).collect()
-    }
-
-    #[test]
-    fn the_penalty_starts_at_the_fourth_down_in_ten_minutes_and_doubles() {
-        assert_eq!(penalties(30, 10), [0, 0, 0, 60, 120, 240, 480, 960, 1_800, 1_800]);
-        assert_eq!(penalties(300, 6), [0; 6]);
     }
 }

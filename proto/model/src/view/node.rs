@@ -292,7 +292,7 @@ pub struct FeatureView {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QuorumView {
     pub voters: u32,
-    /// Reachable voters.
+    /// Voters that are reachable and not unfit.
     pub healthy: u32,
     /// Number of further voters that can fail without losing the quorum.
     pub can_lose: u32,
@@ -315,6 +315,9 @@ pub struct NodeView {
     /// Active conditions, such as `disk_pressure`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,
+    /// The conditions that name something the host cannot do, with cause and remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub defects: Vec<DefectView>,
     /// `false` while cordoned.
     pub schedulable: bool,
     /// `voter`, `nonvoter` or `unknown`.
@@ -348,6 +351,19 @@ pub struct NodeView {
     /// Omitted until the node is part of the mesh.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wireguard: Option<MeshNodeView>,
+}
+
+/// Something that a host cannot do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DefectView {
+    /// `disk_failing`, `log_stalled`, `starts_failing`, `packets_dropped` or `clock_skew`.
+    pub condition: String,
+    /// One sentence that names the host and the cause.
+    pub message: String,
+    /// The remedy.
+    pub hint: String,
+    /// True if the node gets no new work and counts as no healthy voter.
+    pub unfit: bool,
 }
 
 /// The mesh status of a node.

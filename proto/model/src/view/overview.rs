@@ -128,6 +128,9 @@ pub enum ProblemKind {
     /// The node that reports it has had no leader for a minute, or reaches no majority.
     NoLeader,
     NodeLost,
+    /// A node responds, but cannot write its disk, apply the log, start containers or pass their
+    /// packets.
+    NodeUnfit,
     /// The Docker Engine of a node that is up does not respond.
     EngineDown,
     /// No replica of a service serves.
@@ -136,6 +139,8 @@ pub enum ProblemKind {
     RestoreFailed,
     RolloutFailed,
     DiskFull,
+    /// The clock of a node is far from cluster time.
+    ClockSkew,
     CertificateExpiring,
     JobFailed,
     JobOverdue,
@@ -155,11 +160,13 @@ impl ProblemKind {
         match self {
             ProblemKind::NoLeader => "no_leader",
             ProblemKind::NodeLost => "node_lost",
+            ProblemKind::NodeUnfit => "node_unfit",
             ProblemKind::EngineDown => "engine_down",
             ProblemKind::ServiceDown => "service_down",
             ProblemKind::RestoreFailed => "restore_failed",
             ProblemKind::RolloutFailed => "rollout_failed",
             ProblemKind::DiskFull => "disk_full",
+            ProblemKind::ClockSkew => "clock_skew",
             ProblemKind::CertificateExpiring => "certificate_expiring",
             ProblemKind::JobFailed => "job_failed",
             ProblemKind::JobOverdue => "job_overdue",

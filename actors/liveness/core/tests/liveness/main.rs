@@ -5,6 +5,7 @@
 mod arbitrary_inputs;
 mod detection_times;
 mod golden;
+mod health;
 mod network;
 mod raft;
 mod random_faults;

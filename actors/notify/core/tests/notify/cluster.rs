@@ -73,6 +73,11 @@ impl Cluster {
                 self.elect(name);
                 return self.settle();
             }
+            ["stall", cause] => {
+                let cause = Some(jaco_model::entity::Defect::DiskFailing.fault("n0", cause));
+                self.inputs.push_back((0, Input::Stalled(cause)));
+            }
+            ["resume"] => self.inputs.push_back((0, Input::Stalled(None))),
             ["cut"] => self.is_cut = true,
             ["reject", name] => _ = self.rejected.insert(name.to_owned()),
             ["accept", name] => _ = self.rejected.remove(name),
