@@ -34,6 +34,9 @@ pub(crate) struct Sim {
     /// run the scenario of backups and restores of volumes
     #[argh(switch)]
     backups: bool,
+    /// run the scenario of a host that cannot write, start containers or forward packets
+    #[argh(switch)]
+    unfit: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -65,6 +68,7 @@ impl Sim {
             ("--rescue", self.rescue),
             ("--schedules", self.schedules),
             ("--backups", self.backups),
+            ("--unfit", self.unfit),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -88,6 +92,7 @@ mod tests {
             rescue: false,
             schedules: false,
             backups: false,
+            unfit: false,
             trace: true,
             twice: false,
             keep_going: false,

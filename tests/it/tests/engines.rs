@@ -154,9 +154,11 @@ fn one_network(c: &mut Cluster) -> Result<()> {
     names_lead_to_every_engine(c, &all.endpoints)?;
     host_ports_and_network_mode_none_work(c)?;
     files_and_volumes_are_there(c)?;
-    the_firewall_is_restored(c, &all)?;
     daemons_that_die_cut_nothing(c, &all)?;
+    // The flush also takes Docker's rules, and the nodes are unfit until their engines restart.
+    the_firewall_is_restored(c, &all)?;
     every_engine_may_restart(c)?;
+    c.healthy(&Vec::from_iter(0..c.nodes().len()))?;
     a_rollout_is_not_noticed(c)?;
     settles(c, &topology(c)?).context("after a rollout")
 }

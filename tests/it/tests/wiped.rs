@@ -1,4 +1,7 @@
-//! Members with a wiped, cloned or full disk: their errors and their recovery.
+//! Members with a wiped, cloned, full or frozen disk, or a flushed firewall: errors and recovery.
+
+#[path = "wiped/unfit.rs"]
+mod unfit;
 
 use std::fs;
 use std::process::Command;

@@ -30,6 +30,21 @@ pub struct SmallDisk {
     host: Host,
 }
 
+/// A frozen [`SmallDisk`]. Dropping it thaws the disk.
+#[derive(Debug)]
+pub struct Frozen<'a>(&'a SmallDisk);
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        thaw(&self.0.mount_point);
+    }
+}
+
+/// Thaws the file system at a mount point. Failure means that it was not frozen.
+pub(crate) fn thaw(mount_point: &Path) {
+    drop(run(Command::new("fsfreeze").arg("--unfreeze").arg(mount_point)));
+}
+
 impl Host {
     /// Mounts a small ext4 file system on the daemon's data directory.
     ///
@@ -88,6 +103,12 @@ impl SmallDisk {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error).context("filler"),
             _ => Ok(()),
         }
+    }
+
+    /// Makes every write wait until the guard is dropped.
+    pub fn freeze(&self) -> Result<Frozen<'_>> {
+        run(Command::new("fsfreeze").arg("--freeze").arg(&self.mount_point))?;
+        Ok(Frozen(self))
     }
 
     /// Unmounts and deletes the disk. Fails if a process still uses it.

@@ -73,7 +73,7 @@ pub use build_paths::BuildPaths;
 pub use daemon::Daemon;
 pub use debian::Program;
 pub use debian_suite::unpack_packages;
-pub use disk::SmallDisk;
+pub use disk::{Frozen, SmallDisk};
 pub use engine_api::{Engine, Response};
 pub use engine_release::EngineRelease;
 pub use faults::Traffic;

@@ -33,6 +33,7 @@ const ENGINE_PROGRAMS: [&str; 5] =
 /// Ends the lab's processes and removes its links, mounts, control groups and data.
 pub(crate) fn clear(lab: &LabLayout) -> Result<()> {
     let steps = [
+        thaw_disks(lab),
         end_processes(lab),
         remove_links(lab),
         unmount_below(&lab.run_dir()),
@@ -61,6 +62,17 @@ pub(crate) fn unregister(lab: &LabLayout) -> Result<()> {
 pub(crate) fn remove_data(lab: &LabLayout) -> Result<()> {
     unmount_below(&lab.data_dir)?;
     remove_directory(&lab.data_dir)
+}
+
+/// A process that waits for a frozen disk cannot be killed.
+fn thaw_disks(lab: &LabLayout) -> Result<()> {
+    let table = fs::read_to_string("/proc/self/mountinfo").context("mount table")?;
+    let small_disks =
+        table.lines().filter(|line| line.contains(" /dev/loop")).flat_map(mount_points);
+    for point in small_disks.filter(|point| point.starts_with(&lab.data_dir)) {
+        crate::disk::thaw(&point);
+    }
+    Ok(())
 }
 
 fn end_processes(lab: &LabLayout) -> Result<()> {

@@ -37,6 +37,7 @@ mod plan;
 mod requests;
 mod rescue;
 mod schedules;
+mod unfit;
 
 mod check;
 
@@ -51,3 +52,4 @@ pub use run::{Failure, Outcome, run, run_twice};
 pub use schedules::SCHEDULE_SEEDS;
 pub use sweep::{Sweep, replay, sweep};
 pub use trace::Detail;
+pub use unfit::UNFIT_SEEDS;

@@ -9,7 +9,8 @@
 
 use argh::FromArgs;
 use jaco_sim::{
-    BACKUP_SEEDS, Bug, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, Sweep, replay, run, sweep,
+    BACKUP_SEEDS, Bug, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, Sweep, UNFIT_SEEDS, replay,
+    run, sweep,
 };
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -39,6 +40,9 @@ struct Args {
     /// run the scenario of backups and restores, which has the seeds from 3000000000 on
     #[argh(switch)]
     backups: bool,
+    /// run the scenario of an unfit host, which has the seeds from 5000000000 on
+    #[argh(switch)]
+    unfit: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -127,6 +131,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
     let scenario = match args {
         Args { schedules: true, .. } => SCHEDULE_SEEDS,
         Args { backups: true, .. } => BACKUP_SEEDS.start,
+        Args { unfit: true, .. } => UNFIT_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };

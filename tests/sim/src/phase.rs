@@ -87,6 +87,8 @@ impl World {
         self.advance_rescue();
         self.advance_schedules();
         self.advance_backups();
+        self.watch_health();
+        self.advance_unfit();
         self.advance_one_shot();
         if self.schedules.is_none() {
             self.move_data();

@@ -15,6 +15,7 @@ use crate::requests::Requests;
 use crate::rescue::{RESCUE_SEEDS, Rescue};
 use crate::schedules::{SCHEDULE_SEEDS, Schedules};
 use crate::trace::{Detail, Trace};
+use crate::unfit::{UNFIT_SEEDS, Unfit};
 use crate::world::{Alerts, World};
 use jaco_model::ClusterId;
 use std::any::Any;
@@ -143,7 +144,10 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         || matches!(bug, Some(Bug::SimultaneousHolds | Bug::LostInstancesKept));
     let backups = has_backups.then(|| Backups::new(&mut random));
     let plan = if has_backups { plan.with_backups(&mut random) } else { plan };
-    let has_schedules = seed >= SCHEDULE_SEEDS && !has_backups || bug == Some(Bug::ForgottenStarts);
+    let unfit = UNFIT_SEEDS.contains(&seed).then(|| Unfit::new(seed, &mut random));
+    let plan = if unfit.is_some() { plan.with_unfit_host(&mut random) } else { plan };
+    let has_schedules = seed >= SCHEDULE_SEEDS && !has_backups && unfit.is_none()
+        || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
     let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
     let mut world = World {
@@ -159,6 +163,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         rescue,
         schedules,
         backups,
+        unfit,
         doubts: Doubts::default(),
         requests: Requests::default(),
         clients: Clients::new(random.fork()),

@@ -22,6 +22,28 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoNodeLost",alertstate="firing",severity="critical",code="node_lost",subject="c",job="jaco"}', value: 1}
+  - name: JacoNodeUnfit
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="node_unfit",subject="a",instance="a"}', values: '1x30'}
+      - {series: 'jaco_node_condition{node="a",condition="packets_dropped",instance="a"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoNodeUnfit",alertstate="firing",severity="critical",code="node_unfit",subject="a"}', value: 1}
+  - name: JacoClockSkew
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="clock_skew",subject="a",instance="a"}', values: '1x30'}
+      - {series: 'jaco_node_condition{node="a",condition="clock_skew",instance="a"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoClockSkew",alertstate="firing",severity="warning",code="clock_skew",subject="a"}', value: 1}
   - name: JacoEngineDown
     interval: 1m
     input_series:

@@ -49,6 +49,9 @@ impl World {
             let left: Vec<_> = state.unfinished_on(&node.id).map(|it| it.id.to_string()).collect();
             return Err(format!("{name} is {status:?}, leaving {leaving:?}, with {left:?}"));
         }
+        if let Some(node) = state.nodes.values().find(|node| !node.defects.is_empty()) {
+            return Err(format!("invariant 263: {} still has {:?}", node.name, node.defects));
+        }
         if !self.ledger.is_time_right && state.feature_level() >= 2 {
             return Err(format!("cluster time is {}", state.cluster_time()));
         }

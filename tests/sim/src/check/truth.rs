@@ -67,6 +67,7 @@ impl World {
         let works = |host: &Host| {
             host.running().is_some_and(|it| it.leader.is_some() && it.published.is_some())
                 && host.paused_until.is_none()
+                && self.ailment(host.id).is_none()
                 && host.disk.as_ref().is_some_and(|disk| !disk.is_full)
         };
         let mut members = self.hosts.iter().filter(|host| host.membership != Membership::Spare);

@@ -6,6 +6,7 @@ use crate::data_moves::SLOW_STOP;
 use crate::engine::{Engine, Mode, transient_error};
 use crate::event::{EngineOp, Event, HostId, Incarnation};
 use crate::queue::{MILLI, Micros, SECOND};
+use crate::unfit::Ailment;
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Capacity, Platform};
 use jaco_runtime_core::{
@@ -100,7 +101,9 @@ impl World {
 
     pub(super) fn complete_engine_op(&mut self, operation: &EngineOp, is_down: bool) {
         let host = operation.incarnation.host;
-        let fails = is_down || self.random.chance(self.plan.engine_faults);
+        let is_start = matches!(operation.effect, Effect::Create { .. } | Effect::Start { .. });
+        let is_refused = is_start && self.ailment(host) == Some(Ailment::NoStarts);
+        let fails = is_down || is_refused || self.random.chance(self.plan.engine_faults);
         self.check_engine_op(operation);
         let Done { input, event } = self.execute(host, &operation.effect, fails);
         self.lose_first_data_host(host);

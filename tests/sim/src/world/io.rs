@@ -4,6 +4,7 @@ use super::World;
 use crate::event::{Attempt, Call, Event, HostId, Incarnation, Response, Return};
 use crate::host::Caller;
 use crate::queue::{MILLI, Micros, SECOND};
+use crate::unfit::Ailment;
 use jaco_kit_core::Now;
 use jaco_liveness_core::Heartbeat;
 use jaco_model::{Fault, NodeId};
@@ -57,7 +58,9 @@ impl World {
             Io::Notify { op, channel, alert } => self.send_alert(incarnation, op, &channel, &alert),
             Io::Ingress(effect) => self.ingress_effect(incarnation, effect),
             Io::Netmesh(effect) => self.mesh_effect(incarnation, effect),
-            Io::Applied(_) | Io::PublishSuspects(_) | Io::ProbeWitness => {}
+            Io::Applied(_) | Io::PublishSuspects(_) | Io::PublishHealth(_) | Io::ProbeWitness => {}
+            Io::Check(check) => self.run_check(host, check),
+            Io::BorrowState(peer) => self.borrow_state(host, &peer),
             Io::Membership(effect) => self.membership_effect(incarnation, effect),
             Io::Publish { state, .. } => {
                 let index = state.applied_index;
@@ -101,12 +104,20 @@ impl World {
         if !matches!(error, Error::Raft(RaftError::StorageFailed(_))) {
             self.violate(format!("{host} stops: {error}: {error:?}"));
         }
+        // On a disk that stays full, the daemon goes on without raft.
+        if self.ailment(host) == Some(Ailment::FullDisk) {
+            return;
+        }
         self.kill(host);
         self.boot_later(host);
     }
 
     /// Completes a disk write and reports the result to the raft core after a short delay.
     pub(crate) fn batch_done(&mut self, incarnation: Incarnation) {
+        if self.ailment(incarnation.host) == Some(Ailment::HangingDisk) {
+            self.after(SECOND, Event::Durable(incarnation));
+            return;
+        }
         let World { hosts, random, .. } = self;
         let disk = hosts[incarnation.host.0].disk.as_mut();
         let Some((batch, result)) = disk.and_then(|disk| disk.finish(random)) else { return };

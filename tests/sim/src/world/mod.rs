@@ -10,6 +10,7 @@ mod clocks;
 mod cores;
 mod engine;
 mod engine_faults;
+mod health;
 mod io;
 mod lifecycle;
 mod lineages;
@@ -39,6 +40,7 @@ use crate::requests::Requests;
 use crate::rescue::Rescue;
 use crate::schedules::Schedules;
 use crate::trace::Trace;
+use crate::unfit::Unfit;
 use jaco_kit_core::Now;
 use jaco_model::entity::Lineage;
 use jaco_model::{ClusterId, NodeId};
@@ -66,6 +68,8 @@ pub(crate) struct World {
     pub(crate) schedules: Option<Schedules>,
     /// Set in the scenario of backups and restores.
     pub(crate) backups: Option<Backups>,
+    /// Set in the scenario of an unfit host.
+    pub(crate) unfit: Option<Unfit>,
     pub(crate) doubts: Doubts,
     pub(crate) requests: Requests,
     pub(crate) clients: Clients,

@@ -1,7 +1,7 @@
 //! Floods a cluster with writes under full CPU load, and measures its mailboxes, its memory and the
 //! false alarms of its failure detector.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, thread};
@@ -19,8 +19,8 @@ use crate::{Figure, Goal, Reporter};
 
 pub(super) const METHOD: &str = "Three healthy nodes run while spinning threads keep all CPUs \
     busy, and 1,536 connections to each node send writes. \
-    Every `node_down` event in the audit log is a false alarm. Memory (peak RSS) and mailbox are \
-    those of the daemon with the highest value.";
+    Every `node_down` event in the audit log is a false alarm, and so is every defect that a node \
+    lists for any node, polled once a second. Memory (peak RSS) and mailbox are those of the daemon with the highest value.";
 
 const NODES: usize = 3;
 
@@ -46,8 +46,9 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     jaco.apply_target()?;
     let idle_before = idle_seconds()?;
     let mut replies = Replies::new();
-    let first = overload(bench, &jaco, &mut replies)?;
-    let second = overload(bench, &jaco, &mut replies)?;
+    let mut defects = Defects::new();
+    let first = overload(bench, &jaco, &mut replies, &mut defects)?;
+    let second = overload(bench, &jaco, &mut replies, &mut defects)?;
     let cores = thread::available_parallelism()?.get() as f64;
     let idle = (idle_seconds()? - idle_before) / cores / bench.overload.as_secs_f64();
     let (minutes, busy) = (bench.overload.as_secs_f64() / 60.0, 100.0 * (1.0 - idle.min(1.0)));
@@ -62,6 +63,7 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let by_code = failures.iter().map(|(name, n)| (name.as_str(), *n as f64, "writes", Goal::None));
     let figures = [
         (alarms.as_str(), events, "alarms", Goal::AtMost(0.0)),
+        ("defects found in busy hosts", defects.len() as f64, "defects", Goal::AtMost(0.0)),
         ("writes accepted", accepted, "writes", Goal::None),
         ("writes refused with 429", refused, "writes", Goal::None),
         ("writes that failed otherwise", failed, "writes", Goal::AtMost(0.0)),
@@ -73,15 +75,19 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     for (name, value, unit, goal) in figures.into_iter().chain(by_code) {
         reporter.record(&Figure { name: name.to_owned().into(), value, unit, peer: None, goal })?;
     }
+    ensure!(defects.is_empty(), "a busy host was taken for a sick one: {defects:?}");
     Ok(())
 }
 
 /// The number of writes by [`outcome`].
 type Replies = BTreeMap<String, u64>;
 
+/// The messages of the defects that were listed.
+type Defects = BTreeSet<String>;
+
 /// Runs half of the overload, and adds its replies to `sum`. Returns the highest memory of a daemon
 /// in MB.
-fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies) -> Result<f64> {
+fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies, defects: &mut Defects) -> Result<f64> {
     jaco.pids().into_iter().try_for_each(reset_peak)?;
     let sockets = (0..NODES).map(|node| jaco.socket(node)).collect::<Result<Vec<_>>>()?;
     let (since, length) = (stopwatch(), bench.overload / 2);
@@ -92,6 +98,11 @@ fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies) -> Result<f64> {
         }
         let sockets = sockets.iter().cycle().take(NODES * CLIENTS);
         let clients: Vec<_> = sockets.map(|it| scope.spawn(|| flood(it, &goes_on))).collect();
+        while goes_on() {
+            // An overloaded API may not answer. A defect stays listed for ten seconds.
+            defects.extend((0..NODES).flat_map(|node| listed_defects(jaco, node)).flatten());
+            sleep(Duration::from_secs(1));
+        }
         for client in clients {
             for (outcome, n) in client.join().map_err(|_| anyhow!("a client panicked"))? {
                 *sum.entry(outcome).or_default() += n;
@@ -99,8 +110,19 @@ fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies) -> Result<f64> {
         }
         anyhow::Ok(())
     })?;
+    for node in 0..NODES {
+        defects.extend(listed_defects(jaco, node)?);
+    }
     let memory = jaco.pids().into_iter().map(peak_rss_mb).collect::<Result<Vec<_>>>()?;
     Ok(memory.into_iter().fold(0.0, f64::max))
+}
+
+/// Returns the defects of all nodes according to one of them.
+fn listed_defects(jaco: &Jaco, node: usize) -> Result<Vec<String>> {
+    let view = jaco.api(node)?.get("/v1/cluster")?;
+    let rows = view["nodes"].as_array().context("the daemon lists no nodes")?;
+    let defects = rows.iter().filter_map(|row| row["defects"].as_array()).flatten();
+    Ok(defects.map(|defect| defect["message"].to_string()).collect())
 }
 
 /// Sends a write on each connection, reads all replies and repeats. Replaces failed connections.
