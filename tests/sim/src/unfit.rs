@@ -1,4 +1,4 @@
-//! The scenario of a host that answers its peers but cannot do its work, and invariants 260 to 263.
+//! The scenario of a host that answers its peers but cannot do its work, and invariants 280 to 283.
 //!
 //! One host gets one [`Ailment`], and no other fault happens, so the cluster has no excuse. An
 //! operator deploys a new revision whenever the last one runs. The ailment ends once the host has its
@@ -163,7 +163,7 @@ impl World {
         let state = self.ledger.newest.clone();
         self.deploy_next_revision(&state);
         let blamed = self.check_no_false_alarm(&state);
-        self.require(blamed.map_err(|what| format!("invariant 262: {what}")));
+        self.require(blamed.map_err(|what| format!("invariant 282: {what}")));
         match victim {
             None if self.now >= begins => self.begin_ailment(),
             None => {}
@@ -254,13 +254,13 @@ impl World {
                 && problem.hint.is_some()
         });
         if !has_incident {
-            let late = format!("invariant 260: {host} has no incident that names {cause:?}");
+            let late = format!("invariant 280: {host} has no incident that names {cause:?}");
             return if now > onset + LIMIT { Err(late) } else { Ok(false) };
         }
         let (since, revision_then) = *scenario.incident.get_or_insert((now, revision_of(state)));
         // The operator deploys a revision only after the one before it has been rolled out.
         if revision_of(state).0 < revision_then.0 + 2 {
-            let late = format!("invariant 263: rollouts stand while {host} is unfit");
+            let late = format!("invariant 283: rollouts stand while {host} is unfit");
             return if now > since + LIMIT { Err(late) } else { Ok(false) };
         }
         self.check_gave_way(node).map(|()| true)
@@ -272,7 +272,7 @@ impl World {
         if victim.has_defect(Defect::DiskFailing)
             && leaders.any(|id| id.as_ref() == Some(&victim.id))
         {
-            return Err(format!("invariant 263: {} leads with a failing disk", victim.name));
+            return Err(format!("invariant 283: {} leads with a failing disk", victim.name));
         }
         Ok(())
     }
@@ -289,7 +289,7 @@ impl Unfit {
             return Ok(());
         }
         match placed.find(|id| !self.placed_before.contains(id)) {
-            Some(id) => Err(format!("invariant 261: {id} was placed on the unfit {}", node.name)),
+            Some(id) => Err(format!("invariant 281: {id} was placed on the unfit {}", node.name)),
             None => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! A host with each ailment, as a follower and as the leader (invariants 260 to 263).
+//! A host with each ailment, as a follower and as the leader (invariants 280 to 283).
 
 use jaco_sim::{Detail, UNFIT_SEEDS, replay, run};
 

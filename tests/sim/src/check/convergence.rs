@@ -50,7 +50,7 @@ impl World {
             return Err(format!("{name} is {status:?}, leaving {leaving:?}, with {left:?}"));
         }
         if let Some(node) = state.nodes.values().find(|node| !node.defects.is_empty()) {
-            return Err(format!("invariant 263: {} still has {:?}", node.name, node.defects));
+            return Err(format!("invariant 283: {} still has {:?}", node.name, node.defects));
         }
         if !self.ledger.is_time_right && state.feature_level() >= 2 {
             return Err(format!("cluster time is {}", state.cluster_time()));
