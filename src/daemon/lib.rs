@@ -80,6 +80,9 @@ pub fn main(args: &[String]) -> ExitCode {
             hardening::protect_memory();
             jaco_agent::run(Path::new(socket))
         }
+        [word] if word == jaco_runtime::KEEPER_VERB => loop {
+            std::thread::park();
+        },
         _ => {
             eprint_line("Usage: jacod [--config PATH]");
             ExitCode::from(2)

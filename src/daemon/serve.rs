@@ -132,6 +132,12 @@ async fn serve(
     let cluster =
         ClusterHandle { channels: channels.clone(), requests: requests.clone(), hub, clock };
     let content = super::content::start(&host, &cluster, engine.clone());
+    // The daemon of `jaco up` leaves no container behind.
+    if options.signals {
+        let volumes = content.volumes.clone();
+        let keep = move || volumes.clone().keep_from_prunes();
+        actix::spawn(task::restarting(Branch::Node, "volume-keeper", keep));
+    }
     let handle = cluster.clone();
     let take_back = move || jaco_inspect::take_back_data(handle.clone());
     actix::spawn(task::restarting(Branch::Node, "returned-data", take_back));

@@ -93,6 +93,7 @@ impl Engine {
         let named = plan.mounts.iter().filter_map(|it| it.volume.as_ref());
         self.require_primaries(named.chain(&request.anonymous_volumes).cloned().collect()).await?;
         self.update_devices(&plan.device_volumes).await?;
+        self.create_missing(&plan.guarded_volumes).await?;
         let (id, warnings) = match self.post_create(&request).await {
             Ok(created) => created,
             Err(error) if status(&error) == Some(409) => {
@@ -106,6 +107,9 @@ impl Engine {
             }
             Err(error) => return Err(fault("create", &error)),
         };
+        for volume in &request.anonymous_volumes {
+            self.sync_options(volume).await;
+        }
         for (network, settings) in request.connect {
             self.connect_network(&id, &network, settings).await?;
         }

@@ -102,8 +102,12 @@ async fn require_primary(name: &str, directory: &str) -> Result<(), EngineFault>
     Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true })
 }
 
-/// Reads the marker beside the directory of a volume.
 async fn marked_role(directory: &str) -> Result<Option<Role>, String> {
+    Ok(read_marker(directory).await?.map(|marker| marker.role))
+}
+
+/// Reads the marker beside the directory of a volume.
+pub(crate) async fn read_marker(directory: &str) -> Result<Option<Marker>, String> {
     let directory = Path::new(directory);
     if !directory.ends_with("_data") {
         return Ok(None);
@@ -117,7 +121,7 @@ async fn marked_role(directory: &str) -> Result<Option<Role>, String> {
         }
         Err(error) => Err(error.to_string()),
     };
-    marker.map(|it| Some(it.role)).map_err(|error| format!("{}: {error}", file.display()))
+    marker.map(Some).map_err(|error| format!("{}: {error}", file.display()))
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ mod host_paths;
 mod image;
 mod inspect;
 mod lease_watchdog;
+mod left_volumes;
 mod load_sampler;
 mod locks;
 mod logs;
@@ -37,6 +38,7 @@ mod open_input;
 mod probe;
 pub mod process;
 mod processes;
+mod prune_guard;
 mod purge;
 mod run_log;
 mod runs;
@@ -61,12 +63,15 @@ pub use image::{
     Archive, ArchiveReader, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage,
     WantedImage, check_archive, check_layers, pin_of,
 };
-pub use jaco_runtime_core::{EngineFault, HoldKind, PullFault, PullReason, volume_location};
+pub use jaco_runtime_core::{
+    EngineFault, HoldKind, PullFault, PullReason, recorded_volumes, volume_location,
+};
 pub use lease_watchdog::Watchdog;
+pub use left_volumes::LeftVolume;
 pub use load_sampler::LoadSampler;
 pub use locks::CopyLock;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
 pub use usage::{Cgroup, Counters};
 pub use volume_agent::{
-    AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, VolumeLayout,
+    AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, KEEPER_VERB, VolumeLayout,
 };

@@ -2,7 +2,8 @@
 
 use crate::create::hash_map;
 use crate::engine::{Engine, cluster_filter};
-use crate::error::{fault, ignore_not_found, is_not_found};
+use crate::error::{fault, ignore_not_found, is_not_found, status};
+use crate::volume_agent::is_keeper;
 use bollard::models::{
     Ipam, IpamConfig, Network, NetworkCreateRequest, Volume, VolumeCreateRequest,
 };
@@ -13,6 +14,7 @@ use bollard::query_parameters::{
 use jaco_model::spec::privileged_volume_field;
 use jaco_runtime_core::{
     EngineFault, Label, NetworkPlan, Observation, ObservedNetwork, ObservedVolume, VolumePlan,
+    is_prune_guard,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tokio::sync::Mutex;
@@ -71,9 +73,7 @@ impl Engine {
             |reason: String| Err(EngineFault { op: "create volume", reason, retry: false });
         match self.query_client().inspect_volume(&plan.name).await {
             Ok(_) if plan.external => return Ok(()),
-            Ok(found) if found.driver == plan.driver && options_of(&found) == plan.driver_opts => {
-                return Ok(());
-            }
+            Ok(found) if is_as_planned(&found, plan) => return Ok(()),
             Ok(found) => {
                 return rejected(format!(
                     "volume {} exists with driver {} and other options; remove it or choose \
@@ -125,7 +125,11 @@ impl Engine {
             cluster_volume_spec: None,
         };
         let created = self.command_client().create_volume(request).await;
-        created.map(drop).map_err(|error| fault("create volume", &error))
+        created.map_err(|error| fault("create volume", &error))?;
+        if is_prune_guard(&plan.driver_opts) {
+            self.sync_options(&plan.name).await;
+        }
+        Ok(())
     }
 
     /// Fails if a volume is missing. The engine would create an empty one with the container.
@@ -152,7 +156,8 @@ impl Engine {
             .filters(&HashMap::from([("volume", vec![name])]))
             .build();
         let users = self.query_client().list_containers(Some(options)).await;
-        Ok(Some(!users.map_err(|error| fault("list", &error))?.is_empty()))
+        let users = users.map_err(|error| fault("list", &error))?;
+        Ok(Some(users.iter().any(|user| !user.labels.as_ref().is_some_and(is_keeper))))
     }
 
     /// Lists the volumes that no JACO cluster has created.
@@ -174,11 +179,30 @@ impl Engine {
         Ok(listed.map_err(|error| fault("list volumes", &error))?.volumes.unwrap_or_default())
     }
 
-    /// Removes a volume and its data.
-    pub async fn remove_volume(&self, name: &str) -> Result<(), EngineFault> {
-        let removed = self.command_client().remove_volume(name, None::<RemoveVolumeOptions>).await;
-        ignore_not_found("remove volume", removed)
+    /// Lists the volumes of the built-in driver, which needs no answer from a plug-in.
+    pub(crate) async fn local_volumes(&self) -> Result<Vec<Volume>, EngineFault> {
+        let filters = HashMap::from([("driver", vec!["local"])]);
+        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
+        let listed = self.query_client().list_volumes(Some(options)).await;
+        Ok(listed.map_err(|error| fault("list volumes", &error))?.volumes.unwrap_or_default())
     }
+
+    /// Removes a volume and its data, also if the keeper has it.
+    pub async fn remove_volume(&self, name: &str) -> Result<(), EngineFault> {
+        let docker = self.command_client();
+        let remove = || docker.remove_volume(name, None::<RemoveVolumeOptions>);
+        match remove().await {
+            Err(error) if status(&error) == Some(409) => {
+                let again = async { ignore_not_found("remove volume", remove().await) };
+                self.release_volume(name, again).await
+            }
+            removed => ignore_not_found("remove volume", removed),
+        }
+    }
+}
+
+fn is_as_planned(volume: &Volume, plan: &VolumePlan) -> bool {
+    volume.driver == plan.driver && options_of(volume) == without_guard(plan.driver_opts.clone())
 }
 
 /// Returns true if a volume has its data on a device, was created for the deployment of `plan`, and
@@ -192,7 +216,12 @@ fn is_outdated(volume: &Volume, plan: &VolumePlan) -> bool {
 }
 
 fn options_of(volume: &Volume) -> BTreeMap<String, String> {
-    volume.options.clone().into_iter().collect()
+    without_guard(volume.options.clone().into_iter().collect())
+}
+
+/// Returns the options that a user has chosen.
+fn without_guard(options: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    if is_prune_guard(&options) { BTreeMap::new() } else { options }
 }
 
 fn observed_volume(volume: Volume) -> ObservedVolume {

@@ -3,9 +3,12 @@
 //! It lacks the cluster's label, so the runtime core neither sees nor adopts it.
 
 mod image;
+mod keeper;
 mod request;
 mod storage;
 
+pub use keeper::KEEPER_VERB;
+pub(crate) use keeper::is_keeper;
 pub use request::{AgentMount, AgentPlan, AgentSource};
 pub use storage::VolumeLayout;
 
@@ -97,14 +100,17 @@ impl Engine {
         Ok(AgentContainer { removal, output, _input, printed: String::new() })
     }
 
-    /// Removes the containers of all agents but those of `owner`.
+    /// Removes the containers of all agents but those of `owner`, who also keeps the keeper.
     pub async fn remove_other_agents(&self, owner: Option<&str>) -> Result<(), EngineFault> {
         let filters = HashMap::from([("label", vec![AGENT_LABEL])]);
         let options = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
         let listed = self.query_client().list_containers(Some(options)).await;
         for agent in listed.map_err(|error| fault("list", &error))? {
             let labels = agent.labels.unwrap_or_default();
-            if is_agent(&labels) && labels.get(AGENT_LABEL).map(String::as_str) != owner {
+            let stays = owner.is_some_and(|owner| {
+                is_keeper(&labels) || labels.get(AGENT_LABEL).is_some_and(|label| label == owner)
+            });
+            if is_agent(&labels) && !stays {
                 self.remove_agent(&agent.id.unwrap_or_default()).await?;
             }
         }

@@ -6,11 +6,11 @@ use crate::host_paths::real_path;
 use crate::inspect::{instance, parse_rfc3339_ms};
 use crate::volume_agent::is_agent;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as Status, MountPoint, Volume};
-use bollard::query_parameters::{ListContainersOptionsBuilder, ListVolumesOptionsBuilder};
+use bollard::query_parameters::ListContainersOptionsBuilder;
 use futures_util::future::join_all;
 use jaco_model::WallMs;
 use jaco_runtime_core::{DataMount, EngineFault, Label, SHARE_LABEL, Writer};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Engine {
     /// Returns the running foreign containers and all containers of this cluster that have writable
@@ -51,11 +51,7 @@ impl Engine {
     ) -> Result<BTreeMap<String, String>, EngineFault> {
         let mut volumes = Vec::new();
         if sources.iter().any(|source| !source.starts_with('/')) {
-            let filters = HashMap::from([("driver", vec!["local"])]);
-            let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
-            let listed = self.query_client().list_volumes(Some(options)).await;
-            let listed = listed.map_err(|error| fault("list volumes", &error))?;
-            volumes = listed.volumes.unwrap_or_default();
+            volumes = self.local_volumes().await?;
         }
         let volumes: BTreeMap<_, _> = volumes.iter().map(|it| (it.name.as_str(), it)).collect();
         let lookups = sources.into_iter().map(|source| {

@@ -4,6 +4,7 @@
 //! follow, plan             the choice of the next work from the state
 //! backup, restore, copies  that work, and `report` for its results
 //! recover                  the leftovers of a daemon that was killed
+//! keeper                   the container that protects volumes from a prune
 //! reading, add_target      the requests of the API
 //! agent                    the container that touches the files
 //! target, directory        the files of a backup target
@@ -17,6 +18,7 @@ mod backup;
 mod copies;
 mod directory;
 mod follow;
+mod keeper;
 mod notes;
 mod plan;
 #[cfg(test)]

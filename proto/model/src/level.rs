@@ -201,6 +201,9 @@ pub const TARGET_MOVES: u32 = 7;
 /// Enables [`crate::entity::Node::defects`].
 pub const DEFECTS: u32 = 7;
 
+/// New local volumes get an option that keeps `docker volume prune` away from them.
+pub const PRUNE_GUARD: u32 = 7;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 4] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];

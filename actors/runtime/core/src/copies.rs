@@ -4,6 +4,7 @@
 //!
 //! Tested by `tests/testdata/45_copies.txt`.
 
+use crate::prune::guarded_options;
 use crate::task::Task;
 use crate::{EngineFault, Label, PlannedMount, VolumePlan};
 use jaco_model::entity::{CopyKey, Instance, PartKind, Role, VolumeCopy};
@@ -61,6 +62,7 @@ pub fn copy_plan(state: &State, copy: &VolumeCopy) -> Option<VolumePlan> {
         owner,
     ]);
     let name = copy.location();
+    let driver_opts = guarded_options(state, &driver, driver_opts);
     Some(VolumePlan { name, external: false, holds_data: false, driver, driver_opts, labels })
 }
 

@@ -2,6 +2,7 @@
 
 use crate::bridge::BridgeConfig;
 use crate::copies::{mount_anonymous, restored_anonymous, volume_location};
+use crate::prune::{guarded_options, is_prune_guard};
 use crate::resolv_conf::resolv_conf;
 use crate::{ContainerPlan, Endpoint, Label, NetworkPlan, PlannedMount, VolumePlan};
 use jaco_model::entity::{Instance, RevisionRecord, Slot, VolumeCopy};
@@ -57,6 +58,10 @@ pub(crate) fn container(
     let restored = restored_anonymous(state, instance, service);
     mount_anonymous(&mut mounts, &restored);
     let device_volumes = named.iter().filter(is_replaceable).cloned().collect();
+    let is_guarded = |volume: &&VolumePlan| {
+        !volume.external && !volume.holds_data && is_prune_guard(&volume.driver_opts)
+    };
+    let guarded_volumes = named.iter().filter(is_guarded).cloned().collect();
     let required = named.into_iter().filter(|it| it.holds_data).map(|it| it.name);
     ContainerPlan {
         instance: instance.id.clone(),
@@ -70,6 +75,8 @@ pub(crate) fn container(
         labels: container_labels(cluster, state, instance, spec),
         mounts,
         device_volumes,
+        guarded_volumes,
+        anonymous_options: guarded_options(state, "local", BTreeMap::new()),
         required_volumes: required.chain(restored.into_values()).collect(),
         endpoints,
         network_of: shared.network,
@@ -133,6 +140,7 @@ pub(crate) fn volumes(
         let copy = state.primary_copy(&name, &instance.node);
         let holds_data = copy.is_some() || state.expects_data(instance, &wanted);
         let name = copy.map_or(name, VolumeCopy::location);
+        let driver_opts = guarded_options(state, &driver, driver_opts);
         VolumePlan { name, external, holds_data, driver, driver_opts, labels }
     };
     service.mounted_volumes().collect::<BTreeSet<_>>().into_iter().map(plan).collect()

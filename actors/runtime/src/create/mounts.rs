@@ -4,7 +4,7 @@ use super::{ImageDefaults, Translation, Unsupported};
 use bollard::models::{
     HostConfig, Mount as EngineMount, MountBindOptions,
     MountBindOptionsPropagationEnum as Propagation, MountImageOptions, MountTmpfsOptions,
-    MountType, MountVolumeOptions,
+    MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
 };
 use jaco_model::spec::{ContainerSpec, Mount, MountKind};
 use jaco_runtime_core::{ContainerPlan, Label, PlannedMount};
@@ -123,7 +123,14 @@ pub(super) fn name_anonymous(
         .filter(|it| it.typ == Some(MountType::VOLUME) && it.source.is_none());
     let name = |mount: &mut EngineMount| {
         let digest = blake3::hash(mount.target.as_deref().unwrap_or_default().as_bytes()).to_hex();
-        mount.volume_options.get_or_insert_default().labels = Some(labels.clone());
+        let options = mount.volume_options.get_or_insert_default();
+        options.labels = Some(labels.clone());
+        if !plan.anonymous_options.is_empty() {
+            options.driver_config = Some(MountVolumeOptionsDriverConfig {
+                name: Some("local".to_owned()),
+                options: Some(super::hash_map(&plan.anonymous_options)),
+            });
+        }
         mount.source.insert(format!("jaco_{}_{}", plan.instance.replica, &digest[..12])).clone()
     };
     anonymous.map(name).chain(restored).collect()

@@ -154,6 +154,8 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
         required_volumes: Vec::new(),
         device_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
+        guarded_volumes: Vec::new(),
+        anonymous_options: BTreeMap::new(),
         is_attached: false,
         instance: "shop-web-0.g3".parse().unwrap(),
         image: "sha256:abc".to_owned(),

@@ -201,6 +201,8 @@ pub(crate) fn plan(instance: &str, container: ContainerSpec) -> ContainerPlan {
         required_volumes: Vec::new(),
         device_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
+        guarded_volumes: Vec::new(),
+        anonymous_options: BTreeMap::new(),
         instance,
         image: IMAGE.to_owned(),
         spec: Arc::new(spec),
