@@ -2,8 +2,8 @@
 //!
 //! | step | file | I/O |
 //! |---|---|---|
-//! | gather facts from the state, the nodes and the registries | `prepare`, `kept_files`, `image_ports`, `backups`, `data_presence` | reads |
-//! | decide | `compile`, `disabled`, `project`, `adoption`, `existing_data`, `data_owner`, `pins`, `platform`, `proxies` | none |
+//! | gather facts from the state, the nodes and the registries | `prepare`, `kept_files`, `image_ports`, `backups`, `unused_backups`, `data_presence` | reads |
+//! | decide | `compile`, `disabled`, `project`, `adoption`, `existing_data`, `earlier_copies`, `left_data`, `data_owner`, `pins`, `platform`, `proxies` | none |
 //! | copy files and images, and propose the revision | this file | writes |
 //!
 //! `plan` ends with a dry run in place of the last step.
@@ -15,9 +15,11 @@ mod data_owner;
 mod data_presence;
 mod disabled;
 mod dns_provider;
+mod earlier_copies;
 mod existing_data;
 mod image_ports;
 pub(crate) mod kept_files;
+mod left_data;
 mod pins;
 mod platform;
 mod prepare;
@@ -26,6 +28,7 @@ mod project;
 mod proxies;
 #[cfg(test)]
 mod tests;
+mod unused_backups;
 mod wildcards;
 
 use crate::caller::Caller;
@@ -40,7 +43,8 @@ use jaco_model::command::{Command, ResourceChange};
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::{DeploymentSpec, FailureAction, ServiceSpec};
 use jaco_model::view::{
-    AppliedView, ApplyRequest, PlanRequest, PlanView, ProjectFiles, ResolveImage, Warning,
+    AppliedView, ApplyRequest, PlanRequest, PlanView, ProjectFiles, ResolveImage, VolumeChoice,
+    Warning,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, level};
 use jaco_scheduler::Preview;
@@ -50,6 +54,7 @@ pub(crate) use prepare::search;
 use prepare::{Prepared, pin_images, prepare};
 use std::collections::BTreeSet;
 use tokio::sync::Semaphore;
+use unused_backups::{APPLY_TIMEOUT, PLAN_TIMEOUT};
 
 /// Limits the computations that run at once. Each may hold a copy of the state, or large documents.
 static COMPUTATIONS: Semaphore = Semaphore::const_new(4);
@@ -86,6 +91,7 @@ pub(crate) async fn plan(
     caller: &Caller,
     wanted: PlanRequest,
 ) -> ApiResult<PlanView> {
+    let choice = wanted.documents.project.as_ref().and_then(|project| project.volumes);
     let Prepared { state, mut command, pins, mut warnings, writers, image_ports, .. } =
         prepare(cluster, caller, wanted.documents, wanted.resolve_image).await?;
     let ports =
@@ -95,6 +101,12 @@ pub(crate) async fn plan(
     warnings.extend(files::warnings(&state, &command.spec, false));
     command.discard_writes = true;
     existing_data::settle_constraints(&state, &mut command.spec);
+    if choice != Some(VolumeChoice::New) {
+        // A plan has no `restore_from`, so it only warns.
+        let unused = unused_backups::find(cluster, caller, &state, &command, None, PLAN_TIMEOUT);
+        let unused = Box::pin(unused).await;
+        warnings.extend(unused.refusals.into_iter().chain(unused.warnings));
+    }
     let uploads = files::uploads(&command.spec);
     let schedules = schedules::planned(&state, &command.spec, cluster.backend.cluster_time());
     let removals = schedules::removals(&state, &command.spec);
@@ -185,6 +197,11 @@ async fn stage(
         command.origin.repository.clear();
     }
     existing_data::settle_constraints(&state, &mut command.spec);
+    if choice != Some(VolumeChoice::New) {
+        let (caller, target) = (&request.caller, wanted.restore_from.as_deref());
+        let unused = unused_backups::find(cluster, caller, &state, &command, target, APPLY_TIMEOUT);
+        warnings.extend(Box::pin(unused).await.admit()?);
+    }
     if let Some(target) = &wanted.restore_from {
         let restores =
             backups::first_restores(cluster, &request.caller, &command, target, &mut warnings);

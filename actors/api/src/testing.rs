@@ -273,6 +273,7 @@ impl Backend for TestDaemon {
         found.volumes.retain(|name, _| request.volumes.contains(name));
         found.compose_volumes.retain(|it| request.compose_keys.contains(&it.key));
         found.privileged_volumes.retain(|_| request.lists_privileged_volumes);
+        found.left_volumes.retain(|_| request.left_by.is_some());
         found.writers.retain(|_| request.writers_beside.is_some());
         Box::pin(ready(Ok(found)))
     }

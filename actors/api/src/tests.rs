@@ -22,6 +22,7 @@ mod schedules;
 mod sessions;
 mod stop;
 mod tokens;
+mod unused_backups;
 mod uploads;
 mod volume_backups;
 mod watching;

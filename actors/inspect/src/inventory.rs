@@ -6,7 +6,7 @@ use jaco_model::entity::Ipam;
 use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::InUse;
 use jaco_peers::rpc::{Call, Method};
-use jaco_runtime::{Engine, PathContent, engine_unavailable, path_content};
+use jaco_runtime::{Engine, LeftVolume, PathContent, engine_unavailable, path_content};
 use jaco_runtime_core::{EngineFault, ObservedVolume};
 use jaco_state::ownership::Writer;
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,8 @@ pub struct InventoryRequest {
     pub compose_keys: BTreeSet<String>,
     /// Requests [`Inventory::privileged_volumes`].
     pub lists_privileged_volumes: bool,
+    /// Requests [`Inventory::left_volumes`] for the deployment of this name.
+    pub left_by: Option<String>,
 }
 
 /// A node's response to an [`InventoryRequest`].
@@ -52,6 +54,9 @@ pub struct Inventory {
     pub compose_volumes: Vec<ComposeVolume>,
     /// The volumes whose driver or options need the privileged right.
     pub privileged_volumes: BTreeSet<String>,
+    /// The volumes that any cluster has made for the deployment, and the requested ones with their
+    /// copies. Those that the state records as copies are left out.
+    pub left_volumes: Vec<LeftVolume>,
 }
 
 /// A volume of a docker compose project.
@@ -99,6 +104,11 @@ impl TakeInventory {
             in_use.retain(|other| !old.pool.contains(&other.net));
             found.pool_conflict =
                 jaco_netmesh_core::conflict(new.pool, &in_use).map(InUse::to_string);
+        }
+        if let Some(deployment) = &request.left_by {
+            let listed = engine()?.left_volumes(deployment, &request.volumes).await;
+            found.left_volumes = listed.map_err(docker_error)?;
+            found.left_volumes.retain(|volume| !names.is_recorded_copy(&volume.name));
         }
         for name in request.volumes {
             let Some(location) = names.in_engine(&name) else { continue };

@@ -15,7 +15,7 @@ mod why;
 
 pub use facts::FactSources;
 pub use inventory::{ComposeVolume, Inventory, InventoryRequest, TakeInventory};
-pub use jaco_runtime::LogQuery;
+pub use jaco_runtime::{LeftVolume, LogQuery};
 pub use logs::{
     LogEntries, LogEntry, LogReader, LogSubject, OpenLog, Reach, ReadLogs, Selection, gap, logs,
 };

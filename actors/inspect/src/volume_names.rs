@@ -28,6 +28,10 @@ impl VolumeNames<'_> {
         }
     }
 
+    pub(crate) fn is_recorded_copy(self, location: &str) -> bool {
+        copy_at(self.state, location, self.node).is_some()
+    }
+
     /// Returns the name under which a volume of the engine is compared with those of specs. A
     /// replaced original loses its plain name.
     pub(crate) fn in_specs(self, location: &str) -> String {

@@ -47,6 +47,7 @@ pub use query::{DataGroup, FREE_COPY_DETAIL, PartSource, RestoreHold, linked_ser
 pub use query::{ForeignPath, PathOwner, RetiredSet};
 pub use query::{LostData, OUTPUT_DETAIL, Preference, missing_volume_fault, stopped_fault};
 pub use query::{ReachItem, beyond_reach, check_guards_kept};
+pub use query::{command_for, declared_parts, is_mounted};
 pub use record::{AuditLine, Counter, RequestRecord};
 pub use snapshot::{Section, SnapshotError};
 pub use state::{ServiceKey, State};

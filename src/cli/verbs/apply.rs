@@ -59,10 +59,10 @@ with_input_flags! {
         /// build the images of services with `build` first
         #[argh(switch)]
         build: bool,
-        /// reuse the volumes that docker compose created
+        /// reuse the volumes that docker compose or an earlier cluster left
         #[argh(switch)]
         adopt_volumes: bool,
-        /// start with empty volumes, not those of docker compose or a directory here
+        /// start with empty volumes, although a host or a backup target has data
         #[argh(switch)]
         new_volumes: bool,
         /// resolve mounted paths anew, in this checkout; their data is not moved
@@ -242,9 +242,14 @@ pub(crate) fn send(
     if !applied.uploads.is_empty() {
         notices.print(globals, &format!("Mounted as copies: {}", applied.uploads.join(", ")));
     }
-    let headline = match applied.changed {
-        true => format!("Applied revision: {}", applied.revision),
-        false => "No changes".to_owned(),
+    let headline = if applied.changed {
+        format!("Applied revision: {}", applied.revision)
+    } else if !applied.restores.is_empty() {
+        "No changes to the revision".to_owned()
+    } else if request.restore_from.is_some() {
+        "No changes, and nothing was restored: --restore-from replaces no data".to_owned()
+    } else {
+        "No changes".to_owned()
     };
     Ok((applied, headline))
 }

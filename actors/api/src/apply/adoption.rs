@@ -1,6 +1,7 @@
 //! The caller's choice for existing data: which Docker volumes a project takes over, and which data
 //! of removed nodes it gives up.
 
+use super::earlier_copies::is_copy_of;
 use super::existing_data::Found;
 use jaco_inspect::ComposeVolume;
 use jaco_model::access::Rights;
@@ -47,11 +48,21 @@ pub(super) fn new_volumes(
             !is_declined
                 && state.volumes_named(name).any(|it| it.deployment == spec.name && it.key == *key)
         };
-        if let Some(before) = before
-            .filter(|it| names.contains(&it.name) || is_derived && !it.adopted_from.is_empty())
-        {
+        let held_copy = || {
+            let own = state
+                .volumes
+                .values()
+                .filter(|held| held.deployment == spec.name && held.key == *key && !held.removing);
+            let mut own = own.map(|held| &held.name).filter(is_held);
+            own.find(|held| names.iter().any(|name| is_copy_of(held, name)))
+        };
+        let is_continued = |before: &&VolumeSpec| {
+            let follows_adoption = is_derived || is_copy_of(&before.name, &volume.name);
+            names.contains(&before.name) || follows_adoption && !before.adopted_from.is_empty()
+        };
+        if let Some(before) = before.filter(is_continued) {
             (volume.name, volume.adopted_from) = (before.name.clone(), before.adopted_from.clone());
-        } else if let Some(held) = names.iter().find(is_held) {
+        } else if let Some(held) = names.iter().find(is_held).or_else(held_copy) {
             volume.name.clone_from(held);
         } else {
             candidates.insert(key.clone(), names);
@@ -60,14 +71,12 @@ pub(super) fn new_volumes(
     candidates
 }
 
-/// Like [`new_volumes`], for the volumes of single replicas that the manifest names, such as
-/// `db{{.Task.Slot}}`.
+/// Like [`new_volumes`], for the volumes of single replicas.
 pub(super) fn new_slot_volumes(state: &State, spec: &mut DeploymentSpec) -> Vec<SlotVolume> {
     let mut candidates = Vec::new();
     let current = state.current(&spec.name);
     for (key, volume) in &mut spec.volumes {
-        let is_named = volume.name != name::volume_name(&spec.name, key);
-        if !volume.per_replica || !is_named || volume.external || !volume.is_node_local() {
+        if !volume.per_replica || volume.external || !volume.is_node_local() {
             continue;
         }
         let before = current.and_then(|it| it.spec.volumes.get(key));

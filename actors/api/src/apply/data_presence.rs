@@ -8,12 +8,12 @@ use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::view::Warning;
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::{DataGroup, PartSource, State};
+use jaco_state::{DataGroup, PartSource, State, command_for};
 
 /// The data of a group in this cluster.
 pub(super) enum Presence {
     Absent,
-    /// The warning says where the data is. Only a group that runs has none.
+    /// The warning says where the data is. Only a group that runs and has no `backup` has none.
     Present(Option<Warning>),
 }
 
@@ -30,7 +30,7 @@ pub(super) async fn presence(
     };
     let node = group.node.as_ref().and_then(|id| state.nodes.get(id));
     let (instances, foreign) = (state.group_instances(group), foreign_volume(state, spec, group));
-    let replace = format!("`jaco volume restore {key}` replaces it by a backup");
+    let replace = format!("`{}` replaces it by a backup", command_for("restore", key));
     Ok(match (node, foreign) {
         // Its data is newer than every backup.
         (Some(node), _) if node.status == NodeStatus::Down => {
@@ -41,8 +41,17 @@ pub(super) async fn presence(
             let warning = Fault::new(ErrorCode::NodeUnreachable, message).with("hint", hint);
             Presence::Present(Some(warning))
         }
-        (Some(_), _) if instances.iter().any(|it| it.status.state.is_ready()) => {
-            Presence::Present(None)
+        (Some(node), _) if instances.iter().any(|it| it.status.state.is_ready()) => {
+            if group.backup.is_none() {
+                return Ok(Presence::Present(None));
+            }
+            // It may have started empty, and a backup of that may be the newest by now.
+            let reason = format!(
+                "it runs on the data that it has on {}; {replace}, and `{}` lists those for --at",
+                node.name,
+                command_for("backups", key)
+            );
+            kept(ErrorCode::AlreadyExists, reason)
         }
         (_, Some(name)) => {
             kept(ErrorCode::AlreadyExists, format!("its volume {name} is external or adopted"))

@@ -2,10 +2,13 @@
 
 use super::compile::{Compiled, compile};
 use super::data_owner::{self, Writers};
+use super::left_data::DataChange;
 use super::pins::{self, Pins};
 use super::privilege::{self, Admission};
 use super::project::{self, Home};
-use super::{adoption, compute, disabled, existing_data, kept_files, platform, proxies};
+use super::{
+    adoption, compute, disabled, earlier_copies, existing_data, kept_files, platform, proxies,
+};
 use crate::backend::Membership;
 use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
@@ -16,7 +19,7 @@ use jaco_model::access::Rights;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::entity::{Node, NodeStatus, Origin};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::view::{DocumentsRequest, ProjectFiles, ResolveImage, Warning};
+use jaco_model::view::{DocumentsRequest, ProjectFiles, ResolveImage, VolumeChoice, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, level};
 use jaco_state::State;
 use std::collections::BTreeSet;
@@ -71,10 +74,13 @@ pub(super) async fn prepare(
 
     let mut request = data_owner::request(&state, &spec);
     request.paths.extend(project::paths_to_check(&state, &spec, &project, home));
+    let change = DataChange::of(&state, &spec, &project);
+    change.iter().for_each(|change| change.extend(&mut request));
     // A node that does not answer still checks before each start.
     let (found, _) = search(cluster, &state, &request).await;
     warnings.extend(project::gone_paths(&state, &spec, &project, home, &found));
     warnings.extend(project::check_earlier_data(&state, &spec, &project, &found)?);
+    warnings.extend(change.iter().flat_map(|change| change.warnings(&found)));
     warnings.extend(unsearched);
     let writers = Writers::find(&state, &spec, &project.directory, &found)?;
 
@@ -174,7 +180,7 @@ async fn adopt_data(
 ) -> Result<Vec<Warning>, Fault> {
     let mut warnings = Vec::new();
     if state.feature_level() >= level::COMPOSE {
-        let candidates = adoption::new_volumes(state, spec, project);
+        let mut candidates = adoption::new_volumes(state, spec, project);
         let of_slots = match state.feature_level() >= level::MOUNT_TEMPLATES {
             true => adoption::new_slot_volumes(state, spec),
             false => Vec::new(),
@@ -183,10 +189,18 @@ async fn adopt_data(
         adoption::check_permitted(state, rights, spec, &candidates, project.volumes)?;
         let mut request = existing_data::request(state, spec, &candidates);
         request.volumes.extend(of_slots.iter().map(|it| it.name.clone()));
+        if !candidates.is_empty() || !of_slots.is_empty() {
+            request.left_by = Some(spec.name.to_string());
+        }
         if request != InventoryRequest::default() {
             let mut found;
             (found, warnings) = search(cluster, state, &request).await;
             existing_data::complete(&mut found, project, home);
+            earlier_copies::check_slots(&of_slots, &found, project.volumes)?;
+            earlier_copies::adopt(spec, &mut candidates, &found, project.volumes)?;
+            if project.volumes == Some(VolumeChoice::New) {
+                earlier_copies::hide_outdated(&mut found);
+            }
             adoption::adopt_volumes(spec, &candidates, &found, project.volumes)?;
             adoption::adopt_slot_volumes(spec, &of_slots, &found);
             state.check_reach(rights, spec)?;

@@ -6,6 +6,7 @@
 //! | `level N` | sets its feature level |
 //! | `node NAME down`, `node NAME removed` | changes a member |
 //! | `has NODE KIND NAME` | gives a host a `dir`, an `empty` one, a `volume`, a `privileged-volume`, or a foreign `writer` |
+//! | `left NODE NAME LABEL=VALUE…` | gives a host a volume of an earlier cluster, with `key`, `service`, `copy_of`, `epoch` or `role` |
 //! | `checkout NODE DIRECTORY PATH=KIND…` | the caller's project; `laptop` is no node |
 //! | `compose YAML`, `name NAME` | the manifest and its deployment |
 //! | `apply FLAG…`, `plan` | calls the service |
@@ -21,7 +22,7 @@ use crate::caller::Caller;
 use crate::request::RequestContext;
 use crate::testing::TestDaemon;
 use jaco_fixtures::{self as fixtures, golden};
-use jaco_inspect::ComposeVolume;
+use jaco_inspect::{ComposeVolume, LeftVolume};
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget, Rollback};
@@ -61,6 +62,7 @@ impl World {
                 return self.commit(Command::ForgetNode { node: name.into() });
             }
             ["has", node, kind, name] => self.add_to_host(node, kind, name),
+            ["left", node, name, ..] => self.leave_on_host(node, name, &words[3..]),
             ["checkout", node, directory, ..] => self.check_out(node, directory, &words[3..]),
             ["compose", ..] => self.documents.compose = words[1..].join(" "),
             ["name", name] => self.documents.name = name.to_owned(),
@@ -182,6 +184,23 @@ impl World {
                 host.paths.insert(name, true);
             }
         }
+    }
+
+    fn leave_on_host(&self, node: &str, name: &str, labels: &[&str]) {
+        let label = |key: &str| {
+            labels.iter().find_map(|word| Some(word.strip_prefix(key)?.strip_prefix('=')?.into()))
+        };
+        let mut hosts = self.daemon.hosts.lock().unwrap();
+        let host = hosts.entry(node.into()).or_default();
+        host.volumes.insert(name.to_owned(), false);
+        host.left_volumes.push(LeftVolume {
+            name: name.to_owned(),
+            key: label("key"),
+            service: label("service"),
+            copy_of: label("copy_of"),
+            is_outdated: label("role").is_some_and(|role: String| role != "primary"),
+            epoch: label("epoch").map_or(0, |epoch: String| epoch.parse().unwrap()),
+        });
     }
 
     fn check_out(&mut self, node: &str, directory: &str, paths: &[&str]) {

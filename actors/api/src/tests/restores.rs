@@ -1,7 +1,7 @@
 //! Restores of volumes: in place, from another deployment and before the first start.
 
 use super::volume_backups::{
-    SHOP, backup, cluster, edit_newest, group, report, shop, stock, target,
+    SHOP, backup, cluster, edit_newest, group, own_repository, report, shop, stock, target,
 };
 use super::{Server, runs};
 use jaco_endpoints::*;
@@ -251,6 +251,7 @@ services:
 async fn after_a_deletion() -> Server {
     let (server, name, slot) = (cluster().await, "/srv/abs".to_owned(), Slot::Index(0));
     stock(&server, "shop/db");
+    own_repository(&server, "shop/db");
     let folder =
         WrittenFolder { path: name.clone(), slot: slot.clone(), deployment: "shop".into() };
     change_node(&server, "b", |it| it.folders.push(folder));

@@ -99,6 +99,14 @@ pub(super) fn stock(server: &Server, repository: &str) {
     server.daemon.backups.lock().unwrap().insert(repository.to_owned(), backups);
 }
 
+/// Records that this cluster has made the backups of a repository in `offsite`.
+pub(super) fn own_repository(server: &Server, repository: &str) {
+    server.daemon.change(|state| {
+        let target = state.backup_targets.get_mut("offsite").unwrap();
+        std::sync::Arc::make_mut(target).repositories.insert(repository.to_owned());
+    });
+}
+
 /// Changes the newest backup of `shop/db`.
 pub(super) fn edit_newest(server: &Server, edit: impl FnOnce(&mut Contents)) {
     let mut backups = server.daemon.backups.lock().unwrap();

@@ -185,7 +185,7 @@ pub(crate) fn kind_of(operation: &DataOperation) -> &'static str {
 }
 
 /// Returns the command line of a verb of `jaco volume` for a group.
-pub(crate) fn command_for(verb: &str, group: &GroupKey) -> String {
+pub fn command_for(verb: &str, group: &GroupKey) -> String {
     format!("jaco volume {verb} {}", arguments_for(group))
 }
 

@@ -52,8 +52,21 @@ pub fn linked_services(spec: &DeploymentSpec) -> Vec<Vec<&ServiceSpec>> {
     groups
 }
 
+/// Returns the data of a service's first replica, as far as the spec declares it.
+pub fn declared_parts(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<(Part, PartSource)> {
+    parts_of(spec, task_of(spec, service, &Slot::Index(0)))
+}
+
+/// Returns true if the first replica of some service mounts these files, if only to read them.
+pub fn is_mounted(spec: &DeploymentSpec, source: &PartSource) -> bool {
+    spec.services.values().any(|service| {
+        let mounted = mounted_by(spec, task_of(spec, service, &Slot::Index(0)));
+        mounted.iter().any(|name| source.is_reached_by(name))
+    })
+}
+
 pub(super) fn declares_data(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
-    service.backup.is_some() || !parts_of(spec, task_of(spec, service, &Slot::Index(0))).is_empty()
+    service.backup.is_some() || !declared_parts(spec, service).is_empty()
 }
 
 /// Splits all services into those that data links, also through a third one.

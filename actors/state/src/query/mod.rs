@@ -70,9 +70,10 @@ pub(crate) use backup_times::retry_at;
 pub use certificate_status::{CertificateAlarm, CertificateStatus, custom_certificate_alarm};
 pub use converged::is_converged;
 pub use data_group::DataGroup;
+pub use data_operation::command_for;
 pub use data_operation::{OUTPUT_DETAIL, RestoreHold};
-pub(crate) use data_operation::{command_for, kind_of, restore_of};
-pub use data_parts::{PartSource, linked_services};
+pub(crate) use data_operation::{kind_of, restore_of};
+pub use data_parts::{PartSource, declared_parts, is_mounted, linked_services};
 pub(crate) use data_parts::{mounted_by, parts_of, reaches, replica_in, task_of};
 pub use dependency::dependency_met;
 pub use deployment_status::{

@@ -34,8 +34,8 @@ pub(super) async fn cluster() -> Server {
         server.call(volume_backups::target(name, &format!("s3://{name}"))).await.unwrap();
     }
     for name in [OWN, OTHER] {
-        volume_backups::stock(&server, &format!("{name}/web"));
         add_deployment(&server, name).await;
+        volume_backups::stock(&server, &format!("{name}/web"));
         add_run(&server, name).await;
         add_objects(&server, "key", Some(name)).await;
     }
