@@ -60,6 +60,14 @@ impl Inserts {
             .with_context(|| format!("after {after}"))
     }
 
+    /// Sends a statement to the server if one runs, whatever becomes of it.
+    pub fn attempt(&self, statement: &str) -> Result<()> {
+        match self.psql() {
+            Some(mut psql) => Run::of(psql.args(["--command", statement])).map(drop),
+            None => Ok(()),
+        }
+    }
+
     fn verify(&self) -> Result<usize> {
         let acknowledged = self.acknowledged().clone();
         let mut psql = self.psql().context("no server runs")?;

@@ -1,14 +1,19 @@
 //! A real PostgreSQL under inserts keeps every acknowledged row, and never runs twice.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_it::{Cluster, Inserts, Run, Stack, import_stock_images, with_cluster};
-use jaco_lab::Program;
+use jaco_it::{Cluster, Inserts, Run, Stack, import_stock_images, prune_everything, with_cluster};
+use jaco_lab::{Program, until};
 use serde_json::{Value, json};
 
 /// The node on which docker compose creates the data.
 const HOME: usize = 1;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Has room for the image of PostgreSQL and its data, and stays below the mark of `disk_pressure`.
+const DISK_BYTES: u64 = 600 << 20;
 
 /// On SIGTERM the server goes on serving open sessions until it is killed. On SIGINT it ends them
 /// and exits with 0, which `on-failure` must not take for the end of its work.
@@ -75,4 +80,41 @@ fn removed_and_joined_again(c: &mut Cluster) -> Result<()> {
     ensure!(c.node(0).containers("shop")?.is_empty(), "the server moved without its data");
     c.join(HOME, 0)?;
     c.node(0).ok(&["wait", "shop", "--for", "healthy", "--timeout", "120s"]).map(drop)
+}
+
+#[test]
+fn postgresql_returns_after_a_full_disk_and_a_prune() -> Result<()> {
+    with_cluster("full-disk", 3, 3, |c| {
+        let home = c.node(HOME);
+        let disk = home.host().small_engine_disk(DISK_BYTES)?;
+        c.lab().import_postgres()?;
+        let constraint = format!("node.hostname == {}", home.name());
+        let mut compose = project("db", "SIGINT");
+        compose["services"]["db"]["restart"] = json!("always");
+        compose["services"]["db"]["deploy"] =
+            json!({ "placement": { "constraints": [constraint] } });
+        let stack = Stack::new("shop", compose)?;
+        fs::write(stack.dir().join("password.txt"), "secret")?;
+        c.node(0).ok(&["apply", &stack.path()])?;
+        let rows = Inserts::during(c.lab().hosts(), |inserts| {
+            inserts.go_on("the first start")?;
+            let container = home.container("shop", "db")?.id;
+            disk.fill()?;
+            until("the crash", TIMEOUT, || {
+                // A server that cannot create the next file of its log panics.
+                inserts.attempt("SELECT pg_switch_wal()")?;
+                let state = home.engine().inspect(&container)?["State"].take();
+                Ok((state["Running"] == false).then_some(()))
+            })?;
+            until("a prune between two restarts", TIMEOUT, || {
+                prune_everything(home.host())?;
+                Ok(home.engine().inspect(&container).err().map(drop))
+            })?;
+            ensure!(home.engine().get("/volumes/shopdata").is_ok(), "the prune took the data");
+            disk.free()?;
+            inserts.go_on("a full disk and a prune")
+        })?;
+        println!("{rows} rows acknowledged, 0 lost");
+        Ok(())
+    })
 }

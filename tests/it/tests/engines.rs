@@ -320,8 +320,28 @@ fn engines_of_every_release_may_be_killed() -> Result<()> {
             node.host().start_engine()?;
         }
         all_are_ready(c, &DEPLOYMENTS, 6)?;
-        settles(c, &topology(c)?)
+        settles(c, &topology(c)?)?;
+        no_engine_prunes_kept_volumes(c)
     })
+}
+
+/// The new volume depends on how each release treats its option, and the external one on the keeper.
+fn no_engine_prunes_kept_volumes(c: &Cluster) -> Result<()> {
+    for node in c.nodes() {
+        node.host().run_docker(&["volume", "create", "books"])?;
+    }
+    let mut store = jaco_it::probe(json!({ "volumes": ["data:/data", "books:/books"] }));
+    store["deploy"] = json!({ "mode": "global" });
+    let volumes = json!({ "data": {}, "books": { "external": true } });
+    let stack = Stack::new("kept", json!({ "services": { "store": store }, "volumes": volumes }))?;
+    c.node(0).ok(&["apply", &stack.path()])?;
+    c.node(0).ok(&["stop", "kept"])?;
+    for node in c.nodes() {
+        until("the keeper", RECOVERY_TIMEOUT, || jaco_it::keeper_on(node.host()))?;
+        jaco_it::prune_everything(node.host())?;
+        node.host().run_docker(&["volume", "inspect", "jaco_kept_data", "books"])?;
+    }
+    Ok(())
 }
 
 fn all_are_ready(c: &Cluster, deployments: &[&str], number: usize) -> Result<()> {

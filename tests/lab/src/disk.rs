@@ -1,4 +1,4 @@
-//! A small file system for a daemon's data directory, for disk-full tests.
+//! A small file system for the data directory of a daemon or an engine, for disk-full tests.
 //!
 //! The image file and the mount point are under the host's data directory, so lab teardown unmounts
 //! it even if the owner died. The kernel then releases the loop device.
@@ -51,12 +51,24 @@ impl Host {
     /// # Errors
     /// Fails if `bytes` is under 8 MiB, the directory is not empty, or no loop device is available.
     pub fn small_disk(&self, bytes: u64) -> Result<SmallDisk> {
-        ensure!(bytes >= BYTES_MIN, "a disk has at least {BYTES_MIN} bytes");
         let mount_point = self.daemon_data_dir();
         fs::create_dir_all(&mount_point)?;
         let is_empty = fs::read_dir(&mount_point)?.next().is_none();
         ensure!(is_empty, "{} is in use", mount_point.display());
-        let image = self.data_dir().join("disk.img");
+        self.mount_disk("disk.img", mount_point, bytes)
+    }
+
+    /// Restarts the engine on an empty ext4 file system, without its images and containers.
+    pub fn small_engine_disk(&self, bytes: u64) -> Result<SmallDisk> {
+        self.stop_engine()?;
+        let disk = self.mount_disk("engine.img", self.data_dir().join("docker"), bytes)?;
+        self.start_engine()?;
+        Ok(disk)
+    }
+
+    fn mount_disk(&self, file_name: &str, mount_point: PathBuf, bytes: u64) -> Result<SmallDisk> {
+        ensure!(bytes >= BYTES_MIN, "a disk has at least {BYTES_MIN} bytes");
+        let image = self.data_dir().join(file_name);
         let file = File::create_new(&image).with_context(|| format!("{}", image.display()))?;
         file.set_len(bytes)?;
         // No lazy initialization and no blocks reserved for root, so that free space is exact.

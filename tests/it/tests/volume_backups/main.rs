@@ -4,6 +4,7 @@ mod bad_days;
 mod database;
 mod neighbours;
 mod pauses;
+mod prunes;
 mod undo;
 mod worst_day;
 
