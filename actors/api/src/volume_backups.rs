@@ -14,7 +14,7 @@
 
 pub(crate) mod forecast;
 pub(crate) mod groups;
-mod listing;
+pub(crate) mod listing;
 pub(crate) mod operations;
 mod promote;
 pub(crate) mod restore;

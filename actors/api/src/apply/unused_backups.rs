@@ -10,7 +10,8 @@ use super::left_data::has_data;
 use super::prepare::search;
 use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
-use crate::volume_backups::source::{Listing, Source};
+use crate::volume_backups::listing::Listing;
+use crate::volume_backups::source::Source;
 use futures_util::future::join_all;
 use jaco_inspect::InventoryRequest;
 use jaco_model::command::{ApplyDeployment, Command};
@@ -146,21 +147,21 @@ impl UnusedBackups {
 
     fn judge(&mut self, before: &State, lacking: &Lacking, listing: &Listing) {
         let Lacking { group, target, missing } = lacking;
-        let Some(newest) = listing.backups.last() else { return };
+        let Some(newest) = listing.catalog.backups.last() else { return };
         let key = &group.key;
         let backups = format!("target {target} has its backups, the newest of {}", newest.time);
         let restore = restore_command(lacking, listing);
         let fault = |message: String| {
             Fault::new(ErrorCode::AlreadyExists, message).with("kind", "backup").with("name", key)
         };
-        let has_files = listing.backups.iter().any(|backup| !backup.contents.parts.is_empty());
+        let has_files = listing.latest_with_files().is_some();
         if let Some(missing) = missing {
             let saved = missing.iter().filter(|part| is_among(part, &newest.contents.parts));
             let paths = Vec::from_iter(saved.map(|part| part.target.as_str())).join(", ");
             if !paths.is_empty() {
                 self.warnings.push(fault(format!(
                     "{key} starts with nothing in {paths}, although {backups}; `{restore}` \
-                     replaces all its data by that one"
+                     replaces all its data by a backup"
                 )));
             }
         } else if !has_files {
@@ -169,7 +170,7 @@ impl UnusedBackups {
             )));
         } else if has_seen(before, target, &listing.group) || before.group(key).is_some() {
             self.warnings.push(fault(format!(
-                "{key} starts empty, although {backups}; `{restore}` brings that one back"
+                "{key} starts empty, although {backups}; `{restore}` brings its data back"
             )));
         } else {
             let hint = format!("--restore-from {target} restores it; --new-volumes starts empty");
