@@ -108,7 +108,10 @@ fn schedulable_link(node: &Node) -> Link {
 pub(crate) fn disk_link(node: &Node) -> Option<Link> {
     node.has_condition(DISK_PRESSURE).then(|| {
         let detail = format!("Docker's disk on {} is nearly full", node.name);
-        let fix = format!("free space on {}; `docker system df` there shows the usage", node.name);
+        let fix = format!(
+            "free space on {}; `du -xhd2 /var/lib/docker` there shows the usage",
+            node.name
+        );
         broken(DISK_PRESSURE, detail, fix)
     })
 }

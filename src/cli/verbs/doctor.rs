@@ -229,7 +229,9 @@ fn engine(node: &NodeView) -> Check {
 
 fn remedy(condition: &str) -> &'static str {
     match condition {
-        "disk_pressure" => "free space on Docker's disk; `docker system df` shows the usage",
+        "disk_pressure" => {
+            "free space on Docker's disk; `du -xhd2 /var/lib/docker` shows the usage"
+        }
         "witness_missing" => "set `witness: [HOST:PORT]` in jacod.yaml to a third machine",
         "iptables_failed" => "run `jaco install` there again; the daemon's log has the error",
         "dns_port_in_use" => "bind the host's name server to specific addresses; see `ss -lunp`",

@@ -92,7 +92,9 @@ impl Defect {
                  `systemctl restart jaco`"
             ),
             Defect::StartsFailing if is_full => {
-                format!("free space on Docker's disk on {host}; `docker system df` shows the usage")
+                format!(
+                    "free space on Docker's disk on {host}; `du -xhd2 /var/lib/docker` shows the usage"
+                )
             }
             Defect::StartsFailing if cause.contains("tables") => format!(
                 "Docker's firewall rules on {host} were removed, as by `nft flush ruleset`; \
