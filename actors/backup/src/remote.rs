@@ -104,6 +104,7 @@ async fn forget(
         };
         if is_obsolete {
             remove(store, &name, files).await?;
+            tracing::info!(name, "a backup of the cluster was forgotten");
         }
     }
     Ok(())

@@ -147,7 +147,7 @@ impl UnusedBackups {
 
     fn judge(&mut self, before: &State, lacking: &Lacking, listing: &Listing) {
         let Lacking { group, target, missing } = lacking;
-        let Some(newest) = listing.catalog.backups.last() else { return };
+        let Some(newest) = listing.latest() else { return };
         let key = &group.key;
         let backups = format!("target {target} has its backups, the newest of {}", newest.time);
         let restore = restore_command(lacking, listing);

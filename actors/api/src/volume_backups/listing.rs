@@ -49,7 +49,7 @@ impl Listing {
     }
 
     /// Returns the backup that was made last.
-    pub(super) fn latest(&self) -> Option<&Backup> {
+    pub(crate) fn latest(&self) -> Option<&Backup> {
         self.catalog.latest(self.now, |_| true)
     }
 

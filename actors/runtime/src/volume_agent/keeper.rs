@@ -207,6 +207,7 @@ fn body(
         arguments: vec![KEEPER_VERB.to_owned()],
         mounts: volumes.iter().map(mount).collect(),
         may_write: false,
+        has_trusted_attributes: false,
     };
     let mut body = request::body(&plan, image, is_remapped, false);
     let host = body.host_config.get_or_insert_default();
