@@ -117,7 +117,9 @@ impl Search<'_> {
             add(ProblemKind::ClockSkew, conclude("", node::defect_link(node, Defect::ClockSkew)));
         }
         if node.lacks_engine() && node.drain.is_none() {
-            add(ProblemKind::EngineDown, conclude("", node::engine_down_link(node)));
+            let lacks_files = node.has_condition(Node::OPEN_FILES_EXHAUSTED);
+            let kind = if lacks_files { ProblemKind::NodeUnfit } else { ProblemKind::EngineDown };
+            add(kind, conclude("", node::engine_down_link(node)));
         }
         if let Some(link) = node::disk_link(node) {
             add(ProblemKind::DiskFull, conclude("", link));
