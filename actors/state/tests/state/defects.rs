@@ -1,23 +1,35 @@
 //! The effects of a node's defects on its status, its traffic and the removal of other nodes.
 
 use crate::feature_level::raise_level;
-use crate::fixture::Harness;
-use jaco_model::command::Command;
-use jaco_model::entity::{Defect, Leaving, NodeStatus};
-use jaco_model::{ErrorCode, NodeId, level};
+use crate::fixture::{Harness, START, node};
+use jaco_model::command::{Command, JoinNode};
+use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
+use jaco_model::{ErrorCode, NodeId, WallMs, level};
 use jaco_state::Preference;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-/// Three ready voters: `a`, `b` and `c`.
+/// Three ready voters: `n1`, `b` and `c`.
 fn three_voters() -> Harness {
     let mut harness = Harness::initialised();
     raise_level(&mut harness, level::DEFECTS);
-    harness.state.nodes.clear();
-    for (name, raft_id) in [("a", 11), ("b", 12), ("c", 13)] {
-        let node = jaco_fixtures::node(name, name, raft_id);
-        harness.state.nodes.insert(node.id.clone(), Arc::new(node));
+    let facts = harness.state.nodes["n1"].facts.clone();
+    for (name, raft_id) in [("b", 12), ("c", 13)] {
+        let secret_hash = format!("{raft_id:064x}");
+        let expires_at = WallMs(harness.clock + 60_000 + START);
+        harness
+            .run(Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at })
+            .unwrap();
+        let node = Node { raft_id, facts: facts.clone(), ..node(name, name) };
+        let join = JoinNode { key_digest: secret_hash.clone(), secret_hash, node };
+        harness.run(Command::JoinNode(Box::new(join))).unwrap();
+        let facts = Box::new(facts.clone());
+        harness
+            .run(Command::ReportNode { node: name.into(), status: NodeStatus::Ready, facts })
+            .unwrap();
     }
+    let voters: Vec<u64> = harness.state.nodes.values().map(|node| node.raft_id).collect();
+    let index = harness.state.applied_index + 1;
+    jaco_state::apply_members(&mut harness.state, index, &voters);
     harness
 }
 
@@ -27,7 +39,7 @@ fn set(harness: &mut Harness, node: &str, defects: &[Defect]) {
 }
 
 fn preference(harness: &Harness, node: &str) -> Option<Preference> {
-    harness.state.preference(&NodeId::from(node), &NodeId::from("a"), &BTreeSet::new())
+    harness.state.preference(&NodeId::from(node), &NodeId::from("n1"), &BTreeSet::new())
 }
 
 #[test]
