@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Container, Stack, list, probe, resident};
+use jaco_it::{Cluster, Container, Stack, keeper_on, list, probe, resident};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -60,6 +60,10 @@ impl Ledger {
     /// Lets this version do what might leave something that the release cannot handle.
     pub(crate) fn use_before_the_raise(&self, c: &Cluster, new: &Path) -> Result<()> {
         fs::write(data_of(c, "jaco_ledger_data")?.join("rows"), "second")?;
+        until("a keeper for the volumes of the release", TIMEOUT, || {
+            let volumes = keeper_on(c.node(HOME).host())?.unwrap_or_default();
+            Ok(volumes.contains("jaco_scratch_data").then_some(()))
+        })?;
         run(c, 2, new, &["volume", "backup", GROUP])?;
         self.is_untouched(c)
     }
@@ -67,6 +71,7 @@ impl Ledger {
     pub(crate) fn use_after_the_way_back(&self, c: &Cluster, old: &Path) -> Result<()> {
         fs::write(data_of(c, "jaco_ledger_data")?.join("rows"), "third")?;
         run(c, 2, old, &["volume", "backup", GROUP])?;
+        ensure!(keeper_on(c.node(HOME).host())?.is_none(), "the release has left the keeper");
         run(c, 2, old, &["--yes", "delete", self.scratch.name(), "--volumes"])?;
         until("the removal of the volume", TIMEOUT, || {
             Ok(data_of(c, "jaco_scratch_data").is_err().then_some(()))
@@ -74,7 +79,7 @@ impl Ledger {
         self.is_untouched(c)
     }
 
-    /// Restores the backups of both versions.
+    /// Restores the backups of both versions, and deletes the deployment.
     pub(crate) fn use_after_the_raise(&self, c: &Cluster, new: &Path) -> Result<()> {
         self.is_untouched(c)?;
         let listed = run(c, 2, new, &["volume", "backups", GROUP])?;
@@ -88,7 +93,11 @@ impl Ledger {
             let rows = data_of(c, &format!("jaco_ledger_data.c{copy}"))?.join("rows");
             ensure!(fs::read_to_string(rows)? == expected, "the {expected} backup has other rows");
         }
-        Ok(())
+        // The keeper has the original, which the release has created.
+        run(c, 2, new, &["--yes", "delete", self.stack.name(), "--volumes"])?;
+        until("the removal of the original", TIMEOUT, || {
+            Ok(data_of(c, "jaco_ledger_data").is_err().then_some(()))
+        })
     }
 
     /// Checks that the token applies the files without a change, and that no job has run again.
