@@ -4,16 +4,17 @@
 //! |---|---|
 //! | has succeeded after the time of the new data | yes |
 //! | is at work, or has yet to start | yes |
-//! | has failed | only if it mounts the data, like any service that the switch has stopped |
+//! | has failed after that time | from feature level 7, because it may have succeeded on the new data |
+//! | has failed otherwise | only if it mounts the data, like any service that the switch has stopped |
 //! | is waived, was canceled, or has a schedule | no |
 //!
 //! Tested by `71_restores.txt` and `76_promotions.txt` of the scheduler.
 
 use super::{DataGroup, is_up_to_date};
 use crate::State;
-use jaco_model::entity::{InstanceState, Replica};
+use jaco_model::entity::{Instance, InstanceState, Replica};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::{ServiceName, WallMs};
+use jaco_model::{ServiceName, WallMs, level};
 use std::collections::BTreeSet;
 
 /// The slot of a job whose work may be in a group's data.
@@ -61,6 +62,14 @@ impl State {
         slots
     }
 
+    /// Returns true for a failure that a switch to data of the time `point` makes void. It would
+    /// otherwise keep the job's dependants from starting.
+    pub(crate) fn has_failed_since(&self, job: &Instance, point: WallMs) -> bool {
+        self.feature_level() >= level::RESTORE_OPTIONS
+            && job.status.state == InstanceState::Failed
+            && job.status.since > point
+    }
+
     fn runs_after_switch(&self, slot: JobSlot<'_>, point: WallMs) -> bool {
         let newest = self.newest_instance(slot.replica);
         let Some(last) = newest.filter(|last| is_up_to_date(self, slot.replica, last)) else {
@@ -71,7 +80,7 @@ impl State {
         }
         match last.status.state {
             InstanceState::Completed => last.status.since > point,
-            InstanceState::Failed => slot.mounts_data,
+            InstanceState::Failed => slot.mounts_data || self.has_failed_since(last, point),
             _ => true,
         }
     }

@@ -195,11 +195,12 @@ fn a_missing_volume_with_backups_leads_to_a_restore() {
 #[test]
 fn a_copy_that_level_6_has_retired_is_promoted_from_level_7() {
     let mut world = World::restored(shop(mount("data")));
-    assert_eq!(world.0.run(promote("shop", 0)).unwrap_err().code, ErrorCode::VersionSkew);
     let mut skipping = world.new_restore("shop", "offsite");
     skipping.options.skips_jobs = true;
-    let refusal = world.0.run(change(DataChange::Restore(skipping))).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::VersionSkew);
+    let needed = |command: Command| command.describe().feature.map(|feature| feature.level);
+    assert_eq!(needed(world.restore("shop", "offsite")), Some(6));
+    assert_eq!(needed(change(DataChange::Restore(skipping))), Some(7));
+    assert_eq!(needed(promote("shop", 0)), Some(7));
 
     raise_level(&mut world.0, level::PROMOTIONS);
     world.local(promote("shop", 0));

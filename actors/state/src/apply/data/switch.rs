@@ -6,7 +6,7 @@
 
 use super::{advance, audit, copies, fail, groups, restores};
 use crate::apply::report::end_instance;
-use crate::apply::restart::request_replacement;
+use crate::apply::restart::{request_replacement, resume};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, data_constraints, folders};
 use crate::injected_bugs::{InjectedBug, is_injected};
@@ -71,18 +71,25 @@ fn decide_jobs(tx: &mut Tx<'_>, before: &State, group: &DataGroup, operation: &D
         DataWork::Promote(promotion) => (promotion.data_as_of, promotion.skips_jobs),
         _ => return,
     };
-    if !skips_jobs {
-        return repeat_jobs(tx, group, point);
+    let name = &group.key.deployment;
+    let repeated = before.repeated_jobs(group, point);
+    if skips_jobs {
+        if let Some(mut record) = before.current(name).cloned().map(Arc::unwrap_or_clone) {
+            record.skipped_jobs.extend(repeated);
+            tx.state.put(record);
+        }
+        return;
     }
-    if let Some(mut record) =
-        before.current(&group.key.deployment).cloned().map(Arc::unwrap_or_clone)
-    {
-        record.skipped_jobs.extend(before.repeated_jobs(group, point));
-        tx.state.put(record);
+    repeat_jobs(tx, group, point);
+    if before.feature_level() >= level::RESTORE_OPTIONS {
+        // The failure of a job has paused its rollout.
+        for job in repeated {
+            resume(tx, &(name.clone(), job));
+        }
     }
 }
 
-/// Requests the jobs again that have succeeded after the point, or are at work. Those that the
+/// Requests the jobs again that have ended after the point, or are at work. Those that the
 /// switch has stopped are requested already.
 fn repeat_jobs(tx: &mut Tx<'_>, group: &DataGroup, point: WallMs) {
     let state = tx.state.clone();
@@ -93,7 +100,7 @@ fn repeat_jobs(tx: &mut Tx<'_>, group: &DataGroup, point: WallMs) {
         }
         let is_later = match last.status.state {
             InstanceState::Completed => last.status.since > point,
-            other => other.has_process(),
+            other => other.has_process() || state.has_failed_since(last, point),
         };
         if is_later {
             request_replacement(tx, slot.replica);
