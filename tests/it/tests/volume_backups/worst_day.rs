@@ -34,7 +34,7 @@ fn damage_is_reported_and_stored_again(c: &Cluster, shop: &Shop) -> Result<()> {
     let overwrite = r#"printf XXXX | dd of="$(ls -S "$1"/shop/web/data/*/* | head -1)" \
                        bs=1 seek=100 conv=notrunc"#;
     on_store(c, shop, overwrite)?;
-    let error = node.fails(1, &["--yes", "volume", "restore", GROUP])?;
+    let error = node.json(&["--yes", "volume", "restore", GROUP])?.exits(1)?.error()?;
     ensure!(error["code"] == "backup_invalid", "{error:#}");
     ensure!(has_problem(node, "backup_maintenance_failed")?);
     ensure!(backups(node, GROUP)?.last().context("no backup")?["verified"] == false);
@@ -54,7 +54,9 @@ fn a_stopped_service_is_backed_up_without_its_dump(node: &Node, shop: &Shop) -> 
 
 fn a_shrinking_outlasts_the_deployment(node: &Node, shop: &Shop) -> Result<()> {
     shop.apply(node, json!({ "backup": { "to": "offsite", "keep": { "last": 1 } } }))?;
-    fs::write(shop.data.join("orders"), "")?;
+    for file in fs::read_dir(&shop.data)? {
+        fs::write(file?.path(), "")?;
+    }
     node.ok(&["volume", "backup", GROUP])?;
     node.ok(&["--yes", "delete", "shop", "--volumes"])?;
     until("the removal of the volume", TIMEOUT, || {
