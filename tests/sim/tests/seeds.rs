@@ -3,6 +3,8 @@
 use jaco_sim::{
     BACKUP_SEEDS, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, replay, run, run_twice,
 };
+use std::fs;
+use std::path::Path;
 
 /// Seeds of one test; eight tests share the processors.
 const SHARD: u64 = 8;
@@ -76,11 +78,22 @@ fn each_time_of_a_schedule_has_one_record_and_at_most_one_start() {
     passing((1..=8).map(|seed| SCHEDULE_SEEDS + seed));
 }
 
-#[test]
-fn backups_and_restores_end_and_nothing_runs_on_replaced_data() {
-    let outcomes = passing((1..=6).map(|seed| BACKUP_SEEDS.start + seed));
-    assert!(outcomes.iter().any(|it| it.backups > 0 && it.restores > 0));
+/// Checks that backups and restores end, and that nothing runs on replaced data.
+fn run_backup_shard(shard: u64) {
+    let first = BACKUP_SEEDS.start + 1 + shard * SHARD;
+    let outcomes = passing(first..first + SHARD);
+    assert!(outcomes.iter().any(|outcome| outcome.backups > 0 && outcome.restores > 0));
     assert!(outcomes.iter().any(|outcome| outcome.promotions > 0));
+}
+
+#[test]
+fn backup_seeds_1_to_8_pass() {
+    run_backup_shard(0);
+}
+
+#[test]
+fn backup_seeds_9_to_16_pass() {
+    run_backup_shard(1);
 }
 
 /// Invariant 220 is checked only if faults last long enough to raise alerts.
@@ -89,11 +102,60 @@ fn some_seed_begins_and_ends_an_incident() {
     assert!((1..=SHARD).any(|seed| run(seed, None, Detail::Hash).ended_incidents > 0));
 }
 
-/// Each line of the file has a seed and, as a comment, the bug that it found.
 #[test]
 fn seeds_that_found_something_pass() {
-    let lines = include_str!("../regressions.txt").lines();
-    let words = lines.map(|line| line.split('#').next().unwrap_or("").trim());
-    let seeds = words.filter(|it| !it.is_empty()).map(|it| it.parse().expect("a seed"));
+    let seeds = kept_seeds().into_iter().map(|kept| kept.seed);
     assert!(!passing(seeds).is_empty(), "no seed is kept");
+}
+
+#[test]
+fn each_kept_seed_of_a_product_bug_names_its_script() {
+    for KeptSeed { seed, script, bug } in kept_seeds() {
+        if script.is_empty() {
+            assert!(
+                bug.starts_with("simulator bug:"),
+                "regressions.txt: seed {seed} names no script; write one that fails without the fix"
+            );
+        } else {
+            assert!(
+                script_exists(script),
+                "regressions.txt: seed {seed} names {script}, which is no golden script or test"
+            );
+        }
+    }
+}
+
+/// A line of `regressions.txt`: `<seed> [<script>] # <bug>`.
+struct KeptSeed {
+    seed: u64,
+    /// Empty if the line names none.
+    script: &'static str,
+    bug: &'static str,
+}
+
+fn kept_seeds() -> Vec<KeptSeed> {
+    let mut kept = Vec::new();
+    for line in include_str!("../regressions.txt").lines() {
+        let (entry, bug) = line.split_once('#').unwrap_or((line, ""));
+        let entry = entry.trim();
+        if entry.is_empty() {
+            continue;
+        }
+        let (seed, script) = entry.split_once(' ').unwrap_or((entry, ""));
+        let seed = seed.parse().expect("each line of regressions.txt starts with a seed");
+        kept.push(KeptSeed { seed, script: script.trim(), bug: bug.trim() });
+    }
+    kept
+}
+
+/// Returns true if `script` is the path of a golden script, or `<path>::<name>` of a test.
+fn script_exists(script: &str) -> bool {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let contains = |path: &str, text: &str| {
+        fs::read_to_string(root.join(path)).is_ok_and(|content| content.contains(text))
+    };
+    match script.split_once("::") {
+        Some((path, name)) => contains(path, &format!("#[test]\nfn {name}(")),
+        None => script.contains("/testdata/") && contains(script, "\n----\n"),
+    }
 }

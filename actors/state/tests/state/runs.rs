@@ -59,6 +59,7 @@ fn schedule(name: &str) -> Schedule {
 /// - `job now|pause|resume <service>[/<name>]`, `job record <service>[/<name>] <time>`
 /// - `job place <run> <node>`, `job assign <run> <instance>`, `job abort <run> <code>`
 /// - `job exec <run> [created=<id>] [exit=N]`, `job clock <time>`, `job rescue`
+/// - `job container <instance> <state> [error=<code>] [started=<time>]`
 pub(crate) fn command(state: &State, line: &Line<'_>) -> Command {
     let run = || RunId::from(line.word(2));
     let time = |i| WallMs(START + 1_000 * line.word(i).parse::<u64>().unwrap());
@@ -92,10 +93,24 @@ pub(crate) fn command(state: &State, line: &Line<'_>) -> Command {
             let report = created.unwrap_or(ExecReport::Ended { exit_code, fault: None });
             Command::ReportExec { node: "n1".into(), run: run(), report }
         }
+        "container" => report_container(state, line),
         "clock" => Command::SetClockBack { to: time(2) },
         "rescue" => rescue(),
         other => panic!("unknown verb {other}"),
     }
+}
+
+/// Builds the report of an instance on `n1` that has a container.
+fn report_container(state: &State, line: &Line<'_>) -> Command {
+    let id = fixture::instance(line.word(2));
+    let at = state.cluster_time();
+    let report = InstanceReport {
+        container_id: Some(id.to_string()),
+        fault: line.option("error").map(|code| Fault::new(named(code), "held up")),
+        started_at: line.number("started").map(|seconds| WallMs(START + 1_000 * seconds)),
+        ..jaco_fixtures::instance_report(id, named(line.word(3)), at)
+    };
+    Command::Report { node: "n1".into(), instances: vec![report], volumes: Vec::new() }
 }
 
 pub(crate) fn new_run(state: &State, service: &str, command: Option<&str>) -> NewRun {

@@ -79,21 +79,25 @@ fn joiners_of_a_new_cluster_get_the_state_without_any_time_passing() {
     assert_eq!(list(&cluster), (vec![1], vec![2, 3, 4]));
 }
 
+/// Runs members 1 and 2 for a tick. Returns the leader's new snapshots instead of finishing them.
+fn tick_without_snapshots(cluster: &mut Cluster) -> Vec<Input> {
+    cluster.now = cluster.now.plus(Duration::from_millis(100));
+    cluster.wake(1);
+    for id in [1, 2].repeat(5) {
+        let written = cluster.node(id).finish_write();
+        cluster.step_all(id, written.into_iter().collect());
+        while let Some(message) = cluster.network.pop_front() {
+            cluster.deliver(message);
+        }
+    }
+    Vec::from(std::mem::take(&mut cluster.node(1).replies))
+}
+
 #[test]
 fn a_joiner_causes_one_snapshot_at_a_time_and_a_failed_one_is_repeated_later() {
-    // Runs the cluster for a tick, but returns the leader's new snapshots instead of finishing them.
     let begun = |cluster: &mut Cluster| {
         cluster.propose(1, "x");
-        cluster.now = cluster.now.plus(Duration::from_millis(100));
-        cluster.wake(1);
-        for id in [1, 2].repeat(5) {
-            let written = cluster.node(id).finish_write();
-            cluster.step_all(id, written.into_iter().collect());
-            while let Some(message) = cluster.network.pop_front() {
-                cluster.deliver(message);
-            }
-        }
-        Vec::from(std::mem::take(&mut cluster.node(1).replies))
+        tick_without_snapshots(cluster)
     };
     let mut cluster = grown(&[]);
     cluster.join(2);
@@ -105,6 +109,24 @@ fn a_joiner_causes_one_snapshot_at_a_time_and_a_failed_one_is_repeated_later() {
     assert!(begun(&mut cluster).is_empty());
     cluster.step_all(1, second);
     assert!(matches!(begun(&mut cluster)[..], [Input::SnapshotLoaded { .. }]));
+}
+
+#[test]
+fn a_request_during_a_snapshot_leaves_no_work_behind() {
+    let mut cluster = grown(&[]);
+    cluster.join(2);
+    // The joiner replies to each heartbeat, and each reply requests the snapshot again.
+    let taken: Vec<Input> = (0..5).flat_map(|_| tick_without_snapshots(&mut cluster)).collect();
+    assert!(matches!(taken[..], [Input::SnapshotTaken { .. }]));
+    cluster.step_all(1, taken);
+    let is_taken = |reply: &Input| matches!(reply, Input::SnapshotTaken { .. });
+    assert!(!cluster.node(1).replies.iter().any(is_taken), "the same snapshot is taken again");
+
+    // Each wake asserts that the timer moves on, although no newer snapshot is possible.
+    cluster.advance(Duration::from_secs(3));
+    let leader = cluster.node(1);
+    assert_eq!(leader.disk.snapshot.at, leader.core.applied());
+    assert_eq!(list(&cluster), (vec![1], vec![2]));
 }
 
 #[test]

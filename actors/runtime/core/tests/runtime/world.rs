@@ -214,6 +214,7 @@ impl World {
                 }
                 Effect::Pull { .. } if self.fails("slow-pull") => 60_000,
                 Effect::Create { .. } if self.fails("slow-create") => 60_000,
+                Effect::Start { .. } if self.fails("slow-start") => 2_000,
                 _ => wait,
             };
             self.enqueue(wait, Scheduled::Execute(effect));
@@ -432,7 +433,7 @@ impl World {
 
     /// Delivers an engine event after a short delay.
     pub(crate) fn emit_event(&mut self, container: &str, event: EngineEvent) {
-        if self.engine_up {
+        if self.engine_up && !self.fails("event") {
             let wait = (self.latency)().min(20);
             let container = container.to_owned();
             self.enqueue(wait, Scheduled::Deliver(Input::Event { container, event }));
