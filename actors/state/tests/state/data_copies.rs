@@ -197,7 +197,7 @@ fn a_copy_that_level_6_has_retired_is_promoted_from_level_7() {
     let mut world = World::restored(shop(mount("data")));
     let mut skipping = world.new_restore("shop", "offsite");
     skipping.options.skips_jobs = true;
-    let needed = |command: Command| command.describe().feature.map(|feature| feature.level);
+    let needed = |command: Command| command.describe().needs.map(|feature| feature.level);
     assert_eq!(needed(world.restore("shop", "offsite")), Some(6));
     assert_eq!(needed(change(DataChange::Restore(skipping))), Some(7));
     assert_eq!(needed(promote("shop", 0)), Some(7));
