@@ -50,7 +50,7 @@ fn with_a_frozen_disk(c: &Cluster, disk: &SmallDisk) -> Result<()> {
     ensure!(c.node(WELL).view()?["leader"] != c.node(SMALL).name(), "it still leads");
     // The only replica of the route is one that this node's log has never heard of.
     is_routed_by(c, SMALL)?;
-    let refusal = c.node(SMALL).fails(1, &["scale", "shop", "web=4"])?;
+    let refusal = c.node(SMALL).fails(1, &["scale", "shop/web=4"])?;
     ensure!(refusal["code"] == "storage_failed", "{refusal:#}");
     drop(frozen);
     c.healthy(&ALL).map(drop)
@@ -68,7 +68,10 @@ fn with_a_full_disk(c: &mut Cluster, disk: &SmallDisk) -> Result<()> {
     disk.free()?;
     until("the node to return", TIMEOUT, || {
         // After a failed write the daemon exits for a restart.
-        c.node_mut(SMALL).start_if_stopped()?;
+        let daemon = c.node_mut(SMALL).daemon();
+        if daemon.exit_code()?.is_some() {
+            daemon.start_again()?;
+        }
         Ok((c.node(WELL).view()?["quorum"]["can_lose"] == 1).then_some(()))
     })?;
     c.healthy(&ALL).map(drop)
