@@ -53,7 +53,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     }
     let (status, running, wanted) = (summary.status.as_str(), summary.running, summary.wanted);
     let done = match summary.services.iter().any(|it| cx.state.is_waived(name, &it.name)) {
-        true => "are running, have completed or were left out by a rollback",
+        true => "are running, have completed or were left out by a rollback or restore",
         false => "are running or have completed",
     };
     chain.end(format!("{status}, {running} of {wanted} replicas {done}"))

@@ -116,7 +116,7 @@ fn of_service(state: &State, deployment: &Deployment, problem: &Problem) -> Opti
     if verdicts.is_empty() || state.wanted_replicas(deployment, spec) == Some(0) {
         Some("has no replicas any more")
     } else if state.is_waived(name, &spec.name) {
-        Some("was left out by a rollback")
+        Some("was left out by a rollback or restore")
     } else if verdicts.contains(&Verdict::Serving) {
         Some("serves again")
     } else {
