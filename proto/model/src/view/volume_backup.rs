@@ -161,6 +161,7 @@ pub struct PromotionPlanView {
 
 /// The starts that follow the switch of a restore or promotion.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
 pub struct RestartPlanView {
     /// The jobs that run again.
     pub jobs: Vec<String>,
