@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Run};
+use jaco_it::{Cluster, Node, Run, Runbook};
 use jaco_lab::until;
 use serde_json::json;
 
@@ -91,12 +91,14 @@ fn a_rescue_says_that_backups_have_stopped(c: &mut Cluster, url: &str) -> Result
     let name = c.node(1).ok(&["cluster", "status"])?["name"].take();
     let name = name.as_str().context("no name")?;
     c.node_mut(0).daemon().kill()?;
-    let survivor = c.node(1);
-    let rescued = until("the rescue", TIMEOUT, || {
-        Ok(survivor.ok(&["--yes", "cluster", "recover", "--confirm", name]).ok())
+    until("the loss of the leader", TIMEOUT, || {
+        Ok(c.node(1).ok(&["cluster", "recover", "--inspect"]).ok())
     })?;
+    let rescue = format!("jaco --yes cluster recover --confirm {name}");
+    let output = Runbook::new()?.shell(c, 1, &rescue)?.exits(0)?.stdout;
     let command = format!("jaco volume target add offsite '{url}' --take-over");
-    ensure!(rescued["take_over"] == json!([command]), "{rescued:#}");
+    ensure!(output.contains(&command), "{output}");
+    let survivor = c.node(1);
     for verb in ["status", "doctor"] {
         let output = survivor.json(&[verb])?.stdout;
         ensure!(output.contains("--take-over"), "{output}");
