@@ -1,6 +1,7 @@
 //! Ingress: every node serves routes and published ports, wherever the replicas run.
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -375,15 +376,30 @@ print(len(held), flush=True)
 sys.stdin.read()
 "#;
 
+/// Restarts the daemon with a hard limit of 1,024 open files. Returns the directory of its programs.
+fn restart_with_few_files(node: &mut Node) -> Result<tempfile::TempDir> {
+    // The daemon's user may be unable to read the directory of the sources.
+    let directory = tempfile::tempdir()?;
+    let (jaco, script) = (directory.path().join("jaco"), directory.path().join("start"));
+    std::fs::copy(jaco_it::jaco_binary()?, &jaco)?;
+    let limits = "ulimit -Sn 512; ulimit -Hn 1024";
+    std::fs::write(&script, format!("#!/bin/sh\n{limits}\nexec {} \"$@\"\n", jaco.display()))?;
+    std::fs::set_permissions(&script, PermissionsExt::from_mode(0o755))?;
+    node.daemon().stop()?;
+    node.daemon().set_binary(&script);
+    node.daemon().start_again()?;
+    node.wait_until_ready()?;
+    Ok(directory)
+}
+
 #[test]
 fn idle_clients_do_not_take_the_last_open_files() -> Result<()> {
     with_node("idle", |node| {
+        let _programs = restart_with_few_files(node)?;
         let routes = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
         let web = routed(json!({ "ports": ["8081:8080"] }), routes);
         let shop = Stack::new("shop", json!({ "services": { "web": web } }))?;
         node.ok(&["apply", &shop.path()])?;
-        let pid = node.process().pid().context("no daemon")?.to_string();
-        Run::of(Command::new("prlimit").args(["--nofile=1024:1024", "--pid", &pid]))?.exits(0)?;
 
         let mut python = node.host().command("python3");
         python.args(["-c", IDLE_CLIENTS, &node.host().address().to_string()]);
@@ -400,6 +416,10 @@ fn idle_clients_do_not_take_the_last_open_files() -> Result<()> {
         applied?;
         ensure!(!log.contains("Too many open files"), "{}", node.log_tail());
         ensure!(log.contains("open files are short"), "no client was refused");
+        let pid = node.process().pid().context("no daemon")?;
+        let limits = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
+        let files = limits.lines().find(|line| line.starts_with("Max open files"));
+        ensure!(files.is_some_and(|line| !line.contains("512")), "the soft limit was not raised");
         wait_for_status(node, "shop.test", "/", 200).map(drop)
     })
 }

@@ -33,21 +33,23 @@ async fn the_log_of_a_one_off_run_needs_the_scope_that_could_have_started_it() {
 async fn a_position_in_a_resumed_stream_does_not_open_it() {
     let server = shop(SHOP).await;
     finish(&server, &server.call(start(of("backup"))).await.unwrap().run, 0);
-    for (scopes, wanted) in [("read", 0), ("deploy", 1)] {
+    for (scopes, wanted) in [("read", false), ("deploy", true)] {
         let body = LogsRequest {
             targets: vec!["shop/backup".into()],
             follow: true,
-            // A time that has passed ends the stream.
-            until: Some(0),
             resume: Some([("shop-backup.run1.g1".to_owned(), LogPosition::Start)].into()),
             ..LogsRequest::default()
         };
         let mut events = server.with_token(scopes).lines(StreamLogs { body }).await;
-        let mut n_lines = 0;
-        while let Some(event) = events.next().await {
-            n_lines += usize::from(matches!(event, LogEvent::Line { .. }));
-        }
-        assert_eq!(n_lines, wanted, "{scopes}");
+        let has_line = loop {
+            match events.next().await.unwrap() {
+                LogEvent::Line { .. } => break true,
+                // The first heartbeat follows all that there is to read.
+                LogEvent::Positions(changed) if changed.is_empty() => break false,
+                _ => {}
+            }
+        };
+        assert_eq!(has_line, wanted, "{scopes}");
     }
 }
 

@@ -12,6 +12,7 @@ use jaco_model::{Millis, Revision};
 /// - `cron <service> new|replica` adds the yearly schedule `tidy`, and `command <service> <program>`
 ///   changes its command
 /// - `now <service>` runs the first schedule of the service
+/// - `pause` pauses all schedules, whose timer would keep `settle` from ending
 /// - `disable <service>`, `cancel <run>`, `revision <run>`, `list`
 pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -23,6 +24,10 @@ pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> S
             let name = spec.services[service].schedules[0].name.clone();
             let (deployment, service) = (spec.name.clone(), service.into());
             RunChange::RunSchedule { schedule: ScheduleKey { deployment, service, name } }
+        }
+        ["pause"] => {
+            let schedules = world.state.schedules.keys().cloned().collect();
+            RunChange::Pause { schedules, paused: true }
         }
         ["cancel", run] => RunChange::Cancel { run: run.into() },
         ["cron", service, place] => {

@@ -2,7 +2,7 @@
 //!
 //! A command that is harmless once a night may not be so every minute, without end, or twice at once.
 
-use jaco_model::spec::{BackupSpec, ServiceSpec};
+use jaco_model::spec::{BackupSpec, RestartCondition, RestartPolicy, ServiceSpec};
 use std::mem::discriminant;
 
 /// Returns the verb for the change from `old` to `new`, or `None` if the service runs as before.
@@ -29,13 +29,28 @@ pub(super) fn difference(new: &ServiceSpec, old: &ServiceSpec) -> Option<&'stati
     }
     // The number of replicas is free, as it is for `scale`.
     let runs_as_before = discriminant(mode) == discriminant(&old.mode)
-        && *restart == old.restart
+        && (*restart == old.restart || has_default_of_scaling(new, old))
         && *job == old.job
         && *depends_on == old.depends_on
         && *singleton == old.singleton
         && *on_node_loss == old.on_node_loss
         && *partition_grace == old.partition_grace;
     if runs_as_before { None } else { Some("change the start conditions of") }
+}
+
+/// Returns true if the restart policies differ only as the defaults with and without a `deploy`
+/// section do, which a service gets or loses with its number of replicas.
+fn has_default_of_scaling(new: &ServiceSpec, old: &ServiceSpec) -> bool {
+    let is_default = |service: &ServiceSpec| {
+        matches!(
+            service.restart.condition,
+            RestartCondition::Any | RestartCondition::UnlessCompleted
+        )
+    };
+    new.mode != old.mode
+        && is_default(new)
+        && is_default(old)
+        && RestartPolicy { condition: old.restart.condition, ..new.restart } == old.restart
 }
 
 /// A backup runs commands in the service, and its retention deletes the service's data.

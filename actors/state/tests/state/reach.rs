@@ -159,8 +159,12 @@ struct World(Harness);
 
 impl World {
     fn new() -> World {
+        World::with_right(true)
+    }
+
+    fn with_right(privileged: bool) -> World {
         let mut world = World(Harness::initialised());
-        let rights = Rights { scopes: ["deploy:shop".parse().unwrap()].into(), privileged: true };
+        let rights = Rights { scopes: ["deploy:shop".parse().unwrap()].into(), privileged };
         let (name, secret_hash) = ("ci".into(), "ab".repeat(32));
         raise_level(&mut world.0, level::TOKENS);
         world.local(Command::IssueToken(Box::new(NewToken {

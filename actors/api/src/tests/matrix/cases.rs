@@ -75,7 +75,7 @@ pub(super) const CASES: &[Case] = &[
     ("ListRuns", Observe, "", "deployment=$", ""),
     ("ListSchedules", Observe, "", "deployment=$&service=web", ""),
     ("GetRun", Observe, "@", "", ""),
-    ("GetLogs", Observe, "", "target=@", ""),
+    ("GetLogs", Deploy, "", "target=@", ""),
     ("StartRun", Deploy, "$", "", r#"{"service": "web", "command": ["private"]}"#),
     ("CancelRun", Deploy, "@", "", ""),
     ("AttachRun", Deploy, "", "run=@", ""),

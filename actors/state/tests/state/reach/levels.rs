@@ -27,10 +27,8 @@ fn the_state_machine_guards_the_schedule_of_a_privileged_service_from_level_7_on
             web(spec).schedules[0].expression = expression.to_owned();
         })
     };
-    let mut world = World::new();
+    let mut world = World::with_right(false);
     world.local(with_schedule("@daily"));
-    let token = world.0.state.tokens.keys().next().cloned().unwrap();
-    std::sync::Arc::make_mut(&mut world.0.state.tokens[&token]).rights.privileged = false;
     world.token(with_schedule("@hourly")).unwrap();
     raise_level(&mut world.0, level::PRIVILEGED_TIMING);
     let refusal = world.token(with_schedule("* * * * *")).unwrap_err();
