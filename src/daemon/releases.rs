@@ -44,7 +44,7 @@ const SECOND: Release = Release {
 const THIRD: Release = Release {
     commit: "c8c58d2f",
     level: 6,
-    last: (258, "bbe3aebc7963886ea774cbefe9f6eab7be6873f051b5f32a20c92dcc724658b1"),
+    last: (257, "bbe3aebc7963886ea774cbefe9f6eab7be6873f051b5f32a20c92dcc724658b1"),
 };
 
 impl Release {

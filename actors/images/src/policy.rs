@@ -55,7 +55,7 @@ mod tests {
     /// Returns a cluster in which `web` was applied for all nodes. `c` is down and joined later.
     fn cluster(level: u32) -> State {
         let (mut state, mut first) = (State::default(), fixtures::node("a", "a", 1));
-        first.facts.version = "0.6.0".to_owned();
+        first.facts.version = level::first_version(level::NEWEST);
         first.facts.platform.arch = "amd64".to_owned();
         let spec = fixtures::deployment("shop", &[fixtures::service("web", &[])]);
         let raise = Command::raise_level(level);
