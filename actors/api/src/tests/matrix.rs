@@ -147,7 +147,8 @@ async fn check(clients: &[Client], start: &State, route: Route, case: &Case) -> 
                 expect(code != Some(ErrorCode::Forbidden), "must be admitted");
             } else {
                 // A caller that reads all deployments knows which of them exist.
-                let reads_all = client.name == "deploy:shop,read";
+                let reads_all = client.name == "deploy:shop,read"
+                    || client.name == "read" && route.access == jaco_endpoints::Access::Read;
                 let is_hidden =
                     client.name == "deploy:shop" && object != OWN || reads_all && object == MISSING;
                 let status = code.map(ErrorCode::http_status);
