@@ -16,10 +16,25 @@ pub(crate) fn own_node<'a>(view: &'a ClusterView, host: &str) -> Option<&'a Node
 /// Returns true if the cluster has a majority now, and would have none while `node` restarts. A
 /// single voter does not count, because there is no better time for it.
 pub(crate) fn restart_costs_majority(view: &ClusterView, node: &NodeView) -> bool {
-    let is_up = node.state != "down" && !node.conditions.iter().any(|it| it == "suspect");
-    let is_tight = view.quorum.is_some_and(|it| it.voters > 1 && it.healthy == it.voters / 2 + 1);
-    let is_fit = node.defects.iter().all(|defect| !defect.unfit);
-    node.suffrage == "voter" && is_up && is_fit && is_tight
+    let Some(quorum) = view.quorum.filter(|quorum| quorum.voters > 1) else { return false };
+    let majority = quorum.voters / 2 + 1;
+    // An unfit voter may or may not take part in commits, so both counts matter.
+    let is_last_healthy = !is_unfit(node) && quorum.healthy == majority;
+    is_reachable_voter(node) && (is_last_healthy || count_reachable_voters(view) == majority)
+}
+
+fn count_reachable_voters(view: &ClusterView) -> u32 {
+    let unfit = view.nodes.iter().filter(|node| is_reachable_voter(node) && is_unfit(node));
+    view.quorum.map_or(0, |quorum| quorum.healthy) + unfit.count() as u32
+}
+
+fn is_reachable_voter(node: &NodeView) -> bool {
+    let is_suspect = node.conditions.iter().any(|condition| condition == "suspect");
+    node.suffrage == "voter" && node.state != "down" && !is_suspect
+}
+
+fn is_unfit(node: &NodeView) -> bool {
+    node.defects.iter().any(|defect| defect.unfit)
 }
 
 /// Returns the error for a restart of `node` that would cost the majority.
@@ -51,7 +66,7 @@ pub(crate) fn way_back(view: &ClusterView) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::view::QuorumView;
+    use jaco_model::view::{DefectView, QuorumView};
 
     #[test]
     fn only_a_needed_voter_among_several_costs_the_majority() {
@@ -67,5 +82,25 @@ mod tests {
             assert!(!costs(quorum, "voter", "ready"), "{quorum:?}");
         }
         assert!(!costs(Some((3, 2)), "nonvoter", "ready") && !costs(Some((3, 2)), "voter", "down"));
+    }
+
+    #[test]
+    fn an_unfit_voter_that_the_majority_needs_costs_it() {
+        let (suffrage, state) = ("voter".to_owned(), "ready".to_owned());
+        let fit = NodeView { suffrage, state, ..NodeView::default() };
+        let defect = DefectView {
+            condition: "starts_failing".to_owned(),
+            message: String::new(),
+            hint: String::new(),
+            unfit: true,
+        };
+        let unfit = NodeView { defects: vec![defect], ..fit.clone() };
+        let costs = |healthy, node: &NodeView| {
+            let quorum = Some(QuorumView { voters: 3, healthy, can_lose: 0 });
+            let view = ClusterView { quorum, nodes: vec![unfit.clone()], ..ClusterView::default() };
+            restart_costs_majority(&view, node)
+        };
+        assert!(costs(1, &fit) && costs(1, &unfit));
+        assert!(costs(2, &fit) && !costs(2, &unfit));
     }
 }
