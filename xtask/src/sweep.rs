@@ -16,7 +16,8 @@ use crate::sim::Sim;
 const SEEDS_OF_A_DAY: u64 = 10_000;
 
 /// The flags of `cargo xtask sim` that select a scenario.
-const SCENARIOS: [&[&str]; 4] = [&[], &["--rescue"], &["--schedules"], &["--backups"]];
+const SCENARIOS: [&[&str]; 5] =
+    [&[], &["--rescue"], &["--schedules"], &["--backups"], &["--unfit"]];
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.
 #[derive(Debug, FromArgs)]
