@@ -9,6 +9,7 @@ use crate::response::unknown_endpoint;
 use actix_web::dev::{Extensions, Server};
 use actix_web::{App, HttpServer, web};
 use jaco_endpoints::{GetHealth, GetMetrics, GetReadiness, Visit, visit_all};
+use jaco_kit::descriptors::Purpose;
 use jaco_model::access::TokenScope;
 use socket2::SockRef;
 use std::any::Any;
@@ -37,6 +38,7 @@ pub fn serve(cluster: Cluster, listener: UnixListener) -> Result<Server, Error> 
     })
     .workers(1)
     .on_connect(describe_connection)
+    .max_connections(connections_max())
     .shutdown_timeout(2)
     .client_request_timeout(Duration::from_secs(30))
     .keep_alive(Duration::from_secs(75))
@@ -44,6 +46,13 @@ pub fn serve(cluster: Cluster, listener: UnixListener) -> Result<Server, Error> 
     .listen_uds(listener)
     .map_err(Error::Listen)?;
     Ok(server.run())
+}
+
+/// Returns the most connections of one server. actix accepts on a thread of its own, before any
+/// ceiling is checked, so a burst of them must fit above the descriptors of the ingress and of DNS.
+pub(crate) fn connections_max() -> usize {
+    let room = Purpose::LocalApi.ceiling() - Purpose::Dns.ceiling();
+    usize::try_from(room).unwrap_or(usize::MAX).max(1)
 }
 
 /// Stores the facts about a new connection that its requests need.
@@ -82,7 +91,7 @@ pub fn serve_metrics(cluster: Cluster, listener: TcpListener) -> Result<Server, 
 /// Serves plain HTTP. It is not generic, because each instance of the server enlarges the binary.
 pub(crate) fn serve_tcp(
     listener: TcpListener,
-    connections_max: usize,
+    wanted_max: usize,
     routes: Arc<dyn Fn(&mut web::ServiceConfig) + Send + Sync>,
 ) -> Result<Server, Error> {
     let server = HttpServer::new(move || {
@@ -90,7 +99,7 @@ pub(crate) fn serve_tcp(
     })
     .workers(1)
     .on_connect(admit_connection)
-    .max_connections(connections_max)
+    .max_connections(wanted_max.min(connections_max()))
     .tcp_nodelay(true)
     .shutdown_timeout(1)
     .client_request_timeout(Duration::from_secs(5))

@@ -58,6 +58,10 @@ impl Connections {
         connection
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.0.borrow().iter().filter(|connection| connection.strong_count() > 0).count()
+    }
+
     /// Closes a connection without a token. Returns false if there is none.
     pub(crate) fn displace_one(&self) -> bool {
         self.displace(0)

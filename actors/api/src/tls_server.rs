@@ -11,7 +11,7 @@ use crate::dispatch::Router;
 use crate::hangup::ClientSocket;
 use crate::join_api::{self, JoinService};
 use crate::response::unknown_endpoint;
-use crate::server::Error;
+use crate::server::{Error, connections_max};
 use crate::tls_connection::{Connections, Metered};
 use actix_http::HttpService;
 use actix_service::map_config;
@@ -33,6 +33,8 @@ use tokio_rustls::TlsAcceptor;
 
 /// Time for the handshake, and then for the headers of the first request.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
+/// Connections that are kept free, because a full server stops accepting and so displaces nobody.
+const ACCEPT_ROOM: usize = 8;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// Detects a client that has vanished during a silent stream, and keeps its NAT entry.
 const KEEPALIVE: TcpKeepalive =
@@ -61,7 +63,11 @@ pub fn serve_tls(
     tls: Arc<rustls::ServerConfig>,
 ) -> Result<Server, Error> {
     let parts = Parts { cluster, join, tls: tls.into() };
-    let mut server = Server::build().workers(1).shutdown_timeout(2).disable_signals();
+    let mut server = Server::build()
+        .workers(1)
+        .max_concurrent_connections(connections_max())
+        .shutdown_timeout(2)
+        .disable_signals();
     for listener in listeners {
         let parts = parts.clone();
         let factory = move || {
@@ -110,8 +116,12 @@ async fn serve_connection(
     socket.set_nodelay(true)?;
     SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
     // Idle callers must not lock out one with a token, so one of them makes room if it can.
-    if Purpose::RemoteApi.admit(&socket).is_err() && !connections.displace_one() {
-        return Ok(());
+    if Purpose::RemoteApi.admit(&socket).is_err() {
+        if !connections.displace_one() {
+            return Ok(());
+        }
+    } else if connections.count() + ACCEPT_ROOM >= connections_max() {
+        connections.displace_one();
     }
     let connection = connections.admit(peer.ip());
     let handshake = tls.accept(Metered { socket, connection: connection.clone() });

@@ -148,7 +148,7 @@ async fn check(clients: &[Client], start: &State, route: Route, case: &Case) -> 
             } else {
                 // A caller that reads all deployments knows which of them exist.
                 let reads_all = client.name == "deploy:shop,read"
-                    || client.name == "read" && route.access == jaco_endpoints::Access::Read;
+                    || client.name == "read" && route.access == Access::Read;
                 let is_hidden =
                     client.name == "deploy:shop" && object != OWN || reads_all && object == MISSING;
                 let status = code.map(ErrorCode::http_status);
