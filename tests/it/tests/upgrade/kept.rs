@@ -1,4 +1,4 @@
-//! What the users of 0.6.0 keep outside their cluster brings it back with this version.
+//! The files that users of 0.6.0 keep outside their cluster bring it back with this version.
 
 use std::fs;
 use std::path::Path;
