@@ -43,7 +43,7 @@ struct Site {
 /// Serves the dashboard on a socket that is already bound.
 pub fn serve_dashboard(cluster: Cluster, listener: TcpListener) -> Result<Server, Error> {
     let routes = move |config: &mut ServiceConfig| add_routes(config, cluster.clone());
-    // Above the limits on requests, so that those decide.
+    // Above the limits on requests, so that those decide unless open files are short.
     serve_tcp(listener, PENDING_MAX + 2 * AUTHENTICATED_MAX, Arc::new(routes))
 }
 
