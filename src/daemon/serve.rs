@@ -138,12 +138,7 @@ async fn serve(
         let keep = move || volumes.clone().keep_from_prunes();
         actix::spawn(task::restarting(Branch::Node, "volume-keeper", keep));
     }
-    let handle = cluster.clone();
-    let take_back = move || jaco_inspect::take_back_data(handle.clone());
-    actix::spawn(task::restarting(Branch::Node, "returned-data", take_back));
-    let (handle, driver) = (cluster.clone(), engine.clone());
-    let serve_runs = move || jaco_inspect::serve_runs(handle.clone(), driver.clone());
-    actix::spawn(task::restarting(Branch::Node, "runs", serve_runs));
+    start_inspect_tasks(&cluster, engine.clone());
     let (stop, ready) = (options.stop.take(), options.ready.take());
     let cluster =
         super::api_backend::cluster(cluster, content.clone(), &host, options.file.clone());
@@ -191,6 +186,15 @@ async fn serve(
     }
     tracing::info!("daemon has stopped");
     Ok(code)
+}
+
+fn start_inspect_tasks(cluster: &ClusterHandle, engine: Arc<OnceLock<DriverHandle>>) {
+    let handle = cluster.clone();
+    let take_back = move || jaco_inspect::take_back_data(handle.clone());
+    actix::spawn(task::restarting(Branch::Node, "returned-data", take_back));
+    let handle = cluster.clone();
+    let serve_runs = move || jaco_inspect::serve_runs(handle.clone(), engine.clone());
+    actix::spawn(task::restarting(Branch::Node, "runs", serve_runs));
 }
 
 /// Starts the metrics listener if one is configured.

@@ -18,14 +18,14 @@ fn three_voters() -> Harness {
         let expires_at = WallMs(harness.clock + 60_000 + START);
         harness
             .run(Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at })
-            .unwrap();
+            .expect("the command is accepted");
         let node = Node { raft_id, facts: facts.clone(), ..node(name, name) };
         let join = JoinNode { key_digest: secret_hash.clone(), secret_hash, node };
-        harness.run(Command::JoinNode(Box::new(join))).unwrap();
+        harness.run(Command::JoinNode(Box::new(join))).expect("the command is accepted");
         let facts = Box::new(facts.clone());
         harness
             .run(Command::ReportNode { node: name.into(), status: NodeStatus::Ready, facts })
-            .unwrap();
+            .expect("the command is accepted");
     }
     let voters: Vec<u64> = harness.state.nodes.values().map(|node| node.raft_id).collect();
     let index = harness.state.applied_index + 1;
@@ -35,7 +35,9 @@ fn three_voters() -> Harness {
 
 fn set(harness: &mut Harness, node: &str, defects: &[Defect]) {
     let defects = defects.iter().map(|defect| (*defect, "why".to_owned())).collect();
-    harness.run(Command::SetDefects { node: node.into(), defects }).unwrap();
+    harness
+        .run(Command::SetDefects { node: node.into(), defects })
+        .expect("the command is accepted");
 }
 
 fn preference(harness: &Harness, node: &str) -> Option<Preference> {
