@@ -31,7 +31,7 @@ macro_rules! removal_verb {
             /// deployments to remove
             #[argh(positional, arg_name = "DEPLOYMENT")]
             deployments: Vec<String>,
-            /// remove their volumes and data as well, except adopted volumes
+            /// remove their volumes too; adopted ones and host directories stay
             #[argh(switch)]
             volumes: bool,
             /// return once the change is committed, without waiting
