@@ -15,7 +15,7 @@
 //! | `reports` | which reports of a node count |
 //!
 //! Tested by `tests/state/data.rs`, and with the scheduler by its scripts `70_backups.txt` to
-//! `77_overwrites.txt` and its `tests/data.rs`.
+//! `79_unfit_switches.txt` and its `tests/data.rs`.
 
 mod backups;
 pub(super) mod copies;

@@ -115,7 +115,8 @@ pub(super) fn check_switch(
     let destinations = destinations(state, group, work).unwrap_or_default();
     switch_checks::check(state, group, &destinations, node).map_err(|mut fault| {
         fault.message = fault.message.replace("cannot be restored on", "cannot run on");
-        if fault.code == ErrorCode::Unschedulable {
+        let is_unfit = state.nodes.get(node).is_some_and(|node| node.unfitness().is_some());
+        if fault.code == ErrorCode::Unschedulable && !is_unfit {
             return fault.with("hint", "the copy stays on its node, so let the services run there");
         }
         fault

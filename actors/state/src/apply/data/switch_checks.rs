@@ -20,6 +20,7 @@ pub(super) fn check(
 ) -> Result<(), Fault> {
     let node = state.nodes.get(node).ok_or_else(|| unknown_node(node))?;
     check_placement(state, group, destinations, node)?;
+    check_fit(state, group, node)?;
     destinations.iter().try_for_each(|to| check_other_users(state, group, to, node))?;
     check_singletons(state, group, node)?;
     match &group.node {
@@ -59,6 +60,15 @@ fn check_placement(
     let message = format!("{} cannot be restored on {}: {reason}", group.key, node.name);
     let fault = Fault::new(ErrorCode::Unschedulable, message).with("host", &node.name);
     Err(fault.with("hint", "choose a node on which its services can run with --node"))
+}
+
+/// Rejects a node that gets no work. The switch would stop services that could not start again.
+fn check_fit(state: &State, group: &DataGroup, node: &Node) -> Result<(), Fault> {
+    let Some(defect) = state.barring_defect(node) else { return Ok(()) };
+    let (key, host) = (&group.key, &node.name);
+    let message = format!("{key} cannot be restored on {host}: it is unfit ({})", defect.as_str());
+    let hint = format!("`jaco why node {host}` shows the cause and the remedy");
+    Err(Fault::new(ErrorCode::Unschedulable, message).with("host", host).with("hint", hint))
 }
 
 /// Rejects a switch that would replace or take away data of anything but the group.
