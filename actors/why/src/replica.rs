@@ -320,6 +320,7 @@ fn network(cx: Context<'_>, chain: &mut Chain, endpoint: &Endpoint<'_>) {
     if let Some(at) = endpoint.any_address() {
         cx.flow_allowed_link(chain, "filter", node, Flow { from: at, to: at });
     }
+    cx.defect_link(chain, "forwarding", node, Defect::PacketsDropped);
     for scope in endpoint.networks.keys() {
         cx.bridge_link(chain, "bridge", node, scope);
     }
