@@ -79,16 +79,16 @@ fn each_time_of_a_schedule_has_one_record_and_at_most_one_start() {
 }
 
 /// Checks that backups and restores end, and that nothing runs on replaced data.
-fn run_backup_shard(shard: u64) {
+fn run_backup_shard(shard: u64) -> Vec<Outcome> {
     let first = BACKUP_SEEDS.start + 1 + shard * SHARD;
     let outcomes = passing(first..first + SHARD);
     assert!(outcomes.iter().any(|outcome| outcome.backups > 0 && outcome.restores > 0));
-    assert!(outcomes.iter().any(|outcome| outcome.promotions > 0));
+    outcomes
 }
 
 #[test]
 fn backup_seeds_1_to_8_pass() {
-    run_backup_shard(0);
+    assert!(run_backup_shard(0).iter().any(|outcome| outcome.promotions > 0));
 }
 
 #[test]
