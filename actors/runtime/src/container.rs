@@ -2,7 +2,7 @@
 
 use crate::attached_run::Clients;
 use crate::confinement::Confinement;
-use crate::copies::require_primary_mounts;
+use crate::copies::{require_directories, require_primary_mounts};
 use crate::create::{CreateRequest, ImageDefaults, create_request, whole_seconds};
 use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
@@ -90,6 +90,7 @@ impl Engine {
             .map_err(|error| rejected(error.to_string()))?;
         self.bind_files(&mut request, plan, files).await?;
         self.require_volumes(&plan.required_volumes).await?;
+        require_directories(&plan.required_directories).await?;
         let named = plan.mounts.iter().filter_map(|it| it.volume.as_ref());
         self.require_primaries(named.chain(&request.anonymous_volumes).cloned().collect()).await?;
         self.update_devices(&plan.device_volumes).await?;

@@ -78,6 +78,21 @@ pub(crate) async fn require_primary_mounts(mounts: &[MountPoint]) -> Result<(), 
     Ok(())
 }
 
+/// Fails if a host directory is missing. The engine would create an empty one.
+pub(crate) async fn require_directories(paths: &[String]) -> Result<(), EngineFault> {
+    for path in paths {
+        // A daemon without its capabilities cannot tell, and still runs services.
+        if let Ok(false) = tokio::fs::try_exists(path).await {
+            let reason = format!(
+                "{path} is missing on this node, although it had data; mount its disk, restore a \
+                 backup, or start empty with `mkdir -p {path}` there"
+            );
+            return Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true });
+        }
+    }
+    Ok(())
+}
+
 async fn require_not_replaced(name: &str, copy: &str, directory: &str) -> Result<(), EngineFault> {
     if marked_role(directory).await != Ok(Some(Role::Primary)) {
         return Ok(());
@@ -127,6 +142,16 @@ pub(crate) async fn read_marker(directory: &str) -> Result<Option<Marker>, Strin
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_missing_directory_is_named_with_the_ways_out() {
+        let parent = tempfile::tempdir().unwrap();
+        let paths = [parent.path().join("pg").display().to_string()];
+        let fault = require_directories(&paths).await.unwrap_err();
+        assert!(fault.retry && fault.reason.contains(&format!("mkdir -p {}", paths[0])));
+        std::fs::create_dir(&paths[0]).unwrap();
+        require_directories(&paths).await.unwrap();
+    }
 
     #[tokio::test]
     async fn only_an_unmarked_or_primary_volume_may_be_mounted() {

@@ -232,8 +232,8 @@ impl Inner {
                 };
                 Input::WritersListed { op, result: request.await }
             }
-            Effect::Start { op, container, files } => {
-                Input::Finished { op, result: self.start(&container, &files).await }
+            Effect::Start { op, container, files, directories } => {
+                Input::Finished { op, result: self.start(&container, &files, &directories).await }
             }
             Effect::Stop { op, container, grace } => {
                 let request =
@@ -296,7 +296,9 @@ impl Inner {
         &self,
         container: &str,
         files: &[(DeploymentName, FileMount)],
+        directories: &[String],
     ) -> Result<(), EngineFault> {
+        crate::copies::require_directories(directories).await?;
         for (deployment, file) in files {
             let shift = self.engine("start")?.id_shift(container).await?;
             self.files.unpack(deployment, file, shift).await?;

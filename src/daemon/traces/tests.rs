@@ -166,7 +166,12 @@ fn the_log_gets_the_trace_of_a_change_once() {
 fn a_container_is_known_from_its_creation() {
     let mut member = Member::new();
     let (pull, op, container) = (member.place(0), OpId(2), "0f3a".to_owned());
-    let start = Effect::Start { op, container: container.clone(), files: Vec::new() };
+    let start = Effect::Start {
+        op,
+        container: container.clone(),
+        files: Vec::new(),
+        directories: Vec::new(),
+    };
     assert_eq!(member.trace_of(&start), None);
     let observer = member.traces.operations.start(member.now, &pull).unwrap();
     observer(&Input::Created { op, result: Ok((container.clone(), Vec::new())) });

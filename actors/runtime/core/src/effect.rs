@@ -98,6 +98,8 @@ pub enum Effect {
         container: String,
         /// The files that it mounts. Secrets are gone after a reboot and are unpacked again.
         files: Vec<(DeploymentName, FileMount)>,
+        /// Host directories that hold data. It does not start while one of them is missing.
+        directories: Vec<String>,
     },
     /// Send the stop signal, wait, kill.
     Stop {
@@ -261,6 +263,8 @@ pub struct ContainerPlan {
     pub mounts: Vec<PlannedMount>,
     /// The volumes that hold data. The container is not created while one of them is missing.
     pub required_volumes: Vec<String>,
+    /// The same for host directories.
+    pub required_directories: Vec<String>,
     /// The volumes with a device. Each is replaced first if the engine has it with other options.
     pub device_volumes: Vec<VolumePlan>,
     /// The volumes that may start empty and that a prune must spare. Missing ones are created first.

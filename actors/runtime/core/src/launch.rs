@@ -193,6 +193,12 @@ impl Task {
         let container = self.container.as_mut()?;
         container.ended = None;
         let id = container.id.clone();
+        // Before API 1.42, only the first start creates a new directory.
+        let directories = if self.started_at.is_some() {
+            crate::directories::required(cx.state, &self.instance)
+        } else {
+            Vec::new()
+        };
         let files = self
             .service
             .container
@@ -204,6 +210,7 @@ impl Task {
             op,
             container: id,
             files,
+            directories,
         });
         Some(Phase::Starting { op })
     }

@@ -15,6 +15,7 @@ mod bridge;
 mod copies;
 mod core;
 mod data_guard;
+mod directories;
 mod effect;
 mod engine_events;
 mod engine_outage;

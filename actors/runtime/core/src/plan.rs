@@ -78,6 +78,7 @@ pub(crate) fn container(
         guarded_volumes,
         anonymous_options: guarded_options(state, "local", BTreeMap::new()),
         required_volumes: required.chain(restored.into_values()).collect(),
+        required_directories: crate::directories::required(state, instance),
         endpoints,
         network_of: shared.network,
         ipc_of: shared.ipc,

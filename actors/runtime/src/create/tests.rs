@@ -152,6 +152,7 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
     let spec = fixtures::deployment("shop", &[service]);
     ContainerPlan {
         required_volumes: Vec::new(),
+        required_directories: Vec::new(),
         device_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
         guarded_volumes: Vec::new(),

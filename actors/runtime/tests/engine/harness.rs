@@ -115,9 +115,14 @@ impl Harness {
 
     pub(crate) async fn start(&mut self, plan: ContainerPlan) -> String {
         let id = self.create(plan).await.unwrap();
-        self.finish(|op| Effect::Start { op, container: id.clone(), files: Vec::new() })
-            .await
-            .unwrap();
+        self.finish(|op| Effect::Start {
+            op,
+            container: id.clone(),
+            files: Vec::new(),
+            directories: Vec::new(),
+        })
+        .await
+        .unwrap();
         id
     }
 
@@ -199,6 +204,7 @@ pub(crate) fn plan(instance: &str, container: ContainerSpec) -> ContainerPlan {
     ContainerPlan {
         is_attached: false,
         required_volumes: Vec::new(),
+        required_directories: Vec::new(),
         device_volumes: Vec::new(),
         keeps_anonymous_volumes: false,
         guarded_volumes: Vec::new(),

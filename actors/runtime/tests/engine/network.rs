@@ -103,7 +103,12 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
     let facts = harness.inspect(&id).await.unwrap();
     assert_eq!((&facts.fixed_addresses, facts.addresses.len()), (&expected, 0));
     harness
-        .finish(|op| Effect::Start { op, container: id.clone(), files: Vec::new() })
+        .finish(|op| Effect::Start {
+            op,
+            container: id.clone(),
+            files: Vec::new(),
+            directories: Vec::new(),
+        })
         .await
         .unwrap();
     let facts = harness.inspect(&id).await.unwrap();
@@ -127,7 +132,12 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
     // The engine detects the address conflict only at start.
     let second = moved;
     let fault = harness
-        .finish(|op| Effect::Start { op, container: second, files: Vec::new() })
+        .finish(|op| Effect::Start {
+            op,
+            container: second,
+            files: Vec::new(),
+            directories: Vec::new(),
+        })
         .await
         .unwrap_err();
     assert!(fault.reason.contains("Address already in use"), "{fault:?}");
@@ -193,9 +203,11 @@ async fn connections_of_a_container_are_counted() {
     let gateway = Ipv4Addr::new(10, 80, 32, 1);
     assert_eq!(count(&mut harness, &id, 8080, gateway).await.open, 0);
     // The server may not listen yet: then the shell ends at once and another one tries.
-    let mut held = Vec::new();
+    let mut held = OpenConnection::open(&harness, "10.80.32.9", 8080);
     for _ in 0..100 {
-        held.push(OpenConnection::open(&harness, "10.80.32.9", 8080));
+        if held.0.try_wait().unwrap().is_some() {
+            held = OpenConnection::open(&harness, "10.80.32.9", 8080);
+        }
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         if count(&mut harness, &id, 8080, gateway).await.open > 0 {
             break;

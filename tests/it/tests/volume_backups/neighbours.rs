@@ -7,6 +7,8 @@ use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, IMAGE, Node, Run, Stack, checked, probe, with_cluster};
 use serde_json::{Value, json};
 
+use crate::TIMEOUT;
+
 const GROUP: &str = "site/web";
 const RESTORE: [&str; 4] = ["--yes", "volume", "restore", GROUP];
 
@@ -25,6 +27,7 @@ fn a_restore_leaves_the_data_of_others_alone() -> Result<()> {
         node.ok(&["volume", "backup", GROUP])?;
         on_host(node, "echo later >/srv/site/page; echo only-here >/srv/site/upload.big")?;
 
+        a_missing_directory_is_not_made_anew(node).context("a missing directory")?;
         a_foreign_writer_is_refused(node).context("a foreign writer")?;
         a_job_fails_the_restore_and_a_promotion_undoes_it(node, &site).context("a job")?;
         a_promotion_returns_from_another_node(c).context("another node")?;
@@ -63,6 +66,16 @@ fn is_refused(node: &Node, words: &str) -> Result<()> {
     ensure!(run.stderr.contains(words), "{}", run.stderr);
     ensure!(node.container("site", "web")?.id == before, "the service was restarted");
     has(node, "/srv/site/page", page.trim())
+}
+
+/// As after a reboot without the disk of the data.
+fn a_missing_directory_is_not_made_anew(node: &Node) -> Result<()> {
+    on_host(node, "mv /srv/site /srv/away")?;
+    node.host().run_docker(&["kill", &node.container("site", "web")?.id])?;
+    node.replica_until("site-web-0", TIMEOUT, |replica| replica["code"] == "volume_waiting")?;
+    on_host(node, "test ! -e /srv/site; mv /srv/away /srv/site")?;
+    node.replica_until("site-web-0", TIMEOUT, |replica| replica["state"] == "running")?;
+    has(node, "/srv/site/page", "later")
 }
 
 fn a_foreign_writer_is_refused(node: &Node) -> Result<()> {

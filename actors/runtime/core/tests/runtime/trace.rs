@@ -37,7 +37,9 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
             None => format!("create {}{}", plan.instance, placed(plan)),
         },
         Effect::ListWriters { container, .. } => format!("list writers for {container}"),
-        Effect::Start { container, .. } => format!("start {container}"),
+        Effect::Start { container, directories, .. } => {
+            format!("start {container}{}", requiring(directories))
+        }
         Effect::Stop { container, grace, .. } => format!("stop {container} grace {grace}"),
         Effect::Remove { container, .. } => format!("remove {container}"),
         Effect::Inspect { container, .. } => format!("inspect {container}"),
@@ -68,6 +70,7 @@ fn placed(plan: &ContainerPlan) -> String {
             text.push_str(&format!(" with {name}:{}", planned.mount.target));
         }
     }
+    text.push_str(&requiring(&plan.required_directories));
     if let Some(file) = &plan.resolv_conf {
         text.push_str(&format!(" resolv.conf {file:?}"));
     }
@@ -112,4 +115,8 @@ fn instance(report: &InstanceReport) -> String {
 
 fn stamped(now: u64, text: &str) -> String {
     format!("{:>8.3}  {text}", (now - 1_000) as f64 / 1_000.0)
+}
+
+fn requiring(directories: &[String]) -> String {
+    directories.iter().map(|path| format!(" requiring {path}")).collect()
 }
