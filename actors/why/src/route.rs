@@ -9,11 +9,11 @@ use crate::fixes::fix_for;
 use crate::ingress::{dns_link, listener_links};
 use crate::replica::stopped;
 use crate::subject::domains;
-use jaco_model::entity::Replica;
+use jaco_model::entity::{Defect, Replica};
 use jaco_model::spec::{DeploymentSpec, ForwardAuth, RouteSpec};
 use jaco_model::suggest::closest;
 use jaco_model::view::WhyView;
-use jaco_model::{DeploymentName, ErrorCode, ServiceName};
+use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_state::{
     DeploymentRoute, Verdict, assess, domain_owner, route_of_path, routed_specs, routes_of_host,
     stopped_fault,
@@ -208,7 +208,21 @@ fn replicas(
         }
     };
     chain.add(name, "state", link);
+    let instances = slots.iter().filter(serving).filter_map(|slot| assess(cx.state, slot).instance);
+    forwarding_link(cx, chain, instances.map(|instance| &instance.node).collect());
     ready
+}
+
+/// Adds a broken link if all nodes with a ready replica drop packets. Otherwise traffic avoids them.
+fn forwarding_link(cx: Context<'_>, chain: &mut Chain, nodes: Vec<&NodeId>) {
+    let drops_packets = |id: &&NodeId| {
+        cx.state.nodes.get(*id).is_some_and(|node| node.has_defect(Defect::PacketsDropped))
+    };
+    if let Some(first) = nodes.first()
+        && nodes.iter().all(drops_packets)
+    {
+        cx.defect_link(chain, "forwarding", first, Defect::PacketsDropped);
+    }
 }
 
 fn no_ready_replica(cx: Context<'_>, slot: &Replica, total: usize) -> BrokenLink {
