@@ -35,7 +35,9 @@ fn a_failing_healthcheck_is_named(c: &Node) -> Result<()> {
     let web = json!({ "healthcheck": check, "x-jaco": { "start_limit": "10s" } });
     let stack = Stack::new("sick", compose(web))?;
     c.ok(&["apply", &stack.path(), "--detach"])?;
-    let row = c.replica_until("sick-web-0", TIMEOUT, |row| row["code"].is_string())?;
+    // The firewall cannot be read back while a new engine writes its own rules.
+    let has_cause = |row: &Value| row["code"].is_string() && row["code"] != "isolation_unavailable";
+    let row = c.replica_until("sick-web-0", TIMEOUT, has_cause)?;
     ensure!(row["message"].to_string().contains("/curl"), "{row:#}");
     let words = ["healthcheck", "/curl"];
     for args in [["why", "sick-web-0"], ["why", "sick"], ["status", "sick"], ["wait", "sick"]] {
