@@ -115,15 +115,19 @@ impl Harness {
 
     pub(crate) async fn start(&mut self, plan: ContainerPlan) -> String {
         let id = self.create(plan).await.unwrap();
+        self.start_existing(&id).await.unwrap();
+        id
+    }
+
+    pub(crate) async fn start_existing(&mut self, container: &str) -> Result<(), EngineFault> {
+        let container = container.to_owned();
         self.finish(|op| Effect::Start {
             op,
-            container: id.clone(),
+            container,
             files: Vec::new(),
             directories: Vec::new(),
         })
         .await
-        .unwrap();
-        id
     }
 
     pub(crate) async fn inspect(&mut self, container: &str) -> Option<ContainerFacts> {

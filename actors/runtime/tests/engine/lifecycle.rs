@@ -122,24 +122,8 @@ async fn a_container_lives_from_create_to_remove() {
     let facts = harness.inspect(&id).await.unwrap();
     assert!(facts.never_started && !facts.running && facts.exit_code.is_none());
 
-    harness
-        .finish(|op| Effect::Start {
-            op,
-            container: id.clone(),
-            files: Vec::new(),
-            directories: Vec::new(),
-        })
-        .await
-        .unwrap();
-    harness
-        .finish(|op| Effect::Start {
-            op,
-            container: id.clone(),
-            files: Vec::new(),
-            directories: Vec::new(),
-        })
-        .await
-        .unwrap();
+    harness.start_existing(&id).await.unwrap();
+    harness.start_existing(&id).await.unwrap();
     harness.event(&id, EngineEvent::Started).await;
     harness.event(&id, EngineEvent::Health(Health::Healthy)).await;
     let taken = harness.create(web()).await.unwrap_err();
@@ -217,10 +201,7 @@ async fn exits_and_start_failures_are_distinguished() {
     let entrypoint = Some(texts(&["/nothing-here"]));
     let spec = ContainerSpec { entrypoint, ..ContainerSpec::default() };
     let container = harness.create(plan("shop-bad-0.g1", spec)).await.unwrap();
-    let fault = harness
-        .finish(|op| Effect::Start { op, container, files: Vec::new(), directories: Vec::new() })
-        .await
-        .unwrap_err();
+    let fault = harness.start_existing(&container).await.unwrap_err();
     assert!(fault.reason.contains("no such file"), "{fault:?}");
 
     let mut absent = probe_plan("shop-absent-0.g1", &[]);

@@ -102,15 +102,7 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
     let expected = map(&[(NAME, "10.80.32.9")]);
     let facts = harness.inspect(&id).await.unwrap();
     assert_eq!((&facts.fixed_addresses, facts.addresses.len()), (&expected, 0));
-    harness
-        .finish(|op| Effect::Start {
-            op,
-            container: id.clone(),
-            files: Vec::new(),
-            directories: Vec::new(),
-        })
-        .await
-        .unwrap();
+    harness.start_existing(&id).await.unwrap();
     let facts = harness.inspect(&id).await.unwrap();
     assert_eq!((&facts.fixed_addresses, &facts.addresses), (&expected, &expected));
 
@@ -131,15 +123,7 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
 
     // The engine detects the address conflict only at start.
     let second = moved;
-    let fault = harness
-        .finish(|op| Effect::Start {
-            op,
-            container: second,
-            files: Vec::new(),
-            directories: Vec::new(),
-        })
-        .await
-        .unwrap_err();
+    let fault = harness.start_existing(&second).await.unwrap_err();
     assert!(fault.reason.contains("Address already in use"), "{fault:?}");
 
     // A guest of its network has the same file under its own name.
