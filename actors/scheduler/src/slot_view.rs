@@ -94,9 +94,7 @@ impl<'a> SlotView<'a> {
             }
         }
         let all = state.instances_of(&replica.id).map(|it| &**it).chain(replica.past.last());
-        let evicted = all.filter(|old| {
-            (old.status.fault.is_none() || state.is_held_up_by_node(old)) && must_move(state, old)
-        });
+        let evicted = all.filter(|old| was_evicted(state, old));
         view.evicted = evicted.map(|it| it.id.generation).max();
         view.choose_current(state, up_to_date);
         let has_failed = |it: &&Instance| {
@@ -230,7 +228,7 @@ impl<'a> SlotView<'a> {
 
     /// Returns true if a replacement was placed after `since` and then retired. The slot then keeps
     /// its old instance until the user changes something. A replacement that was lost with its node,
-    /// or that a drain evicted, does not count.
+    /// or that was evicted, does not count.
     pub(crate) fn was_tried(&self, wanted: &DesiredSpec<'_>, since: WallMs) -> bool {
         if self.current.is_some() || self.outdated.is_empty() || self.has_failed_in_drain {
             return false;
@@ -249,6 +247,17 @@ impl<'a> SlotView<'a> {
 fn is_up_to_date(instance: &Instance, replica: &Replica, wanted: &DesiredSpec<'_>) -> bool {
     let in_time = wanted.placed_after.is_none_or(|after| instance.created_at > after);
     instance.spec_hash == wanted.hash && instance.restart_nonce >= replica.restart_nonce && in_time
+}
+
+/// Returns true if the instance's node is the reason for its end.
+fn was_evicted(state: &State, instance: &Instance) -> bool {
+    if instance.status.fault.is_some() && !state.is_held_up_by_node(instance) {
+        return false;
+    }
+    // It may have become ready after its eviction from an unfit node was decided.
+    let node = state.nodes.get(&instance.node);
+    let is_barred = node.is_some_and(|node| state.barring_defect(node).is_some());
+    must_move(state, instance) || (is_barred && instance.desired == Desired::Stop)
 }
 
 /// Returns true if the instance must be evicted from a draining node, or from an unfit one on which
