@@ -9,6 +9,9 @@ use crate::random::Random;
 use jaco_raft_core::SnapshotPolicy;
 use std::time::Duration;
 
+/// The feature level of the latest release.
+const RELEASED_LEVEL: u32 = 6;
+
 /// Every kind of fault and change from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -249,6 +252,11 @@ impl Plan {
             Some(bug) => bug.favour(plan),
             None => plan,
         }
+    }
+
+    /// Keeps the cluster at the level of the latest release, as on the day after an upgrade.
+    pub(crate) fn at_released_level(self) -> Plan {
+        Plan { level: self.level.min(RELEASED_LEVEL), ..self }
     }
 
     fn draw_versions(self, random: &mut Random) -> Plan {

@@ -150,6 +150,9 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
     let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
+    // The scenarios of backups and unfit hosts use commands of the newest level.
+    let is_upgrading = seed.is_multiple_of(4) && bug.is_none() && !has_backups && unfit.is_none();
+    let plan = if is_upgrading { plan.at_released_level() } else { plan };
     let mut world = World {
         now: schedules.as_ref().map_or(0, |it| it.begins),
         queue: Queue::new(),
