@@ -2,7 +2,7 @@
 //!
 //! `tests/releases` holds the data of a three-member cluster of each release. The expected hashes
 //! were computed by that release and must never change. Values that do not occur in these logs are
-//! covered by the golden files in `actors/state/testdata`.
+//! covered by the golden files in `actors/control/state/core/testdata`.
 
 use super::boot::initial_state;
 use futures_util::future::BoxFuture;

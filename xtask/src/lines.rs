@@ -69,8 +69,10 @@ mod tests {
 
     #[test]
     fn only_product_code_counts() {
-        assert!(is_product("actors/dns/src/udp.rs"));
-        for path in ["actors/dns/tests/udp.rs", "src/cli/args/tests.rs", "proto/wire/log.proto"] {
+        assert!(is_product("actors/network/dns/src/udp.rs"));
+        for path in
+            ["actors/network/dns/tests/udp.rs", "src/cli/args/tests.rs", "proto/wire/log.proto"]
+        {
             assert!(!is_product(path), "{path}");
         }
         let text = "//! Header.\n\nfn one() {\n    // Why.\n}\n\n#[cfg(test)]\nmod tests {\n}\n";

@@ -1,5 +1,5 @@
 //! The images that a token for one deployment can and cannot get. The ways that need no engine are
-//! in `actors/api/src/tests/reach.rs`.
+//! in `actors/edge/api/src/tests/reach.rs`.
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::image_builds::{all_run, build, everywhere};

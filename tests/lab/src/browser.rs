@@ -13,7 +13,7 @@ use crate::host::Host;
 use crate::run::run;
 use crate::tools::ensure_programs;
 
-const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../actors/dashboard/tools");
+const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../actors/edge/dashboard/tools");
 
 /// Other builds of Node.js bring their own npm, which conflicts with Debian's package.
 const NODE: [(&str, &str); 2] = [("node", "nodejs"), ("npm", "npm")];
@@ -24,7 +24,7 @@ const CHROMIUM: [(&str, &str); 2] = [
     ("/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf", "fonts-dejavu-core"),
 ];
 
-/// Chromium, driven by a module of `actors/dashboard/tools/browser`.
+/// Chromium, driven by a module of `actors/edge/dashboard/tools/browser`.
 #[derive(Debug)]
 pub struct Browser(Dialogue);
 

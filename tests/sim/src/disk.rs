@@ -1,6 +1,6 @@
 //! A simulated disk with a durable log and at most one write in progress.
 //!
-//! Batches are atomic. The real store's atomicity under torn writes is tested in `actors/raft`.
+//! Batches are atomic. The real store's atomicity under torn writes is tested in `actors/control/raft`.
 
 use crate::random::Random;
 use jaco_raft_core::{Batch, DurableLog, Position};

@@ -21,7 +21,7 @@ mod engine;
 mod event;
 mod host;
 mod kernel;
-#[path = "../../../actors/netmesh/core/tests/netmesh/kernel_model.rs"]
+#[path = "../../../actors/network/netmesh/core/tests/netmesh/kernel_model.rs"]
 mod kernel_model;
 mod shell;
 mod world;

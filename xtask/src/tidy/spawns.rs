@@ -6,7 +6,7 @@
 const CHECKED: [&str; 2] = ["src/daemon/", "actors/"];
 
 /// The kit defines the forms, and the mesh helper is another process, which aborts on any panic.
-const EXEMPT: [&str; 2] = ["actors/kit/", "actors/netmesh/src/helper/"];
+const EXEMPT: [&str; 2] = ["actors/lib/kit/", "actors/network/netmesh/src/helper/"];
 
 /// Returns true if the rule applies to the file at this path below the root.
 pub(super) fn applies_to(path: &str) -> bool {
@@ -80,9 +80,14 @@ mod tests {
 
     #[test]
     fn only_the_code_of_the_daemon_is_checked() {
-        assert!(applies_to("src/daemon/serve.rs") && applies_to("actors/dns/src/driver.rs"));
-        for path in ["src/cli/client.rs", "actors/dns/tests/dns.rs", "actors/content/src/tests.rs"]
-        {
+        assert!(
+            applies_to("src/daemon/serve.rs") && applies_to("actors/network/dns/src/driver.rs")
+        );
+        for path in [
+            "src/cli/client.rs",
+            "actors/network/dns/tests/dns.rs",
+            "actors/node/content/src/tests.rs",
+        ] {
             assert!(!applies_to(path), "{path}");
         }
     }

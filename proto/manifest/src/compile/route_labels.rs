@@ -2,7 +2,7 @@
 //!
 //! One reader per proxy produces candidates, expressed in ordinary route keys. This module selects
 //! the candidates that become routes. No request may bypass a guard that the original proxy
-//! enforced. Tested in `actors/ingress/core/tests/request/labels.rs`.
+//! enforced. Tested in `actors/network/ingress/core/tests/request/labels.rs`.
 
 mod caddy;
 mod candidate;

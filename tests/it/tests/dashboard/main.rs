@@ -1,5 +1,5 @@
 //! The dashboard in Chromium, through `jaco ui`. This file changes the cluster, and
-//! `actors/dashboard/tools/browser/checks.js` looks at the page, which stays open throughout.
+//! `actors/edge/dashboard/tools/browser/checks.js` looks at the page, which stays open throughout.
 
 mod stacks;
 

@@ -1,4 +1,4 @@
-//! A daemon's work on volumes, in the steps of `actors/volumes` and without files.
+//! A daemon's work on volumes, in the steps of `actors/node/volumes` and without files.
 //!
 //! | work | steps |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The runtime driver's side of holds, as in `actors/runtime/src/hold`. A hold has the id of its
+//! The runtime driver's side of holds, as in `actors/node/runtime/src/hold`. A hold has the id of its
 //! backup.
 
 use crate::engine::Mode;

@@ -7,7 +7,7 @@ mod checks;
 mod driver;
 mod holds;
 mod records;
-#[path = "../../../../actors/volumes/src/plan.rs"]
+#[path = "../../../../actors/node/volumes/src/plan.rs"]
 mod work;
 
 pub(crate) use driver::Driver;

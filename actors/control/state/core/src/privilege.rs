@@ -1,0 +1,314 @@
+//! The privileged right: the changes that a token without it may make.
+//!
+//! A service is privileged if it has a field outside the allow list of
+//! [`ContainerSpec::privileged_fields`], or shares a namespace with one that has. Such a token may
+//! keep or remove a privileged service, but not add or change one. It also gives no service data
+//! that is worth the right: a project path, or write access to what a privileged service mounts.
+//!
+//! Only the new revision is admitted. Stored ones are judged to find out what it changes.
+//!
+//! Tested by `actors/edge/api/src/apply/privilege/tests.rs`.
+//!
+//! [`ContainerSpec::privileged_fields`]: jaco_model::spec::ContainerSpec::privileged_fields
+
+mod backup;
+mod data;
+mod difference;
+mod timing;
+
+use crate::State;
+use data::{Access, Data};
+use jaco_model::entity::{ImagePin, ObjectKey, RevisionRecord, RolloutState};
+use jaco_model::spec::{
+    DeploymentSpec, FileMount, Isolation, Mount, MountKind, NetworkMode, ServiceSpec, VolumeSpec,
+    is_free_bind, privileged_volume_field,
+};
+use jaco_model::{ErrorCode, Fault, ServiceName, level};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The cluster setting with the host directories that any token may bind.
+const BIND_PATHS: &str = "admission.bind_paths";
+/// The most services, and fields of one service, that an error names.
+const NAMED_MAX: usize = 20;
+
+/// The privileged fields of each service that has any.
+type Privileges<'a> = BTreeMap<&'a ServiceName, BTreeSet<String>>;
+
+/// A revision that a caller wants to make current.
+#[derive(Clone, Copy, Debug)]
+pub struct Candidate<'a> {
+    pub spec: &'a DeploymentSpec,
+    /// `None` until the images are pinned.
+    pub images: Option<&'a BTreeMap<ServiceName, ImagePin>>,
+    /// The volumes that some node has with a privileged driver or options.
+    pub privileged_volumes: &'a BTreeSet<String>,
+}
+
+impl State {
+    /// Rejects a revision that needs the privileged right.
+    pub fn check_unprivileged(&self, new: Candidate<'_>) -> Result<(), Fault> {
+        self.check_unprivileged_at(level::NEWEST, new)
+    }
+
+    /// Like [`State::check_unprivileged`], by the rules of a feature level, which all members share.
+    pub(crate) fn check_unprivileged_at(
+        &self,
+        feature_level: u32,
+        new: Candidate<'_>,
+    ) -> Result<(), Fault> {
+        let judge = Judge::new(self, new.privileged_volumes);
+        let current = self.current(&new.spec.name).map(AsRef::as_ref);
+        let kept = current.map(|it| judge.project_paths(&it.spec)).unwrap_or_default();
+        let mut privileges = judge.privileges(new.spec, &kept);
+        let granted = current.map(|it| judge.unprivileged_access(it, &kept)).unwrap_or_default();
+        let mut refused = Vec::new();
+        for service @ ServiceSpec { name, .. } in new.spec.all_services() {
+            let mut change = difference::of(current, new, service);
+            if change.is_none() && feature_level >= level::PRIVILEGED_TIMING {
+                let old = current.and_then(|record| record.spec.runnable(name.as_str()));
+                change = old.and_then(|old| timing::difference(service, old));
+            }
+            let Some(change) = change else { continue };
+            let fields = privileges.remove(name).unwrap_or_else(|| {
+                let wanted = Access::of(new.spec, service, current);
+                wanted.iter().filter_map(|it| judge.lacking_grant(it, &granted)).collect()
+            });
+            if !fields.is_empty() {
+                refused.push(Refusal { service: name.to_string(), change, fields });
+            }
+        }
+        refused.extend(backup::added_folders(current.map(|it| &*it.spec), new.spec));
+        let hint = match refused.iter().all(|it| it.change == difference::IMAGE) {
+            true => "`jaco apply --resolve-image changed` keeps the deployed image",
+            false => "remove these fields, or leave the service as it is deployed",
+        };
+        refuse(&refused, hint)
+    }
+
+    /// Rejects a new value for a secret or config that a privileged service mounts. With
+    /// `revokes`, the value also enters the earlier revisions.
+    pub fn check_unprivileged_object(&self, key: &ObjectKey, revokes: bool) -> Result<(), Fault> {
+        let no_volumes = BTreeSet::new();
+        let judge = Judge::new(self, &no_volumes);
+        let is_mount = |file: &FileMount| {
+            file.source.external().is_some_and(|it| it.kind == key.kind && it.name == key.name)
+        };
+        // A new object shadows the cluster's, or takes the place of a removed one.
+        let is_new = !self.objects.contains_key(key);
+        let mut refused = BTreeMap::new();
+        for record in self.revisions.values().filter(|it| revokes || is_live(self, it)) {
+            let spec = &*record.spec;
+            let is_visible = key.deployment.as_ref().is_none_or(|it| *it == spec.name);
+            if !(is_visible && spec.files().any(is_mount) && (is_new || self.uses(spec, key))) {
+                continue;
+            }
+            for (name, fields) in judge.privileges(spec, &judge.project_paths(spec)) {
+                if spec
+                    .runnable(name.as_str())
+                    .is_some_and(|it| it.container.files.iter().any(is_mount))
+                {
+                    refused.insert(format!("{}/{name}", spec.name), fields);
+                }
+            }
+        }
+        let refusal = |(service, fields)| Refusal { service, change: "change a file of", fields };
+        let hint = format!("leave {} {} as it is", key.kind, key.name);
+        refuse(&refused.into_iter().map(refusal).collect::<Vec<_>>(), &hint)
+    }
+
+    /// Rejects a session with a container of a privileged service.
+    pub fn check_unprivileged_session(
+        &self,
+        spec: &DeploymentSpec,
+        service: &ServiceName,
+        privileged_volumes: &BTreeSet<String>,
+    ) -> Result<(), Fault> {
+        let judge = Judge::new(self, privileged_volumes);
+        let fields = judge.privileges(spec, &judge.project_paths(spec)).remove(service);
+        let refusal = |fields| Refusal { service: service.to_string(), change: "enter", fields };
+        refuse(fields.map(refusal).as_slice(), "use the node's socket or SSH")
+    }
+}
+
+/// A change to one service that needs the right.
+struct Refusal {
+    service: String,
+    /// A verb phrase whose object is the service.
+    change: &'static str,
+    fields: BTreeSet<String>,
+}
+
+fn refuse(refused: &[Refusal], alternative: &str) -> Result<(), Fault> {
+    let Some(first) = refused.first() else { return Ok(()) };
+    let fields = |it: &Refusal| {
+        it.fields.iter().take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ")
+    };
+    let describe =
+        |it: &Refusal| format!("{} service {} with {}", it.change, it.service, fields(it));
+    let changes: Vec<_> = refused.iter().take(NAMED_MAX).map(describe).collect();
+    let message = format!("the token needs the privileged right to {}", changes.join("; to "));
+    Err(Fault::new(ErrorCode::PrivilegedRequired, message)
+        .with("service", &first.service)
+        .with("fields", fields(first))
+        .with("needs", "token")
+        .with("hint", format!("{alternative}; or use a token issued with --allow-privileged")))
+}
+
+/// Returns true if the revision is current, still runs, or may return by an automatic rollback.
+fn is_live(state: &State, record: &RevisionRecord) -> bool {
+    let (name, number) = (&record.spec.name, record.number);
+    let rollouts = state.rollouts.range((name.clone(), ServiceName::new(""))..);
+    let mut rollouts = rollouts.map(|(_, it)| it).take_while(|it| it.deployment == *name);
+    state.deployments.get(name).is_some_and(|it| it.revision == number)
+        || state.instances_by_revision.contains_key(&(name.clone(), number))
+        || state.active_runs_of(name).any(|it| it.revision == number)
+        || rollouts.any(|it| it.from == Some(number) && it.state != RolloutState::Completed)
+}
+
+/// The facts of the cluster on which the privileges of a service depend.
+struct Judge<'a> {
+    /// The setting of a node's own file does not count: all members must decide alike.
+    free_paths: Vec<String>,
+    /// The privileged volumes that the nodes have.
+    existing_volumes: &'a BTreeSet<String>,
+    /// The privileged volumes of the `live` revisions, which a node may yet create.
+    mounted_volumes: Vec<&'a VolumeSpec>,
+    live: Vec<&'a RevisionRecord>,
+}
+
+impl<'a> Judge<'a> {
+    fn new(state: &'a State, existing_volumes: &'a BTreeSet<String>) -> Judge<'a> {
+        let setting = state.cluster.as_ref().and_then(|it| it.settings.get(BIND_PATHS));
+        let paths = setting.into_iter().flat_map(|it| it.split(',')).map(str::trim);
+        let free_paths = paths.filter(|it| it.starts_with('/')).map(str::to_owned).collect();
+        let live = state.revisions.values().map(AsRef::as_ref).filter(|it| is_live(state, it));
+        let live: Vec<&RevisionRecord> = live.collect();
+        let mounted = live.iter().copied().flat_map(|it| it.spec.mounted_volumes());
+        let mounted =
+            mounted.filter(|it| privileged_volume_field(&it.driver, &it.driver_opts).is_some());
+        Judge { free_paths, existing_volumes, mounted_volumes: mounted.collect(), live }
+    }
+
+    /// Returns the sources of the project paths that a stored revision binds in place, and that
+    /// make no service privileged.
+    ///
+    /// A container can replace anything below a writable bind with a link to `/`, which the engine
+    /// follows for a bind inside it. Nested binds therefore give both services the host.
+    fn project_paths(&self, spec: &'a DeploymentSpec) -> BTreeSet<&'a str> {
+        let own: Vec<_> = data::project_binds(spec).collect();
+        let mut sources: BTreeSet<&str> = own.iter().map(|(source, _)| *source).collect();
+        let written: BTreeSet<&str> = own.iter().filter(|it| it.1).map(|it| it.0).collect();
+        for other in self.live.iter().map(|it| &*it.spec).filter(|_| !own.is_empty()) {
+            // No token decides what another deployment writes through an absolute path.
+            let theirs: BTreeSet<&str> = data::project_binds(other).map(|it| it.0).collect();
+            for (path, writes) in data::host_paths(other) {
+                let can_link = writes && (other.name == spec.name || theirs.contains(path));
+                sources.retain(|own| {
+                    !(can_link && data::is_inside(own, path)
+                        || written.contains(own) && data::is_inside(path, own))
+                });
+            }
+        }
+        sources
+    }
+
+    /// Judges the services of `spec`, which may bind the `project_paths`.
+    fn privileges<'s>(
+        &self,
+        spec: &'s DeploymentSpec,
+        project_paths: &BTreeSet<&str>,
+    ) -> Privileges<'s> {
+        let is_allowed = |mount: &Mount| match &mount.kind {
+            MountKind::Bind { source, .. } => {
+                project_paths.contains(source.as_str())
+                    || is_free_bind(source, mount.read_only, &self.free_paths)
+            }
+            MountKind::Volume { volume, .. } => {
+                spec.volumes.get(volume).is_some_and(|it| self.is_plain(it))
+            }
+            MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
+        };
+        let mut privileges = Privileges::new();
+        for service @ ServiceSpec { name, .. } in spec.all_services() {
+            let fields = service.container.privileged_fields(&spec.volumes, &is_allowed);
+            privileges.extend((!fields.is_empty()).then_some((name, fields)));
+        }
+        add_shared_namespaces(spec, &mut privileges);
+        privileges
+    }
+
+    /// Returns false if a volume of this name may have a privileged driver or options. A node
+    /// mounts one that exists, whatever the spec says.
+    fn is_plain(&self, volume: &VolumeSpec) -> bool {
+        !self.existing_volumes.iter().any(|name| data::may_name(volume, name))
+            && !self
+                .mounted_volumes
+                .iter()
+                .any(|it| Data::Volume(it).overlaps(&Data::Volume(volume)))
+    }
+
+    /// Returns the data of the services that the token may already change.
+    fn unprivileged_access(
+        &self,
+        current: &'a RevisionRecord,
+        project_paths: &BTreeSet<&str>,
+    ) -> Vec<Access<'a>> {
+        let privileges = self.privileges(&current.spec, project_paths);
+        let services = current.spec.all_services();
+        let unprivileged = services.filter(|it| !privileges.contains_key(&it.name));
+        unprivileged.flat_map(|it| Access::of(&current.spec, it, Some(current))).collect()
+    }
+
+    /// Returns the field of an access that needs the right because it is not among the `granted`.
+    fn lacking_grant(&self, wanted: &Access<'_>, granted: &[Access<'_>]) -> Option<String> {
+        let is_project_path = matches!(wanted.data, Data::Path(path)
+            if !is_free_bind(path, !wanted.writes, &self.free_paths));
+        if !(is_project_path || wanted.writes) || granted.iter().any(|it| it.covers(wanted)) {
+            return None;
+        }
+        let data = &wanted.data;
+        if self.live.iter().any(|it| self.has_privileged_user(&it.spec, data)) {
+            return Some(format!("volumes ({data}), which a privileged service mounts"));
+        }
+        is_project_path.then(|| format!("volumes ({data}) on another node or without :ro"))
+    }
+
+    fn has_privileged_user(&self, spec: &'a DeploymentSpec, data: &Data<'_>) -> bool {
+        let users = spec.all_services().filter(|it| data.is_mounted_by(spec, it));
+        let users: Vec<&ServiceSpec> = users.collect();
+        !users.is_empty() && {
+            let privileges = self.privileges(spec, &self.project_paths(spec));
+            users.iter().any(|it| privileges.contains_key(&it.name))
+        }
+    }
+}
+
+/// Adds the services that share a namespace with a privileged one, in either direction: they reach
+/// its files through `/proc`, its shared memory or its local ports.
+fn add_shared_namespaces<'s>(spec: &'s DeploymentSpec, privileges: &mut Privileges<'s>) {
+    let mut neighbours = BTreeMap::<&ServiceName, Vec<_>>::new();
+    for ServiceSpec { name: guest, container, .. } in spec.all_services() {
+        let mut hosts = Vec::new();
+        if let NetworkMode::Service(host) = &container.network_mode {
+            hosts.push(("network_mode", host));
+        }
+        for (field, mode) in [("ipc", &container.security.ipc), ("pid", &container.security.pid)] {
+            if let Isolation::Service(host) = mode {
+                hosts.push((field, host));
+            }
+        }
+        for (field, host) in hosts.into_iter().filter(|it| spec.services.contains_key(it.1)) {
+            neighbours.entry(guest).or_default().push((field, host));
+            neighbours.entry(host).or_default().push((field, guest));
+        }
+    }
+    let mut open: Vec<&ServiceName> = privileges.keys().copied().collect();
+    while let Some(name) = open.pop() {
+        for (field, other) in neighbours.remove(name).unwrap_or_default() {
+            privileges.entry(other).or_insert_with(|| {
+                open.push(other);
+                [format!("{field} (shared with the privileged service {name})")].into()
+            });
+        }
+    }
+}

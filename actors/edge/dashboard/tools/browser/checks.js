@@ -1,0 +1,327 @@
+// The browser's part of tests/it/tests/dashboard. One tab stays open from `open` to the end.
+
+import assert from "node:assert/strict";
+import { fileURLToPath } from "node:url";
+import * as guards from "./guards.js";
+import { DESKTOP, eventually, PHONE, Tab } from "./tab.js";
+
+/** @typedef {[fragment: string, view: string, text: string]} View A view and a text in it. */
+
+/** @type {View[]} */
+const VIEWS = [
+  ["#/", "overview", "blog"],
+  ["#/deployments/shop", "deployment", "shop-web-2"],
+  ["#/deployments/shop/history?from=1&to=2", "history", "shop/web:2.5.0"],
+  ["#/replicas/shop-db-0", "replica", "postgres:17"],
+  ["#/replicas/hostile-app-0", "replica", "no such file"],
+  ["#/nodes", "nodes", "node-3"],
+  ["#/nodes/node-2", "node", "logging-agent"],
+  ["#/routes", "routes", "shop.example.com"],
+  ["#/jobs", "jobs", "@yearly"],
+  ["#/events", "events", "hostile"],
+  ["#/logs?target=shop/worker&q=order", "logs", "the till is closed"],
+  ["#/nowhere", "missing", ""],
+];
+
+/** @typedef {[size: typeof DESKTOP, colorScheme: "light" | "dark"]} Screen */
+
+/** @type {Screen[]} The last one is that of the other checks. */
+const SCREENS = [
+  [PHONE, "dark"],
+  [DESKTOP, "light"],
+];
+/** @type {Screen[]} Audits are slow, so only the main views get these too. */
+const OTHER_SCREENS = [
+  [PHONE, "light"],
+  [DESKTOP, "dark"],
+];
+
+const PICTURE = fileURLToPath(new URL("../../../../../docs/dashboard.png", import.meta.url));
+
+/** @type {Tab} */
+let tab;
+let expectedLoads = 1;
+
+/** @param {string} address */
+export async function open(address) {
+  tab = await Tab.open(address);
+  await tab.drawn("overview");
+  await tab.page.locator("#connection[data-state=live]").waitFor();
+  assert.equal(new URL(tab.page.url()).search, "", "the key stays in the address");
+}
+
+export function afterEach() {
+  assert.deepEqual(tab.faults, []);
+  assert.equal(tab.loads, expectedLoads, "the page has reloaded");
+}
+
+/** Explains a failure. */
+export async function describe() {
+  await tab.keepScreenshot("failure");
+  const text = await tab.page.locator("body").innerText();
+  return [tab.page.url(), ...tab.faults, text.slice(0, 3000)].join("\n");
+}
+
+/**
+ * @param {string} deployment
+ * @param {number} count
+ * @param {string} state
+ */
+export function showsReplicas(deployment, count, state) {
+  return eventually(async () => {
+    const states = await tab.attributes(`[data-deployment=${deployment}] .block`, "data-state");
+    assert.deepEqual(states, Array(count).fill(state));
+  });
+}
+
+/** @param {string} deployment */
+export function showsRollout(deployment) {
+  const bar = tab.page.locator(`[data-deployment=${deployment}] progress`);
+  return eventually(async () => {
+    const position = await bar.evaluate((/** @type {HTMLProgressElement} */ bar) => bar.position);
+    assert(position > 0 && position < 1, `the rollout is at ${position}`);
+  });
+}
+
+/** @param {string} deployment */
+export function showsNoRollout(deployment) {
+  return tab.page.locator(`[data-deployment=${deployment}] progress`).waitFor({ state: "hidden" });
+}
+
+/**
+ * @param {string} kind
+ * @param {string} sentence A part of the sentence of `jaco why`.
+ */
+export async function showsProblem(kind, sentence) {
+  await tab.shows(`[data-problem=${kind}] .summary`, sentence);
+  const first = tab.page.locator("[data-problem], [data-deployment]").first();
+  assert(await first.getAttribute("data-problem"), "problems do not come first");
+  await tab.keepScreenshot(kind);
+}
+
+/** @param {string} kind */
+export function showsNoProblem(kind) {
+  return tab.page.locator(`[data-problem=${kind}]`).waitFor({ state: "detached" });
+}
+
+/**
+ * @param {string} name
+ * @param {string} state
+ */
+export async function showsNode(name, state) {
+  await tab.show("#/", "overview");
+  await tab.page.locator(`[data-node=${name}][data-state=${state}]`).waitFor();
+}
+
+export async function sitsForThePicture() {
+  if (!process.env.UPDATE_PICTURE) return;
+  const legend = await tab.page.locator(".legend").boundingBox();
+  assert(legend);
+  const clip = { x: 0, y: 0, width: DESKTOP.width, height: legend.y + legend.height + 20 };
+  await tab.page.screenshot({ path: PICTURE, fullPage: true, clip });
+}
+
+/** @param {string} target */
+export function openLogs(target) {
+  return tab.show(`#/logs?target=${target}`, "logs");
+}
+
+/** @param {string} line */
+export async function followsTo(line) {
+  await tab.shows("#log .line", line);
+  await eventually(async () => assert(await isOnScreen(line), `${line} is out of sight`));
+  assert(!(await isOnScreen("order 1 is")), "the log is too short to scroll");
+}
+
+export async function scrollUp() {
+  await tab.page.locator("#log").hover();
+  await tab.page.mouse.wheel(0, -10_000);
+  await tab.page.locator("#follow[aria-pressed=false]").waitFor();
+  await eventually(async () => assert(await isOnScreen("order 1 is")));
+}
+
+export async function holdsStillForANewLine() {
+  await tab.shows(".toolbar", "1 new");
+  assert(await isOnScreen("order 1 is"), "a new line has moved the log");
+}
+
+export function followAgain() {
+  return tab.page.locator("#follow").click();
+}
+
+/**
+ * @param {string} words
+ * @param {number} count
+ */
+export async function highlights(words, count) {
+  const lines = await tab.page.locator("#log .line").count();
+  await tab.page.locator("#search").fill(words);
+  await eventually(async () => {
+    const marked = await tab.page.locator("#log mark").allTextContents();
+    assert.deepEqual(marked, Array(count).fill(words));
+  });
+  assert.equal(await tab.page.locator("#log .line:visible").count(), lines, "lines are hidden");
+}
+
+/** @param {string} markup It is in a node's label, an error and a log line. */
+export async function showsMarkupAsText(markup) {
+  for (const [fragment, view, selector] of [
+    ["#/nodes/node-2", "node", "main"],
+    ["#/", "overview", "[data-problem] .summary"],
+    ["#/replicas/hostile-app-0", "replica", "main"],
+    [`#/logs?target=shop/worker&q=${encodeURIComponent(markup)}`, "logs", "#log mark"],
+  ]) {
+    await tab.show(fragment, view);
+    await tab.shows(selector, markup);
+    await hasNoInjectedElements();
+  }
+}
+
+/**
+ * @param {string} group
+ * @param {string} text A part of its row.
+ */
+export async function showsBackup(group, text) {
+  await tab.show(`#/deployments/${group.split("/")[0]}`, "deployment");
+  await tab.shows(`tr[data-key="${group}"]`, text);
+}
+
+export async function everyViewIsAccessible() {
+  await audit(VIEWS.slice(0, 2), OTHER_SCREENS);
+  await audit(VIEWS, SCREENS);
+}
+
+export function largeViewsAreAccessible() {
+  return audit([["#/deployments/batch", "deployment", "batch-render-0"]], SCREENS);
+}
+
+/** Reaches a deployment and one of its replicas, and goes back. */
+export async function worksByKeyboard() {
+  await tab.show("#/", "overview");
+  for (const [link, view] of [
+    ["#/deployments/blog", "deployment"],
+    ["#/replicas/blog-web-0", "replica"],
+  ]) {
+    const focused = tab.page.locator(`a[href="${link}"]:focus`);
+    for (let presses = 0; (await focused.count()) === 0; presses++) {
+      assert(presses < 100, `Tab does not reach ${link}`);
+      await tab.page.keyboard.press("Tab");
+    }
+    const outline = await focused.evaluate((link) => getComputedStyle(link).outlineStyle);
+    assert.notEqual(outline, "none", "the focus is invisible");
+    await tab.page.keyboard.press("Enter");
+    await tab.drawn(view);
+    assert.equal(await tab.page.locator("main:focus-within").count(), 1, "the focus is lost");
+  }
+  await tab.page.goBack();
+  await tab.drawn("deployment");
+  await tab.page.locator(".block").first().press("ArrowRight");
+  assert.deepEqual(await tab.attributes(".block:focus", "data-replica"), ["blog-web-1"]);
+}
+
+export async function keepsFilters() {
+  await tab.show("#/", "overview");
+  const filter = tab.page.locator("main").getByRole("searchbox");
+  const isFiltered = async () => assert.deepEqual(await deployments(tab), ["blog"]);
+  await filter.pressSequentially("blog");
+  await eventually(isFiltered);
+  await tab.page.waitForURL(/q=blog/);
+  await tab.page.reload();
+  expectedLoads++;
+  await eventually(isFiltered);
+  assert.equal(await filter.inputValue(), "blog");
+}
+
+/**
+ * @param {string} address The address of a `jaco ui` that has a token for one deployment.
+ * @param {string} own
+ * @param {string} other
+ */
+export async function showsOnly(address, own, other) {
+  const limited = await Tab.open(address);
+  await limited.drawn("overview");
+  assert.deepEqual(await deployments(limited), [own]);
+  assert.deepEqual(await limited.attributes("[data-problem]", "data-problem"), []);
+  for (const [fragment, view, text] of [
+    ["#/routes", "routes", own],
+    ["#/nodes/node-1", "node", "node-1"],
+    ["#/jobs", "jobs", ""],
+    ["#/events", "events", own],
+  ]) {
+    await limited.show(fragment, view);
+    await limited.shows("main", text);
+    assert(!(await limited.page.content()).includes(other), `${view} shows ${other}`);
+  }
+  assert.deepEqual(limited.faults, []);
+  for (const [fragment, view] of [
+    [`#/replicas/${other}-db-0`, "replica"],
+    [`#/logs?target=${other}`, "logs"],
+  ]) {
+    await limited.show(fragment, view);
+    await limited.page.locator(".fault").first().waitFor();
+    assert.doesNotMatch(await limited.page.content(), /postgres|is paid/);
+  }
+  await limited.page.goto(`${limited.origin}/?proof=%E2%82%AC#/logs?target=%5C'x&q=Paid`);
+  await limited.shows(".command code", "jaco --server ");
+  await limited.shows(".command code", String.raw`logs --grep '(?i)Paid' ''\\''\''x'`);
+  await limited.close();
+}
+
+export const refusesAUsedKey = guards.refusesAUsedKey;
+export const refusesOtherRequests = () => guards.refusesOtherRequests(tab);
+export const refusesAnotherSite = () => guards.refusesAnotherSite(tab);
+
+/** Runs after `jaco ui` has ended. */
+export async function saysThatItIsStale() {
+  await tab.page.locator("#stale").waitFor();
+  await tab.keepScreenshot("stale");
+  tab.page.removeAllListeners("console");
+  tab.faults = tab.faults.filter((fault) => !fault.includes("net::ERR_"));
+}
+
+/**
+ * Checks each view on each screen, and reports all findings at once.
+ * @param {View[]} views
+ * @param {Screen[]} screens
+ */
+async function audit(views, screens) {
+  const findings = [];
+  for (const [fragment, view, text] of views) {
+    await tab.show(fragment, view);
+    await tab.shows("main", text);
+    if (view !== "missing") await tab.shows(".command code", "jaco ");
+    const colours = new Set();
+    for (const [size, colorScheme] of screens) {
+      await tab.page.setViewportSize(size);
+      await tab.page.emulateMedia({ colorScheme });
+      const name = `view-${fragment}-${size.width}-${colorScheme}`.replace(/\W+/g, "-");
+      findings.push(...(await tab.audit()).map((finding) => `${name}: ${finding}`));
+      colours.add(await tab.page.evaluate(() => getComputedStyle(document.body).color));
+      await tab.keepScreenshot(name);
+    }
+    assert.equal(colours.size, 2, "the page ignores the colour scheme");
+  }
+  assert.equal(findings.length, 0, findings.join("\n"));
+}
+
+/** @param {Tab} tab */
+function deployments(tab) {
+  return tab.attributes("[data-deployment]:visible", "data-deployment");
+}
+
+async function hasNoInjectedElements() {
+  assert.equal(await tab.page.locator("main script, img[onerror]").count(), 0);
+}
+
+/** @param {string} text A part of a log line. */
+function isOnScreen(text) {
+  return tab.page
+    .locator("#log .line")
+    .filter({ hasText: text })
+    .evaluate(
+      (line) =>
+        new Promise((resolve) => {
+          new IntersectionObserver(([entry]) => resolve(entry.isIntersecting)).observe(line);
+        }),
+    );
+}
